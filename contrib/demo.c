@@ -16,11 +16,11 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-static volatile sig_atomic_t is_ill;
+static volatile sig_atomic_t is_unhealthy;
 
-static void on_usr1(int number)
+static void on_usr1(int signo)
 {
-    is_ill = !is_ill;
+    is_unhealthy = !is_unhealthy;
 }
 
 static int listen_on(const char *address, const char *port)
@@ -54,14 +54,14 @@ static void read_request(int fd)
     }
 }
 
-static void answer(int fd, const char *name)
+static void respond(int fd, const char *name)
 {
     char body[256], text[512];
     int body_len, len;
 
-    body_len = snprintf(body, sizeof(body), is_ill ? "%.100s is unhealthy\n" : "hello from %.100s\n", name);
+    body_len = snprintf(body, sizeof(body), is_unhealthy ? "%.100s is unhealthy\n" : "hello from %.100s\n", name);
     len = snprintf(text, sizeof(text), "HTTP/1.1 %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
-                   is_ill ? "503 Service Unavailable" : "200 OK", body_len, body);
+                   is_unhealthy ? "503 Service Unavailable" : "200 OK", body_len, body);
     if (send(fd, text, (size_t)len, MSG_NOSIGNAL) < 0)
         perror("demo: send");
 }
@@ -69,7 +69,7 @@ static void answer(int fd, const char *name)
 int main(int argc, char **argv)
 {
     struct sigaction usr1 = {.sa_handler = on_usr1, .sa_flags = SA_RESTART};
-    const struct timeval patience = {.tv_sec = 1};
+    const struct timeval timeout = {.tv_sec = 1};
     int listener;
 
     if (argc != 4) {
@@ -82,10 +82,10 @@ int main(int argc, char **argv)
         int fd = accept(listener, NULL, NULL);
         if (fd < 0)
             continue;
-        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience));
-        setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof(patience));
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
+        setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout));
         read_request(fd);
-        answer(fd, argv[3]);
+        respond(fd, argv[3]);
         close(fd);
     }
 }

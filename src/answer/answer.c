@@ -10,7 +10,7 @@
  *     select   RRset and rotation index    prefetches the records, a few responses ahead of the last step
  *     write    responses
  *
- * Packets are untrusted, so only the fields that question_read has validated are used. A response never exceeds its
+ * Packets are untrusted, so only the fields that query_parse has validated are used. A response never exceeds its
  * size limit: space for OPT is reserved first, and records or an EDE that do not fit are omitted. */
 #include "answer/answer.h"
 
@@ -23,144 +23,145 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define KEEPALIVE_LEN 6  /* Size of the TCP keepalive option: code, length and timeout. */
-#define TSIG_FIXED    16 /* TSIG RDATA bytes after the algorithm name, with empty MAC and Other Data. */
-#define AHEAD         4  /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
+#define KEEPALIVE_LEN  6  /* Size of the TCP keepalive option: code, length and timeout. */
+#define TSIG_FIXED     16 /* TSIG RDATA bytes after the algorithm name, with empty MAC and Other Data. */
+#define PREFETCH_AHEAD 4  /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
 
 static const uint8_t ede_prohibited[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_PROHIBITED};
 static const uint8_t ede_not_ready[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_READY};
 static const uint8_t ede_stale[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_STALE};
-static const uint8_t ede_not_ours[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHORITATIVE};
+static const uint8_t ede_not_auth[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHORITATIVE};
 
 /* ── response header and OPT record ── */
 
-static size_t reply_limit(const struct question *q, bool is_tcp, size_t cap)
+static size_t response_limit(const struct parsed_query *q, bool is_tcp, size_t cap)
 {
-    size_t limit = is_tcp ? DNS_TCP_MAX : question_udp_limit(q);
+    size_t limit = is_tcp ? DNS_TCP_MAX : query_udp_limit(q);
     return limit < cap ? limit : cap;
 }
 
-static bool has_keepalive(const struct response *y)
+static bool has_keepalive(const struct response *resp)
 {
-    return (y->q->extras & QUESTION_KEEPALIVE) != 0 && y->rq->is_tcp && y->rq->tcp_keepalive != 0;
+    return (resp->q->extras & QUERY_KEEPALIVE) != 0 && resp->rq->is_tcp && resp->rq->tcp_keepalive != 0;
 }
 
-static bool has_cookie(const struct response *y)
+static bool has_cookie(const struct response *resp)
 {
-    return (y->q->extras & QUESTION_COOKIE) != 0;
+    return (resp->q->extras & QUERY_COOKIE) != 0;
 }
 
-static size_t subnet_option_len(const struct question *q)
+static size_t subnet_option_len(const struct parsed_query *q)
 {
-    return (q->extras & QUESTION_SUBNET) != 0 ? 4U + q->subnet_len : 0;
+    return (q->extras & QUERY_SUBNET) != 0 ? 4U + q->subnet_len : 0;
 }
 
 /* Returns the total size of the EDNS options that must not be omitted from the response. */
-__attribute__((noinline)) static size_t options_len(const struct response *y)
+__attribute__((noinline)) static size_t options_len(const struct response *resp)
 {
-    return (has_cookie(y) ? COOKIE_OPTION_LEN : 0) + (has_keepalive(y) ? KEEPALIVE_LEN : 0) + subnet_option_len(y->q);
+    return (has_cookie(resp) ? COOKIE_OPTION_LEN : 0) + (has_keepalive(resp) ? KEEPALIVE_LEN : 0) +
+           subnet_option_len(resp->q);
 }
 
 /* Resets the write position, size limits, record counts and flags for a new response. */
-static inline void reply_begin(struct response *y, size_t cap)
+static inline void response_begin(struct response *resp, size_t cap)
 {
-    const struct question *q = y->q;
-    y->at = y->packet + (q->end != 0 ? q->end : DNS_HEADER_LEN);
-    y->limit = y->packet + reply_limit(q, y->rq->is_tcp, cap);
-    y->end = y->limit - (q->has_opt ? DNS_OPT_LEN + (q->extras != 0 ? options_len(y) : 0) : 0);
-    if (y->end < y->at) /* The caller's buffer is smaller than the documented minimum. */
-        y->end = y->at;
-    y->is_cold = false;
-    y->n_answers = y->n_authority = y->n_extra = 0;
-    y->flags = 0;
-    y->rcode = DNS_NOERROR;
-    y->ede = NULL;
-    y->ede_len = 0;
+    const struct parsed_query *q = resp->q;
+    resp->at = resp->packet + (q->end != 0 ? q->end : DNS_HEADER_LEN);
+    resp->limit = resp->packet + response_limit(q, resp->rq->is_tcp, cap);
+    resp->end = resp->limit - (q->has_opt ? DNS_OPT_LEN + (q->extras != 0 ? options_len(resp) : 0) : 0);
+    if (resp->end < resp->at) /* The caller's buffer is smaller than the documented minimum. */
+        resp->end = resp->at;
+    resp->is_deferred = false;
+    resp->n_answers = resp->n_authority = resp->n_extra = 0;
+    resp->flags = 0;
+    resp->rcode = DNS_NOERROR;
+    resp->ede = NULL;
+    resp->ede_len = 0;
 }
 
-static void put_ede(struct response *y, const uint8_t *ede, size_t len)
+static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
 {
-    if ((size_t)(y->limit - y->at) < len)
+    if ((size_t)(resp->limit - resp->at) < len)
         return;
-    memcpy(y->at, ede, len);
-    y->at += len;
+    memcpy(resp->at, ede, len);
+    resp->at += len;
 }
 
-static void put_subnet(struct response *y)
+static void put_subnet(struct response *resp)
 {
-    const struct question *q = y->q;
+    const struct parsed_query *q = resp->q;
     size_t len = subnet_option_len(q);
-    if (len == 0 || (size_t)(y->limit - y->at) < len)
+    if (len == 0 || (size_t)(resp->limit - resp->at) < len)
         return;
-    wire_put16(y->at, DNS_OPTION_SUBNET);
-    wire_put16(y->at + 2, q->subnet_len);
-    memcpy(y->at + 4, q->subnet, q->subnet_len);
-    y->at += len;
+    wire_put16(resp->at, DNS_OPTION_SUBNET);
+    wire_put16(resp->at + 2, q->subnet_len);
+    memcpy(resp->at + 4, q->subnet, q->subnet_len);
+    resp->at += len;
 }
 
 /* Appends the EDNS options to the OPT record that was just written, and updates its RDLENGTH. */
-__attribute__((noinline)) static void put_options(struct response *y)
+__attribute__((noinline)) static void put_options(struct response *resp)
 {
-    uint8_t *options = y->at;
-    if (has_cookie(y) && (size_t)(y->limit - y->at) >= COOKIE_OPTION_LEN) {
-        cookie_write_option(&y->item->client, y->q->cookie, y->at);
-        y->at += COOKIE_OPTION_LEN;
+    uint8_t *options = resp->at;
+    if (has_cookie(resp) && (size_t)(resp->limit - resp->at) >= COOKIE_OPTION_LEN) {
+        cookie_write_option(&resp->item->client, resp->q->cookie, resp->at);
+        resp->at += COOKIE_OPTION_LEN;
     }
-    if (has_keepalive(y) && (size_t)(y->limit - y->at) >= KEEPALIVE_LEN) {
-        wire_put16(y->at, DNS_OPTION_KEEPALIVE);
-        wire_put16(y->at + 2, 2);
-        wire_put16(y->at + 4, y->rq->tcp_keepalive);
-        y->at += KEEPALIVE_LEN;
+    if (has_keepalive(resp) && (size_t)(resp->limit - resp->at) >= KEEPALIVE_LEN) {
+        wire_put16(resp->at, DNS_OPTION_KEEPALIVE);
+        wire_put16(resp->at + 2, 2);
+        wire_put16(resp->at + 4, resp->rq->tcp_keepalive);
+        resp->at += KEEPALIVE_LEN;
     }
-    put_subnet(y);
-    if (y->ede != NULL)
-        put_ede(y, y->ede, y->ede_len);
-    if ((y->q->extras & QUESTION_STALE) != 0 && (y->flags & DNS_AA) != 0)
-        put_ede(y, ede_stale, sizeof(ede_stale));
-    wire_put16(options - 2, (uint16_t)(y->at - options));
+    put_subnet(resp);
+    if (resp->ede != NULL)
+        put_ede(resp, resp->ede, resp->ede_len);
+    if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
+        put_ede(resp, ede_stale, sizeof(ede_stale));
+    wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
-static inline void put_opt(struct response *y)
+static inline void put_opt(struct response *resp)
 {
     static const uint8_t plain[DNS_OPT_LEN] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff};
-    uint8_t *opt = y->at;
-    if ((size_t)(y->limit - opt) < DNS_OPT_LEN)
+    uint8_t *opt = resp->at;
+    if ((size_t)(resp->limit - opt) < DNS_OPT_LEN)
         return;
     memcpy(opt, plain, sizeof(plain));
-    opt[5] = (uint8_t)(y->rcode >> 4);
-    opt[7] = (uint8_t)(y->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
-    y->at += DNS_OPT_LEN;
-    y->n_extra++;
-    if (y->ede != NULL || y->q->extras != 0)
-        put_options(y);
+    opt[5] = (uint8_t)(resp->rcode >> 4);
+    opt[7] = (uint8_t)(resp->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
+    resp->at += DNS_OPT_LEN;
+    resp->n_extra++;
+    if (resp->ede != NULL || resp->q->extras != 0)
+        put_options(resp);
 }
 
-static inline size_t reply_finish(struct response *y)
+static inline size_t response_finish(struct response *resp)
 {
-    const struct question *q = y->q;
-    uint8_t *packet = y->packet; /* A local copy, so that the compiler does not reload it after each write. */
+    const struct parsed_query *q = resp->q;
+    uint8_t *packet = resp->packet; /* A local copy, so that the compiler does not reload it after each write. */
     if (q->has_opt)
-        put_opt(y);
+        put_opt(resp);
     uint16_t copied = q->flags & (DNS_OPCODE_MASK | DNS_RD | DNS_CD);
-    wire_put16(packet + 2, (uint16_t)(DNS_QR | copied | y->flags | y->ra | (y->rcode & DNS_RCODE_MASK)));
+    wire_put16(packet + 2, (uint16_t)(DNS_QR | copied | resp->flags | resp->ra | (resp->rcode & DNS_RCODE_MASK)));
     wire_put16(packet + 4, q->end != 0);
-    wire_put16(packet + 6, y->n_answers);
-    wire_put16(packet + 8, y->n_authority);
-    wire_put16(packet + 10, y->n_extra);
-    return (size_t)(y->at - packet);
+    wire_put16(packet + 6, resp->n_answers);
+    wire_put16(packet + 8, resp->n_authority);
+    wire_put16(packet + 10, resp->n_extra);
+    return (size_t)(resp->at - packet);
 }
 
 /* ── query handling ── */
 
 /* The server has no TSIG keys, so a signed query gets NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945
  * section 5.2.1). TSIG must be the last record, so OPT is written first. */
-static size_t answer_tsig(struct response *y)
+static size_t answer_tsig(struct response *resp)
 {
     uint8_t record[2 * DNS_NAME_MAX + DNS_RR_FIXED + TSIG_FIXED];
-    const uint8_t *query = y->packet + y->q->tsig_at;
-    size_t name_len = dns_name_len(query, y->q->tsig_len);
+    const uint8_t *query = resp->packet + resp->q->tsig_at;
+    size_t name_len = dns_name_len(query, resp->q->tsig_len);
     const uint8_t *rdata = query + name_len + DNS_RR_FIXED;
-    size_t algorithm_len = dns_name_len(rdata, y->q->tsig_len - name_len - DNS_RR_FIXED);
+    size_t algorithm_len = dns_name_len(rdata, resp->q->tsig_len - name_len - DNS_RR_FIXED);
     struct wire_writer w = wire_writer(record, sizeof(record));
     wire_write(&w, query, name_len);
     wire_write_u16(&w, DNS_TSIG);
@@ -169,180 +170,181 @@ static size_t answer_tsig(struct response *y)
     wire_write_u16(&w, (uint16_t)(algorithm_len + TSIG_FIXED));
     wire_write(&w, rdata, algorithm_len + 8); /* Algorithm Name, Time Signed and Fudge fields */
     wire_write_u16(&w, 0);                    /* MAC Size field */
-    wire_write(&w, y->packet, 2);             /* Original ID field */
+    wire_write(&w, resp->packet, 2);          /* Original ID field */
     wire_write_u16(&w, DNS_BADKEY);
     wire_write_u16(&w, 0); /* Other Len field */
     must(!w.failed);
     size_t len = (size_t)(w.at - record);
-    y->rcode = DNS_NOTAUTH;
-    if (y->q->has_opt)
-        put_opt(y);
-    y->q->has_opt = false;
-    if ((size_t)(y->limit - y->at) >= len) {
-        memcpy(y->at, record, len);
-        y->at += len;
-        y->n_extra++;
+    resp->rcode = DNS_NOTAUTH;
+    if (resp->q->has_opt)
+        put_opt(resp);
+    resp->q->has_opt = false;
+    if ((size_t)(resp->limit - resp->at) >= len) {
+        memcpy(resp->at, record, len);
+        resp->at += len;
+        resp->n_extra++;
     }
-    return reply_finish(y);
+    return response_finish(resp);
 }
 
-static void refuse(struct response *y, uint16_t rcode, const uint8_t *ede, uint8_t len)
+static void set_error(struct response *resp, uint16_t rcode, const uint8_t *ede, uint8_t len)
 {
-    y->rcode = rcode;
-    y->ede = ede;
-    y->ede_len = len;
+    resp->rcode = rcode;
+    resp->ede = ede;
+    resp->ede_len = len;
 }
 
 /* Sets SERVFAIL. This rcode is rare, so it is counted here instead of once per batch. */
-static void fail(struct response *y, const uint8_t *ede, uint8_t len)
+static void set_servfail(struct response *resp, const uint8_t *ede, uint8_t len)
 {
-    refuse(y, DNS_SERVFAIL, ede, len);
-    counter_add(&y->reader->counters.servfail, 1);
+    set_error(resp, DNS_SERVFAIL, ede, len);
+    counter_add(&resp->reader->counters.servfail, 1);
 }
 
 /* Marks the query for forwarding by the caller. Returns 0 as the response length. */
-static size_t leave(struct response *y, struct answer_item *item)
+static size_t mark_forwarded(struct response *resp, struct answer_item *item)
 {
-    item->outside = item->len;
-    item->is_ra = y->ra != 0;
+    item->forward_len = item->len;
+    item->is_ra = resp->ra != 0;
     return 0;
 }
 
 /* Handles a query that cannot be answered yet: fails over to remote clusters, or requests a template build. */
-__attribute__((noinline, cold)) static size_t answer_later(struct response *y, struct answer_item *item)
+__attribute__((noinline, cold)) static size_t defer_query(struct response *resp, struct answer_item *item)
 {
-    const struct question *q = y->q;
-    if (item->elsewhere != NULL) {
-        item->len = question_write(q, y->packet, item->cap); /* A CNAME may have overwritten OPT. */
-        return leave(y, item);
+    const struct parsed_query *q = resp->q;
+    if (item->failover != NULL) {
+        item->len = query_rebuild(q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
+        return mark_forwarded(resp, item);
     }
-    if (y->rq->round >= ANSWER_ROUNDS) {
-        reply_begin(y, item->cap);
-        fail(y, NULL, 0);
-        return reply_finish(y);
+    if (resp->rq->retries >= ANSWER_RETRIES_MAX) {
+        response_begin(resp, item->cap);
+        set_servfail(resp, NULL, 0);
+        return response_finish(resp);
     }
-    uint8_t region = y->world->regions != NULL ? reply_region(y->world->regions, item, y->q) : 0;
-    item->is_wanted = want_post(&y->reader->wants, q->exact, q->name_len, region);
-    item->again = question_write(q, y->packet, item->cap);
+    uint8_t region = resp->snapshot->regions != NULL ? response_region(resp->snapshot->regions, item, resp->q) : 0;
+    item->is_build_queued = build_queue_post(&resp->reader->build_queue, q->exact, q->name_len, region);
+    item->deferred_len = query_rebuild(q, resp->packet, item->cap);
     return 0;
 }
 
 /* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
-__attribute__((noinline)) static size_t answer_outside(struct response *y, struct answer_item *item)
+__attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp, struct answer_item *item)
 {
-    if (item->for_outside == OUTSIDE_IS_FORWARDED || world_is_of_cluster(y->world, y->q->exact, y->q->name_len))
-        return leave(y, item);
-    if (item->for_outside == OUTSIDE_IS_PROHIBITED)
-        refuse(y, DNS_REFUSED, ede_prohibited, sizeof(ede_prohibited));
+    if (item->out_of_zone == OUT_OF_ZONE_FORWARDED ||
+        snapshot_is_remote(resp->snapshot, resp->q->exact, resp->q->name_len))
+        return mark_forwarded(resp, item);
+    if (item->out_of_zone == OUT_OF_ZONE_PROHIBITED)
+        set_error(resp, DNS_REFUSED, ede_prohibited, sizeof(ede_prohibited));
     else
-        refuse(y, DNS_REFUSED, ede_not_ours, sizeof(ede_not_ours));
-    return reply_finish(y);
+        set_error(resp, DNS_REFUSED, ede_not_auth, sizeof(ede_not_auth));
+    return response_finish(resp);
 }
 
 /* Handles a reverse lookup. PTR names are built on demand, so the name may exist although it has no node. */
-__attribute__((noinline)) static size_t answer_address(struct response *y, struct answer_item *item)
+__attribute__((noinline)) static size_t answer_reverse(struct response *resp, struct answer_item *item)
 {
-    return reply_is_unasked(y, NULL) ? answer_later(y, item) : answer_outside(y, item);
+    return response_needs_build(resp, NULL) ? defer_query(resp, item) : answer_out_of_zone(resp, item);
 }
 
 /* Handles a query whose name is not in the name table. */
-static size_t answer_nobody(struct response *y, struct answer_item *item)
+static size_t answer_missing(struct response *resp, struct answer_item *item)
 {
-    const struct question *q = y->q;
-    const struct world_domain *d = world_domain_of(y->world, q->exact, q->name_len);
+    const struct parsed_query *q = resp->q;
+    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
     if (d == NULL)
-        return reverse_is_near(q->exact, q->name_len) ? answer_address(y, item) : answer_outside(y, item);
-    if (reply_is_unasked(y, d) || (y->world->has_failover && reply_nobody_goes_elsewhere(y, d)))
-        return answer_later(y, item);
-    y->flags = DNS_AA;
-    y->rcode = DNS_NXDOMAIN;
-    reply_put_negative(y, d, DNS_HEADER_LEN, q->name_len);
-    return reply_finish(y);
+        return reverse_is_arpa(q->exact, q->name_len) ? answer_reverse(resp, item) : answer_out_of_zone(resp, item);
+    if (response_needs_build(resp, d) || (resp->snapshot->has_failover && response_failover_missing(resp, d)))
+        return defer_query(resp, item);
+    resp->flags = DNS_AA;
+    resp->rcode = DNS_NXDOMAIN;
+    response_put_negative(resp, d, DNS_HEADER_LEN, q->name_len);
+    return response_finish(resp);
 }
 
-static size_t answer_name(struct response *y, const struct reply_set *from, struct answer_item *item)
+static size_t answer_name(struct response *resp, const struct selection *sel, struct answer_item *item)
 {
-    if (from->node == NULL)
-        return answer_nobody(y, item);
-    y->flags = DNS_AA;
-    answer_node(y, from);
-    return y->is_cold ? answer_later(y, item) : reply_finish(y);
+    if (sel->node == NULL)
+        return answer_missing(resp, item);
+    resp->flags = DNS_AA;
+    answer_node(resp, sel);
+    return resp->is_deferred ? defer_query(resp, item) : response_finish(resp);
 }
 
 /* Returns true for a well-formed, ordinary class IN query from a permitted client. */
-static bool asks_for_name(const struct question *q, bool is_refused)
+static bool is_name_lookup(const struct parsed_query *q, bool is_refused)
 {
-    bool is_odd = ((q->flags & DNS_OPCODE_MASK) | q->is_malformed | q->edns_version | is_refused | q->tsig_at) != 0;
-    return !is_odd && q->class == DNS_IN && q->type != DNS_AXFR && q->type != DNS_IXFR;
+    bool is_special = ((q->flags & DNS_OPCODE_MASK) | q->is_malformed | q->edns_version | is_refused | q->tsig_at) != 0;
+    return !is_special && q->class == DNS_IN && q->type != DNS_AXFR && q->type != DNS_IXFR;
 }
 
 /* ── client verification and error responses ── */
 
 /* Returns true if a valid server cookie proves that the source address is not spoofed. */
-static bool is_known(const struct answer_item *item, const struct question *q)
+static bool has_valid_cookie(const struct answer_item *item, const struct parsed_query *q)
 {
-    return (q->extras & QUESTION_COOKIE) != 0 && q->cookie_len == COOKIE_LEN &&
-           cookie_is_valid(&item->client, q->cookie);
+    return (q->extras & QUERY_COOKIE) != 0 && q->cookie_len == COOKIE_LEN && cookie_is_valid(&item->client, q->cookie);
 }
 
 /* Writes the minimal response to a rate-limited query. A genuine client retries with the cookie or over TCP. */
-__attribute__((cold, noinline)) static size_t answer_shortly(struct response *y)
+__attribute__((cold, noinline)) static size_t answer_limited(struct response *resp)
 {
-    if (has_cookie(y))
-        y->rcode = DNS_BADCOOKIE;
+    if (has_cookie(resp))
+        resp->rcode = DNS_BADCOOKIE;
     else
-        y->flags = DNS_TC;
-    return reply_finish(y);
+        resp->flags = DNS_TC;
+    return response_finish(resp);
 }
 
 /* Handles everything but ordinary name lookups: errors, TSIG, cookie-only queries and class CH. */
-__attribute__((cold, noinline)) static size_t answer_odd(struct response *y)
+__attribute__((cold, noinline)) static size_t answer_special(struct response *resp)
 {
-    const struct question *q = y->q;
+    const struct parsed_query *q = resp->q;
     if ((q->flags & DNS_OPCODE_MASK) != 0)
-        y->rcode = DNS_NOTIMP;
+        resp->rcode = DNS_NOTIMP;
     else if (q->is_malformed)
-        y->rcode = DNS_FORMERR;
+        resp->rcode = DNS_FORMERR;
     else if (q->edns_version != 0)
-        y->rcode = DNS_BADVERS;
-    else if (y->item->is_refused)
-        refuse(y, DNS_REFUSED, ede_prohibited, sizeof(ede_prohibited));
+        resp->rcode = DNS_BADVERS;
+    else if (resp->item->is_refused)
+        set_error(resp, DNS_REFUSED, ede_prohibited, sizeof(ede_prohibited));
     else if (q->tsig_at != 0)
-        return answer_tsig(y);
+        return answer_tsig(resp);
     else if (q->end == 0)
-        y->rcode = q->cookie_len == COOKIE_CLIENT_LEN || is_known(y->item, q) ? DNS_NOERROR : DNS_BADCOOKIE;
+        resp->rcode =
+            q->cookie_len == COOKIE_CLIENT_LEN || has_valid_cookie(resp->item, q) ? DNS_NOERROR : DNS_BADCOOKIE;
     else if (q->class == DNS_CH)
-        answer_chaos(y);
+        answer_chaos(resp);
     else
-        y->rcode = DNS_REFUSED;
-    return reply_finish(y);
+        resp->rcode = DNS_REFUSED;
+    return response_finish(resp);
 }
 
 /* Responds with SERVFAIL while the registry is still loading, because a negative response could be wrong. */
-__attribute__((cold, noinline)) static size_t answer_early(struct response *y)
+__attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp)
 {
-    fail(y, ede_not_ready, sizeof(ede_not_ready));
-    return reply_finish(y);
+    set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
+    return response_finish(resp);
 }
 
 /* ── counters: updated once per batch, except for the per-type counters ── */
 
 struct tally {
     uint32_t rcode[DNS_BADCOOKIE + 1];
-    uint32_t nodata, truncated, dropped, cold, outside;
+    uint32_t nodata, truncated, dropped, cache_misses, forwarded;
 };
 
-static void tally_reply(struct tally *t, const struct response *y)
+static void tally_response(struct tally *t, const struct response *resp)
 {
-    t->rcode[y->rcode]++;
-    t->nodata += y->rcode == DNS_NOERROR && y->n_answers == 0 && (y->flags & DNS_TC) == 0;
-    t->truncated += (y->flags & DNS_TC) != 0;
+    t->rcode[resp->rcode]++;
+    t->nodata += resp->rcode == DNS_NOERROR && resp->n_answers == 0 && (resp->flags & DNS_TC) == 0;
+    t->truncated += (resp->flags & DNS_TC) != 0;
 }
 
 static void count_batch(struct answer_counters *c, const struct tally *t, uint32_t n)
 {
-    n -= t->cold + t->outside;
-    counter_add(&c->cold, t->cold);
+    n -= t->cache_misses + t->forwarded;
+    counter_add(&c->cache_misses, t->cache_misses);
     counter_add(&c->queries, n);
     counter_add(&c->noerror, t->rcode[DNS_NOERROR] - t->nodata);
     counter_add(&c->nodata, t->nodata);
@@ -358,19 +360,19 @@ static void count_batch(struct answer_counters *c, const struct tally *t, uint32
 
 /* ── batch processing steps ── */
 
-enum pending_kind { PENDING_SILENT, PENDING_ODD, PENDING_NAME, PENDING_LIMITED, PENDING_EARLY };
+enum pending_kind { PENDING_DROP, PENDING_SPECIAL, PENDING_NAME, PENDING_LIMITED, PENDING_NOT_READY };
 
 struct pending {
     enum pending_kind kind;
     uint64_t hash;
-    struct reply_set from;
-    struct question q;
+    struct selection sel;
+    struct parsed_query q;
 };
 
 struct answer_batch {
     struct answer_reader *reader;
     const struct answer_request *rq;
-    const struct world *world;
+    const struct snapshot *snapshot;
     uint64_t lease_ms;
     uint16_t ra;               /* DNS_RA if every response must have the RA flag, otherwise 0. */
     _Atomic uint64_t *by_type; /* The per-type query counters of this batch's transport. */
@@ -383,9 +385,9 @@ struct answer_batch {
 __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, const struct answer_item *item,
                                                  struct pending *p)
 {
-    if (is_known(item, &p->q))
+    if (has_valid_cookie(item, &p->q))
         return false;
-    if (limiter_permits(b->rq->limiter, item->client.address, item->client.len, b->rq->now_ms))
+    if (rrl_permits(b->rq->rrl, item->client.address, item->client.len, b->rq->now_ms))
         return false;
     counter_add(&b->reader->counters.limited, 1);
     if (p->q.end != 0) /* Without a question section, the normal response is minimal already. */
@@ -394,168 +396,168 @@ __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, c
 }
 
 /* Accepts EDNS Client Subnet only from trusted resolvers. A malformed option from one of them causes FORMERR. */
-__attribute__((noinline)) static void judge_subnet(const struct world *w, const struct answer_item *item,
-                                                   struct question *q)
+__attribute__((noinline)) static void check_subnet(const struct snapshot *snap, const struct answer_item *item,
+                                                   struct parsed_query *q)
 {
-    bool is_believed =
-        w != NULL && w->regions != NULL && regions_believe(w->regions, item->client.address, item->client.len);
-    if (is_believed && question_subnet_is_sound(q))
+    bool is_trusted = snap != NULL && snap->regions != NULL &&
+                      regions_is_trusted(snap->regions, item->client.address, item->client.len);
+    if (is_trusted && query_subnet_is_valid(q))
         return;
-    q->is_malformed |= is_believed;
-    q->extras &= (uint8_t)~QUESTION_SUBNET;
+    q->is_malformed |= is_trusted;
+    q->extras &= (uint8_t)~QUERY_SUBNET;
 }
 
-static void read_question(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
+static void parse_item(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
 {
-    p->kind = PENDING_SILENT;
+    p->kind = PENDING_DROP;
     if (item->len < DNS_HEADER_LEN || (item->packet[2] & (DNS_QR >> 8)) != 0)
         return;
-    p->kind = PENDING_ODD;
-    question_read(&p->q, item->packet, item->len, item->cap);
+    p->kind = PENDING_SPECIAL;
+    query_parse(&p->q, item->packet, item->len, item->cap);
     if (p->q.extras != 0 && item->client.cookies == NULL)
-        p->q.extras &= (uint8_t)~QUESTION_COOKIE;
-    if ((p->q.extras & QUESTION_SUBNET) != 0)
-        judge_subnet(b->world, item, &p->q);
-    if (item->is_stranger && is_limited(b, item, p))
+        p->q.extras &= (uint8_t)~QUERY_COOKIE;
+    if ((p->q.extras & QUERY_SUBNET) != 0)
+        check_subnet(b->snapshot, item, &p->q);
+    if (item->is_unverified && is_limited(b, item, p))
         return;
-    if (!asks_for_name(&p->q, item->is_refused))
+    if (!is_name_lookup(&p->q, item->is_refused))
         return;
-    p->kind = b->world != NULL ? PENDING_NAME : PENDING_EARLY;
-    if (b->world == NULL)
+    p->kind = b->snapshot != NULL ? PENDING_NAME : PENDING_NOT_READY;
+    if (b->snapshot == NULL)
         return;
     p->hash = hash_padded(p->q.loose, p->q.name_len, key);
-    table_prefetch_slots(&b->world->table, p->hash);
+    table_prefetch_slots(&b->snapshot->table, p->hash);
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
-static bool is_ours(const struct world *w, const struct question *q)
+static bool is_local_name(const struct snapshot *snap, const struct parsed_query *q)
 {
-    return world_domain_of(w, q->exact, q->name_len) != NULL || reverse_is_near(q->exact, q->name_len);
+    return snapshot_domain_of(snap, q->exact, q->name_len) != NULL || reverse_is_arpa(q->exact, q->name_len);
 }
 
 /* Marks the batch's responses as stale (VIEW_STALE), or fails its queries for local names (VIEW_NONE). */
-__attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, enum answers_view view)
+__attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, enum answer_db_view view)
 {
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
         if (p->kind == PENDING_NAME && view == VIEW_STALE)
-            p->q.extras |= QUESTION_STALE;
-        else if (p->kind == PENDING_NAME && is_ours(b->world, &p->q))
-            p->kind = PENDING_EARLY;
+            p->q.extras |= QUERY_STALE;
+        else if (p->kind == PENDING_NAME && is_local_name(b->snapshot, &p->q))
+            p->kind = PENDING_NOT_READY;
     }
 }
 
 static void match_node(const struct answer_batch *b, struct pending *p)
 {
-    const struct question *q = &p->q;
-    if (p->from.node == NULL)
+    const struct parsed_query *q = &p->q;
+    if (p->sel.node == NULL)
         return;
-    if (!table_is_guess(p->from.node, q->loose, q->exact, q->name_len))
-        p->from.node = table_find(&b->world->table, p->hash, q->loose, q->exact, q->name_len);
-    if (p->from.node != NULL)
-        reply_open(b->reader, &p->from);
+    if (!table_guess_matches(p->sel.node, q->loose, q->exact, q->name_len))
+        p->sel.node = table_find(&b->snapshot->table, p->hash, q->loose, q->exact, q->name_len);
+    if (p->sel.node != NULL)
+        response_use_node(b->reader, &p->sel);
 }
 
 /* For names with regional answers, switches each query to the template for its client's region. */
 __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
 {
-    struct reply_set *entered[ANSWER_BATCH];
+    struct selection *entered[ANSWER_BATCH];
     size_t n = 0;
-    const struct reply_regions x = {b->reader, b->world->regions, b->rq->round};
+    const struct response_regions x = {b->reader, b->snapshot->regions, b->rq->retries};
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
-        if (p->kind == PENDING_NAME && p->from.node != NULL && reply_enter_region(&x, &b->items[i], &p->q, &p->from))
-            entered[n++] = &p->from;
+        if (p->kind == PENDING_NAME && p->sel.node != NULL && response_use_region(&x, &b->items[i], &p->q, &p->sel))
+            entered[n++] = &p->sel;
     }
     for (size_t i = 0; i < n; i++)
-        reply_spill(b->reader, entered[i]);
+        response_spill_over(b->reader, entered[i]);
 }
 
-static void choose_set(struct answer_batch *b, size_t i)
+static void select_rrset(struct answer_batch *b, size_t i)
 {
     if (i >= b->n)
         return;
     struct pending *p = &b->pending[i];
-    if (p->kind == PENDING_NAME && p->from.node != NULL)
-        reply_choose(b->reader, &p->from, p->q.type);
+    if (p->kind == PENDING_NAME && p->sel.node != NULL)
+        response_select(b->reader, &p->sel, p->q.type);
 }
 
-static void write_answer(struct answer_batch *b, struct tally *t, size_t i)
+static void write_response(struct answer_batch *b, struct tally *t, size_t i)
 {
     struct answer_item *item = &b->items[i];
     struct pending *p = &b->pending[i];
-    if (p->kind == PENDING_SILENT) {
+    if (p->kind == PENDING_DROP) {
         t->dropped++;
         item->len = 0;
         return;
     }
-    struct response y; /* Set field by field: zeroing the struct costs more than writing the DNS header. */
-    y.reader = b->reader;
-    y.rq = b->rq;
-    y.world = b->world;
-    y.q = &p->q;
-    y.item = item;
-    y.lease_ms = b->lease_ms;
-    y.packet = item->packet;
-    y.ra = b->ra | (item->for_outside & DNS_RA);
-    reply_begin(&y, item->cap);
-    item->len = p->kind == PENDING_NAME    ? answer_name(&y, &p->from, item)
-                : p->kind == PENDING_ODD   ? answer_odd(&y)
-                : p->kind == PENDING_EARLY ? answer_early(&y)
-                                           : answer_shortly(&y);
+    struct response resp; /* Set field by field: zeroing the struct costs more than writing the DNS header. */
+    resp.reader = b->reader;
+    resp.rq = b->rq;
+    resp.snapshot = b->snapshot;
+    resp.q = &p->q;
+    resp.item = item;
+    resp.lease_ms = b->lease_ms;
+    resp.packet = item->packet;
+    resp.ra = b->ra | (item->out_of_zone & DNS_RA);
+    response_begin(&resp, item->cap);
+    item->len = p->kind == PENDING_NAME        ? answer_name(&resp, &p->sel, item)
+                : p->kind == PENDING_SPECIAL   ? answer_special(&resp)
+                : p->kind == PENDING_NOT_READY ? answer_not_ready(&resp)
+                                               : answer_limited(&resp);
     if (item->len != 0) {
-        tally_reply(t, &y);
+        tally_response(t, &resp);
         counter_add(&b->by_type[p->q.type < ANSWER_TYPES ? p->q.type : 0], 1);
-    } else if (item->outside != 0) {
-        t->outside++;
+    } else if (item->forward_len != 0) {
+        t->forwarded++;
     } else {
-        t->cold++;
+        t->cache_misses++;
     }
 }
 
 uint32_t answer_reader_posted(const struct answer_reader *r)
 {
-    return atomic_load_explicit(&r->wants.posted, memory_order_relaxed);
+    return atomic_load_explicit(&r->build_queue.posted, memory_order_relaxed);
 }
 
-uint32_t answer_reader_served(const struct answer_reader *r)
+uint32_t answer_reader_completed(const struct answer_reader *r)
 {
-    return atomic_load_explicit(&r->wants.served, memory_order_acquire);
+    return atomic_load_explicit(&r->build_queue.completed, memory_order_acquire);
 }
 
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n)
 {
     must(n <= ANSWER_BATCH);
-    const uint64_t key = r->answers->key; /* A local copy lets the compiler hoist the hash setup out of the loop. */
-    uint64_t lag_ms = atomic_load_explicit(&r->answers->lease_lag_ms, memory_order_relaxed);
+    const uint64_t key = r->db->key; /* A local copy lets the compiler hoist the hash setup out of the loop. */
+    uint64_t lag_ms = atomic_load_explicit(&r->db->lease_lag_ms, memory_order_relaxed);
     struct answer_batch b;
     b.reader = r;
     b.rq = rq;
-    enum answers_view view = atomic_load_explicit(&r->answers->view, memory_order_relaxed);
-    b.world = atomic_load_explicit(&r->answers->world, memory_order_acquire);
+    enum answer_db_view view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
+    b.snapshot = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
     b.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
-    b.ra = b.world != NULL && atomic_load_explicit(&b.world->is_ra_always, memory_order_relaxed) ? DNS_RA : 0;
+    b.ra = b.snapshot != NULL && atomic_load_explicit(&b.snapshot->is_ra_always, memory_order_relaxed) ? DNS_RA : 0;
     b.by_type = r->counters.by_type[rq->is_tcp];
     b.items = items;
     b.n = n;
     for (size_t i = 0; i < n; i++)
-        read_question(&b, &items[i], &b.pending[i], key);
+        parse_item(&b, &items[i], &b.pending[i], key);
     if (view != VIEW_CURRENT)
         apply_view(&b, view);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
-            b.pending[i].from.node = table_guess(&b.world->table, b.pending[i].hash);
+            b.pending[i].sel.node = table_guess(&b.snapshot->table, b.pending[i].hash);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
             match_node(&b, &b.pending[i]);
-    if (b.world != NULL && b.world->regions != NULL)
+    if (b.snapshot != NULL && b.snapshot->regions != NULL)
         enter_regions(&b);
-    for (size_t i = 0; i < AHEAD; i++)
-        choose_set(&b, i);
+    for (size_t i = 0; i < PREFETCH_AHEAD; i++)
+        select_rrset(&b, i);
     struct tally t = {0};
     for (size_t i = 0; i < n; i++) {
-        choose_set(&b, i + AHEAD);
-        write_answer(&b, &t, i);
+        select_rrset(&b, i + PREFETCH_AHEAD);
+        write_response(&b, &t, i);
     }
     count_batch(&r->counters, &t, (uint32_t)n);
 }

@@ -19,16 +19,16 @@
 struct answer_request {
     uint64_t now_ms; /* Monotonic time, read once per batch. */
     bool is_tcp;
-    uint8_t round;           /* Earlier cache misses of these queries. After ANSWER_RETRIES_MAX, a miss is SERVFAIL. */
-    uint16_t tcp_keepalive;  /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
-    struct limiter *limiter; /* Response rate limiter; may be NULL if no item has is_unverified set. */
+    uint8_t retries;        /* Earlier cache misses of these queries. After ANSWER_RETRIES_MAX, a miss is SERVFAIL. */
+    uint16_t tcp_keepalive; /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
+    struct rrl *rrl;        /* Response rate limiter; may be NULL if no item has is_unverified set. */
 };
 
 /* How a client's out-of-zone queries are handled. */
-enum answer_outside {
-    OUTSIDE_IS_REFUSED,
-    OUTSIDE_IS_PROHIBITED,         /* This client may not use forwarding: REFUSED with EDE 18. */
-    OUTSIDE_IS_FORWARDED = DNS_RA, /* Equals the RA flag, which all responses to this client carry. */
+enum answer_out_of_zone {
+    OUT_OF_ZONE_REFUSED,
+    OUT_OF_ZONE_PROHIBITED,         /* This client may not use forwarding: REFUSED with EDE 18. */
+    OUT_OF_ZONE_FORWARDED = DNS_RA, /* Equals the RA flag, which all responses to this client carry. */
 };
 
 struct answer_item {
@@ -39,33 +39,33 @@ struct answer_item {
     size_t cap;
     bool is_refused; /* The ACL denies this client: respond with REFUSED and EDE 18. */
     /* The client is rate limited unless it has a valid cookie. Over the limit it gets a BADCOOKIE or TC response. */
-    bool is_stranger;
+    bool is_unverified;
     struct cookie_client client; /* The client's address, used for cookies and to find its region. */
     /* Output; initialise to 0. Nonzero after a cache miss: `len` is 0 and `packet` holds a reduced query of this length
      * (the question, and OPT with only the client's cookie and subnet). Retry it when answer_reader_completed reaches
      * the current value of answer_reader_posted. */
-    size_t again;
-    bool is_wanted;      /* Output after a cache miss: false if the queue had no room for the build request. */
-    uint8_t for_outside; /* The enum answer_out_of_zone that applies to this client. */
+    size_t deferred_len;
+    bool is_build_queued; /* Output after a cache miss: false if the queue had no room for the build request. */
+    uint8_t out_of_zone;  /* The enum answer_out_of_zone that applies to this client. */
     /* Output; initialise to 0. Nonzero if the query must be forwarded: `len` is 0 and `packet` holds a query of this
      * length, either as received or, if `failover` is set, reduced as for deferred_len. */
-    size_t outside;
+    size_t forward_len;
     bool is_ra; /* Output with forward_len: set RA in the response to the forwarded query. */
     /* Output with forward_len; initialise to NULL. Set if the name is local and remote clusters are to be queried for
      * it. Points to an unaligned struct failover_list, which is valid until the reader goes offline. */
-    const void *elsewhere;
+    const void *failover;
 };
 
-#define ANSWER_ROUNDS    3
-#define ANSWER_AGAIN_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX)
+#define ANSWER_RETRIES_MAX  3
+#define ANSWER_DEFERRED_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX)
 
 /* Return how many build requests this reader has posted, and how many are completed. Both counters wrap. */
 uint32_t answer_reader_posted(const struct answer_reader *r);
-uint32_t answer_reader_served(const struct answer_reader *r);
+uint32_t answer_reader_completed(const struct answer_reader *r);
 /* Returns true if the `completed` counter has reached request_seq, allowing for wraparound. */
-static inline bool answer_is_served(uint32_t wanted, uint32_t served)
+static inline bool answer_is_built(uint32_t request_seq, uint32_t completed)
 {
-    return (int32_t)(served - wanted) >= 0;
+    return (int32_t)(completed - request_seq) >= 0;
 }
 
 /* Answers n <= ANSWER_BATCH queries on the reader's thread. Batching overlaps the memory latency of the lookups. */

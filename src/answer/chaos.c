@@ -15,7 +15,7 @@ static const struct chaos_name {
     {"\2id\6server", false},
 };
 
-static const struct chaos_name *chaos_find(const struct question *q)
+static const struct chaos_name *chaos_find(const struct parsed_query *q)
 {
     for (size_t i = 0; i < sizeof(chaos_names) / sizeof(chaos_names[0]); i++)
         if (q->name_len == strlen(chaos_names[i].wire) + 1 && memcmp(q->exact, chaos_names[i].wire, q->name_len) == 0)
@@ -23,19 +23,19 @@ static const struct chaos_name *chaos_find(const struct question *q)
     return NULL;
 }
 
-void answer_chaos(struct response *y)
+void answer_chaos(struct response *resp)
 {
-    const struct chaos_name *name = chaos_find(y->q);
-    bool is_text = y->q->type == DNS_TXT || y->q->type == DNS_ANY;
-    if (name == NULL || !is_text || y->world == NULL ||
-        !atomic_load_explicit(&y->world->has_chaos, memory_order_relaxed)) {
-        y->rcode = DNS_REFUSED;
+    const struct chaos_name *name = chaos_find(resp->q);
+    bool is_text = resp->q->type == DNS_TXT || resp->q->type == DNS_ANY;
+    if (name == NULL || !is_text || resp->snapshot == NULL ||
+        !atomic_load_explicit(&resp->snapshot->has_chaos, memory_order_relaxed)) {
+        resp->rcode = DNS_REFUSED;
         return;
     }
-    const char *text = name->is_version ? y->world->version : y->world->server_id;
+    const char *text = name->is_version ? resp->snapshot->version : resp->snapshot->server_id;
     uint8_t rdata[1 + CHAOS_TEXT_MAX];
     size_t len = strnlen(text, CHAOS_TEXT_MAX);
     rdata[0] = (uint8_t)len;
     memcpy(rdata + 1, text, len);
-    reply_put_record(y, BODY_OWNER, DNS_TXT, DNS_CH, 0, rdata, (uint16_t)(len + 1));
+    response_put_record(resp, TEMPLATE_OWNER, DNS_TXT, DNS_CH, 0, rdata, (uint16_t)(len + 1));
 }

@@ -50,15 +50,15 @@ static const struct metric rows[] = {
     {"truncated", "rollcall_dns_truncated_total", "Responses with the TC flag set.", AT(sum.truncated)},
     {"dropped", NULL, "Messages dropped without a response.", AT(sum.dropped)},
     {"cache_misses", "rollcall_dns_cache_misses_total", "Cache misses: the response had to be built first.",
-     AT(sum.cold)},
+     AT(sum.cache_misses)},
 };
 const struct metric_table answer_metrics = METRIC_TABLE(INFO_DNS, rows);
 
-void answers_collect(struct answers *a, unsigned n_workers, struct metric_sink *sink)
+void answer_db_collect(struct answer_db *db, unsigned n_workers, struct metric_sink *sink)
 {
     struct answer_values v = {.all_noerror = 0};
     for (unsigned i = 0; i < n_workers; i++)
-        counters_accumulate(&v.sum, answer_reader_counters(answers_reader(a, i)), sizeof(v.sum));
+        counters_accumulate(&v.sum, answer_reader_counters(answer_db_reader(db, i)), sizeof(v.sum));
     v.all_noerror = v.sum.noerror + v.sum.nodata;
     metrics_emit(sink, &answer_metrics, &v);
 }

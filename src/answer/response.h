@@ -10,10 +10,10 @@
 struct response {
     struct answer_reader *reader;
     const struct answer_request *rq;
-    const struct world *world;
-    struct question *q;
+    const struct snapshot *snapshot;
+    struct parsed_query *q;
     struct answer_item *item;
-    bool is_cold;      /* A cache miss or failover occurred, so no response is written now. */
+    bool is_deferred;  /* A cache miss or failover occurred, so no response is written now. */
     uint64_t lease_ms; /* Current time on the lease clock. */
     uint8_t *packet;
     uint8_t *at;    /* Write position of the next record. */
@@ -28,22 +28,22 @@ struct response {
 };
 
 /* Returns the number of bytes still available for records. */
-static inline size_t reply_room(const struct response *y)
+static inline size_t response_room(const struct response *resp)
 {
-    return (size_t)(y->end - y->at);
+    return (size_t)(resp->end - resp->at);
 }
 
 /* The result of a lookup: the node's RRset of the queried type (or its CNAME) and the record to put first. */
-struct reply_set {
-    const struct answer_node *node; /* NULL if the name is not in the table. */
-    const struct answer_body *body; /* Loaded once from the node; NULL for an empty non-terminal. */
-    uint32_t *positions;            /* This worker's rotation counters for the name, or NULL if it has none. */
-    const struct body_set *set;     /* The selected RRset, or NULL if none matches the query type. */
-    uint32_t turn;
+struct selection {
+    const struct answer_node *node;       /* NULL if the name is not in the table. */
+    const struct response_template *tmpl; /* Loaded once from the node; NULL for an empty non-terminal. */
+    uint32_t *positions;                  /* This worker's rotation counters for the name, or NULL if it has none. */
+    const struct template_set *set;       /* The selected RRset, or NULL if none matches the query type. */
+    uint32_t rotation_index;
     uint32_t first; /* Index in the first priority group of the record that starts the answer. */
 };
 
-#define BODY_LINES 4 /* Cache lines that cover the header, RRsets and groups of most templates. */
+#define TEMPLATE_LINES 4 /* Cache lines that cover the header, RRsets and groups of most templates. */
 
 /* Prefetches `n` cache lines; invalid addresses are harmless. Always inlined, because gcc considers a function that
  * only prefetches to have no effect and removes calls to it. */
@@ -54,53 +54,54 @@ __attribute__((always_inline)) static inline void prefetch_lines(const void *at,
 }
 
 /* Selects a template and the rotation counters with the given id, and prefetches both. */
-static inline void reply_enter(const struct answer_reader *r, struct reply_set *from, const struct answer_body *b,
-                               uint32_t rotation)
+static inline void response_use_template(const struct answer_reader *r, struct selection *sel,
+                                         const struct response_template *t, uint32_t rotation)
 {
-    from->body = b;
-    from->positions = rotation != 0 ? r->chunks[rotation / ROTATION_CHUNK][rotation % ROTATION_CHUNK] : NULL;
-    prefetch_lines(b, BODY_LINES);
-    __builtin_prefetch(from->positions, 1);
+    sel->tmpl = t;
+    sel->positions = rotation != 0 ? r->chunks[rotation / ROTATION_CHUNK][rotation % ROTATION_CHUNK] : NULL;
+    prefetch_lines(t, TEMPLATE_LINES);
+    __builtin_prefetch(sel->positions, 1);
 }
 
 /* Selects and prefetches the template and the rotation counters of sel->node. */
-static inline void reply_open(const struct answer_reader *r, struct reply_set *from)
+static inline void response_use_node(const struct answer_reader *r, struct selection *sel)
 {
-    reply_enter(r, from, node_body(from->node), atomic_load_explicit(&from->node->rotation, memory_order_acquire));
+    response_use_template(r, sel, node_template(sel->node),
+                          atomic_load_explicit(&sel->node->rotation, memory_order_acquire));
 }
 /* Selects the RRset for `type` in the template, advances its rotation and prefetches its records. */
-void reply_choose(struct answer_reader *r, struct reply_set *from, uint16_t type);
+void response_select(struct answer_reader *r, struct selection *sel, uint16_t type);
 /* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
  * compression pointer to the owner name. */
-void reply_put_set(struct response *y, const struct reply_set *from, uint16_t owner);
+void response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
 /* Writes the domain's SOA for a NODATA or NXDOMAIN response. `name_at` and `name_len` locate the denied name in the
  * packet. */
-void reply_put_negative(struct response *y, const struct world_domain *d, size_t name_at, size_t name_len);
+void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t name_at, size_t name_len);
 /* Writes one answer record, or sets TC if it does not fit. `owner` is a compression pointer. */
-void reply_put_record(struct response *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
-                      const void *rdata, uint16_t len);
+void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
+                         const void *rdata, uint16_t len);
 
 /* Test whether a queried name without a template may still exist: as an instance name, as the PTR name of an instance's
  * address, or (response_needs_build) as either. `d` is the name's domain, or NULL if it is out of zone. */
-bool reply_has_in_roster(const struct response *y);
-bool reply_has_at_address(const struct response *y);
-static inline bool reply_is_unasked(const struct response *y, const struct world_domain *d)
+bool response_may_be_id(const struct response *resp);
+bool response_may_be_ptr(const struct response *resp);
+static inline bool response_needs_build(const struct response *resp, const struct snapshot_domain *d)
 {
-    const struct question *q = y->q;
-    if (y->rq->round != 0)
+    const struct parsed_query *q = resp->q;
+    if (resp->rq->retries != 0)
         return false; /* A build was already attempted, so the name does not exist. */
-    if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && reply_has_in_roster(y))
+    if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && response_may_be_id(resp))
         return true;
-    return (d == NULL || d->is_reverse) && reply_has_at_address(y);
+    return (d == NULL || d->is_reverse) && response_may_be_ptr(resp);
 }
 /* Marks an eligible query for failover to the clusters listed in its name's template. Returns true if it did. */
-bool reply_goes_elsewhere(struct response *y, const struct answer_body *body);
+bool response_try_failover(struct response *resp, const struct response_template *tmpl);
 /* Like response_try_failover, for a name that does not exist in `d`. Also returns true if the query must be deferred
  * because the template of the name's service is not built yet. */
-bool reply_nobody_goes_elsewhere(struct response *y, const struct world_domain *d);
+bool response_failover_missing(struct response *resp, const struct snapshot_domain *d);
 /* Writes the records for an existing name after response_select, following CNAMEs. */
-void answer_node(struct response *y, const struct reply_set *from);
+void answer_node(struct response *resp, const struct selection *sel);
 /* Answers a class CH query, or sets REFUSED. */
-void answer_chaos(struct response *y);
+void answer_chaos(struct response *resp);
 
 #endif

@@ -5,42 +5,43 @@
 
 #include "answer/response.h"
 
-struct reply_regions {
+struct response_regions {
     struct answer_reader *reader;
     const struct regions *regions; /* The snapshot's region map; never NULL. */
-    uint8_t round;
+    uint8_t retries;
 };
 
 /* Returns the region of the query's EDNS Client Subnet, and sets the scope prefix length for the response. */
-uint8_t reply_region_of_subnet(const struct regions *r, struct question *q);
+uint8_t response_region_of_subnet(const struct regions *r, struct parsed_query *q);
 
 /* Returns the client's region, by Client Subnet or source address. Defaults to this server's region. */
-static inline uint8_t reply_region(const struct regions *r, const struct answer_item *item, struct question *q)
+static inline uint8_t response_region(const struct regions *r, const struct answer_item *item, struct parsed_query *q)
 {
-    bool has_subnet = (q->extras & QUESTION_SUBNET) != 0 && q->subnet[SUBNET_SOURCE_AT] != 0;
-    uint8_t region = has_subnet ? reply_region_of_subnet(r, q) : regions_at(r, item->client.address, item->client.len);
-    return region != 0 ? region : r->own;
+    bool has_subnet = (q->extras & QUERY_SUBNET) != 0 && q->subnet[SUBNET_SOURCE_AT] != 0;
+    uint8_t region =
+        has_subnet ? response_region_of_subnet(r, q) : regions_at(r, item->client.address, item->client.len);
+    return region != 0 ? region : r->local;
 }
 
 /* Selects and prefetches the client region's template. If it returns true, call response_spill_over next. */
-static inline bool reply_enter_region(const struct reply_regions *x, const struct answer_item *item, struct question *q,
-                                      struct reply_set *from)
+static inline bool response_use_region(const struct response_regions *x, const struct answer_item *item,
+                                       struct parsed_query *q, struct selection *sel)
 {
-    if (from->body == NULL || from->body->n_others == 0)
+    if (sel->tmpl == NULL || sel->tmpl->n_variants == 0)
         return false;
-    uint8_t region = reply_region(x->regions, item, q);
-    const struct body_other *other = &body_others(from->body)[region];
+    uint8_t region = response_region(x->regions, item, q);
+    const struct template_variant *variant = &template_variants(sel->tmpl)[region];
     if (region == 0)
         return false;
-    body_use(&other->is_used);
-    if (other->body != NULL)
-        reply_enter(x->reader, from, other->body, other->rotation);
-    else if (x->round < ANSWER_ROUNDS) /* Once the retries are used up, serve the non-regional template. */
-        from->body = &body_cold;
-    return other->is_spread;
+    template_mark_used(&variant->is_used);
+    if (variant->tmpl != NULL)
+        response_use_template(x->reader, sel, variant->tmpl, variant->rotation);
+    else if (x->retries < ANSWER_RETRIES_MAX) /* Once the retries are used up, serve the non-regional template. */
+        sel->tmpl = &template_uncached;
+    return variant->is_spillover;
 }
 
 /* Picks one region's template at random, in proportion to the spillover shares, and prefetches it. */
-void reply_spill(struct answer_reader *r, struct reply_set *from);
+void response_spill_over(struct answer_reader *r, struct selection *sel);
 
 #endif

@@ -10,46 +10,46 @@
 
 #include "base/hash.h"
 
-#define ROWS     4096 /* 256 KB in total; pages are touched only when used. */
-#define PLACES   4
-#define SECOND   UINT64_C(1000000000) /* In nanoseconds. */
-#define MS       UINT64_C(1000000)
-#define TELL_MS  1000
-#define OVER_MS  60000
-#define V4_BYTES 3 /* Leading address bytes that identify a network. */
-#define V6_BYTES 7
+#define ROWS      4096 /* 256 KB in total; pages are touched only when used. */
+#define WAYS      4
+#define SECOND    UINT64_C(1000000000) /* In nanoseconds. */
+#define MS        UINT64_C(1000000)
+#define UPDATE_MS 1000
+#define QUIET_MS  60000
+#define V4_BYTES  3 /* Leading address bytes that identify a network. */
+#define V6_BYTES  7
 
 struct rrl_bucket {
     uint64_t network;
-    uint64_t paid; /* Time at which the token bucket is full again. */
+    uint64_t full_ns; /* Time at which the token bucket is full again. */
 };
 
-struct limiter {
-    uint64_t key, cost; /* cost_ns is the time to regain the token for one response. */
-    struct limited_networks *limited;
-    struct rrl_bucket rows[ROWS][PLACES];
+struct rrl {
+    uint64_t key, cost_ns; /* cost_ns is the time to regain the token for one response. */
+    struct rrl_networks *limited;
+    struct rrl_bucket rows[ROWS][WAYS];
 };
 
-int limiter_new(uint64_t key, struct limited_networks *limited, struct limiter **out)
+int rrl_new(uint64_t key, struct rrl_networks *limited, struct rrl **out)
 {
-    struct limiter *l = calloc(1, sizeof(*l));
+    struct rrl *l = calloc(1, sizeof(*l));
     if (l == NULL)
         return ERR_NOMEM;
     l->key = key;
-    l->cost = SECOND;
+    l->cost_ns = SECOND;
     l->limited = limited;
     *out = l;
     return 0;
 }
 
-void limiter_free(struct limiter *l)
+void rrl_free(struct rrl *l)
 {
     free(l);
 }
 
-void limiter_set_rate(struct limiter *l, uint32_t rate)
+void rrl_set_rate(struct rrl *l, uint32_t rate)
 {
-    l->cost = SECOND / rate;
+    l->cost_ns = SECOND / rate;
 }
 
 /* ── network encoding: the prefix in the high bytes, its length in bytes in the lowest byte ── */
@@ -63,76 +63,76 @@ static uint64_t network_of(const uint8_t *address, size_t len)
     return network;
 }
 
-char *limited_network_text(uint64_t network, char out[LIMITED_TEXT_MAX])
+char *rrl_network_text(uint64_t network, char out[RRL_TEXT_MAX])
 {
     unsigned high = (unsigned)(network >> 32), low = (unsigned)network;
     if ((network & 0xff) == V4_BYTES)
-        snprintf(out, LIMITED_TEXT_MAX, "%u.%u.%u.0/24", high >> 24, high >> 16 & 0xff, high >> 8 & 0xff);
+        snprintf(out, RRL_TEXT_MAX, "%u.%u.%u.0/24", high >> 24, high >> 16 & 0xff, high >> 8 & 0xff);
     else
-        snprintf(out, LIMITED_TEXT_MAX, "%x:%x:%x:%x::/56", high >> 16, high & 0xffff, low >> 16, low & 0xff00);
+        snprintf(out, RRL_TEXT_MAX, "%x:%x:%x:%x::/56", high >> 16, high & 0xffff, low >> 16, low & 0xff00);
     return out;
 }
 
 /* ── tracking of limited networks ── */
 
 /* Records a limited network for logging. Concurrent workers race for the first free entry, and only one wins. */
-static void note(struct limited_networks *l, uint64_t network, uint64_t now_ms)
+static void record_limited(struct rrl_networks *l, uint64_t network, uint64_t now_ms)
 {
-    size_t free_at = LIMITED_MAX;
-    for (size_t i = 0; i < LIMITED_MAX; i++) {
-        uint64_t other = atomic_load_explicit(&l->at[i].network, memory_order_relaxed);
+    size_t free_at = RRL_NETWORKS_MAX;
+    for (size_t i = 0; i < RRL_NETWORKS_MAX; i++) {
+        uint64_t other = atomic_load_explicit(&l->entries[i].network, memory_order_relaxed);
         if (other == network) {
-            if (now_ms - atomic_load_explicit(&l->at[i].last_ms, memory_order_relaxed) >= TELL_MS)
-                atomic_store_explicit(&l->at[i].last_ms, now_ms, memory_order_relaxed);
+            if (now_ms - atomic_load_explicit(&l->entries[i].last_ms, memory_order_relaxed) >= UPDATE_MS)
+                atomic_store_explicit(&l->entries[i].last_ms, now_ms, memory_order_relaxed);
             return;
         }
-        if (other == 0 && free_at == LIMITED_MAX)
+        if (other == 0 && free_at == RRL_NETWORKS_MAX)
             free_at = i;
     }
-    if (free_at < LIMITED_MAX) {
-        uint64_t nobody = 0;
-        atomic_store_explicit(&l->at[free_at].last_ms, now_ms, memory_order_relaxed);
-        atomic_compare_exchange_strong(&l->at[free_at].network, &nobody, network);
+    if (free_at < RRL_NETWORKS_MAX) {
+        uint64_t empty = 0;
+        atomic_store_explicit(&l->entries[free_at].last_ms, now_ms, memory_order_relaxed);
+        atomic_compare_exchange_strong(&l->entries[free_at].network, &empty, network);
     }
 }
 
-void limited_review(struct limited_networks *l, uint64_t now_ms, void (*tell)(uint64_t network, bool is_limited))
+void rrl_report(struct rrl_networks *l, uint64_t now_ms, void (*report)(uint64_t network, bool is_limited))
 {
-    for (size_t i = 0; i < LIMITED_MAX; i++) {
-        uint64_t network = atomic_load_explicit(&l->at[i].network, memory_order_acquire);
-        uint64_t last_ms = atomic_load_explicit(&l->at[i].last_ms, memory_order_relaxed);
-        bool is_over = l->at[i].is_told && now_ms >= last_ms + OVER_MS;
-        if (network == 0 || (l->at[i].is_told && !is_over))
+    for (size_t i = 0; i < RRL_NETWORKS_MAX; i++) {
+        uint64_t network = atomic_load_explicit(&l->entries[i].network, memory_order_acquire);
+        uint64_t last_ms = atomic_load_explicit(&l->entries[i].last_ms, memory_order_relaxed);
+        bool has_ended = l->entries[i].is_reported && now_ms >= last_ms + QUIET_MS;
+        if (network == 0 || (l->entries[i].is_reported && !has_ended))
             continue;
-        l->at[i].is_told = !is_over;
-        tell(network, !is_over);
-        if (is_over)
-            atomic_store_explicit(&l->at[i].network, 0, memory_order_release);
+        l->entries[i].is_reported = !has_ended;
+        report(network, !has_ended);
+        if (has_ended)
+            atomic_store_explicit(&l->entries[i].network, 0, memory_order_release);
     }
 }
 
-static struct rrl_bucket *find(struct limiter *l, uint64_t network)
+static struct rrl_bucket *find(struct rrl *l, uint64_t network)
 {
-    struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *least = row;
-    for (size_t i = 0; i < PLACES; i++) {
+    struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *victim = row;
+    for (size_t i = 0; i < WAYS; i++) {
         if (row[i].network == network)
             return &row[i];
-        if (row[i].paid < least->paid)
-            least = &row[i];
+        if (row[i].full_ns < victim->full_ns)
+            victim = &row[i];
     }
-    *least = (struct rrl_bucket){.network = network};
-    return least;
+    *victim = (struct rrl_bucket){.network = network};
+    return victim;
 }
 
-bool limiter_permits(struct limiter *l, const uint8_t *address, size_t len, uint64_t now_ms)
+bool rrl_permits(struct rrl *l, const uint8_t *address, size_t len, uint64_t now_ms)
 {
     uint64_t network = network_of(address, len), now = now_ms * MS;
     struct rrl_bucket *p = find(l, network);
-    uint64_t paid = (p->paid > now ? p->paid : now) + l->cost;
-    if (paid <= now + SECOND) {
-        p->paid = paid;
+    uint64_t full_ns = (p->full_ns > now ? p->full_ns : now) + l->cost_ns;
+    if (full_ns <= now + SECOND) {
+        p->full_ns = full_ns;
         return true;
     }
-    note(l->limited, network, now_ms);
+    record_limited(l->limited, network, now_ms);
     return false;
 }

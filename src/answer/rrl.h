@@ -13,31 +13,31 @@
 
 #include "base/err.h"
 
-#define LIMITED_MAX      16 /* Maximum number of rate-limited networks tracked for logging. */
-#define LIMITED_TEXT_MAX 32 /* Buffer size for a string such as "2001:db8:ffff:ff00::/56". */
+#define RRL_NETWORKS_MAX 16 /* Maximum number of rate-limited networks tracked for logging. */
+#define RRL_TEXT_MAX     32 /* Buffer size for a string such as "2001:db8:ffff:ff00::/56". */
 
 /* The networks that are being rate limited. Initialise to zero. Workers update each entry about once a second. */
-struct limited_networks {
+struct rrl_networks {
     struct {
         _Atomic uint64_t network; /* The encoded network prefix, or 0 for a free entry. */
         _Atomic uint64_t last_ms; /* When a response to this network was last limited. */
-        bool is_told;             /* The start of limiting was reported. Private to rrl_report. */
-    } at[LIMITED_MAX];
+        bool is_reported;         /* The start of limiting was reported. Private to rrl_report. */
+    } entries[RRL_NETWORKS_MAX];
 };
 
 /* Calls `report` for networks that are newly limited, or have not been limited for a minute. One thread only. */
-void limited_review(struct limited_networks *l, uint64_t now_ms, void (*tell)(uint64_t network, bool is_limited));
+void rrl_report(struct rrl_networks *l, uint64_t now_ms, void (*report)(uint64_t network, bool is_limited));
 /* Formats an encoded network in CIDR notation. Returns `out`. */
-char *limited_network_text(uint64_t network, char out[LIMITED_TEXT_MAX]);
+char *rrl_network_text(uint64_t network, char out[RRL_TEXT_MAX]);
 
-struct limiter;
+struct rrl;
 
 /* Creates a limiter. The hash `key` must be unpredictable; `limited` is borrowed. Returns 0 or ERR_NOMEM. */
-int limiter_new(uint64_t key, struct limited_networks *limited, struct limiter **out) MUST_CHECK;
-void limiter_free(struct limiter *l); /* Accepts NULL. */
+int rrl_new(uint64_t key, struct rrl_networks *limited, struct rrl **out) MUST_CHECK;
+void rrl_free(struct rrl *l); /* Accepts NULL. */
 /* Sets the responses allowed per second and network, which is also the burst size. `rate` must not be 0. */
-void limiter_set_rate(struct limiter *l, uint32_t rate);
+void rrl_set_rate(struct rrl *l, uint32_t rate);
 /* Charges one response to the network of an address (4 or 16 bytes). Returns false if it is over the limit. */
-bool limiter_permits(struct limiter *l, const uint8_t *address, size_t len, uint64_t now_ms);
+bool rrl_permits(struct rrl *l, const uint8_t *address, size_t len, uint64_t now_ms);
 
 #endif

@@ -81,19 +81,19 @@ void buf_putc(struct buf *b, char c)
 
 void buf_printf(struct buf *b, const char *fmt, ...)
 {
-    va_list args, again;
+    va_list args, args_copy;
     va_start(args, fmt);
-    va_copy(again, args);
+    va_copy(args_copy, args);
     size_t room = b->data != NULL ? b->cap - b->len : 0;
     int n = vsnprintf(room != 0 ? (char *)b->data + b->len : NULL, room, fmt, args);
     if (n < 0) {
         b->failed = true;
     } else if (buf_reserve(b, (size_t)n) != NULL) {
         if ((size_t)n >= room)
-            vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, again);
+            vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, args_copy);
         b->len += (size_t)n;
     }
-    va_end(again);
+    va_end(args_copy);
     va_end(args);
 }
 
@@ -137,7 +137,7 @@ static const char *json_escape(uint8_t c, char out[8])
 }
 
 /* Returns the length of the leading run of ASCII that needs no escaping. This usually covers the whole string. */
-static size_t json_plain(const uint8_t *p, size_t len)
+static size_t json_plain_len(const uint8_t *p, size_t len)
 {
     size_t n = 0;
     while (n < len && p[n] >= 0x20 && p[n] < 0x7f && p[n] != '"' && p[n] != '\\')
@@ -151,7 +151,7 @@ void buf_json_string(struct buf *b, const char *s, size_t len)
     char hex[8];
     buf_putc(b, '"');
     for (size_t i = 0, n; i < len; i += n) {
-        n = json_plain(p + i, len - i);
+        n = json_plain_len(p + i, len - i);
         if (n > 0) {
             buf_append(b, p + i, n);
             continue;

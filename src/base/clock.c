@@ -48,8 +48,8 @@ uint64_t lease_clock_advance(struct lease_clock *c, uint64_t mono_ms)
 {
     if (mono_ms <= c->mono_ms)
         return c->now_ms;
-    uint64_t passed = mono_ms - c->mono_ms;
+    uint64_t elapsed = mono_ms - c->mono_ms;
     c->mono_ms = mono_ms;
-    c->now_ms += passed < LEASE_CLOCK_STEP_MS ? passed : LEASE_CLOCK_STEP_MS;
+    c->now_ms += elapsed < LEASE_CLOCK_STEP_MS ? elapsed : LEASE_CLOCK_STEP_MS;
     return c->now_ms;
 }

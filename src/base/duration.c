@@ -51,7 +51,7 @@ char *duration_format(uint64_t ms, char out[DURATION_TEXT_MAX])
     return out;
 }
 
-char *duration_tell(uint64_t ms, char out[DURATION_TEXT_MAX])
+char *duration_format_approx(uint64_t ms, char out[DURATION_TEXT_MAX])
 {
     size_t i = 0;
     while (i + 2 < N_UNITS && ms < duration_units[i].ms)
@@ -64,7 +64,7 @@ char *duration_tell(uint64_t ms, char out[DURATION_TEXT_MAX])
 }
 
 /* Parses one number with its unit and adds it to *us. Returns the rest of the string, or NULL on a syntax error. */
-static const char *sum_part(const char *at, uint64_t *us)
+static const char *parse_component(const char *at, uint64_t *us)
 {
     static const struct {
         const char *name;
@@ -93,14 +93,14 @@ static const char *sum_part(const char *at, uint64_t *us)
     return NULL;
 }
 
-int duration_parse_sum(const char *text, uint64_t *ms)
+int duration_parse_compound(const char *text, uint64_t *ms)
 {
     uint64_t us = 0;
     if (duration_parse(text, ms) == 0)
         return 0;
     const char *at = strlen(text) < 64 ? text : NULL;
     do
-        at = at != NULL ? sum_part(at, &us) : NULL;
+        at = at != NULL ? parse_component(at, &us) : NULL;
     while (at != NULL && *at != '\0');
     if (at == NULL || us % 1000 != 0)
         return ERR_BADARG;

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-static void keep_one_line(char *text)
+static void replace_control_chars(char *text)
 {
     for (unsigned char *p = (unsigned char *)text; *p != '\0'; p++)
         if (*p < 0x20 || *p == 0x7f)
@@ -22,12 +22,12 @@ int err_set(struct err *e, int code, const char *fmt, ...)
     va_end(args);
     if (n < 0)
         e->text[0] = '\0';
-    keep_one_line(e->text);
+    replace_control_chars(e->text);
     e->code = code;
     return code;
 }
 
-const char *err_meaning(int code)
+const char *err_string(int code)
 {
     switch (code) {
 #define ERR_CASE(name, value, word, text)                                                                              \
@@ -42,7 +42,7 @@ const char *err_meaning(int code)
     }
 }
 
-const char *err_word(int code)
+const char *err_prefix(int code)
 {
     switch (code) {
 #define ERR_CASE(name, value, word, text)                                                                              \

@@ -42,9 +42,9 @@ struct err {
 int err_set(struct err *e, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* Returns the generic message for an error code. Never returns NULL. */
-const char *err_meaning(int code);
+const char *err_string(int code);
 
 /* Returns the first word of the protocol's error reply, such as "BADARG" or "NOLEASE". Never returns NULL. */
-const char *err_word(int code);
+const char *err_prefix(int code);
 
 #endif

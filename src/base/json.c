@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-static void line(struct json *j)
+static void put_newline(struct json *j)
 {
     if (!j->is_pretty)
         return;
@@ -12,7 +12,7 @@ static void line(struct json *j)
         buf_append(j->out, "    ", 4);
 }
 
-static void member(struct json *j)
+static void begin_member(struct json *j)
 {
     if (j->has_name) {
         j->has_name = false;
@@ -21,11 +21,11 @@ static void member(struct json *j)
     if (j->has_member)
         buf_putc(j->out, ',');
     if (j->depth > 0)
-        line(j);
+        put_newline(j);
     j->has_member = true;
 }
 
-static void colon(struct json *j)
+static void put_colon(struct json *j)
 {
     buf_append(j->out, ": ", j->is_pretty ? 2 : 1);
 }
@@ -33,7 +33,7 @@ static void colon(struct json *j)
 /* Writes the comma, indentation and key that precede a value. */
 static void begin_value(struct json *j, const char *key)
 {
-    member(j);
+    begin_member(j);
     if (key == NULL)
         return;
     size_t len = strlen(key);
@@ -43,14 +43,14 @@ static void begin_value(struct json *j, const char *key)
     to[0] = to[len + 1] = '"';
     memcpy(to + 1, key, len);
     j->out->len += len + 2;
-    colon(j);
+    put_colon(j);
 }
 
 void json_name(struct json *j, const char *name)
 {
-    member(j);
+    begin_member(j);
     buf_json_string(j->out, name, strlen(name));
-    colon(j);
+    put_colon(j);
     j->has_name = true;
 }
 
@@ -66,7 +66,7 @@ void json_close(struct json *j, char bracket)
 {
     j->depth--;
     if (j->has_member)
-        line(j);
+        put_newline(j);
     buf_putc(j->out, bracket);
     j->has_member = true;
 }
@@ -103,10 +103,10 @@ void json_int(struct json *j, const char *key, int64_t n)
     buf_printf(j->out, "%" PRId64, n);
 }
 
-void json_bool(struct json *j, const char *key, bool is)
+void json_bool(struct json *j, const char *key, bool value)
 {
     begin_value(j, key);
-    buf_puts(j->out, is ? "true" : "false");
+    buf_puts(j->out, value ? "true" : "false");
 }
 
 void json_raw(struct json *j, const char *key, const char *raw, size_t len)

@@ -36,7 +36,7 @@ void json_close(struct json *j, char bracket);
 void json_text(struct json *j, const char *key, const char *text); /* Writes null if `text` is NULL. */
 void json_int(struct json *j, const char *key, int64_t n);
 void json_uint(struct json *j, const char *key, uint64_t n);
-void json_bool(struct json *j, const char *key, bool is);
+void json_bool(struct json *j, const char *key, bool value);
 /* Writes compact JSON that is already encoded: one value or several members. Do not use with is_pretty. */
 void json_raw(struct json *j, const char *key, const char *raw, size_t len);
 /* Escapes and writes an untrusted key. The caller then writes the value with a NULL key. */

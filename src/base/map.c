@@ -19,14 +19,14 @@
 #define MAP_BUCKETS_MIN 16
 
 /* Returns the largest power of two that is not greater than n. */
-static size_t power_below(size_t n)
+static size_t floor_pow2(size_t n)
 {
     return (size_t)1 << (63 - __builtin_clzll(n));
 }
 
 static size_t index_of(const struct map *m, uint64_t hash)
 {
-    size_t half = power_below(m->n_buckets);
+    size_t half = floor_pow2(m->n_buckets);
     size_t i = hash & (2 * half - 1);
     return i < m->n_buckets ? i : i - half;
 }
@@ -76,9 +76,9 @@ struct map_node *map_next(const struct map_node *n)
 }
 
 /* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. */
-static bool has_room(struct map *m)
+static bool reserve_bucket(struct map *m)
 {
-    if (m->n_buckets != power_below(m->n_buckets))
+    if (m->n_buckets != floor_pow2(m->n_buckets))
         return true;
     struct map_node **bigger = realloc(m->buckets, 2 * m->n_buckets * sizeof(struct map_node *));
     if (bigger == NULL)
@@ -90,17 +90,17 @@ static bool has_room(struct map *m)
 /* Adds a bucket by splitting an existing chain. */
 static void grow(struct map *m)
 {
-    if (!has_room(m))
+    if (!reserve_bucket(m))
         return;
-    size_t added = m->n_buckets++, from = added - power_below(added);
-    struct map_node *n = m->buckets[from], **keep = &m->buckets[from], **give = &m->buckets[added];
+    size_t added = m->n_buckets++, from = added - floor_pow2(added);
+    struct map_node *n = m->buckets[from], **old_tail = &m->buckets[from], **new_tail = &m->buckets[added];
     for (; n != NULL; n = n->next) {
-        struct map_node ***to = index_of(m, n->hash) == added ? &give : &keep;
+        struct map_node ***to = index_of(m, n->hash) == added ? &new_tail : &old_tail;
         **to = n;
         *to = &n->next;
     }
-    *keep = NULL;
-    *give = NULL;
+    *old_tail = NULL;
+    *new_tail = NULL;
 }
 
 void map_insert(struct map *m, struct map_node *n, uint64_t hash)

@@ -10,7 +10,7 @@ static unsigned char fold(char c)
     return c >= 'A' && c <= 'Z' ? (unsigned char)(c - 'A' + 'a') : (unsigned char)c;
 }
 
-static size_t least(size_t a, size_t b, size_t c)
+static size_t min3(size_t a, size_t b, size_t c)
 {
     size_t ab = a < b ? a : b;
     return ab < c ? ab : c;
@@ -29,7 +29,7 @@ size_t nearest_distance(const char *a, const char *b)
         row[0] = i;
         for (size_t j = 1; j <= len_b; j++) {
             unsigned char x = fold(a[i - 1]), y = fold(b[j - 1]);
-            row[j] = least(above[j] + 1, row[j - 1] + 1, above[j - 1] + (x != y));
+            row[j] = min3(above[j] + 1, row[j - 1] + 1, above[j - 1] + (x != y));
             if (i > 1 && j > 1 && x == fold(b[j - 2]) && y == fold(a[i - 2]) && two_above[j - 2] + 1 < row[j])
                 row[j] = two_above[j - 2] + 1;
         }
@@ -37,14 +37,14 @@ size_t nearest_distance(const char *a, const char *b)
     return rows[len_a % 3][len_b];
 }
 
-void nearest_init(struct nearest *n, const char *given)
+void nearest_init(struct nearest *n, const char *input)
 {
-    *n = (struct nearest){.given = given, .best = NULL, .distance = SIZE_MAX};
+    *n = (struct nearest){.input = input, .best = NULL, .distance = SIZE_MAX};
 }
 
 void nearest_offer(struct nearest *n, const char *word)
 {
-    size_t distance = nearest_distance(n->given, word);
+    size_t distance = nearest_distance(n->input, word);
     size_t allowed = strlen(word) / 3;
     if (distance <= (allowed == 0 ? 1 : allowed) && distance < n->distance) {
         n->best = word;

@@ -12,13 +12,13 @@
 #define NEAREST_WORD_MAX 63 /* Longer words never match. */
 
 struct nearest {
-    const char *given;
+    const char *input;
     const char *best;
     size_t distance;
 };
 
 /* The input and the candidate strings are not copied and must stay valid while `n` is in use. */
-void nearest_init(struct nearest *n, const char *given);
+void nearest_init(struct nearest *n, const char *input);
 void nearest_offer(struct nearest *n, const char *word);
 /* Returns the closest candidate, or NULL if none is within max(1, candidate length / 3) edits of the input. */
 const char *nearest_best(const struct nearest *n);

@@ -20,34 +20,34 @@
 #pragma GCC diagnostic ignored "-Wtsan"
 #endif
 
-void grace_init(struct grace *g)
+void rcu_init(struct rcu *g)
 {
-    *g = (struct grace){.epoch = 1}; /* Epoch 0 is reserved to mark a reader as offline. */
+    *g = (struct rcu){.epoch = 1}; /* Epoch 0 is reserved to mark a reader as offline. */
 }
 
-void grace_add(struct grace *g, struct grace_reader *r)
+void rcu_add_reader(struct rcu *g, struct rcu_reader *r)
 {
     atomic_init(&r->seen, 0);
     r->next = g->first;
     g->first = r;
 }
 
-void grace_online(const struct grace *g, struct grace_reader *r)
+void rcu_online(const struct rcu *g, struct rcu_reader *r)
 {
     uint64_t epoch = atomic_load_explicit(&g->epoch, memory_order_acquire);
     atomic_store_explicit(&r->seen, epoch, memory_order_release);
     atomic_thread_fence(memory_order_seq_cst);
 }
 
-void grace_offline(struct grace_reader *r)
+void rcu_offline(struct rcu_reader *r)
 {
     atomic_store_explicit(&r->seen, 0, memory_order_release);
 }
 
-static bool is_over(const struct grace *g)
+static bool has_grace_period_ended(const struct rcu *g)
 {
     uint64_t epoch = atomic_load_explicit(&g->epoch, memory_order_relaxed);
-    for (const struct grace_reader *r = g->first; r != NULL; r = r->next) {
+    for (const struct rcu_reader *r = g->first; r != NULL; r = r->next) {
         uint64_t seen = atomic_load_explicit(&r->seen, memory_order_acquire);
         if (seen != 0 && seen != epoch)
             return false;
@@ -55,7 +55,7 @@ static bool is_over(const struct grace *g)
     return true;
 }
 
-static void begin(struct grace *g, struct retire_batch *b)
+static void begin_grace_period(struct rcu *g, struct retire_batch *b)
 {
     g->waiting = *b;
     *b = (struct retire_batch){0};
@@ -63,12 +63,12 @@ static void begin(struct grace *g, struct retire_batch *b)
     atomic_thread_fence(memory_order_seq_cst);
 }
 
-void grace_flush(struct grace *g, struct retire_batch *b)
+void rcu_flush(struct rcu *g, struct retire_batch *b)
 {
-    while (g->waiting.first == NULL || is_over(g)) {
-        retire_now(&g->waiting);
+    while (g->waiting.first == NULL || has_grace_period_ended(g)) {
+        retire_free_all(&g->waiting);
         if (b->first == NULL)
             return;
-        begin(g, b);
+        begin_grace_period(g, b);
     }
 }

@@ -19,29 +19,29 @@
 
 #include "base/rcu_retire.h"
 
-struct grace_reader {
+struct rcu_reader {
     _Atomic uint64_t seen; /* Epoch in which the reader came online, or 0 while it is offline. */
-    struct grace_reader *next;
+    struct rcu_reader *next;
 };
 
-struct grace {
+struct rcu {
     _Atomic uint64_t epoch;      /* Incremented at the start of each grace period. */
-    struct grace_reader *first;  /* List of all readers. It must not change while their threads run. */
+    struct rcu_reader *first;    /* List of all readers. It must not change while their threads run. */
     struct retire_batch waiting; /* Objects to free when the current grace period ends. */
 };
 
 /* Initialize `g` and register every reader before starting the reader threads. */
-void grace_init(struct grace *g);
-void grace_add(struct grace *g, struct grace_reader *r);
+void rcu_init(struct rcu *g);
+void rcu_add_reader(struct rcu *g, struct rcu_reader *r);
 
 /* Called by an offline reader thread before it accesses published memory. */
-void grace_online(const struct grace *g, struct grace_reader *r);
+void rcu_online(const struct rcu *g, struct rcu_reader *r);
 /* Called by a reader thread when it no longer holds pointers to published memory. */
-void grace_offline(struct grace_reader *r);
+void rcu_offline(struct rcu_reader *r);
 
 /* Frees the objects whose grace period has ended. If no grace period is running, takes over the objects in `*b` and
  * starts one; otherwise `*b` is left for a later call. The objects must already have been unpublished with release
  * stores. Control thread only. */
-void grace_flush(struct grace *g, struct retire_batch *b);
+void rcu_flush(struct rcu *g, struct retire_batch *b);
 
 #endif

@@ -11,7 +11,7 @@ void retire(struct retire_batch *b, struct retired *object)
     b->bytes += malloc_usable_size(object);
 }
 
-void retire_now(struct retire_batch *b)
+void retire_free_all(struct retire_batch *b)
 {
     for (struct retired *at = b->first, *next; at != NULL; at = next) {
         next = at->next;

@@ -18,6 +18,6 @@ struct retire_batch {
 /* Adds `object` to the batch, which takes ownership. New readers must no longer be able to reach it. */
 void retire(struct retire_batch *b, struct retired *object);
 /* Frees all objects in the batch immediately. No reader may hold a pointer to any of them. */
-void retire_now(struct retire_batch *b);
+void retire_free_all(struct retire_batch *b);
 
 #endif

@@ -38,7 +38,7 @@ void wheel_init(struct wheel *w, uint64_t now_ms)
     w->far_tick = UINT64_MAX;
     list_init(&w->due);
     list_init(&w->far);
-    list_init(&w->spreading);
+    list_init(&w->cascading);
     for (size_t level = 0; level < WHEEL_LEVELS; level++)
         for (size_t slot = 0; slot < WHEEL_SLOTS; slot++)
             list_init(&w->slots[level][slot]);
@@ -56,7 +56,7 @@ bool wheel_is_armed(const struct wheel_entry *e)
 }
 
 /* Inserts an unlinked entry into the list or slot that matches its deadline. */
-static void place(struct wheel *w, struct wheel_entry *e)
+static void insert_entry(struct wheel *w, struct wheel_entry *e)
 {
     uint64_t tick = tick_of(e->deadline_ms);
     if (e->deadline_ms <= w->now_ms || tick <= w->tick) {
@@ -82,7 +82,7 @@ void wheel_arm(struct wheel *w, struct wheel_entry *e, uint64_t deadline_ms)
 {
     wheel_disarm(w, e);
     e->deadline_ms = deadline_ms;
-    place(w, e);
+    insert_entry(w, e);
     w->n++;
 }
 
@@ -153,20 +153,20 @@ static void clear_used(struct wheel *w, uint64_t tick)
 static void enter_slot(struct wheel *w, const struct slot_pos *at)
 {
     struct list *from = at->level < WHEEL_LEVELS ? &w->slots[at->level][at->slot] : &w->far;
-    list_splice(at->level == 0 ? &w->due : &w->spreading, from);
+    list_splice(at->level == 0 ? &w->due : &w->cascading, from);
     clear_used(w, at->tick);
     w->tick = at->tick;
 }
 
 /* Moves one batch of cascading entries to their new slots. Returns true if none remain. */
-static bool spread(struct wheel *w)
+static bool cascade(struct wheel *w)
 {
-    for (int i = 0; i < BATCH && !list_is_empty(&w->spreading); i++) {
-        struct list *node = w->spreading.next;
+    for (int i = 0; i < BATCH && !list_is_empty(&w->cascading); i++) {
+        struct list *node = w->cascading.next;
         list_remove(node);
-        place(w, CONTAINER_OF(node, struct wheel_entry, link));
+        insert_entry(w, CONTAINER_OF(node, struct wheel_entry, link));
     }
-    return list_is_empty(&w->spreading);
+    return list_is_empty(&w->cascading);
 }
 
 struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms)
@@ -176,7 +176,7 @@ struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms)
     uint64_t now_tick = w->now_ms / WHEEL_TICK_MS;
     while (list_is_empty(&w->due)) {
         struct slot_pos next;
-        if (!spread(w))
+        if (!cascade(w))
             return NULL;
         if (!list_is_empty(&w->due))
             break;
@@ -198,7 +198,7 @@ uint64_t wheel_next_ms(const struct wheel *w)
     struct slot_pos next;
     if (w->n == 0)
         return UINT64_MAX;
-    if (!list_is_empty(&w->due) || !list_is_empty(&w->spreading))
+    if (!list_is_empty(&w->due) || !list_is_empty(&w->cascading))
         return 0;
     if (!find_next(w, &next))
         return UINT64_MAX;

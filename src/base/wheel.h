@@ -40,7 +40,7 @@ struct wheel {
     uint64_t far_tick;                             /* Lower bound for the ticks of the entries in `far`. */
     struct list due;                               /* Expired entries that have not been popped yet. */
     struct list far;                               /* Entries beyond the top level's range of 2^32 ticks. */
-    struct list spreading;                         /* Entries of the current slot still to move to lower levels. */
+    struct list cascading;                         /* Entries of the current slot still to move to lower levels. */
     uint64_t used[WHEEL_LEVELS][WHEEL_SLOTS / 64]; /* One bit per slot, set if the slot may have entries. */
     struct list slots[WHEEL_LEVELS][WHEEL_SLOTS];
 };

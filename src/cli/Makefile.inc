@@ -60,8 +60,8 @@ libcli_a_SOURCES = \
 	src/cli/json.h \
 	src/cli/keepalive.c \
 	src/cli/keepalive.h \
-	src/cli/origin.c \
-	src/cli/origin.h \
+	src/cli/server_info.c \
+	src/cli/server_info.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/registrar.c \

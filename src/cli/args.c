@@ -9,7 +9,7 @@
 #include "base/must.h"
 #include "base/nearest.h"
 
-const struct arg_row args_everywhere[] = {
+const struct arg_row args_global[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",
      "server address: host:port, [v6]:port or unix:/path; separate cluster nodes with commas (default: "
      "$ROLLCALL_SERVER or 127.0.0.1:5380)"},
@@ -22,9 +22,9 @@ const struct arg_row args_everywhere[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-void args_init(struct args *a, int argc, char **argv, const struct arg_row *own)
+void args_init(struct args *a, int argc, char **argv, const struct arg_row *options)
 {
-    *a = (struct args){.argc = argc, .argv = argv, .own = own, .words = argv, .dashes = -1};
+    *a = (struct args){.argc = argc, .argv = argv, .options = options, .operands = argv, .dashes = -1};
 }
 
 #define OPTIONS_MAX 64
@@ -53,9 +53,9 @@ static const struct arg_row *fail_unknown(struct args *a, const char *word)
 {
     struct nearest near;
     nearest_init(&near, word + strspn(word, "-"));
-    for (const struct arg_row *row = a->own; row != NULL && row->key != 0; row++)
+    for (const struct arg_row *row = a->options; row != NULL && row->key != 0; row++)
         nearest_offer(&near, row->name);
-    for (const struct arg_row *row = args_everywhere; row->key != 0; row++)
+    for (const struct arg_row *row = args_global; row->key != 0; row++)
         nearest_offer(&near, row->name);
     if (nearest_best(&near) != NULL)
         fprintf(stderr, "rollcall: unknown option %s; did you mean --%s?\n", word, nearest_best(&near));
@@ -65,9 +65,9 @@ static const struct arg_row *fail_unknown(struct args *a, const char *word)
     return NULL;
 }
 
-static const struct arg_row *fail_value(struct args *a, const struct arg_row *row, const char *what)
+static const struct arg_row *fail_value(struct args *a, const struct arg_row *row, const char *reason)
 {
-    fprintf(stderr, "rollcall: --%s %s%s\n", row->name, what, row->value != NULL ? row->value : "");
+    fprintf(stderr, "rollcall: --%s %s%s\n", row->name, reason, row->value != NULL ? row->value : "");
     a->failed = true;
     return NULL;
 }
@@ -97,25 +97,25 @@ static const struct arg_row *check_option(struct args *a, const struct getopt_ta
 const struct arg_row *args_next(struct args *a)
 {
     struct getopt_table t = {.letters = "-:"}; /* '-' overrides POSIXLY_CORRECT, and ':' suppresses messages */
-    add_rows(&t, a->own);
-    add_rows(&t, args_everywhere);
+    add_rows(&t, a->options);
+    add_rows(&t, args_global);
     while (a->at < a->argc && !a->failed && a->dashes < 0) {
         /* getopt_long is restarted for each word, so that all state stays in `a`. */
         char *word = a->argv[a->at], *next = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
         char program[] = "rollcall", *argv[] = {program, word, next, NULL};
         optind = 0;
         int code = getopt_long(next != NULL ? 3 : 2, argv, t.letters, t.options, NULL);
-        if (code == OPERAND && a->stops_at_word)
+        if (code == OPERAND && a->stops_at_operand)
             return NULL;
         a->at += optind - 1;
         if (code == OPERAND)
-            a->words[a->n_words++] = word;
+            a->operands[a->n_operands++] = word;
         else if (code == -1)
-            a->dashes = a->n_words;
+            a->dashes = a->n_operands;
         else
             return check_option(a, &t, code, word);
     }
     while (a->at < a->argc && !a->failed)
-        a->words[a->n_words++] = a->argv[a->at++];
+        a->operands[a->n_operands++] = a->argv[a->at++];
     return NULL;
 }

@@ -23,22 +23,22 @@ struct arg_row {
 struct args {
     int argc;
     char **argv;
-    const struct arg_row *own; /* the command's own options, or NULL */
+    const struct arg_row *options; /* the command's own options, or NULL */
     int at;
-    bool stops_at_word; /* stop parsing at the first non-option argument */
-    char *value;        /* value of the option that args_next returned; points into argv */
-    char **words;       /* non-option arguments, moved to the front of argv */
-    int n_words;
+    bool stops_at_operand; /* stop parsing at the first non-option argument */
+    char *value;           /* value of the option that args_next returned; points into argv */
+    char **operands;       /* non-option arguments, moved to the front of argv */
+    int n_operands;
     int dashes; /* number of operands before `--`, or -1 if there was no `--` */
     bool failed;
 };
 
 /* Keys of the global options, which every command accepts. */
 enum args_key { ARGS_SERVER = 1000, ARGS_JSON, ARGS_PASSWORD_FILE, ARGS_TIMEOUT, ARGS_HELP, ARGS_VERSION };
-extern const struct arg_row args_everywhere[];
+extern const struct arg_row args_global[];
 
 /* Prepares to parse `argv`, which excludes the program name and is reordered in place. */
-void args_init(struct args *a, int argc, char **argv, const struct arg_row *own);
+void args_init(struct args *a, int argc, char **argv, const struct arg_row *options);
 /* Returns the next option, or NULL at the end. On error, prints a message, sets a->failed and returns NULL. */
 const struct arg_row *args_next(struct args *a);
 

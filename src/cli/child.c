@@ -23,13 +23,13 @@
 #define STATUS_NOT_RUN   126
 #define STATUS_SIGNALLED 128
 
-static _Noreturn void become(char **argv, int report_fd, pid_t parent)
+static _Noreturn void exec_child(char **argv, int report_fd, pid_t parent)
 {
     setpgid(0, 0);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     if (getppid() != parent)
         _exit(STATUS_NOT_RUN); /* the parent died before PR_SET_PDEATHSIG took effect */
-    sigprocmask(SIG_SETMASK, signals_before(), NULL);
+    sigprocmask(SIG_SETMASK, signals_saved_mask(), NULL);
     execvp(argv[0], argv);
     int failure = errno;
     ssize_t n = write(report_fd, &failure, sizeof(failure));
@@ -44,7 +44,7 @@ int child_start(struct child *c, char **argv)
         return cli_fail(STATUS_NOT_RUN, "cannot start %s: %s", argv[0], strerror(errno));
     pid_t parent = getpid(), pid = fork();
     if (pid == 0)
-        become(argv, report[1], parent);
+        exec_child(argv, report[1], parent);
     failure = pid < 0 ? errno : 0;
     close(report[1]);
     ssize_t n = 0;
@@ -61,17 +61,17 @@ int child_start(struct child *c, char **argv)
     return CLI_OK;
 }
 
-void child_signal(const struct child *c, int number)
+void child_signal(const struct child *c, int signo)
 {
-    if (!c->has_ended)
-        (void)kill(c->pid, number);
+    if (!c->has_exited)
+        (void)kill(c->pid, signo);
 }
 
-void child_look(struct child *c)
+void child_poll(struct child *c)
 {
     int status;
-    if (c->has_ended || waitpid(c->pid, &status, WNOHANG) != c->pid)
+    if (c->has_exited || waitpid(c->pid, &status, WNOHANG) != c->pid)
         return;
-    c->has_ended = true;
+    c->has_exited = true;
     c->status = WIFSIGNALED(status) ? STATUS_SIGNALLED + WTERMSIG(status) : WEXITSTATUS(status);
 }

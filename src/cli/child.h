@@ -7,15 +7,15 @@
 
 struct child {
     pid_t pid;
-    bool has_ended;
+    bool has_exited;
     int status; /* the child's exit code, or 128 + the number of the signal that terminated it */
 };
 
 /* Starts argv[0] from PATH in its own process group, with the signal mask saved by signals_block. Returns CLI_OK, or
  * prints an error and returns 127 (not found) or 126 (cannot be executed). */
 int child_start(struct child *c, char **argv);
-void child_signal(const struct child *c, int number); /* sends a signal unless the child has exited */
+void child_signal(const struct child *c, int signo); /* sends a signal unless the child has exited */
 /* Reaps the child if it has exited, and sets has_exited and status. Does not block. */
-void child_look(struct child *c);
+void child_poll(struct child *c);
 
 #endif

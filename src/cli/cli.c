@@ -31,9 +31,9 @@ int cli_usage(const struct cli *cli, const char *fmt, ...)
 {
     va_list args;
     va_start(args, fmt);
-    fprintf(stderr, "rollcall %s: ", cli->verb->name);
+    fprintf(stderr, "rollcall %s: ", cli->command->name);
     vfprintf(stderr, fmt, args);
-    fprintf(stderr, " (usage: rollcall %s %s)\n", cli->verb->name, cli->verb->usage);
+    fprintf(stderr, " (usage: rollcall %s %s)\n", cli->command->name, cli->command->usage);
     va_end(args);
     return CLI_USAGE;
 }
@@ -64,35 +64,35 @@ static void print_options(const struct arg_row *rows)
 void cli_print_overview(void)
 {
     printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n\n");
-    for (const struct verb *v = verb_table; v->name != NULL; v++)
-        printf("  %-11s %s\n", v->name, v->summary);
+    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++)
+        printf("  %-11s %s\n", cmd->name, cmd->summary);
     printf("\nglobal options:\n");
-    print_options(args_everywhere);
+    print_options(args_global);
     printf("\nRun `rollcall help COMMAND` for details of a command.\n"
            "Exit status: 0 success, 1 request failed, 2 usage error, 3 server unreachable.\n");
 }
 
-void cli_print_verb(const struct verb *v)
+void cli_print_command(const struct cli_command *cmd)
 {
-    printf("usage: rollcall %s %s\n\n%s: %s.\n", v->name, v->usage, v->name, v->summary);
-    if (v->details != NULL)
-        printf("%s", v->details);
-    if (v->options != NULL) {
+    printf("usage: rollcall %s %s\n\n%s: %s.\n", cmd->name, cmd->usage, cmd->name, cmd->summary);
+    if (cmd->details != NULL)
+        printf("%s", cmd->details);
+    if (cmd->options != NULL) {
         printf("\noptions:\n");
-        print_options(v->options);
+        print_options(cmd->options);
     }
     printf("\nglobal options:\n");
-    print_options(args_everywhere);
+    print_options(args_global);
 }
 
-const struct verb *cli_find_verb(const char *name)
+const struct cli_command *cli_find_command(const char *name)
 {
     struct nearest near;
     nearest_init(&near, name);
-    for (const struct verb *v = verb_table; v->name != NULL; v++) {
-        if (strcmp(v->name, name) == 0)
-            return v;
-        nearest_offer(&near, v->name);
+    for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++) {
+        if (strcmp(cmd->name, name) == 0)
+            return cmd;
+        nearest_offer(&near, cmd->name);
     }
     if (nearest_best(&near) != NULL)
         (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, nearest_best(&near));
@@ -117,14 +117,14 @@ static bool timeout_set(struct cli *cli, const char *value)
 
 static _Noreturn void print_help(const struct cli *cli)
 {
-    if (cli->verb != NULL)
-        cli_print_verb(cli->verb);
+    if (cli->command != NULL)
+        cli_print_command(cli->command);
     else
         cli_print_overview();
     exit(fflush(stdout) == 0 ? CLI_OK : CLI_REFUSED);
 }
 
-const struct arg_row *cli_next(struct cli *cli, struct args *a)
+const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
 {
     const struct arg_row *row;
     while ((row = args_next(a)) != NULL) {
@@ -172,16 +172,16 @@ static const char *operand_description(const char *usage, int index)
     return "argument";
 }
 
-int cli_words(struct cli *cli, struct args *a, int min, int max)
+int cli_check_operands(struct cli *cli, struct args *a, int min, int max)
 {
-    while (cli_next(cli, a) != NULL)
+    while (cli_next_option(cli, a) != NULL)
         continue;
     if (a->failed)
         return CLI_USAGE;
-    if (a->n_words < min)
-        return cli_usage(cli, "missing %s", operand_description(cli->verb->usage, a->n_words));
-    if (a->n_words > max)
-        return cli_usage(cli, "unexpected argument \"%s\"", a->words[max]);
+    if (a->n_operands < min)
+        return cli_usage(cli, "missing %s", operand_description(cli->command->usage, a->n_operands));
+    if (a->n_operands > max)
+        return cli_usage(cli, "unexpected argument \"%s\"", a->operands[max]);
     return CLI_OK;
 }
 
@@ -198,10 +198,10 @@ static int check_reply(struct reply *r)
     return status;
 }
 
-int cli_call(struct client *c, const char *const *words, size_t n, struct reply *out)
+int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out)
 {
     struct err e = {.code = 0};
-    return client_call(c, words, n, out, &e) != 0 ? cli_fail_err(&e) : check_reply(out);
+    return client_call(c, argv, n, out, &e) != 0 ? cli_fail_err(&e) : check_reply(out);
 }
 
 int cli_expect(struct reply *r, enum reply_type type, size_t n)
@@ -213,18 +213,18 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n)
 }
 
 /* Fails over to the next server after an I/O error or an UNAVAILABLE reply, since other cluster nodes may work. */
-int cli_ask(struct cli *cli, const char *const *words, size_t n, enum reply_type type, struct reply *out)
+int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
 {
     struct client c;
     struct err e = {.code = 0};
     client_init(&c, &cli->client);
-    for (size_t left = client_servers(&c); left > 0; left--) {
+    for (size_t left = client_server_count(&c); left > 0; left--) {
         if (client_open(&c, &e) != 0)
             return cli_fail_err(&e);
-        int rc = client_call(&c, words, n, out, &e);
+        int rc = client_call(&c, argv, n, out, &e);
         if (left > 1 && rc == 0 && reply_is_unavailable(out)) {
             reply_fini(out);
-            client_leave(&c);
+            client_failover(&c);
         } else if (rc == 0) {
             break;
         } else if (left == 1 || rc != ERR_IO) {

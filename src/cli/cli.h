@@ -21,16 +21,16 @@ enum cli_status {
     CLI_TOO_FEW = 4,     /* export found fewer instances than --min-instances requires */
 };
 
-struct verb;
+struct cli_command;
 
 struct cli {
     struct client_options client;
     bool is_json;
-    const struct verb *verb; /* the running command; NULL until its name has been parsed */
+    const struct cli_command *command; /* the running command; NULL until its name has been parsed */
 };
 
 /* A subcommand of `rollcall`. `run` receives the unparsed arguments that follow the command name. */
-struct verb {
+struct cli_command {
     const char *name;
     const char *usage;             /* synopsis of the arguments */
     const char *summary;           /* one line of help, starting in lower case, without a period */
@@ -39,12 +39,12 @@ struct verb {
     int (*run)(struct cli *cli, struct args *a);
 };
 
-extern const struct verb verb_table[]; /* terminated by an entry with a NULL name */
+extern const struct cli_command cli_commands[]; /* terminated by an entry with a NULL name */
 
 /* Like args_next, but handles the global options itself. --help and --version print and exit. */
-const struct arg_row *cli_next(struct cli *cli, struct args *a);
+const struct arg_row *cli_next_option(struct cli *cli, struct args *a);
 /* Parses any remaining global options and checks the number of operands. Returns CLI_OK or CLI_USAGE. */
-int cli_words(struct cli *cli, struct args *a, int min, int max);
+int cli_check_operands(struct cli *cli, struct args *a, int min, int max);
 /* Prints "rollcall COMMAND: message" and the command's usage to stderr. Returns CLI_USAGE. */
 int cli_usage(const struct cli *cli, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Prints "rollcall: message" to stderr and returns `status`. */
@@ -53,9 +53,9 @@ int cli_fail(int status, const char *fmt, ...) PRINTF_LIKE(2, 3);
 int cli_fail_err(const struct err *e);
 
 /* Connects, sends one request and disconnects. On CLI_OK, `out` has the given type, and the caller must free it. */
-int cli_ask(struct cli *cli, const char *const *words, size_t n, enum reply_type type, struct reply *out);
+int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
 /* Sends a request on an open connection. An error reply is printed and yields CLI_REFUSED; the caller frees others. */
-int cli_call(struct client *c, const char *const *words, size_t n, struct reply *out);
+int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out);
 /* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply and
  * reports a protocol error. */
 int cli_expect(struct reply *r, enum reply_type type, size_t n);
@@ -65,8 +65,8 @@ int cli_print(struct buf *out);
 
 /* These print the list of commands and the help for one command to stdout. */
 void cli_print_overview(void);
-void cli_print_verb(const struct verb *v);
+void cli_print_command(const struct cli_command *cmd);
 /* Looks up a command. For an unknown name, prints an error with the closest match and returns NULL. */
-const struct verb *cli_find_verb(const char *name);
+const struct cli_command *cli_find_command(const char *name);
 
 #endif

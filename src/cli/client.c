@@ -27,13 +27,13 @@
 
 static struct client_wait wait_begin(const struct client_options *o)
 {
-    return (struct client_wait){.deadline_ms = clock_mono_ms() + o->timeout_ms, .hurry_fd = o->hurry_fd};
+    return (struct client_wait){.deadline_ms = clock_mono_ms() + o->timeout_ms, .interrupt_fd = o->interrupt_fd};
 }
 
-static void wait_hurry(struct client_wait *w)
+static void wait_interrupt(struct client_wait *w)
 {
-    uint64_t soon = clock_mono_ms() + CLIENT_HURRY_MS;
-    w->hurry_fd = -1;
+    uint64_t soon = clock_mono_ms() + CLIENT_INTERRUPT_MS;
+    w->interrupt_fd = -1;
     w->deadline_ms = soon < w->deadline_ms ? soon : w->deadline_ms;
 }
 
@@ -42,12 +42,12 @@ static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
     for (;;) {
         uint64_t now = clock_mono_ms();
         uint64_t left = w->deadline_ms == UINT64_MAX ? UINT64_MAX : w->deadline_ms > now ? w->deadline_ms - now : 0;
-        struct pollfd p[] = {{.fd = fd, .events = events}, {.fd = w->hurry_fd, .events = POLLIN}};
+        struct pollfd p[] = {{.fd = fd, .events = events}, {.fd = w->interrupt_fd, .events = POLLIN}};
         int n = poll(p, 2, left > INT32_MAX ? -1 : (int)left);
         if (n > 0 && p[0].revents != 0)
             return 0;
         if (n > 0)
-            wait_hurry(w);
+            wait_interrupt(w);
         else if (n == 0)
             return err_set(e, ERR_IO, "timed out");
         else if (errno != EINTR)
@@ -132,7 +132,7 @@ static int connect_host(const char *host, const char *port, struct client_wait *
 
 int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e)
 {
-    struct client_wait w = {.deadline_ms = clock_mono_ms() + timeout_ms, .hurry_fd = -1};
+    struct client_wait w = {.deadline_ms = clock_mono_ms() + timeout_ms, .interrupt_fd = -1};
     return connect_host(host, port, &w, e);
 }
 
@@ -199,9 +199,9 @@ static int connect_server(const char *server, struct client_wait *w, struct err 
 void client_init(struct client *c, const struct client_options *options)
 {
     c->fd = -1;
-    c->at = 0;
+    c->server_index = 0;
     c->options = options;
-    c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .hurry_fd = -1};
+    c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
 void client_close(struct client *c)
@@ -211,15 +211,15 @@ void client_close(struct client *c)
     c->fd = -1;
 }
 
-size_t client_servers(const struct client *c)
+size_t client_server_count(const struct client *c)
 {
     return count_servers(c->options->server);
 }
 
-void client_leave(struct client *c)
+void client_failover(struct client *c)
 {
     client_close(c);
-    c->at = (c->at + 1) % client_servers(c);
+    c->server_index = (c->server_index + 1) % client_server_count(c);
 }
 
 static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e)
@@ -256,12 +256,12 @@ static int authenticate(struct client *c, struct err *e)
 static int connect_any(struct client *c, struct err *e)
 {
     char server[SERVER_MAX];
-    size_t n = client_servers(c);
+    size_t n = client_server_count(c);
     int fd = ERR_IO;
     for (size_t i = 0; i < n && fd < 0 && fd != ERR_BADARG; i++) {
         if (i > 0)
-            c->at = (c->at + 1) % n;
-        server_at(c->options->server, c->at, server);
+            c->server_index = (c->server_index + 1) % n;
+        server_at(c->options->server, c->server_index, server);
         c->wait = wait_begin(c->options);
         c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / n;
         fd = connect_server(server, &c->wait, e);
@@ -271,13 +271,13 @@ static int connect_any(struct client *c, struct err *e)
 
 int client_open(struct client *c, struct err *e)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     client_close(c);
-    int fd = connect_any(c, &why);
+    int fd = connect_any(c, &cause);
     if (fd < 0)
         return err_set(e, fd,
                        fd == ERR_BADARG ? "invalid server address \"%s\": %s" : "cannot reach rollcalld at %s: %s",
-                       c->options->server, why.text);
+                       c->options->server, cause.text);
     c->fd = fd;
     reply_source_init(&c->source, source_read, c);
     int rc = c->options->password_file != NULL ? authenticate(c, e) : 0;
@@ -287,71 +287,71 @@ int client_open(struct client *c, struct err *e)
 }
 
 /* Returns a hint if the user may have given the server's DNS or HTTP port, which accept connections too. */
-static const char *hint_at_port(const struct client *c, const char *server)
+static const char *port_hint(const struct client *c, const char *server)
 {
     const char *colon = strrchr(server, ':');
     bool has_port = colon != NULL && strchr(server, '/') == NULL && (strchr(server, ':') == colon || colon[-1] == ']');
-    bool is_usual = !has_port || strcmp(colon + 1, CLIENT_DEFAULT_PORT) == 0;
-    bool has_spoken = c->source.end > 0;
-    return is_usual || has_spoken ? ""
-                                  : "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
+    bool is_default = !has_port || strcmp(colon + 1, CLIENT_DEFAULT_PORT) == 0;
+    bool has_received = c->source.end > 0;
+    return is_default || has_received ? ""
+                                      : "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
 }
 
-static int call_failed(struct client *c, int rc, const struct err *why, struct err *e)
+static int call_failed(struct client *c, int rc, const struct err *cause, struct err *e)
 {
     char server[SERVER_MAX];
-    server_at(c->options->server, c->at, server);
-    client_leave(c);
-    return err_set(e, rc, "rollcalld at %s: %s%s", server, why->text, hint_at_port(c, server));
+    server_at(c->options->server, c->server_index, server);
+    client_failover(c);
+    return err_set(e, rc, "rollcalld at %s: %s%s", server, cause->text, port_hint(c, server));
 }
 
-void client_put(struct buf *requests, const char *const *words, size_t n)
+void client_encode(struct buf *requests, const char *const *argv, size_t n)
 {
     buf_printf(requests, "*%zu\r\n", n);
     for (size_t i = 0; i < n; i++)
-        buf_printf(requests, "$%zu\r\n%s\r\n", strlen(words[i]), words[i]);
+        buf_printf(requests, "$%zu\r\n%s\r\n", strlen(argv[i]), argv[i]);
 }
 
 int client_send(struct client *c, const struct buf *requests, struct err *e)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
-    int rc = requests->failed ? err_set(&why, ERR_NOMEM, "out of memory") : send_all(c, requests, &why);
-    return rc == 0 ? 0 : call_failed(c, rc, &why, e);
+    int rc = requests->failed ? err_set(&cause, ERR_NOMEM, "out of memory") : send_all(c, requests, &cause);
+    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
 }
 
-int client_take(struct client *c, struct reply *out, struct err *e)
+int client_receive(struct client *c, struct reply *out, struct err *e)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
-    int rc = reply_read(&c->source, out, &why);
-    return rc == 0 ? 0 : call_failed(c, rc, &why, e);
+    int rc = reply_read(&c->source, out, &cause);
+    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
 }
 
-int client_take_head(struct client *c, struct reply *out, size_t *n, struct err *e)
+int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     c->wait = wait_begin(c->options);
-    int rc = reply_read_head(&c->source, out, n, &why);
-    return rc == 0 ? 0 : call_failed(c, rc, &why, e);
+    int rc = reply_read_head(&c->source, out, n, &cause);
+    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
 }
 
-int client_call(struct client *c, const char *const *words, size_t n, struct reply *out, struct err *e)
+int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
 {
     struct buf request;
     buf_init(&request, 0);
-    client_put(&request, words, n);
+    client_encode(&request, argv, n);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
-    return rc == 0 ? client_take(c, out, e) : rc;
+    return rc == 0 ? client_receive(c, out, e) : rc;
 }
 
 int client_next(struct client *c, struct reply *out, struct err *e)
 {
-    struct err why = {.code = 0};
-    c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .hurry_fd = -1};
-    int rc = reply_read(&c->source, out, &why);
-    return rc == 0 ? 0 : call_failed(c, rc, &why, e);
+    struct err cause = {.code = 0};
+    c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
+    int rc = reply_read(&c->source, out, &cause);
+    return rc == 0 ? 0 : call_failed(c, rc, &cause, e);
 }
 
 static void address_of(const struct client *c, int (*get)(int fd, struct sockaddr *to, socklen_t *len),
@@ -368,7 +368,7 @@ static void address_of(const struct client *c, int (*get)(int fd, struct sockadd
         (void)inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)(const void *)&a)->sin6_addr, out, CLIENT_ADDRESS_MAX);
 }
 
-void client_own_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
+void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 {
     address_of(c, getsockname, out);
 }

@@ -11,8 +11,8 @@
 
 #define CLIENT_DEFAULT_SERVER "127.0.0.1:5380"
 #define CLIENT_DEFAULT_PORT   "5380"
-#define CLIENT_WORDS_MAX      4096
-#define CLIENT_HURRY_MS       250 /* grace period after an interrupt; enough for a healthy server to reply */
+#define CLIENT_ARGS_MAX       4096
+#define CLIENT_INTERRUPT_MS   250 /* grace period after an interrupt; enough for a healthy server to reply */
 
 struct client_options {
     /* Comma-separated addresses of one or more cluster nodes: host:port, [v6]:port, host, unix:/path or /path.
@@ -20,19 +20,19 @@ struct client_options {
     const char *server;
     const char *password_file; /* borrowed; NULL disables authentication */
     uint32_t timeout_ms;       /* timeout for connecting (to all servers combined) and for each reply */
-    int hurry_fd;              /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
+    int interrupt_fd;          /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
 };
 
 /* The time limit of a request. An interrupt updates both fields during the wait. */
 struct client_wait {
     uint64_t deadline_ms; /* on the monotonic clock, or UINT64_MAX for no timeout */
-    int hurry_fd;         /* -1 if unused or already triggered */
+    int interrupt_fd;     /* -1 if unused or already triggered */
 };
 
 struct client {
     int fd; /* -1 if not connected */
     const struct client_options *options;
-    size_t at;               /* index of the server in use, or of the next one to try */
+    size_t server_index;     /* index of the server in use, or of the next one to try */
     struct client_wait wait; /* time limit of the current request */
     struct reply_source source;
 };
@@ -44,25 +44,25 @@ void client_init(struct client *c, const struct client_options *options);
 int client_open(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
 /* Closes the connection and makes the next client_open start with the following server. */
-void client_leave(struct client *c);
-size_t client_servers(const struct client *c);
+void client_failover(struct client *c);
+size_t client_server_count(const struct client *c);
 /* Sends one request and reads its reply, which may be an error reply; the caller frees it. On failure, closes the
  * connection and returns ERR_IO or an error from reply_read. */
-int client_call(struct client *c, const char *const *words, size_t n, struct reply *out, struct err *e) MUST_CHECK;
+int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e) MUST_CHECK;
 /* Pipelining: encode requests with client_encode, send them with client_send, then call client_receive once for each,
  * with a fresh timeout per reply. Send at most CLIENT_PIPELINE at a time, which the server reads without having to
  * reply first. Errors are those of client_call. */
 #define CLIENT_PIPELINE 512
-void client_put(struct buf *requests, const char *const *words, size_t n);
+void client_encode(struct buf *requests, const char *const *argv, size_t n);
 int client_send(struct client *c, const struct buf *requests, struct err *e) MUST_CHECK;
-int client_take(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
+int client_receive(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. */
-int client_take_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
+int client_receive_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
 /* Reads the next frame of a WATCH stream, without a timeout. */
 int client_next(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Formats the connection's local IP address. Yields "127.0.0.1" for a Unix socket or if not connected. */
 #define CLIENT_ADDRESS_MAX 64
-void client_own_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
+void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
 /* Formats the server's IP address, with the same fallback to "127.0.0.1". */
 void client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
 

@@ -8,35 +8,35 @@
 
 #include "base/json.h"
 
-#define FIGURE_TEXT_MAX 256
+#define INFO_ITEM_TEXT_MAX 256
 
-struct figure_items {
+struct info_item_list {
     char **items; /* owned strings such as "name=a,address=...,instances=12" */
     size_t n;
 };
 
-struct cluster_figures {
-    struct figure_items nodes, members;
+struct cluster_summary {
+    struct info_item_list nodes, members;
     long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
     bool failed;                /* out of memory, so the lists are incomplete */
 };
 
-void cluster_figures_init(struct cluster_figures *f);
-void cluster_figures_fini(struct cluster_figures *f);
+void cluster_summary_init(struct cluster_summary *f);
+void cluster_summary_fini(struct cluster_summary *f);
 /* Parses one field of INFO cluster. Returns true if it belongs to the node list or the member list. */
-bool cluster_figures_take(struct cluster_figures *f, const char *name, const char *value);
+bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value);
 /* Parses a complete INFO reply. Modifies `text`. */
-void cluster_figures_take_info(struct cluster_figures *f, char *text);
+void cluster_summary_parse(struct cluster_summary *f, char *text);
 
 /* These return the value of `key` in an item, or "" and 0 if absent. The last key, `failing`, may contain commas. */
-char *figure_text(const char *item, const char *key, char out[FIGURE_TEXT_MAX]);
-long long figure_number(const char *item, const char *key);
+char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_MAX]);
+long long info_item_number(const char *item, const char *key);
 
 /* Calls `callback` for each etcd condition that needs an operator's attention. */
-void cluster_figures_warn(const struct cluster_figures *f, void (*tell)(void *arg, const char *text), void *arg);
+void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg);
 /* Appends the node and member tables, followed by any warnings. */
-void cluster_figures_write(const struct cluster_figures *f, struct buf *out);
+void cluster_summary_write(const struct cluster_summary *f, struct buf *out);
 /* Writes the JSON arrays "nodes", "members" and "warnings" into an open object. */
-void cluster_figures_json(const struct cluster_figures *f, struct json *j);
+void cluster_summary_json(const struct cluster_summary *f, struct json *j);
 
 #endif

@@ -12,15 +12,15 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 
-#define FAREWELL_MS        1000  /* if deregistration times out, the lease is left to expire */
-#define PERMANENT_RENEW_MS 10000 /* interval for re-registering a permanent instance, in case the server lost it */
+#define DEREGISTER_TIMEOUT_MS 1000  /* if deregistration times out, the lease is left to expire */
+#define PERMANENT_RENEW_MS    10000 /* interval for re-registering a permanent instance, in case the server lost it */
 
-void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r, FILE *tell)
+void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages)
 {
-    *k = (struct keeper){
+    *k = (struct keepalive){
         .cli = cli,
         .registration = r,
-        .tell = tell,
+        .messages = messages,
         .options = cli->client,
         .backoff = backoff_new(),
         .next_ms = clock_mono_ms(),
@@ -29,26 +29,26 @@ void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r
 }
 
 /* Schedules a retry with backoff. Only the first of consecutive failures is printed. */
-static int lost(struct keeper *k, const char *why)
+static int schedule_retry(struct keepalive *k, const char *reason)
 {
     if (k->backoff.ms == 0)
-        (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", why);
+        (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
     k->is_registered = false;
     k->next_ms = clock_mono_ms() + backoff_next_ms(&k->backoff);
     return CLI_OK;
 }
 
-static int refused(struct keeper *k, struct reply *r)
+static int handle_error(struct keepalive *k, struct reply *r)
 {
-    bool may_pass = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
-    if (reply_is_unavailable(r) && client_servers(&k->client) > 1)
-        client_leave(&k->client);
-    int status = may_pass ? lost(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
+    bool is_transient = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
+    if (reply_is_unavailable(r) && client_server_count(&k->client) > 1)
+        client_failover(&k->client);
+    int status = is_transient ? schedule_retry(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
     reply_fini(r);
     return status;
 }
 
-static void say_registered(const struct keeper *k, int64_t lease_s, int64_t revision)
+static void print_registered(const struct keepalive *k, int64_t lease_s, int64_t revision)
 {
     struct buf out;
     buf_init(&out, 0);
@@ -67,49 +67,49 @@ static void say_registered(const struct keeper *k, int64_t lease_s, int64_t revi
         screen_text(&out, k->id);
         buf_printf(&out, lease_s > 0 ? ", lease %llds\n" : ", permanent\n", (long long)lease_s);
     }
-    (void)screen_print_to(k->tell, &out);
+    (void)screen_print_to(k->messages, &out);
     buf_fini(&out);
 }
 
-static void registered(struct keeper *k, struct reply *r)
+static void on_registered(struct keepalive *k, struct reply *r)
 {
-    bool is_news = !k->is_registered;
+    bool is_new = !k->is_registered;
     snprintf(k->id, sizeof(k->id), "%s", r->items[0].text);
     k->renew_ms = r->items[1].number > 0 ? (uint64_t)r->items[1].number * 1000 / 3 : PERMANENT_RENEW_MS;
     k->is_registered = true;
     k->backoff.ms = 0;
     k->next_ms = clock_mono_ms() + k->renew_ms;
-    if (client_servers(&k->client) > 1 && k->options.timeout_ms > k->renew_ms)
+    if (client_server_count(&k->client) > 1 && k->options.timeout_ms > k->renew_ms)
         k->options.timeout_ms = (uint32_t)k->renew_ms;
-    if (is_news)
-        say_registered(k, r->items[1].number, r->items[2].number);
+    if (is_new)
+        print_registered(k, r->items[1].number, r->items[2].number);
     k->was_registered = true;
 }
 
-static int call_register(struct keeper *k)
+static int call_register(struct keepalive *k)
 {
-    const char *words[CLIENT_WORDS_MAX + 4];
+    const char *argv[CLIENT_ARGS_MAX + 4];
     struct reply r;
     struct err e = {.code = 0};
     if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
-        return e.code == ERR_IO ? lost(k, e.text) : cli_fail_err(&e);
-    if (client_call(&k->client, words, registration_words(k->registration, words), &r, &e) != 0)
-        return e.code == ERR_IO ? lost(k, e.text) : cli_fail_err(&e);
+        return e.code == ERR_IO ? schedule_retry(k, e.text) : cli_fail_err(&e);
+    if (client_call(&k->client, argv, registration_argv(k->registration, argv), &r, &e) != 0)
+        return e.code == ERR_IO ? schedule_retry(k, e.text) : cli_fail_err(&e);
     if (r.type == REPLY_ERROR)
-        return refused(k, &r);
+        return handle_error(k, &r);
     if (r.type != REPLY_LIST || r.n < 3 || r.items[0].type != REPLY_TEXT)
         return cli_expect(&r, REPLY_LIST, SIZE_MAX);
-    registered(k, &r);
+    on_registered(k, &r);
     reply_fini(&r);
     return CLI_OK;
 }
 
-static int call_renew(struct keeper *k)
+static int call_renew(struct keepalive *k)
 {
     struct reply r;
     struct err e = {.code = 0};
-    const char *const words[] = {"RENEW", k->registration->service, k->id};
-    if (client_call(&k->client, words, 3, &r, &e) != 0) {
+    const char *const argv[] = {"RENEW", k->registration->service, k->id};
+    if (client_call(&k->client, argv, 3, &r, &e) != 0) {
         k->is_registered = false; /* reconnect immediately, because the server may just have restarted */
         return call_register(k);
     }
@@ -123,7 +123,7 @@ static int call_renew(struct keeper *k)
     return CLI_OK;
 }
 
-int keeper_step(struct keeper *k)
+int keepalive_step(struct keepalive *k)
 {
     if (clock_mono_ms() < k->next_ms)
         return CLI_OK;
@@ -131,31 +131,31 @@ int keeper_step(struct keeper *k)
     return k->is_registered && k->client.fd >= 0 && !is_permanent ? call_renew(k) : call_register(k);
 }
 
-void keeper_drain(struct keeper *k, uint64_t *safe_ms)
+void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
 {
     struct reply r;
-    const char *const words[] = {"DRAIN", k->registration->service, k->id};
+    const char *const argv[] = {"DRAIN", k->registration->service, k->id};
     *safe_ms = 0;
-    if (!k->is_registered || k->client.fd < 0 || cli_call(&k->client, words, 3, &r) != CLI_OK)
+    if (!k->is_registered || k->client.fd < 0 || cli_call(&k->client, argv, 3, &r) != CLI_OK)
         return;
     if (r.type == REPLY_NUMBER && r.number > 0)
         *safe_ms = clock_mono_ms() + (uint64_t)r.number * 1000;
     reply_fini(&r);
 }
 
-int keeper_end(struct keeper *k)
+int keepalive_end(struct keepalive *k)
 {
     struct reply r;
     struct err e = {.code = 0};
     int status = CLI_OK;
-    const char *const words[] = {"DEREGISTER", k->registration->service, k->id};
-    if (k->options.timeout_ms > FAREWELL_MS)
-        k->options.timeout_ms = FAREWELL_MS;
+    const char *const argv[] = {"DEREGISTER", k->registration->service, k->id};
+    if (k->options.timeout_ms > DEREGISTER_TIMEOUT_MS)
+        k->options.timeout_ms = DEREGISTER_TIMEOUT_MS;
     if (k->was_registered) {
         if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
             status = cli_fail_err(&e);
         else
-            status = cli_call(&k->client, words, 3, &r);
+            status = cli_call(&k->client, argv, 3, &r);
         if (status == CLI_OK)
             reply_fini(&r);
     }

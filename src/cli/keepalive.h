@@ -17,12 +17,12 @@
 #include "cli/client.h"
 #include "cli/registration.h"
 
-#define KEEPER_ID_MAX 64
+#define KEEPALIVE_ID_MAX 64
 
-struct keeper {
+struct keepalive {
     struct cli *cli;
     const struct registration *registration;
-    FILE *tell;                    /* stream for the "registered ..." messages */
+    FILE *messages;                /* stream for the "registered ..." messages */
     struct client_options options; /* a copy of cli->client, so that the timeout can be shortened */
     struct client client;
     struct backoff backoff;
@@ -30,15 +30,15 @@ struct keeper {
     uint64_t renew_ms;   /* renewal interval, or 0 before the first registration */
     bool is_registered;  /* the last REGISTER or RENEW succeeded */
     bool was_registered; /* a registration has succeeded at least once */
-    char id[KEEPER_ID_MAX];
+    char id[KEEPALIVE_ID_MAX];
 };
 
-void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r, FILE *tell);
-int keeper_step(struct keeper *k);
+void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages);
+int keepalive_step(struct keepalive *k);
 /* Drains the instance. *safe_ms receives the clock_mono_ms at which cached DNS responses have expired, or 0 if no wait
  * is needed. Errors are printed and otherwise ignored. */
-void keeper_drain(struct keeper *k, uint64_t *safe_ms);
+void keepalive_drain(struct keepalive *k, uint64_t *safe_ms);
 /* Deregisters with a timeout of one second and disconnects. Prints any error and returns the exit status. */
-int keeper_end(struct keeper *k);
+int keepalive_end(struct keepalive *k);
 
 #endif

@@ -14,10 +14,10 @@ static int help(struct args *a)
         cli_print_overview();
         return CLI_OK;
     }
-    const struct verb *v = cli_find_verb(name);
-    if (v == NULL)
+    const struct cli_command *cmd = cli_find_command(name);
+    if (cmd == NULL)
         return CLI_USAGE;
-    cli_print_verb(v);
+    cli_print_command(cmd);
     return CLI_OK;
 }
 
@@ -25,8 +25,8 @@ static int run(struct cli *cli, int argc, char **argv)
 {
     struct args a;
     args_init(&a, argc - 1, argv + 1, NULL);
-    a.stops_at_word = true;
-    while (cli_next(cli, &a) != NULL)
+    a.stops_at_operand = true;
+    while (cli_next_option(cli, &a) != NULL)
         continue;
     if (a.failed)
         return CLI_USAGE;
@@ -34,12 +34,12 @@ static int run(struct cli *cli, int argc, char **argv)
         return cli_fail(CLI_USAGE, "missing command; run `rollcall help` to list the commands");
     if (strcmp(a.argv[a.at], "help") == 0)
         return help(&a);
-    cli->verb = cli_find_verb(a.argv[a.at]);
-    if (cli->verb == NULL)
+    cli->command = cli_find_command(a.argv[a.at]);
+    if (cli->command == NULL)
         return CLI_USAGE;
     struct args rest;
-    args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->verb->options);
-    return cli->verb->run(cli, &rest);
+    args_init(&rest, a.argc - a.at - 1, a.argv + a.at + 1, cli->command->options);
+    return cli->command->run(cli, &rest);
 }
 
 int main(int argc, char **argv)
@@ -49,7 +49,7 @@ int main(int argc, char **argv)
         .client.server = server != NULL && server[0] != '\0' ? server : CLIENT_DEFAULT_SERVER,
         .client.password_file = password_file != NULL && password_file[0] != '\0' ? password_file : NULL,
         .client.timeout_ms = CLI_TIMEOUT_MS,
-        .client.hurry_fd = -1,
+        .client.interrupt_fd = -1,
     };
     int status = run(&cli, argc, argv);
     if (fflush(stdout) != 0 && status == CLI_OK)

@@ -9,7 +9,7 @@
 
 #include "cli/cluster_status.h"
 
-#define LIVE_MS 500 /* timeout for connecting and PING; the LIST that follows may take longer */
+#define PING_TIMEOUT_MS 500 /* timeout for connecting and PING; the LIST that follows may take longer */
 
 /* ── fields ── */
 
@@ -51,26 +51,26 @@ static int compare_ids(const void *a, const void *b)
 }
 
 /* Swaps the entries that `node` owns from its reply `remote` into `sorted`, which is ordered by instance ID. */
-static void take_answers(struct reply **ours, size_t n, struct reply *theirs, const char *node)
+static void merge_instances(struct reply **sorted, size_t n, struct reply *remote, const char *node)
 {
-    for (size_t i = 0; i < theirs->n; i++) {
-        struct reply *said = &theirs->items[i], swap;
-        if (reply_field(said, "remaining") == NULL)
+    for (size_t i = 0; i < remote->n; i++) {
+        struct reply *entry = &remote->items[i], swap;
+        if (reply_field(entry, "remaining") == NULL)
             continue; /* only the owner reports the remaining lease time */
-        struct reply **found = bsearch(&said, ours, n, sizeof(*ours), compare_ids);
+        struct reply **found = bsearch(&entry, sorted, n, sizeof(*sorted), compare_ids);
         if (found == NULL || strcmp(owner_of(*found), node) != 0)
             continue;
         swap = **found;
-        **found = *said;
-        *said = swap;
+        **found = *entry;
+        *entry = swap;
         set_owner(*found, node);
     }
 }
 
-static bool owns_some(struct reply *const *ours, size_t n, const char *node)
+static bool owns_any(struct reply *const *sorted, size_t n, const char *node)
 {
     for (size_t i = 0; i < n; i++)
-        if (strcmp(owner_of(ours[i]), node) == 0)
+        if (strcmp(owner_of(sorted[i]), node) == 0)
             return true;
     return false;
 }
@@ -87,67 +87,67 @@ static bool is_live(struct client *c)
     return true;
 }
 
-static void ask_node(const struct cli *cli, const char *service, const char *address, const char *node,
-                     struct reply **ours, size_t n)
+static void query_node(const struct cli *cli, const char *service, const char *address, const char *node,
+                       struct reply **sorted, size_t n)
 {
-    const char *const words[] = {"LIST", service};
+    const char *const argv[] = {"LIST", service};
     struct client_options o = cli->client;
     struct client c;
-    struct reply theirs;
+    struct reply remote;
     struct err e;
     o.server = address;
-    o.timeout_ms = o.timeout_ms < LIVE_MS ? o.timeout_ms : LIVE_MS;
+    o.timeout_ms = o.timeout_ms < PING_TIMEOUT_MS ? o.timeout_ms : PING_TIMEOUT_MS;
     client_init(&c, &o);
     bool has_answered = is_live(&c);
     o.timeout_ms = cli->client.timeout_ms;
-    if (has_answered && client_call(&c, words, 2, &theirs, &e) == 0) {
-        if (theirs.type == REPLY_LIST)
-            take_answers(ours, n, &theirs, node);
-        reply_fini(&theirs);
+    if (has_answered && client_call(&c, argv, 2, &remote, &e) == 0) {
+        if (remote.type == REPLY_LIST)
+            merge_instances(sorted, n, &remote, node);
+        reply_fini(&remote);
     }
     client_close(&c);
 }
 
 /* ── querying all nodes ── */
 
-static void ask_nodes(const struct cli *cli, const char *service, const struct cluster_figures *f, struct reply *list)
+static void query_nodes(const struct cli *cli, const char *service, const struct cluster_summary *f, struct reply *list)
 {
-    char name[FIGURE_TEXT_MAX], address[FIGURE_TEXT_MAX];
-    struct reply **ours = calloc(list->n + 1, sizeof(*ours));
-    if (ours == NULL)
+    char name[INFO_ITEM_TEXT_MAX], address[INFO_ITEM_TEXT_MAX];
+    struct reply **sorted = calloc(list->n + 1, sizeof(*sorted));
+    if (sorted == NULL)
         return;
     for (size_t i = 0; i < list->n; i++)
-        ours[i] = &list->items[i];
-    qsort(ours, list->n, sizeof(*ours), compare_ids);
+        sorted[i] = &list->items[i];
+    qsort(sorted, list->n, sizeof(*sorted), compare_ids);
     for (size_t i = 0; i < f->nodes.n; i++) {
         const char *node = f->nodes.items[i];
-        figure_text(node, "name", name);
-        figure_text(node, "address", address);
-        if (figure_number(node, "self") != 0)
+        info_item_text(node, "name", name);
+        info_item_text(node, "address", address);
+        if (info_item_number(node, "self") != 0)
             for (size_t k = 0; k < list->n; k++)
-                set_owner(ours[k], name); /* remote instances already have an owner and keep it */
-        else if (figure_number(node, "live") != 0 && owns_some(ours, list->n, name))
-            ask_node(cli, service, address, name, ours, list->n);
+                set_owner(sorted[k], name); /* remote instances already have an owner and keep it */
+        else if (info_item_number(node, "live") != 0 && owns_any(sorted, list->n, name))
+            query_node(cli, service, address, name, sorted, list->n);
     }
-    free(ours);
+    free(sorted);
 }
 
-bool owners_ask(struct cli *cli, const char *service, struct reply *list)
+bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
 {
-    const char *const words[] = {"INFO", "cluster"};
-    struct cluster_figures f;
+    const char *const argv[] = {"INFO", "cluster"};
+    struct cluster_summary f;
     struct client c;
     struct reply info = {.type = REPLY_NULL};
     struct err e;
     client_init(&c, &cli->client);
-    cluster_figures_init(&f);
-    if (client_open(&c, &e) == 0 && client_call(&c, words, 2, &info, &e) == 0 && info.type == REPLY_TEXT) {
-        cluster_figures_take_info(&f, info.text);
-        ask_nodes(cli, service, &f, list);
+    cluster_summary_init(&f);
+    if (client_open(&c, &e) == 0 && client_call(&c, argv, 2, &info, &e) == 0 && info.type == REPLY_TEXT) {
+        cluster_summary_parse(&f, info.text);
+        query_nodes(cli, service, &f, list);
     }
     bool is_cluster = f.nodes.n > 0;
     client_close(&c);
     reply_fini(&info);
-    cluster_figures_fini(&f);
+    cluster_summary_fini(&f);
     return is_cluster;
 }

@@ -7,6 +7,6 @@
 
 /* Completes `list`, the LIST reply for `service`. Replaces each remote instance with its owner's version, if that node
  * is reachable, and gives every instance an `owner` field. Returns false, without changes, for a standalone server. */
-bool owners_ask(struct cli *cli, const char *service, struct reply *list);
+bool owners_fetch(struct cli *cli, const char *service, struct reply *list);
 
 #endif

@@ -13,10 +13,10 @@
 #include "base/duration.h"
 #include "cli/screen.h"
 
-#define FILE_MAX   (UINT64_C(256) << 20)
-#define WORDS_MAX  1024 /* the server's limit on arguments per request */
-#define HEAD_WORDS 8    /* fixed arguments: REGISTER service address port ID id TTL duration */
-#define SAID_MAX   20   /* rejected instances that are reported individually */
+#define FILE_MAX         (UINT64_C(256) << 20)
+#define REQUEST_ARGS_MAX 1024 /* the server's limit on arguments per request */
+#define FIXED_ARGS       8    /* fixed arguments: REGISTER service address port ID id TTL duration */
+#define REPORTED_MAX     20   /* rejected instances that are reported individually */
 
 /* ── reading the file ── */
 
@@ -24,13 +24,13 @@ static int read_all(const char *path, struct buf *out)
 {
     bool is_stdin = strcmp(path, "-") == 0;
     FILE *file = is_stdin ? stdin : fopen(path, "re");
-    char piece[65536];
+    char chunk[65536];
     size_t n = 1;
     if (file == NULL)
         return cli_fail(CLI_REFUSED, "cannot read %s: %s", path, strerror(errno));
     while (n > 0 && !out->failed) {
-        n = fread(piece, 1, sizeof(piece), file);
-        buf_append(out, piece, n);
+        n = fread(chunk, 1, sizeof(chunk), file);
+        buf_append(out, chunk, n);
     }
     int status = CLI_OK;
     if (ferror(file))
@@ -43,7 +43,7 @@ static int read_all(const char *path, struct buf *out)
     return status;
 }
 
-static void say_lines(const char *lines)
+static void print_lines(const char *lines)
 {
     for (const char *at = lines; *at != '\0'; at += strcspn(at, "\n") + 1)
         (void)cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
@@ -51,14 +51,17 @@ static void say_lines(const char *lines)
 
 static int parse(struct registrar *r, const char *path, const char *address)
 {
-    static const struct description_limits limits = {
-        .tags = WORDS_MAX, .meta = WORDS_MAX, .ports = WORDS_MAX, .checks = WORDS_MAX, .meta_bytes = UINT32_MAX};
+    static const struct spec_limits limits = {.tags = REQUEST_ARGS_MAX,
+                                              .meta = REQUEST_ARGS_MAX,
+                                              .ports = REQUEST_ARGS_MAX,
+                                              .checks = REQUEST_ARGS_MAX,
+                                              .meta_bytes = UINT32_MAX};
     const struct service_file_options options = {.label = r->label,
                                                  .limits = &limits,
                                                  .size_max = FILE_MAX,
                                                  .address = address,
                                                  .address_option = "--address",
-                                                 .takes_leases = true};
+                                                 .allows_leases = true};
     struct buf text, warnings;
     struct err e = {.code = 0};
     buf_init(&text, FILE_MAX);
@@ -66,26 +69,26 @@ static int parse(struct registrar *r, const char *path, const char *address)
     int status = read_all(path, &text);
     if (status == CLI_OK && service_file_parse(buf_cstr(&text), text.len, &options, &r->file, &warnings, &e) != 0)
         status = cli_fail(CLI_REFUSED, "%s", e.text);
-    say_lines(buf_cstr(&warnings));
+    print_lines(buf_cstr(&warnings));
     buf_fini(&warnings);
     buf_fini(&text);
     return status;
 }
 
 /* Rejects instances that need too many arguments, because the server would close the connection. */
-static int check_words(const struct registrar *r)
+static int check_arg_counts(const struct registrar *r)
 {
     for (size_t i = 0; i < r->file.n; i++) {
         const struct service_file_item *item = &r->file.items[i];
-        const struct description *d = item->desc;
-        size_t n = HEAD_WORDS;
+        const struct instance_spec *d = item->desc;
+        size_t n = FIXED_ARGS;
         ATTRIBUTE_FOREACH (id)
             n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
-        if (n > WORDS_MAX)
+        if (n > REQUEST_ARGS_MAX)
             return cli_fail(
                 CLI_REFUSED,
                 "%s:%u: %s %s: too many tags, metadata entries, ports and checks (REGISTER is limited to %d arguments)",
-                r->label, item->line, item->service, d->id, WORDS_MAX);
+                r->label, item->line, item->service, d->id, REQUEST_ARGS_MAX);
     }
     return CLI_OK;
 }
@@ -94,7 +97,7 @@ int registrar_read(struct registrar *r, const char *path, const char *address)
 {
     r->label = strcmp(path, "-") == 0 ? "standard input" : path;
     int status = parse(r, path, address);
-    return status == CLI_OK ? check_words(r) : status;
+    return status == CLI_OK ? check_arg_counts(r) : status;
 }
 
 void registrar_fini(struct registrar *r)
@@ -104,20 +107,20 @@ void registrar_fini(struct registrar *r)
 
 /* ── building a REGISTER request ── */
 
-struct words {
-    const char *items[WORDS_MAX];
+struct registrar_request {
+    const char *items[REQUEST_ARGS_MAX];
     size_t n;
-    struct attribute_item values[WORDS_MAX / 2];
+    struct attribute_item values[REQUEST_ARGS_MAX / 2];
     char port[sizeof("65535")], ttl[DURATION_TEXT_MAX], address[ADDRESS_TEXT_MAX];
 };
 
-static void put(struct words *w, const char *a, const char *b)
+static void put(struct registrar_request *w, const char *a, const char *b)
 {
     w->items[w->n++] = a;
     w->items[w->n++] = b;
 }
 
-static void put_attributes(struct words *w, const struct description *d)
+static void put_attributes(struct registrar_request *w, const struct instance_spec *d)
 {
     struct attribute_item *item = w->values;
     ATTRIBUTE_FOREACH (id) {
@@ -132,13 +135,13 @@ static void put_attributes(struct words *w, const struct description *d)
     }
 }
 
-static void put_item(struct words *w, const struct registrar *r, const struct service_file_item *item)
+static void put_item(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
 {
-    const struct description *d = item->desc;
+    const struct instance_spec *d = item->desc;
     w->n = 0;
     snprintf(w->port, sizeof(w->port), "%u", d->port);
     put(w, "REGISTER", item->service);
-    put(w, description_address(d, w->address), w->port);
+    put(w, spec_address(d, w->address), w->port);
     put(w, "ID", d->id);
     put(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
     put_attributes(w, d);
@@ -146,13 +149,13 @@ static void put_item(struct words *w, const struct registrar *r, const struct se
 
 /* ── sending the requests ── */
 
-static void say_refusal(struct registrar *r, const struct service_file_item *item, const char *why)
+static void report_rejection(struct registrar *r, const struct service_file_item *item, const char *reason)
 {
-    if (r->n_refused++ < SAID_MAX)
-        (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->desc->id, why);
+    if (r->n_refused++ < REPORTED_MAX)
+        (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->desc->id, reason);
 }
 
-static int take_registration(struct registrar *r, const struct service_file_item *item, struct reply *reply)
+static int handle_reply(struct registrar *r, const struct service_file_item *item, struct reply *reply)
 {
     if (reply->type == REPLY_LIST && reply->n >= 2) {
         r->n_registered++;
@@ -163,22 +166,22 @@ static int take_registration(struct registrar *r, const struct service_file_item
         return cli_fail(CLI_UNREACHABLE, "invalid reply to REGISTER; check that the server is rollcalld");
     if (strncmp(reply->text, "NOAUTH", 6) == 0)
         return cli_fail(CLI_REFUSED, "%s", reply->text);
-    say_refusal(r, item, reply->text);
+    report_rejection(r, item, reply->text);
     return CLI_OK;
 }
 
 /* Reads the REGISTER reply and any DRAIN reply. The latter is ignored, because DRAIN fails only if REGISTER did. */
-static int take_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
+static int read_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
 {
     struct reply reply;
     struct err e = {.code = 0};
-    if (client_take(c, &reply, &e) != 0)
+    if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
-    int status = take_registration(r, item, &reply);
+    int status = handle_reply(r, item, &reply);
     reply_fini(&reply);
     if (status != CLI_OK || !item->is_draining)
         return status;
-    if (client_take(c, &reply, &e) != 0)
+    if (client_receive(c, &reply, &e) != 0)
         return cli_fail_err(&e);
     reply_fini(&reply);
     return CLI_OK;
@@ -186,26 +189,26 @@ static int take_replies(struct registrar *r, struct client *c, const struct serv
 
 int registrar_run(struct registrar *r, struct client *c)
 {
-    struct words w;
+    struct registrar_request w;
     struct buf requests;
     struct err e = {.code = 0};
     int status = CLI_OK;
-    const size_t at_once = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
+    const size_t batch_size = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
     buf_init(&requests, 0);
     for (size_t at = 0; at < r->file.n && status == CLI_OK;) {
-        size_t end = r->file.n - at > at_once ? at + at_once : r->file.n;
+        size_t end = r->file.n - at > batch_size ? at + batch_size : r->file.n;
         buf_reset(&requests);
         for (size_t i = at; i < end; i++) {
             const struct service_file_item *item = &r->file.items[i];
             put_item(&w, r, item);
-            client_put(&requests, w.items, w.n);
+            client_encode(&requests, w.items, w.n);
             if (item->is_draining)
-                client_put(&requests, (const char *const[]){"DRAIN", item->service, item->desc->id}, 3);
+                client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->desc->id}, 3);
         }
         if (client_send(c, &requests, &e) != 0)
             status = cli_fail_err(&e);
         for (; at < end && status == CLI_OK; at++)
-            status = take_replies(r, c, &r->file.items[at]);
+            status = read_replies(r, c, &r->file.items[at]);
         screen_progress(at, r->file.n);
     }
     buf_fini(&requests);
@@ -214,7 +217,7 @@ int registrar_run(struct registrar *r, struct client *c)
 
 int registrar_end(const struct registrar *r)
 {
-    if (r->n_refused > SAID_MAX)
-        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances", r->n_refused - SAID_MAX);
+    if (r->n_refused > REPORTED_MAX)
+        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances", r->n_refused - REPORTED_MAX);
     return r->n_refused > 0 ? CLI_REFUSED : CLI_OK;
 }

@@ -9,7 +9,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
         return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
-    if (r->n_options + 3 > CLIENT_WORDS_MAX)
+    if (r->n_options + 3 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
     r->options[r->n_options++] = a->keyword;
     if (value != NULL)
@@ -21,10 +21,10 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     return CLI_OK;
 }
 
-size_t registration_words(const struct registration *r, const char **words)
+size_t registration_argv(const struct registration *r, const char **argv)
 {
     const char *const head[] = {"REGISTER", r->service, r->address, r->port};
-    memcpy(words, head, sizeof(head));
-    memcpy(words + 4, r->options, r->n_options * sizeof(*words));
+    memcpy(argv, head, sizeof(head));
+    memcpy(argv + 4, r->options, r->n_options * sizeof(*argv));
     return 4 + r->n_options;
 }

@@ -23,13 +23,13 @@
 struct registration {
     const char *service, *address, *port;
     size_t n_options;
-    const char *options[CLIENT_WORDS_MAX]; /* REGISTER arguments after the port; values point into argv */
+    const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };
 
 /* Adds an option from REGISTRATION_ROWS, splitting NAME=VALUE in place. Prints an error and returns CLI_USAGE if it is
  * invalid. */
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
 /* Fills `argv`, which needs CLIENT_ARGS_MAX + 4 slots, with the REGISTER request. Returns the argument count. */
-size_t registration_words(const struct registration *r, const char **words);
+size_t registration_argv(const struct registration *r, const char **argv);
 
 #endif

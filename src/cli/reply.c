@@ -33,7 +33,7 @@ static int fill(struct reply_source *s, struct err *e)
     return 0;
 }
 
-static int bad(struct err *e)
+static int format_error(struct err *e)
 {
     return err_set(e, ERR_FORMAT, "invalid protocol reply; check that the server is rollcalld");
 }
@@ -48,7 +48,7 @@ static int read_line(struct reply_source *s, char **out, size_t *len, struct err
         if (rc == 0 && n + 1 >= cap) {
             cap = cap == 0 ? 64 : 2 * cap;
             char *grown = cap > LINE_MAX_BYTES ? NULL : realloc(line, cap);
-            rc = grown != NULL ? 0 : cap > LINE_MAX_BYTES ? bad(e) : err_set(e, ERR_NOMEM, "out of memory");
+            rc = grown != NULL ? 0 : cap > LINE_MAX_BYTES ? format_error(e) : err_set(e, ERR_NOMEM, "out of memory");
             line = grown != NULL ? grown : line;
         }
         if (rc != 0) {
@@ -78,10 +78,10 @@ static int read_number(struct reply_source *s, int64_t *out, struct err *e)
     *out = strtoll(line, &end, 10);
     is_number = is_number && end > line && *end == '\0';
     free(line);
-    return is_number ? 0 : bad(e);
+    return is_number ? 0 : format_error(e);
 }
 
-static int read_block(struct reply_source *s, struct reply *out, uint64_t *budget, struct err *e)
+static int read_bulk(struct reply_source *s, struct reply *out, uint64_t *budget, struct err *e)
 {
     int64_t len;
     int rc = read_number(s, &len, e);
@@ -97,17 +97,17 @@ static int read_block(struct reply_source *s, struct reply *out, uint64_t *budge
         return err_set(e, ERR_NOMEM, "out of memory");
     out->type = REPLY_TEXT;
     out->len = (size_t)len;
-    for (size_t have = 0; have < out->len + 2;) {
+    for (size_t received = 0; received < out->len + 2;) {
         rc = fill(s, e);
         if (rc != 0)
             return rc;
-        size_t n = s->end - s->at, want = out->len + 2 - have;
-        n = n < want ? n : want;
-        size_t body = have < out->len ? out->len - have : 0;
-        memcpy(out->text + have, s->bytes + s->at, n < body ? n : body);
-        if (n > body && s->bytes[s->at + n - 1] != (have + n == out->len + 2 ? '\n' : '\r'))
-            return bad(e);
-        have += n;
+        size_t n = s->end - s->at, needed = out->len + 2 - received;
+        n = n < needed ? n : needed;
+        size_t body = received < out->len ? out->len - received : 0;
+        memcpy(out->text + received, s->bytes + s->at, n < body ? n : body);
+        if (n > body && s->bytes[s->at + n - 1] != (received + n == out->len + 2 ? '\n' : '\r'))
+            return format_error(e);
+        received += n;
         s->at += n;
     }
     out->text[out->len] = '\0';
@@ -129,7 +129,7 @@ static int read_list(struct reply_source *s, struct reply *out, unsigned per_ite
     if (count > REPLY_ITEMS_MAX / (int64_t)per_item || depth == REPLY_DEPTH_MAX)
         return err_set(e, ERR_LIMIT, "the reply is too large");
     out->type = REPLY_LIST;
-    for (size_t want = (size_t)count * per_item; out->n < want;) {
+    for (size_t needed = (size_t)count * per_item; out->n < needed;) {
         struct reply *grown = array_reserve(out->items, sizeof(*grown), out->n, &cap, 16);
         if (grown == NULL)
             return err_set(e, ERR_NOMEM, "out of memory");
@@ -159,7 +159,7 @@ static int read_value(struct reply_source *s, struct reply *out, unsigned depth,
     case '_':
         return read_line(s, &out->text, &out->len, e);
     case '$':
-        return read_block(s, out, budget, e);
+        return read_bulk(s, out, budget, e);
     case '*':
     case '>':
     case '~':
@@ -167,7 +167,7 @@ static int read_value(struct reply_source *s, struct reply *out, unsigned depth,
     case '%':
         return read_list(s, out, 2, depth, budget, e);
     default:
-        return bad(e);
+        return format_error(e);
     }
 }
 
@@ -222,14 +222,14 @@ const struct reply *reply_field(const struct reply *map, const char *name)
     return NULL;
 }
 
-const char *reply_field_text(const struct reply *map, const char *name, const char *otherwise)
+const char *reply_field_text(const struct reply *map, const char *name, const char *fallback)
 {
     const struct reply *r = reply_field(map, name);
-    return r != NULL && r->type == REPLY_TEXT ? r->text : otherwise;
+    return r != NULL && r->type == REPLY_TEXT ? r->text : fallback;
 }
 
-int64_t reply_field_number(const struct reply *map, const char *name, int64_t otherwise)
+int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback)
 {
     const struct reply *r = reply_field(map, name);
-    return r != NULL && r->type == REPLY_NUMBER ? r->number : otherwise;
+    return r != NULL && r->type == REPLY_NUMBER ? r->number : fallback;
 }

@@ -48,7 +48,7 @@ bool reply_is_unavailable(const struct reply *r);
 /* Returns the value of a field in a flat map, or NULL if `map` is not a list or lacks the field. */
 const struct reply *reply_field(const struct reply *map, const char *name);
 /* These return a string or an integer field, or `fallback` if the field is missing or has another type. */
-const char *reply_field_text(const struct reply *map, const char *name, const char *otherwise);
-int64_t reply_field_number(const struct reply *map, const char *name, int64_t otherwise);
+const char *reply_field_text(const struct reply *map, const char *name, const char *fallback);
+int64_t reply_field_number(const struct reply *map, const char *name, int64_t fallback);
 
 #endif

@@ -16,7 +16,7 @@
 #define CYAN   "\x1b[36m"
 
 #define SCREEN_ADDRESS_MAX 64
-#define PROGRESS_FROM      5000
+#define PROGRESS_MIN       5000
 
 bool screen_has_color(void)
 {
@@ -57,13 +57,13 @@ void screen_text(struct buf *out, const char *text)
 
 void screen_endpoint(struct buf *out, const char *address, int64_t port)
 {
-    char one[SCREEN_ADDRESS_MAX];
+    char host[SCREEN_ADDRESS_MAX];
     for (const char *at = address, *end;; at = end + 1) {
         end = at + strcspn(at, ",");
-        snprintf(one, sizeof(one), "%.*s", (int)(end - at), at);
-        bool is_v6 = strchr(one, ':') != NULL;
+        snprintf(host, sizeof(host), "%.*s", (int)(end - at), at);
+        bool is_v6 = strchr(host, ':') != NULL;
         buf_puts(out, is_v6 ? "[" : "");
-        screen_text(out, one);
+        screen_text(out, host);
         buf_printf(out, is_v6 ? "]:%" PRId64 : ":%" PRId64, port);
         if (*end == '\0')
             return;
@@ -132,7 +132,7 @@ static void write_cell(const struct screen_table *t, const char *cell, size_t pa
     buf_puts(out, color);
     buf_puts(out, cell);
     if (color[0] != '\0')
-        buf_puts(out, SCREEN_PLAIN);
+        buf_puts(out, SCREEN_RESET);
     buf_printf(out, "%*s", (int)padding, "");
 }
 
@@ -156,11 +156,11 @@ void screen_table_write(const struct screen_table *t, struct buf *out)
     }
 }
 
-void screen_progress(size_t n, size_t all)
+void screen_progress(size_t n, size_t total)
 {
-    if (all < PROGRESS_FROM || !isatty(STDERR_FILENO))
+    if (total < PROGRESS_MIN || !isatty(STDERR_FILENO))
         return;
-    fprintf(stderr, "\r%zu of %zu%s", n, all, n == all ? "\n" : "");
+    fprintf(stderr, "\r%zu of %zu%s", n, total, n == total ? "\n" : "");
     fflush(stderr);
 }
 

@@ -16,7 +16,7 @@ bool screen_has_color(void);
 /* Returns the ANSI color sequence for a state or status name, or "" if it has no color. Text after a space or comma is
  * ignored. */
 const char *screen_color(const char *word);
-#define SCREEN_PLAIN "\x1b[0m"
+#define SCREEN_RESET "\x1b[0m"
 
 /* Appends `text`, replacing control characters and invalid UTF-8 with '?'. */
 void screen_text(struct buf *out, const char *text);
@@ -43,7 +43,7 @@ void screen_cell_number(struct screen_table *t, long long n);
 /* Appends all rows, with two spaces between columns and no trailing spaces. */
 void screen_table_write(const struct screen_table *t, struct buf *out);
 /* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */
-void screen_progress(size_t n, size_t all);
+void screen_progress(size_t n, size_t total);
 /* These write a buffer to stdout or to a stream, and flush it. They return false on failure. */
 bool screen_print(const struct buf *text);
 bool screen_print_to(FILE *to, const struct buf *text);

@@ -8,9 +8,9 @@
 
 #include "base/io/clock.h"
 
-static sigset_t before;
+static sigset_t saved_mask;
 
-static sigset_t ours(void)
+static sigset_t handled_signals(void)
 {
     static const int list[] = {SIGTERM, SIGINT, SIGCHLD, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
     sigset_t set;
@@ -22,25 +22,25 @@ static sigset_t ours(void)
 
 int signals_block(void)
 {
-    sigset_t set = ours();
-    sigprocmask(SIG_BLOCK, &set, &before);
+    sigset_t set = handled_signals();
+    sigprocmask(SIG_BLOCK, &set, &saved_mask);
     return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK); /* only polled; signals_wait consumes the signals */
 }
 
-const sigset_t *signals_before(void)
+const sigset_t *signals_saved_mask(void)
 {
-    return &before;
+    return &saved_mask;
 }
 
 int signals_wait(uint64_t deadline_ms)
 {
-    sigset_t set = ours();
+    sigset_t set = handled_signals();
     for (;;) {
         uint64_t now = clock_mono_ms(), left = deadline_ms > now ? deadline_ms - now : 0;
         struct timespec t = {.tv_sec = (time_t)(left / 1000), .tv_nsec = (long)(left % 1000) * 1000000};
-        int number = deadline_ms == UINT64_MAX ? sigwaitinfo(&set, NULL) : sigtimedwait(&set, NULL, &t);
-        if (number > 0)
-            return number;
+        int signo = deadline_ms == UINT64_MAX ? sigwaitinfo(&set, NULL) : sigtimedwait(&set, NULL, &t);
+        if (signo > 0)
+            return signo;
         if (errno == EAGAIN && clock_mono_ms() >= deadline_ms)
             return 0;
     }

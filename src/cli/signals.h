@@ -9,7 +9,7 @@
  * one of them is pending, or -1 on failure. It stays open for the life of the process. */
 int signals_block(void);
 /* Returns the signal mask from before signals_block, to restore in a child process. */
-const sigset_t *signals_before(void);
+const sigset_t *signals_saved_mask(void);
 /* Returns the next signal, or 0 when clock_mono_ms reaches the deadline. UINT64_MAX waits indefinitely. */
 int signals_wait(uint64_t deadline_ms);
 

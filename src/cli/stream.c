@@ -11,11 +11,11 @@
 
 /* Saves the revision to resume from. Snapshot frames are skipped, because their revisions are unordered; the "live"
  * frame that follows them has the snapshot's revision. */
-static void remember(struct stream *s, const struct reply *f)
+static void save_revision(struct stream *s, const struct reply *f)
 {
     bool is_live = f->n >= 2 && f->items[1].type == REPLY_NUMBER && f->items[0].type == REPLY_TEXT &&
                    strcmp(f->items[0].text, "snapshot") != 0;
-    s->has_seen = true;
+    s->has_received = true;
     if (is_live)
         snprintf(s->from, sizeof(s->from), "%" PRId64, f->items[1].number);
 }
@@ -23,26 +23,26 @@ static void remember(struct stream *s, const struct reply *f)
 /* Streams over one connection. Returns CLI_UNREACHABLE and sets `e` when the connection is lost. */
 static int follow(struct stream *s, struct err *e)
 {
-    const char *words[5];
-    size_t n = s->n_words;
+    const char *argv[5];
+    size_t n = s->argc;
     struct reply r;
-    memcpy(words, s->words, sizeof(s->words));
+    memcpy(argv, s->argv, sizeof(s->argv));
     if (s->from[0] != '\0') {
-        words[n++] = "FROM";
-        words[n++] = s->from;
+        argv[n++] = "FROM";
+        argv[n++] = s->from;
     }
-    s->has_seen = false;
+    s->has_received = false;
     if (client_open(&s->client, e) != 0)
         return e->code == ERR_IO ? CLI_UNREACHABLE : cli_fail_err(e);
-    if (client_call(&s->client, words, n, &r, e) != 0)
+    if (client_call(&s->client, argv, n, &r, e) != 0)
         return e->code == ERR_IO ? CLI_UNREACHABLE : cli_fail_err(e);
     int status = r.type == REPLY_ERROR ? cli_fail(CLI_REFUSED, "%s", r.text) : CLI_OK;
     while (status == CLI_OK) {
         reply_fini(&r);
         if (client_next(&s->client, &r, e) != 0)
             return e->code == ERR_IO ? CLI_UNREACHABLE : cli_fail_err(e);
-        remember(s, &r);
-        status = r.type == REPLY_ERROR ? cli_fail(CLI_REFUSED, "%s", r.text) : s->show(s->cli, &r);
+        save_revision(s, &r);
+        status = r.type == REPLY_ERROR ? cli_fail(CLI_REFUSED, "%s", r.text) : s->on_frame(s->cli, &r);
     }
     reply_fini(&r);
     return status;
@@ -60,10 +60,10 @@ int stream_run(struct stream *s)
         client_close(&s->client);
         if (status != CLI_UNREACHABLE)
             return status;
-        was_connected |= s->has_seen;
+        was_connected |= s->has_received;
         if (!was_connected)
             return cli_fail_err(&e);
-        if (s->has_seen) {
+        if (s->has_received) {
             (void)cli_fail(status, "%s; reconnecting", e.text);
             backoff.ms = 0;
         }

@@ -6,13 +6,13 @@
 
 struct stream {
     struct cli *cli;
-    const char *words[3]; /* the WATCH request, without the FROM argument */
-    size_t n_words;
+    const char *argv[3]; /* the WATCH request, without the FROM argument */
+    size_t argc;
     char from[24]; /* the last revision received, or "" if none */
     /* Called for each frame. A result other than CLI_OK ends the stream. */
-    int (*show)(const struct cli *cli, const struct reply *frame);
+    int (*on_frame)(const struct cli *cli, const struct reply *frame);
     struct client client;
-    bool has_seen; /* the current connection has received a frame */
+    bool has_received; /* the current connection has received a frame */
 };
 
 /* Runs until on_frame fails or the server reports an error. Prints the error and returns the exit status. */

@@ -13,7 +13,7 @@ libcluster_a_SOURCES = \
 	src/cluster/kv.c \
 	src/cluster/leader.c \
 	src/cluster/members.c \
-	src/cluster/mirror.c \
+	src/cluster/replica.c \
 	src/cluster/nodes.c \
 	src/cluster/private.h \
 	src/cluster/record.c \

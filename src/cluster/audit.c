@@ -21,20 +21,21 @@ static bool is_known(struct cluster *c, const struct etcd_kv *kv)
     memcpy(path, kv->key + prefix, kv->key_len - prefix);
     path[kv->key_len - prefix] = '\0';
     const struct key *k = key_find(c, path);
-    return k != NULL ? k->mod >= kv->mod_revision : c->audit.is_doubtful;
+    return k != NULL ? k->mod >= kv->mod_revision : c->audit.has_deletes;
 }
 
 /* Verifies the node keys. If this node wrongly considered a peer dead, it would take over that peer's instances on
  * every renewal. Node keys rarely change, so if one changed during the request, the check is left to the next audit. */
-static void nodes_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
+static void nodes_done(void *arg, int code, const char *reason, const struct etcd_range_result *r)
 {
     struct cluster *c = arg;
     struct audit *x = &c->audit;
     size_t prefix = c->prefix_len + strlen("nodes/"), n_live = 0, n_known = 0;
     char name[NODE_NAME_MAX + 1];
     bool is_same = true;
-    x->is_asking = false;
-    if (!etcd_answered(c, code, why) || x->copy != c->copy.number || c->copy.is_wanted || x->has_node_changed)
+    x->is_pending = false;
+    if (!etcd_succeeded(c, code, reason) || x->generation != c->replica.generation || c->replica.needs_resync ||
+        x->has_node_changed)
         return;
     LIST_FOR_EACH (struct node, known, &c->nodes, link)
         n_live += known->mod != 0;
@@ -49,41 +50,41 @@ static void nodes_done(void *arg, int code, const char *why, const struct etcd_r
         n_known++;
     }
     if (!is_same || n_known != n_live)
-        copy_want(c, "the local node list differs from etcd");
+        replica_resync(c, "the local node list differs from etcd");
     cluster_wake(c);
 }
 
-static void ask_nodes(struct cluster *c)
+static void read_nodes(struct cluster *c)
 {
     char key[KEY_MAX], end[KEY_MAX];
     size_t len = key_name(c, "nodes/", "", key);
     const struct etcd_range r = {
         .key = key, .key_len = len, .end = end, .end_len = etcd_prefix_end(key, len, end), .revision = c->received};
-    c->audit.is_asking = true;
+    c->audit.is_pending = true;
     c->audit.are_nodes_next = c->audit.has_node_changed = false;
-    c->parts.etcd->vtable->range(c->parts.etcd, &r, CALL_MS, nodes_done, c);
+    c->deps.etcd->vtable->range(c->deps.etcd, &r, CALL_MS, nodes_done, c);
 }
 
-static void audit_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
+static void audit_done(void *arg, int code, const char *reason, const struct etcd_range_result *r)
 {
     struct cluster *c = arg;
     struct audit *x = &c->audit;
-    x->is_asking = false;
-    if (!etcd_answered(c, code, why) || x->copy != c->copy.number || c->copy.is_wanted)
+    x->is_pending = false;
+    if (!etcd_succeeded(c, code, reason) || x->generation != c->replica.generation || c->replica.needs_resync)
         return;
     bool is_same = r->count == (int64_t)x->n_keys;
     for (size_t i = 0; i < r->n && is_same; i++)
         is_same = is_known(c, &r->kvs[i]);
     if (!is_same)
-        copy_want(c, "the local instance list differs from etcd");
-    else if (!x->is_doubtful)
+        replica_resync(c, "the local instance list differs from etcd");
+    else if (!x->has_deletes)
         x->from = x->at;
     x->are_nodes_next = is_same;
     cluster_wake(c);
 }
 
 /* A resync counts as an audit, so the next audit covers only later revisions. */
-void audit_copied(struct cluster *c, int64_t revision)
+void audit_resynced(struct cluster *c, int64_t revision)
 {
     c->audit.from = revision;
 }
@@ -92,18 +93,18 @@ void audit_begin(struct cluster *c)
 {
     struct audit *x = &c->audit;
     char key[KEY_MAX], end[KEY_MAX];
-    if (!copy_is_followed(c) || c->n_lost > 0 || x->is_asking)
+    if (!replica_is_watching(c) || c->n_lost > 0 || x->is_pending)
         return;
     if (x->are_nodes_next)
-        ask_nodes(c);
-    if (x->is_asking || !is_due(c, x->due_ms))
+        read_nodes(c);
+    if (x->is_pending || !is_due(c, x->due_ms))
         return;
     bool is_first = x->due_ms == 0;
     x->due_ms = due_in(c, jitter(c, AUDIT_MS));
-    x->copy = c->copy.number;
+    x->generation = c->replica.generation;
     x->at = c->received;
     x->n_keys = c->keys.len;
-    x->is_doubtful = false;
+    x->has_deletes = false;
     if (is_first)
         return;
     size_t len = key_name(c, "instances/", "", key);
@@ -117,6 +118,6 @@ void audit_begin(struct cluster *c)
         .limit = AUDIT_MAX,
         .keys_only = true,
     };
-    x->is_asking = true;
-    c->parts.etcd->vtable->range(c->parts.etcd, &r, CALL_MS, audit_done, c);
+    x->is_pending = true;
+    c->deps.etcd->vtable->range(c->deps.etcd, &r, CALL_MS, audit_done, c);
 }

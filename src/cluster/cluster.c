@@ -8,25 +8,25 @@
 
 #include "base/hash.h"
 
-#define PREFIX_MAX   128
-#define ADDRESS_MAX  256
-#define LEAVE_MS     1000
-#define TOLD_MS      10000
-#define SHOWN_MS     3600000 /* How long a dead node without instances stays in the node list, for operators. */
-#define RETRY_MIN_MS 50
-#define RETRY_MAX_MS 2000
+#define PREFIX_MAX      128
+#define ADDRESS_MAX     256
+#define LEAVE_MS        1000
+#define LOG_INTERVAL_MS 10000
+#define DEAD_LISTED_MS  3600000 /* How long a dead node without instances stays in the node list, for operators. */
+#define RETRY_MIN_MS    50
+#define RETRY_MAX_MS    2000
 
 /* ── shared helpers ── */
 
-void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *what, const char *why)
+void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *subject, const char *reason)
 {
-    if (c->parts.log != NULL)
-        c->parts.log(c->parts.log_arg, level, event, what, why);
+    if (c->deps.log != NULL)
+        c->deps.log(c->deps.log_arg, level, event, subject, reason);
 }
 
 void cluster_wake(struct cluster *c)
 {
-    c->parts.wake(c->parts.wake_arg);
+    c->deps.wake(c->deps.wake_arg);
 }
 
 uint64_t jitter(struct cluster *c, uint64_t ms)
@@ -44,39 +44,39 @@ void retry_later(struct cluster *c, struct retry *r)
 /* Logs etcd failures and recoveries. They can alternate quickly, so at most one failure is logged per interval. */
 static void log_etcd(struct cluster *c, bool is_failing)
 {
-    bool is_too_soon = c->failing_told_ms != 0 && c->now_ms - c->failing_told_ms < TOLD_MS;
-    if (is_failing == c->is_failing_told || (is_failing && is_too_soon))
+    bool is_too_soon = c->error_logged_ms != 0 && c->now_ms - c->error_logged_ms < LOG_INTERVAL_MS;
+    if (is_failing == c->is_error_logged || (is_failing && is_too_soon))
         return;
-    c->is_failing_told = is_failing;
+    c->is_error_logged = is_failing;
     if (is_failing)
-        c->failing_told_ms = c->now_ms;
+        c->error_logged_ms = c->now_ms;
     cluster_log(c, is_failing ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, is_failing ? "etcd_failing" : "etcd_recovered", "etcd",
-                c->counts.failing);
+                c->counts.error);
 }
 
-bool etcd_answered(struct cluster *c, int code, const char *why)
+bool etcd_succeeded(struct cluster *c, int code, const char *reason)
 {
     if (code != 0) {
-        (void)snprintf(c->counts.failing, sizeof(c->counts.failing), "%s", why[0] != '\0' ? why : err_meaning(code));
+        (void)snprintf(c->counts.error, sizeof(c->counts.error), "%s", reason[0] != '\0' ? reason : err_string(code));
         c->full_ms = code == ERR_LIMIT ? c->now_ms : 0;
     } else if (c->full_ms != 0) { /* A full etcd still serves reads, so this success is not a recovery. */
         return true;
-    } else if (c->counts.failing[0] != '\0') { /* etcd has recovered: cancel the backoffs. */
-        c->counts.failing[0] = '\0';
+    } else if (c->counts.error[0] != '\0') { /* etcd has recovered: cancel the backoffs. */
+        c->counts.error[0] = '\0';
         retry_reset(&c->session.retry);
-        retry_reset(&c->copy.retry);
+        retry_reset(&c->replica.retry);
         retry_reset(&c->leader.retry);
     }
     log_etcd(c, code != 0);
     return code == 0;
 }
 
-void etcd_has_space(struct cluster *c)
+void etcd_clear_full(struct cluster *c)
 {
     if (c->full_ms == 0)
         return;
     c->full_ms = 0;
-    (void)etcd_answered(c, 0, "");
+    (void)etcd_succeeded(c, 0, "");
 }
 
 uint64_t cluster_hash(const struct cluster *c, const char *name)
@@ -102,14 +102,14 @@ size_t key_name(const struct cluster *c, const char *name, const char *path, cha
 static int check_options(const struct cluster_options *o, struct err *e)
 {
     size_t len = strnlen(o->prefix, PREFIX_MAX + 1);
-    if (!node_name_is_good(o->node))
+    if (!node_name_is_valid(o->node))
         return err_set(e, ERR_BADARG,
                        "invalid node name \"%.64s\": expected 1 to %d letters, digits, dots, hyphens and underscores",
                        o->node, NODE_NAME_MAX);
-    bool is_good = len > 0 && len <= PREFIX_MAX && o->prefix[len - 1] == '/';
+    bool is_valid = len > 0 && len <= PREFIX_MAX && o->prefix[len - 1] == '/';
     for (size_t i = 0; i < len; i++)
-        is_good = is_good && o->prefix[i] > ' ' && o->prefix[i] <= '~';
-    if (!is_good)
+        is_valid = is_valid && o->prefix[i] > ' ' && o->prefix[i] <= '~';
+    if (!is_valid)
         return err_set(e, ERR_BADARG,
                        "invalid prefix \"%.64s\": expected at most %d printable characters that end with a slash",
                        o->prefix, PREFIX_MAX);
@@ -119,7 +119,7 @@ static int check_options(const struct cluster_options *o, struct err *e)
 }
 
 /* Copies the string `from` to `*at`, advances `*at` past it and returns the copy. */
-static const char *keep(char **at, const char *from)
+static const char *copy_string(char **at, const char *from)
 {
     size_t size = strlen(from) + 1;
     const char *out = memcpy(*at, from, size);
@@ -127,46 +127,46 @@ static const char *keep(char **at, const char *from)
     return out;
 }
 
-static int keep_options(struct cluster *c, const struct cluster_options *o)
+static int copy_options(struct cluster *c, const struct cluster_options *o)
 {
-    char *at = c->texts = malloc(strlen(o->prefix) + strlen(o->node) + strlen(o->address) + 3);
+    char *at = c->strings = malloc(strlen(o->prefix) + strlen(o->node) + strlen(o->address) + 3);
     if (at == NULL)
         return ERR_NOMEM;
     c->options = *o;
-    c->options.prefix = keep(&at, o->prefix);
-    c->options.node = keep(&at, o->node);
-    c->options.address = keep(&at, o->address);
+    c->options.prefix = copy_string(&at, o->prefix);
+    c->options.node = copy_string(&at, o->node);
+    c->options.address = copy_string(&at, o->address);
     c->prefix_len = strlen(o->prefix);
     return 0;
 }
 
 static void init_lists(struct cluster *c)
 {
-    struct list *const lists[] = {&c->nodes, &c->held,    &c->gathered, &c->batches, &c->unanswered,
-                                  &c->asked, &c->answers, &c->events,   &c->syncs,   &c->ghosts};
+    struct list *const lists[] = {&c->nodes,   &c->unowned, &c->queued, &c->batches, &c->resolved,
+                                  &c->proxied, &c->results, &c->events, &c->syncs,   &c->abandoned};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
         list_init(lists[i]);
-    for (size_t i = 0; i < LOOKS; i++) {
-        c->looks[i].cluster = c;
-        list_init(&c->looks[i].syncs);
+    for (size_t i = 0; i < READS_MAX; i++) {
+        c->reads[i].cluster = c;
+        list_init(&c->reads[i].syncs);
     }
 }
 
-int cluster_new(const struct cluster_options *o, const struct cluster_parts *parts, struct cluster **out, struct err *e)
+int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps, struct cluster **out, struct err *e)
 {
     int rc = check_options(o, e);
     struct cluster *c = rc == 0 ? calloc(1, sizeof(*c)) : NULL;
     if (c == NULL)
         return rc != 0 ? rc : err_set(e, ERR_NOMEM, "out of memory");
     c->vtable = &store_cluster;
-    c->parts = *parts;
+    c->deps = *deps;
     c->rng.state = o->seed;
-    c->copy.is_wanted = c->is_paused = true;
+    c->replica.needs_resync = c->is_paused = true;
     init_lists(c);
     uint64_t token[] = {rng_u64(&c->rng), rng_u64(&c->rng)};
     (void)snprintf(c->token, sizeof(c->token), "%016" PRIx64 "%016" PRIx64, token[0], token[1]);
-    if (values_init(c) != 0 || keep_options(c, o) != 0 || map_init(&c->nodes_by_name) != 0 || map_init(&c->keys) != 0 ||
-        map_init(&c->writes) != 0 || (c->self = node_make(c, o->node)) == NULL) {
+    if (cluster_kv_init(c) != 0 || copy_options(c, o) != 0 || map_init(&c->nodes_by_name) != 0 ||
+        map_init(&c->keys) != 0 || map_init(&c->writes) != 0 || (c->self = node_find_or_add(c, o->node)) == NULL) {
         cluster_free(c);
         return err_set(e, ERR_NOMEM, "out of memory");
     }
@@ -184,46 +184,46 @@ void cluster_free(struct cluster *c)
 {
     if (c == NULL)
         return;
-    copy_stop(c);
-    item_free(c->telling);
+    replica_stop(c);
+    item_free(c->delivering);
     writes_free(c);
-    free_items(&c->asked);
-    free_items(&c->answers);
+    free_items(&c->proxied);
+    free_items(&c->results);
     free_items(&c->events);
     free_items(&c->syncs);
-    for (size_t i = 0; i < LOOKS; i++)
-        free_items(&c->looks[i].syncs);
+    for (size_t i = 0; i < READS_MAX; i++)
+        free_items(&c->reads[i].syncs);
     keys_free(c);
-    values_free(c);
+    cluster_kv_free(c);
     nodes_free(c);
     record_reader_fini(&c->reader);
     buf_fini(&c->value);
-    free(c->texts);
+    free(c->strings);
     free(c);
 }
 
-static void revoked(void *arg, int code, const char *why)
+static void on_revoked(void *arg, int code, const char *reason)
 {
     struct cluster *c = arg;
-    (void)code, (void)why; /* If the revocation failed, the session expires by itself. */
-    c->left_ms = c->now_ms;
+    (void)code, (void)reason; /* If the revocation failed, the session expires by itself. */
+    c->leave_ms = c->now_ms;
     cluster_wake(c);
 }
 
 /* Advances cluster_leave. A pending key-value write may finish first, because writes fail without the session. */
 static void leave_begin(struct cluster *c)
 {
-    void (*left)(void *) = c->left;
-    if (left == NULL)
+    void (*done)(void *) = c->on_left;
+    if (done == NULL)
         return;
-    if (!c->is_revoking && c->session.lease != 0 && (!c->values.is_asking || is_due(c, c->left_ms - LEAVE_MS / 2))) {
+    if (!c->is_revoking && c->session.lease != 0 && (!c->kv.is_pending || is_due(c, c->leave_ms - LEAVE_MS / 2))) {
         c->is_revoking = true;
-        c->parts.etcd->vtable->revoke(c->parts.etcd, c->session.lease, LEAVE_MS, revoked, c);
+        c->deps.etcd->vtable->revoke(c->deps.etcd, c->session.lease, LEAVE_MS, on_revoked, c);
     }
-    if (!is_due(c, c->left_ms))
+    if (!is_due(c, c->leave_ms))
         return;
-    c->left = NULL;
-    left(c->left_arg);
+    c->on_left = NULL;
+    done(c->leave_arg);
 }
 
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
@@ -234,13 +234,13 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
     c->next_ms = UINT64_MAX;
     writes_begin(c);
     session_begin(c);
-    copy_begin(c);
+    replica_begin(c);
     view_begin(c);
     adopt_begin(c);
     leader_begin(c);
     audit_begin(c);
     members_begin(c);
-    values_begin(c);
+    cluster_kv_begin(c);
     leave_begin(c);
 }
 
@@ -251,10 +251,10 @@ uint64_t cluster_next_ms(const struct cluster *c)
 
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg)
 {
-    c->is_left = c->is_paused = true;
-    c->left = done;
-    c->left_arg = arg;
-    c->left_ms = c->session.lease != 0 ? due_in(c, LEAVE_MS) : c->now_ms;
+    c->has_left = c->is_paused = true;
+    c->on_left = done;
+    c->leave_arg = arg;
+    c->leave_ms = c->session.lease != 0 ? due_in(c, LEAVE_MS) : c->now_ms;
     cluster_wake(c);
 }
 
@@ -273,11 +273,11 @@ static int submit(struct store *s, const struct store_op *op)
     case STORE_STATE:
     case STORE_DELETE:
         return writes_submit(c, op);
-    case STORE_PASS:
-        return nodes_pass(c, op);
+    case STORE_PROXY:
+        return nodes_proxy(c, op);
     case STORE_SYNC:
         return view_sync(c, op);
-    case STORE_NOTE:
+    case STORE_HEALTH:
         break; /* The health of static (file-defined) instances is not shared with other nodes. */
     }
     return 0;
@@ -292,11 +292,11 @@ static uint64_t revision(const struct store *s)
 static void store_status(struct store *s, struct store_status *out)
 {
     const struct cluster *c = (const struct cluster *)(void *)s;
-    *out = (struct store_status){.registry = c->epoch.offset, /* Changes when etcd is replaced or restored. */
+    *out = (struct store_status){.registry_id = c->epoch.offset, /* Changes when etcd is replaced or restored. */
                                  .writes = c->counts.writes,
                                  .commits = c->counts.transactions,
                                  .waiting = c->writes.len};
-    (void)snprintf(out->failing, sizeof(out->failing), "%s", c->counts.failing);
+    (void)snprintf(out->error, sizeof(out->error), "%s", c->counts.error);
 }
 
 const struct store_vtable store_cluster = {
@@ -305,10 +305,10 @@ const struct store_vtable store_cluster = {
     .is_shared = true,
     .revision = revision,
     .submit = submit,
-    .poll = news_poll,
+    .poll = updates_poll,
     .status = store_status,
-    .keep = values_keep,
-    .kept = values_kept,
+    .kv_put = cluster_kv_put,
+    .kv_load = cluster_kv_load,
 };
 
 /* ── status ── */
@@ -340,15 +340,15 @@ void cluster_status(const struct cluster *c, struct cluster_status *out)
     out->leader = c->leader.node != NULL ? c->leader.node->name : NULL;
 }
 
-static bool is_shown(const struct cluster *c, const struct node *n)
+static bool is_listed(const struct cluster *c, const struct node *n)
 {
-    return n->mod != 0 || n == c->self || n->n_keys > 0 || c->now_ms - n->gone_ms < SHOWN_MS;
+    return n->mod != 0 || n == c->self || n->n_keys > 0 || c->now_ms - n->dead_ms < DEAD_LISTED_MS;
 }
 
 bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out)
 {
     struct list *at = c->nodes.next;
-    while (at != &c->nodes && (!is_shown(c, CONTAINER_OF(at, struct node, link)) || index-- > 0))
+    while (at != &c->nodes && (!is_listed(c, CONTAINER_OF(at, struct node, link)) || index-- > 0))
         at = at->next;
     if (at == &c->nodes)
         return false;
@@ -364,13 +364,13 @@ bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node 
     return true;
 }
 
-bool cluster_knows_token(const struct cluster *c, const char *token)
+bool cluster_verify_token(const struct cluster *c, const char *token)
 {
-    char given[PEER_TOKEN_MAX] = "";
+    char padded[PEER_TOKEN_MAX] = "";
     unsigned differs = strlen(token) != strlen(c->token);
-    (void)snprintf(given, sizeof(given), "%s", token);
-    for (size_t i = 0; i < sizeof(given); i++)
-        differs |= (unsigned)(given[i] ^ c->token[i]);
+    (void)snprintf(padded, sizeof(padded), "%s", token);
+    for (size_t i = 0; i < sizeof(padded); i++)
+        differs |= (unsigned)(padded[i] ^ c->token[i]);
     return differs == 0;
 }
 

@@ -37,33 +37,33 @@
 struct cluster;
 
 struct cluster_options {
-    const char *prefix;    /* Prefix of all etcd keys, such as "/rollcall/". */
-    const char *node;      /* This node's name, unique in the cluster. */
-    const char *address;   /* Address at which other nodes reach this node's protocol server. */
-    uint32_t session_ms;   /* Session TTL (S in the lease protocol): whole seconds, at least 2 (etcd's minimum). */
-    uint32_t freshness_ms; /* Replica age (H in the lease protocol) at which writes and renewals are rejected. */
-    uint32_t stale_ms;     /* Replica age beyond which DNS responses are marked as stale; 0 means never. */
-    uint32_t compact_ms;   /* The leader compacts etcd history older than this; 0 disables compaction. */
-    uint32_t uneven;       /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
-    uint64_t seed;         /* Per-process random seed for the token, the incarnation and jitter. */
+    const char *prefix;        /* Prefix of all etcd keys, such as "/rollcall/". */
+    const char *node;          /* This node's name, unique in the cluster. */
+    const char *address;       /* Address at which other nodes reach this node's protocol server. */
+    uint32_t session_ms;       /* Session TTL (S in the lease protocol): whole seconds, at least 2 (etcd's minimum). */
+    uint32_t max_staleness_ms; /* Replica age (H in the lease protocol) at which writes and renewals are rejected. */
+    uint32_t stale_ms;         /* Replica age beyond which DNS responses are marked as stale; 0 means never. */
+    uint32_t compact_ms;       /* The leader compacts etcd history older than this; 0 disables compaction. */
+    uint32_t imbalance; /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
+    uint64_t seed;      /* Per-process random seed for the token, the incarnation and jitter. */
 };
 
-struct cluster_parts { /* All pointers are borrowed for the lifetime of the cluster. */
+struct cluster_deps { /* All pointers are borrowed for the lifetime of the cluster. */
     struct etcd *etcd;
     struct peers *peers;
     void (*wake)(void *); /* Requests another event loop iteration, because updates are ready to poll. */
     void *wake_arg;
     /* Optional log callback. `level` is an enum log_level. */
-    void (*log)(void *arg, int level, const char *event, const char *what, const char *why);
+    void (*log)(void *arg, int level, const char *event, const char *subject, const char *reason);
     void *log_arg;
     /* Optional callback for changes to the key-value state, which may include this node's own. A length of 0 means that
      * the key was deleted. If the callback returns ERR_NOMEM, the change is delivered again. */
-    kept_visit *kept;
-    void *kept_arg;
+    kv_visit_fn *kv_changed;
+    void *kv_arg;
 };
 
 /* Creates a node, which sends nothing until cluster_begin. Returns 0, ERR_NOMEM or ERR_BADARG (invalid option). */
-int cluster_new(const struct cluster_options *o, const struct cluster_parts *parts, struct cluster **out,
+int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps, struct cluster **out,
                 struct err *e) MUST_CHECK;
 /* Cancels the watch and frees the node. Call it after freeing the registry and before freeing the etcd client and the
  * peers. The callbacks of pending calls must not run afterwards. Accepts NULL. */
@@ -81,7 +81,7 @@ uint64_t cluster_next_ms(const struct cluster *c);
 
 /* Returns true if the replica has exceeded max_staleness_ms during this event loop iteration, so that nothing may be
  * acknowledged. Call it before sending the iteration's replies, with a new clock reading in `boot_ms`. */
-bool cluster_is_outrun(const struct cluster *c, uint64_t boot_ms);
+bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms);
 
 /* Returns true once the initial load from etcd is complete, so that queries can be answered. */
 bool cluster_is_ready(const struct cluster *c);
@@ -93,14 +93,14 @@ bool cluster_is_leader(const struct cluster *c);
 bool cluster_is_superseded(const struct cluster *c);
 /* Reclaims the node name after another process that had taken it has exited. Must be called before cluster_begin learns
  * of that process. */
-void cluster_retake(struct cluster *c, uint64_t wall_us);
+void cluster_reclaim_name(struct cluster *c, uint64_t wall_us);
 /* Revokes the session, so that other nodes adopt this node's instances immediately. Calls `done` when etcd has
  * responded, or after one second. */
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);
 /* Deletes the leader key, which would otherwise last until the session expires. For use after another process has taken
  * over the node name and cluster_begin is no longer called. Returns false, without calling `done`, if this process is
  * not the leader. */
-bool cluster_abdicate(struct cluster *c, etcd_txn_done *done, void *arg);
+bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg);
 
 /* ── status ── */
 
@@ -116,25 +116,25 @@ struct cluster_status {
     bool is_full;               /* etcd rejects writes for lack of space, so even failing instances keep their state. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
-    uint64_t writes, transactions, overtaken, undecided; /* Counters since startup. */
-    uint64_t passed, taken_over, adopted, copies, repaired;
-    const char *leader;         /* Name of the leader, or NULL if there is none. */
-    char failing[ERR_TEXT_MAX]; /* Current etcd error, or "" if etcd is healthy. */
+    uint64_t writes, transactions, conflicts, unknown_outcomes; /* Counters since startup. */
+    uint64_t proxied, taken_over, adopted, resyncs, repaired;
+    const char *leader;       /* Name of the leader, or NULL if there is none. */
+    char error[ERR_TEXT_MAX]; /* Current etcd error, or "" if etcd is healthy. */
 };
 void cluster_status(const struct cluster *c, struct cluster_status *out);
 /* Gets the node at `index`, or returns false past the end. A dead node stays listed for an hour, or as long as it owns
  * instances. The strings are valid until the next event loop iteration. */
 bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out);
-#define CLUSTER_SCARCE_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */
+#define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */
 /* Status of an etcd member, polled about every 10 s. cluster_member_at returns false past the last member. */
 struct cluster_member {
-    char endpoint[128], version[16], failing[ERR_TEXT_MAX];
+    char endpoint[128], version[16], error[ERR_TEXT_MAX];
     bool is_leader, has_no_space;
     int64_t db_bytes, db_in_use_bytes, revision;
 };
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out);
 /* Authenticates a peer: returns true if `token` is this process's token. Compares in constant time. */
-bool cluster_knows_token(const struct cluster *c, const char *token);
+bool cluster_verify_token(const struct cluster *c, const char *token);
 /* Returns the token of `node`, with which this node authenticates to it, or NULL if there is no such live node. */
 const char *cluster_token_of(const struct cluster *c, const char *node);
 

@@ -17,99 +17,99 @@
 /* State shared by the events of one etcd revision. */
 struct revision_context {
     int64_t revision;
-    size_t place; /* Position of the next instance change within the transaction. */
-    struct last last;
+    size_t position; /* Position of the next instance change within the transaction. */
+    struct last_writer last;
 };
 
 /* ── instances ── */
 
-static void note(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms,
-                 const struct revision_context *x)
+static void track_key(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms,
+                      const struct revision_context *x)
 {
     key_put(c, k, owner, until_ms, x->revision);
-    k->place = (uint8_t)(x->place < PLACES ? x->place : PLACES - 1);
+    k->position = (uint8_t)(x->position < TXN_POSITIONS ? x->position : TXN_POSITIONS - 1);
 }
 
 /* Returns the owner to report to the registry, or NULL for this process. An instance under this node's name counts as
  * remote until this process holds the node key, because the previous process may still renew its lease. */
-static struct owner *told_owner(const struct cluster *c, struct key *k)
+static struct owner *reported_owner(const struct cluster *c, struct key *k)
 {
-    k->is_former = k->owner == c->self && !c->session.was_taken;
-    return k->owner == c->self && !k->is_former ? NULL : &k->owner->owner;
+    k->is_inherited = k->owner == c->self && !c->session.had_key;
+    return k->owner == c->self && !k->is_inherited ? NULL : &k->owner->owner;
 }
 
 /* Reports a removed instance to the registry. A manual delete in etcd has no reason and counts as a deregistration. */
-static int tell_nothing(struct cluster *c, const char *path, struct revision_context *x)
+static int report_removed(struct cluster *c, const char *path, struct revision_context *x)
 {
-    const struct store_record gone = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED};
-    return news_copied(c, path, &gone, x->revision, x->place++);
+    const struct store_record removal = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED};
+    return updates_add(c, path, &removal, x->revision, x->position++);
 }
 
 /* Handles an invalid value: tracks the key, but reports the instance to the registry as absent. */
-static int instance_wrong(struct cluster *c, struct key *k, struct revision_context *x, const struct err *e)
+static int instance_invalid(struct cluster *c, struct key *k, struct revision_context *x, const struct err *e)
 {
     cluster_log(c, LOG_LEVEL_WARN, "invalid_etcd_value", k->path, e->text);
-    note(c, k, NULL, 0, x);
-    return tell_nothing(c, k->path, x);
+    track_key(c, k, NULL, 0, x);
+    return report_removed(c, k->path, x);
 }
 
 static int instance_put(struct cluster *c, const char *path, const struct etcd_kv *kv, struct revision_context *x)
 {
     struct record r;
     struct err e = {0};
-    struct key *k = key_make(c, path);
+    struct key *k = key_find_or_add(c, path);
     int rc = k != NULL ? record_read(&c->reader, path, kv->value, kv->value_len, &r, &e) : ERR_NOMEM;
     if (rc != 0)
-        return rc == ERR_NOMEM ? rc : instance_wrong(c, k, x, &e);
-    struct node *owner = r.desc != NULL ? node_make(c, r.owner) : NULL;
+        return rc == ERR_NOMEM ? rc : instance_invalid(c, k, x, &e);
+    struct node *owner = r.desc != NULL ? node_find_or_add(c, r.owner) : NULL;
     if (owner == NULL && r.desc != NULL) {
-        description_unref(r.desc);
+        spec_unref(r.desc);
         return ERR_NOMEM;
     }
-    note(c, k, owner, r.held_until_ms, x);
-    k->is_imported = r.desc != NULL && description_is_imported(r.desc);
-    const struct store_record told = {
+    track_key(c, k, owner, r.held_until_ms, x);
+    k->is_imported = r.desc != NULL && spec_is_imported(r.desc);
+    const struct store_record update = {
         .service = r.service,
         .id = r.id,
         .desc = r.desc,
         .state = r.state,
-        .why = r.why,
+        .health_reason = r.health_reason,
         .is_draining = r.is_draining,
         .has_passed = r.has_passed,
         .hold_ms = r.held_until_ms > c->wall_ms ? r.held_until_ms - c->wall_ms : r.held_until_ms != 0,
-        .owner = owner != NULL ? told_owner(c, k) : NULL,
+        .owner = owner != NULL ? reported_owner(c, k) : NULL,
         .reason = x->last.reason,
     };
-    rc = news_copied(c, path, &told, x->revision, x->place++);
-    description_unref(r.desc);
+    rc = updates_add(c, path, &update, x->revision, x->position++);
+    spec_unref(r.desc);
     return rc;
 }
 
 /* Completes one of this node's own writes. The value needs no parsing, because the registry already has it. */
-static int instance_done(struct cluster *c, struct write *w, struct revision_context *x)
+static int instance_committed(struct cluster *c, struct write *w, struct revision_context *x)
 {
-    struct key *k = w->value != NULL ? key_make(c, w->path) : NULL;
+    struct key *k = w->value != NULL ? key_find_or_add(c, w->path) : NULL;
     bool has_memory = k != NULL || w->value == NULL;
     if (k != NULL) {
-        bool was_others = w->owner == c->self && k->owner != NULL && k->owner != c->self;
-        c->counts.taken_over += was_others && k->owner->mod != 0;
-        c->counts.adopted += was_others && k->owner->mod == 0;
-        note(c, k, w->owner, w->until_ms, x);
+        bool was_remote = w->owner == c->self && k->owner != NULL && k->owner != c->self;
+        c->counts.taken_over += was_remote && k->owner->mod != 0;
+        c->counts.adopted += was_remote && k->owner->mod == 0;
+        track_key(c, k, w->owner, w->until_ms, x);
     } else if (w->value == NULL) {
         key_free(c, key_find(c, w->path));
     }
-    write_done(c, w, x->revision, x->place++);
+    write_committed(c, w, x->revision, x->position++);
     return has_memory ? 0 : ERR_NOMEM;
 }
 
 /* Tracks a key with an invalid instance name. The registry never sees it, but the key count in audit.c includes it. */
-static int stray(struct cluster *c, const char *path, bool is_delete, const struct revision_context *x)
+static int track_invalid_key(struct cluster *c, const char *path, bool is_delete, const struct revision_context *x)
 {
-    struct key *k = is_delete ? key_find(c, path) : key_make(c, path);
+    struct key *k = is_delete ? key_find(c, path) : key_find_or_add(c, path);
     if (is_delete)
         key_free(c, k);
     else if (k != NULL)
-        note(c, k, NULL, 0, x);
+        track_key(c, k, NULL, 0, x);
     return is_delete || k != NULL ? 0 : ERR_NOMEM;
 }
 
@@ -117,20 +117,20 @@ static int instance_event(struct cluster *c, const char *path, const struct etcd
                           struct revision_context *x)
 {
     struct write *w = x->last.batch != 0 ? write_find(c, path) : NULL;
-    if (w != NULL && w->batch != NULL && w->batch->number == x->last.batch && w->item.news.ticket != 0)
-        return instance_done(c, w, x);
-    if (!record_path_is_good(path))
-        return stray(c, path, is_delete, x);
+    if (w != NULL && w->batch != NULL && w->batch->number == x->last.batch && w->item.update.ticket != 0)
+        return instance_committed(c, w, x);
+    if (!record_path_is_valid(path))
+        return track_invalid_key(c, path, is_delete, x);
     if (!is_delete)
         return instance_put(c, path, kv, x);
     key_free(c, key_find(c, path));
-    return tell_nothing(c, path, x);
+    return report_removed(c, path, x);
 }
 
 /* ── all keys ── */
 
 /* Returns the rest of `name` after `prefix`, or NULL if `name` does not start with `prefix`. */
-static const char *after(const char *name, const char *prefix)
+static const char *skip_prefix(const char *name, const char *prefix)
 {
     size_t len = strlen(prefix);
     return strncmp(name, prefix, len) == 0 ? name + len : NULL;
@@ -160,12 +160,12 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
     const char *rest;
     if (!name_of(c, kv, name))
         return 0;
-    if ((rest = after(name, "instances/")) != NULL)
+    if ((rest = skip_prefix(name, "instances/")) != NULL)
         return instance_event(c, rest, kv, is_delete, x);
-    if ((rest = after(name, "nodes/")) != NULL)
+    if ((rest = skip_prefix(name, "nodes/")) != NULL)
         return node_event(c, rest, kv, is_delete);
-    if ((rest = after(name, "kept/")) != NULL)
-        return values_event(c, rest, kv, is_delete);
+    if ((rest = skip_prefix(name, "kept/")) != NULL)
+        return cluster_kv_event(c, rest, kv, is_delete);
     if (strcmp(name, "leader") == 0)
         return leader_event(c, kv, is_delete);
     if (strcmp(name, "last") == 0)
@@ -175,31 +175,32 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
 
 /* ── resync ── */
 
-int event_copied(struct cluster *c, const struct etcd_kv *kv)
+int event_from_resync(struct cluster *c, const struct etcd_kv *kv)
 {
     char name[KEY_MAX];
     struct revision_context x = {.revision = kv->mod_revision};
-    const char *path = name_of(c, kv, name) ? after(name, "instances/") : NULL;
+    const char *path = name_of(c, kv, name) ? skip_prefix(name, "instances/") : NULL;
     struct key *k = path != NULL ? key_find(c, path) : NULL;
     bool is_same = k != NULL && k->mod == kv->mod_revision;
-    bool is_known = is_same && !(k->is_former && c->session.was_taken);
-    x.place = is_same ? k->place : 0; /* With a lower position, the registry would ignore the new owner as outdated. */
+    bool is_known = is_same && !(k->is_inherited && c->session.had_key);
+    x.position =
+        is_same ? k->position : 0; /* With a lower position, the registry would ignore the new owner as outdated. */
     if (!is_known) {
         int rc = apply(c, kv, false, &x);
         k = rc == 0 && path != NULL ? key_find(c, path) : NULL;
-        c->counts.repaired += k != NULL && c->counts.copies > 0;
+        c->counts.repaired += k != NULL && c->counts.resyncs > 0;
         if (rc != 0)
             return rc;
     }
     if (k != NULL)
-        k->copy = c->copy.number;
+        k->generation = c->replica.generation;
     return 0;
 }
 
 /* ── watch ── */
 
 /* Parses the key `last` from the events of one revision. Returns false if the epoch (revision offset) has changed. */
-static bool read_last(const struct cluster *c, const struct etcd_event *events, size_t n, struct last *out)
+static bool read_last(const struct cluster *c, const struct etcd_event *events, size_t n, struct last_writer *out)
 {
     char name[KEY_MAX];
     uint64_t epoch = 0;
@@ -216,7 +217,7 @@ static bool read_last(const struct cluster *c, const struct etcd_event *events, 
 }
 
 /* Applies the events of one revision. */
-static int apply_all(struct cluster *c, const struct etcd_event *events, size_t n, const struct last *last)
+static int apply_all(struct cluster *c, const struct etcd_event *events, size_t n, const struct last_writer *last)
 {
     struct revision_context x = {.revision = events[0].kv.mod_revision, .last = *last};
     int rc = 0;
@@ -224,7 +225,7 @@ static int apply_all(struct cluster *c, const struct etcd_event *events, size_t 
         rc = apply(c, &events[i].kv, events[i].is_delete, &x);
     if (rc == 0) {
         c->received = x.revision;
-        batch_decided(c, last->batch);
+        batch_committed(c, last->batch);
     }
     return rc;
 }
@@ -232,20 +233,20 @@ static int apply_all(struct cluster *c, const struct etcd_event *events, size_t 
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
     struct cluster *c = arg;
-    c->copy.heard_ms = c->now_ms;
-    retry_reset(&c->copy.retry);
+    c->replica.activity_ms = c->now_ms;
+    retry_reset(&c->replica.retry);
     if (header->cluster != c->epoch.cluster)
-        copy_want(c, "etcd was replaced");
-    for (size_t i = 0, end; i < n && !c->copy.is_wanted; i = end) {
-        struct last last = {0};
+        replica_resync(c, "etcd was replaced");
+    for (size_t i = 0, end; i < n && !c->replica.needs_resync; i = end) {
+        struct last_writer last = {0};
         for (end = i + 1; end < n && events[end].kv.mod_revision == events[i].kv.mod_revision;)
             end++;
         if (events[i].kv.mod_revision <= c->received)
             continue;
         if (!read_last(c, events + i, end - i, &last))
-            copy_want(c, "the revision epoch changed");
+            replica_resync(c, "the revision epoch changed");
         else if (apply_all(c, events + i, end - i, &last) != 0)
-            copy_want(c, "out of memory while applying an etcd event");
+            replica_resync(c, "out of memory while applying an etcd event");
     }
     cluster_wake(c);
 }

@@ -23,14 +23,14 @@ void fields_format(const struct record_field *rows, size_t n, const void *from, 
     for (size_t i = 0; i < n; i++) {
         const char *text = NULL;
         uint64_t number = 0;
-        const char *at = (const char *)from + rows[i].at;
+        const char *at = (const char *)from + rows[i].offset;
         if (rows[i].is_number)
             memcpy(&number, at, sizeof(number));
         else
             memcpy(&text, at, sizeof(text));
         if (text == NULL && number == 0)
             continue;
-        buf_puts(out, rows[i].word);
+        buf_puts(out, rows[i].name);
         buf_putc(out, ' ');
         if (rows[i].is_number)
             write_number(number, out);
@@ -55,11 +55,11 @@ static bool read_number(const char *text, uint64_t *out)
 }
 
 /* Finds the row for a field name, or returns NULL. The search starts at index `*next`, the most likely match. */
-static const struct record_field *find_row(const struct record_field *rows, size_t n, const char *word, size_t *next)
+static const struct record_field *find_row(const struct record_field *rows, size_t n, const char *name, size_t *next)
 {
     for (size_t i = 0; i < n; i++) {
         const struct record_field *row = &rows[(*next + i) % n];
-        if (strcmp(row->word, word) == 0) {
+        if (strcmp(row->name, name) == 0) {
             *next = (size_t)(row - rows) + 1;
             return row;
         }
@@ -84,9 +84,9 @@ int fields_parse(const struct record_field *rows, size_t n, char *text, void *to
         if (row == NULL)
             continue;
         if (!row->is_number)
-            memcpy((char *)to + row->at, &value, sizeof(value));
+            memcpy((char *)to + row->offset, &value, sizeof(value));
         else if (read_number(value, &number))
-            memcpy((char *)to + row->at, &number, sizeof(number));
+            memcpy((char *)to + row->offset, &number, sizeof(number));
         else
             return err_set(e, ERR_FORMAT, "invalid %s \"%.32s\": expected a number", line, value);
     }
@@ -95,13 +95,13 @@ int fields_parse(const struct record_field *rows, size_t n, char *text, void *to
 }
 
 int fields_parse_short(const struct record_field *rows, size_t n, const char *value, size_t len,
-                       char room[FIELDS_SHORT_MAX], void *to)
+                       char scratch[FIELDS_SHORT_MAX], void *to)
 {
     char *rest;
     if (len >= FIELDS_SHORT_MAX || (len > 0 && memchr(value, '\0', len) != NULL))
         return ERR_FORMAT;
     if (len > 0)
-        memcpy(room, value, len);
-    room[len] = '\0';
-    return fields_parse(rows, n, room, to, &rest, NULL);
+        memcpy(scratch, value, len);
+    scratch[len] = '\0';
+    return fields_parse(rows, n, scratch, to, &rest, NULL);
 }

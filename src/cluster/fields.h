@@ -15,8 +15,8 @@
 #include "base/buf.h"
 
 struct record_field {
-    const char *word;
-    size_t at; /* Offset of the struct member: a uint64_t if is_number, otherwise a const char *. */
+    const char *name;
+    size_t offset; /* Offset of the struct member: a uint64_t if is_number, otherwise a const char *. */
     bool is_number;
 };
 
@@ -30,6 +30,6 @@ int fields_parse(const struct record_field *rows, size_t n, char *text, void *to
 #define FIELDS_SHORT_MAX 1024
 /* Like fields_parse, for a value shorter than FIELDS_SHORT_MAX. The parsed strings point into `scratch`. */
 int fields_parse_short(const struct record_field *rows, size_t n, const char *value, size_t len,
-                       char room[FIELDS_SHORT_MAX], void *to) MUST_CHECK;
+                       char scratch[FIELDS_SHORT_MAX], void *to) MUST_CHECK;
 
 #endif

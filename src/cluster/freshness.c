@@ -18,18 +18,18 @@ static const char no_view[] = "cannot confirm the current revision with etcd";
 
 bool view_is_fresh(const struct cluster *c)
 {
-    bool is_member = c->session.was_taken && !c->is_left && !c->is_superseded;
-    return is_member && c->fresh_ms != 0 && c->now_ms - c->fresh_ms < c->options.freshness_ms;
+    bool is_member = c->session.had_key && !c->has_left && !c->is_superseded;
+    return is_member && c->fresh_ms != 0 && c->now_ms - c->fresh_ms < c->options.max_staleness_ms;
 }
 
-bool cluster_is_outrun(const struct cluster *c, uint64_t boot_ms)
+bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms)
 {
-    return c->was_trusted && boot_ms - c->fresh_ms >= c->options.freshness_ms;
+    return c->was_fresh && boot_ms - c->fresh_ms >= c->options.max_staleness_ms;
 }
 
 int view_sync(struct cluster *c, const struct store_op *op)
 {
-    struct item *i = item_new(NEWS_DONE, op->ticket);
+    struct item *i = item_new(UPDATE_DONE, op->ticket);
     if (i == NULL)
         return ERR_NOMEM;
     i->deadline_ms = c->now_ms + SYNC_MS;
@@ -39,130 +39,132 @@ int view_sync(struct cluster *c, const struct store_op *op)
 
 /* ── freshness reads ── */
 
-static void give_back(struct cluster *c, struct look *l)
+static void requeue_syncs(struct cluster *c, struct freshness_read *rd)
 {
-    list_splice(&l->syncs, &c->syncs); /* Keep the oldest requests first: those of this read. */
-    list_splice(&c->syncs, &l->syncs);
-    l->is_used = false;
+    list_splice(&rd->syncs, &c->syncs); /* Keep the oldest requests first: those of this read. */
+    list_splice(&c->syncs, &rd->syncs);
+    rd->is_used = false;
 }
 
 /* Triggers a resync if the response shows that etcd was replaced or restored. */
-static void check_etcd(struct cluster *c, const struct look *l, const struct etcd_header *header)
+static void check_etcd(struct cluster *c, const struct freshness_read *rd, const struct etcd_header *header)
 {
-    if (header->cluster != c->epoch.cluster || header->revision < l->received || l->revision < l->last)
-        copy_want(c, "etcd was replaced or restored");
+    if (header->cluster != c->epoch.cluster || header->revision < rd->received || rd->revision < rd->last)
+        replica_resync(c, "etcd was replaced or restored");
 }
 
-static void look_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
+static void read_done(void *arg, int code, const char *reason, const struct etcd_range_result *r)
 {
-    struct look *l = arg;
-    struct cluster *c = l->cluster;
-    bool is_answer = etcd_answered(c, code, why);
+    struct freshness_read *rd = arg;
+    struct cluster *c = rd->cluster;
+    bool is_ok = etcd_succeeded(c, code, reason);
     cluster_wake(c);
-    if (!is_answer || c->copy.is_wanted || l->copy != c->copy.number) {
-        give_back(c, l);
+    if (!is_ok || c->replica.needs_resync || rd->generation != c->replica.generation) {
+        requeue_syncs(c, rd);
         return;
     }
-    l->is_answered = true;
-    l->revision = r->n > 0 ? r->kvs[0].mod_revision : 0;
-    l->answered_ms = c->now_ms;
+    rd->has_response = true;
+    rd->revision = r->n > 0 ? r->kvs[0].mod_revision : 0;
+    rd->response_ms = c->now_ms;
     c->newest = r->header.revision;
-    c->newest_last = l->revision;
-    check_etcd(c, l, &r->header);
+    c->newest_last = rd->revision;
+    check_etcd(c, rd, &r->header);
 }
 
-static void look(struct cluster *c)
+static void start_read(struct cluster *c)
 {
     char key[KEY_MAX];
     const struct etcd_range r = {.key = key, .key_len = key_name(c, "last", "", key), .keys_only = true};
-    for (size_t i = 0; i < LOOKS; i++) {
-        struct look *l = &c->looks[i];
-        if (l->is_used)
+    for (size_t i = 0; i < READS_MAX; i++) {
+        struct freshness_read *rd = &c->reads[i];
+        if (rd->is_used)
             continue;
-        l->is_used = true;
-        l->is_answered = false;
-        l->copy = c->copy.number;
-        l->sent_ms = c->now_ms;
-        l->received = c->received;
-        l->last = c->last;
-        if (!writes_haunt(c)) /* STORE_SYNC requests wait until abandoned creates are resolved (rule 10). */
-            list_splice(&l->syncs, &c->syncs);
-        c->parts.etcd->vtable->range(c->parts.etcd, &r, CALL_MS, look_done, l);
+        rd->is_used = true;
+        rd->has_response = false;
+        rd->generation = c->replica.generation;
+        rd->sent_ms = c->now_ms;
+        rd->received = c->received;
+        rd->last = c->last;
+        if (!writes_has_abandoned(c)) /* STORE_SYNC requests wait until abandoned creates are resolved (rule 10). */
+            list_splice(&rd->syncs, &c->syncs);
+        c->deps.etcd->vtable->range(c->deps.etcd, &r, CALL_MS, read_done, rd);
         return;
     }
 }
 
-static size_t on_their_way(const struct cluster *c)
+static size_t reads_in_flight(const struct cluster *c)
 {
     size_t n = 0;
-    for (size_t i = 0; i < LOOKS; i++)
-        n += c->looks[i].is_used && !c->looks[i].is_answered;
+    for (size_t i = 0; i < READS_MAX; i++)
+        n += c->reads[i].is_used && !c->reads[i].has_response;
     return n;
 }
 
 /* ── confirmation and timeouts ── */
 
 /* The registry has caught up with this read: records the freshness and completes its STORE_SYNC requests. */
-static void confirmed(struct cluster *c, struct look *l)
+static void confirm_read(struct cluster *c, struct freshness_read *rd)
 {
-    if (l->sent_ms > c->fresh_ms)
-        c->fresh_ms = l->sent_ms;
-    while (!list_is_empty(&l->syncs))
-        item_answer(c, CONTAINER_OF(l->syncs.next, struct item, link), NEWS_DONE, 0, NULL);
-    l->is_used = false;
+    if (rd->sent_ms > c->fresh_ms)
+        c->fresh_ms = rd->sent_ms;
+    while (!list_is_empty(&rd->syncs))
+        item_complete(c, CONTAINER_OF(rd->syncs.next, struct item, link), UPDATE_DONE, 0, NULL);
+    rd->is_used = false;
 }
 
-void view_follow(struct cluster *c)
+void view_update(struct cluster *c)
 {
-    int64_t told = news_told(c);
-    for (size_t i = 0; i < LOOKS; i++) {
-        struct look *l = &c->looks[i];
-        if (!l->is_used || !l->is_answered)
+    int64_t delivered = updates_delivered(c);
+    for (size_t i = 0; i < READS_MAX; i++) {
+        struct freshness_read *rd = &c->reads[i];
+        if (!rd->is_used || !rd->has_response)
             continue;
-        if (c->copy.is_wanted || l->copy != c->copy.number)
-            give_back(c, l);
-        else if (l->revision <= told)
-            confirmed(c, l);
+        if (c->replica.needs_resync || rd->generation != c->replica.generation)
+            requeue_syncs(c, rd);
+        else if (rd->revision <= delivered)
+            confirm_read(c, rd);
     }
-    c->is_ready = c->is_ready || (!c->copy.is_wanted && told == c->received);
-    if (!c->copy.is_wanted && !writes_haunt(c) && !list_is_empty(&c->syncs) && on_their_way(c) < SYNCS_MAX)
-        look(c);
+    c->is_ready = c->is_ready || (!c->replica.needs_resync && delivered == c->received);
+    if (!c->replica.needs_resync && !writes_has_abandoned(c) && !list_is_empty(&c->syncs) &&
+        reads_in_flight(c) < SYNCS_MAX)
+        start_read(c);
     /* Resume only after the pause has been reported to the registry, however short it was. */
-    if (c->is_paused && c->is_pause_told && !c->copy.is_wanted && told == c->received && view_is_fresh(c)) {
+    if (c->is_paused && c->is_pause_reported && !c->replica.needs_resync && delivered == c->received &&
+        view_is_fresh(c)) {
         c->is_paused = false;
-        c->was_trusted = true;
+        c->was_fresh = true;
         cluster_wake(c); /* There may be orphaned instances to adopt or a leader to elect. */
     }
 }
 
-static void end_late(struct cluster *c, struct list *syncs)
+static void expire_syncs(struct cluster *c, struct list *syncs)
 {
     while (!list_is_empty(syncs)) {
         struct item *i = CONTAINER_OF(syncs->next, struct item, link);
         if (i->deadline_ms > c->now_ms)
             return;
-        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE, no_view);
+        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE, no_view);
     }
 }
 
 void view_begin(struct cluster *c)
 {
-    end_late(c, &c->syncs);
-    for (size_t i = 0; i < LOOKS; i++) {
-        struct look *l = &c->looks[i];
-        end_late(c, &l->syncs);
-        bool is_silent = l->is_used && l->is_answered && l->revision > c->received &&
-                         l->answered_ms + c->options.freshness_ms < c->now_ms &&
-                         c->copy.heard_ms + c->options.freshness_ms < c->now_ms;
-        if (is_silent && copy_is_followed(c))
-            copy_watch_again(c);
+    expire_syncs(c, &c->syncs);
+    for (size_t i = 0; i < READS_MAX; i++) {
+        struct freshness_read *rd = &c->reads[i];
+        expire_syncs(c, &rd->syncs);
+        bool is_stalled = rd->is_used && rd->has_response && rd->revision > c->received &&
+                          rd->response_ms + c->options.max_staleness_ms < c->now_ms &&
+                          c->replica.activity_ms + c->options.max_staleness_ms < c->now_ms;
+        if (is_stalled && replica_is_watching(c))
+            replica_restart_watch(c);
     }
-    if (is_due(c, c->look_ms)) { /* This timer also ensures that all other deadlines are checked regularly. */
-        c->look_ms = due_in(c, c->options.freshness_ms / 3);
-        if (!c->copy.is_wanted)
-            look(c);
+    if (is_due(c, c->read_ms)) { /* This timer also ensures that all other deadlines are checked regularly. */
+        c->read_ms = due_in(c, c->options.max_staleness_ms / 3);
+        if (!c->replica.needs_resync)
+            start_read(c);
     }
     if (!view_is_fresh(c))
         c->is_paused = true;
-    c->was_trusted = !c->is_paused;
+    c->was_fresh = !c->is_paused;
 }

@@ -12,7 +12,7 @@ struct key *key_find(const struct cluster *c, const char *path)
     return n != NULL ? CONTAINER_OF(n, struct key, node) : NULL;
 }
 
-struct key *key_make(struct cluster *c, const char *path)
+struct key *key_find_or_add(struct cluster *c, const char *path)
 {
     struct key *k = key_find(c, path);
     size_t len = strlen(path);
@@ -28,25 +28,25 @@ struct key *key_make(struct cluster *c, const char *path)
     return k;
 }
 
-static void key_own(struct cluster *c, struct key *k, struct node *owner)
+static void key_set_owner(struct cluster *c, struct key *k, struct node *owner)
 {
     if (k->owner != NULL)
         k->owner->n_keys--;
     if (k->owner != NULL && k->owner != owner && k->owner->mod == 0 && owner != NULL)
-        owner->took_ms = c->now_ms;
+        owner->adopted_ms = c->now_ms;
     list_remove(&k->link);
     k->owner = owner;
     if (owner != NULL)
         owner->n_keys++;
-    list_push(owner != NULL ? &owner->keys : &c->held, &k->link);
+    list_push(owner != NULL ? &owner->keys : &c->unowned, &k->link);
 }
 
 void key_put(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms, int64_t revision)
 {
-    key_own(c, k, owner);
+    key_set_owner(c, k, owner);
     c->n_lost -= k->is_lost;
     k->is_lost = false;
-    k->is_former = false;
+    k->is_inherited = false;
     k->mod = revision;
     k->until_ms = until_ms;
 }
@@ -55,7 +55,7 @@ void key_free(struct cluster *c, struct key *k)
 {
     if (k == NULL)
         return;
-    c->audit.is_doubtful = true;
+    c->audit.has_deletes = true;
     c->n_lost -= k->is_lost;
     if (k->owner != NULL)
         k->owner->n_keys--;

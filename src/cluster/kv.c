@@ -20,175 +20,175 @@ static bool is_led_by_other(const struct cluster *c)
     return c->leader.node != NULL && c->leader.node != c->self;
 }
 
-int values_keep(struct store *s, const char *key, const void *value, size_t len)
+int cluster_kv_put(struct store *s, const char *key, const void *value, size_t len)
 {
     struct cluster *c = (struct cluster *)(void *)s;
-    if (!kept_is_by_all(key) && is_led_by_other(c))
+    if (!kv_any_node_may_write(key) && is_led_by_other(c))
         return ERR_UNAVAILABLE;
-    int rc = kept_set(&c->values.unsaved, key, value, len);
+    int rc = kv_set(&c->kv.unsaved, key, value, len);
     if (rc == 0)
         cluster_wake(c);
     return rc;
 }
 
-int values_kept(struct store *s, kept_visit *each, void *arg, struct err *e)
+int cluster_kv_load(struct store *s, kv_visit_fn *each, void *arg, struct err *e)
 {
     const struct cluster *c = (const struct cluster *)(void *)s;
     (void)e;
-    int rc = kept_each(&c->values.known, each, arg);
-    rc = rc == 0 ? kept_each(&c->values.sending, each, arg) : rc;
-    return rc == 0 ? kept_each(&c->values.unsaved, each, arg) : rc;
+    int rc = kv_each(&c->kv.stored, each, arg);
+    rc = rc == 0 ? kv_each(&c->kv.sending, each, arg) : rc;
+    return rc == 0 ? kv_each(&c->kv.unsaved, each, arg) : rc;
 }
 
 /* ── writing ── */
 
-static void drop_leaders(struct kept *k)
+static void drop_leader_only(struct kv *k)
 {
-    LIST_FOR_EACH_SAFE (struct kept_value, v, &k->values, link)
-        if (!kept_is_by_all(v->key))
-            kept_drop(k, v);
+    LIST_FOR_EACH_SAFE (struct kv_entry, v, &k->values, link)
+        if (!kv_any_node_may_write(v->key))
+            kv_remove(k, v);
 }
 
-void values_led(struct cluster *c)
+void cluster_kv_on_leader(struct cluster *c)
 {
     if (is_led_by_other(c))
-        drop_leaders(&c->values.unsaved);
+        drop_leader_only(&c->kv.unsaved);
 }
 
-static void sent(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct cluster *c = arg;
-    struct values *v = &c->values;
-    v->is_asking = false;
+    struct cluster_kv *v = &c->kv;
+    v->is_pending = false;
     cluster_wake(c);
-    if (etcd_answered(c, code, why) && result->succeeded) {
-        etcd_has_space(c);
-        kept_clear(&v->sending);
+    if (etcd_succeeded(c, code, reason) && result->succeeded) {
+        etcd_clear_full(c);
+        kv_clear(&v->sending);
         retry_reset(&v->retry);
         return;
     }
     if (code == 0 || code == ERR_UNAVAILABLE) {
-        session_doubt(c, v->fence);
-        v->doubted = v->fence;
+        session_advance_fence(c, v->fence);
+        v->stale_fence = v->fence;
     }
-    kept_put_back(&v->unsaved, &v->sending);
-    values_led(c);
+    kv_merge_older(&v->unsaved, &v->sending);
+    cluster_kv_on_leader(c);
     retry_later(c, &v->retry);
 }
 
 /* Moves the next batch from `unsaved` to `sending` and counts it in `*n`. Leader-only values stay queued while this
  * node is not the leader, since it may be re-elected. Returns true if the batch contains a leader-only value. */
-static bool take(struct cluster *c, size_t *n)
+static bool fill_batch(struct cluster *c, size_t *n)
 {
-    struct values *v = &c->values;
-    bool has_leaders = false;
+    struct cluster_kv *v = &c->kv;
+    bool has_leader_only = false;
     size_t bytes = 0;
     for (struct list *at = v->unsaved.values.next, *next; at != &v->unsaved.values && *n < OPS_MAX && bytes < BYTES_MAX;
          at = next) {
-        struct kept_value *one = CONTAINER_OF(at, struct kept_value, link);
+        struct kv_entry *entry = CONTAINER_OF(at, struct kv_entry, link);
         next = at->next;
-        if (!kept_is_by_all(one->key) && !cluster_is_leader(c))
+        if (!kv_any_node_may_write(entry->key) && !cluster_is_leader(c))
             continue;
-        has_leaders = has_leaders || !kept_is_by_all(one->key);
-        bytes += one->len;
-        kept_move(&v->sending, &v->unsaved, one);
+        has_leader_only = has_leader_only || !kv_any_node_may_write(entry->key);
+        bytes += entry->len;
+        kv_move(&v->sending, &v->unsaved, entry);
         ++*n;
     }
-    return has_leaders;
+    return has_leader_only;
 }
 
-void values_begin(struct cluster *c)
+void cluster_kv_begin(struct cluster *c)
 {
-    struct values *v = &c->values;
+    struct cluster_kv *v = &c->kv;
     char keys[OPS_MAX][KEY_MAX], self[KEY_MAX], leader[KEY_MAX];
     struct etcd_op ops[OPS_MAX];
     size_t n = 0;
     int64_t fence = session_fence(c);
-    if (v->is_asking || list_is_empty(&v->unsaved.values) || fence == 0 || fence == v->doubted ||
+    if (v->is_pending || list_is_empty(&v->unsaved.values) || fence == 0 || fence == v->stale_fence ||
         !is_due(c, v->retry.at_ms))
         return;
-    bool has_leaders = take(c, &n);
+    bool has_leader_only = fill_batch(c, &n);
     if (n == 0)
         return;
     size_t i = 0;
     for (struct list *at = v->sending.values.next; at != &v->sending.values; at = at->next, i++) {
-        const struct kept_value *one = CONTAINER_OF(at, struct kept_value, link);
-        ops[i] = (struct etcd_op){.type = one->len > 0 ? ETCD_PUT : ETCD_DELETE,
+        const struct kv_entry *entry = CONTAINER_OF(at, struct kv_entry, link);
+        ops[i] = (struct etcd_op){.type = entry->len > 0 ? ETCD_PUT : ETCD_DELETE,
                                   .key = keys[i],
-                                  .key_len = key_name(c, "kept/", one->key, keys[i]),
-                                  .value = one->data,
-                                  .value_len = one->len};
+                                  .key_len = key_name(c, "kept/", entry->key, keys[i]),
+                                  .value = entry->data,
+                                  .value_len = entry->len};
     }
     const struct etcd_compare compares[] = {
         {ETCD_MOD, self, key_name(c, "nodes/", c->options.node, self), fence},
         {ETCD_MOD, leader, key_name(c, "leader", "", leader), c->leader.mod},
     };
-    const struct etcd_txn txn = {.compares = compares, .n_compares = has_leaders ? 2 : 1, .then = ops, .n_then = n};
+    const struct etcd_txn txn = {.compares = compares, .n_compares = has_leader_only ? 2 : 1, .then = ops, .n_then = n};
     v->fence = fence;
-    v->is_asking = true;
-    c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, sent, c);
+    v->is_pending = true;
+    c->deps.etcd->vtable->txn(c->deps.etcd, &txn, CALL_MS, on_written, c);
 }
 
 /* ── replication ── */
 
 /* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. */
-static int tell(struct cluster *c, const char *key, const void *value, size_t len)
+static int report_change(struct cluster *c, const char *key, const void *value, size_t len)
 {
-    bool is_newer_here = kept_find(&c->values.sending, key) != NULL || kept_find(&c->values.unsaved, key) != NULL;
-    return c->parts.kept != NULL && !is_newer_here ? c->parts.kept(c->parts.kept_arg, key, value, len) : 0;
+    bool is_newer_here = kv_find(&c->kv.sending, key) != NULL || kv_find(&c->kv.unsaved, key) != NULL;
+    return c->deps.kv_changed != NULL && !is_newer_here ? c->deps.kv_changed(c->deps.kv_arg, key, value, len) : 0;
 }
 
-static void forget(struct cluster *c, struct kept_value *v)
+static void remove_value(struct cluster *c, struct kv_entry *v)
 {
-    (void)tell(c, v->key, NULL, 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
-    kept_drop(&c->values.known, v);
+    (void)report_change(c, v->key, NULL, 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
+    kv_remove(&c->kv.stored, v);
 }
 
-int values_event(struct cluster *c, const char *key, const struct etcd_kv *kv, bool is_delete)
+int cluster_kv_event(struct cluster *c, const char *key, const struct etcd_kv *kv, bool is_delete)
 {
-    struct kept *known = &c->values.known;
-    struct kept_value *v = kept_find(known, key);
+    struct kv *stored = &c->kv.stored;
+    struct kv_entry *v = kv_find(stored, key);
     if (is_delete || kv->value_len == 0) {
         if (v != NULL)
-            forget(c, v);
+            remove_value(c, v);
         return 0;
     }
     bool is_same = v != NULL && v->len == kv->value_len && memcmp(v->data, kv->value, v->len) == 0;
     if (!is_same) {
-        int rc = kept_set(known, key, kv->value, kv->value_len);
+        int rc = kv_set(stored, key, kv->value, kv->value_len);
         if (rc != 0)
             return rc == ERR_NOMEM ? rc : 0; /* Ignore an oversized entry, which rollcall cannot have written. */
-        v = kept_find(known, key);
-        if (tell(c, key, v->data, v->len) != 0) {
-            kept_drop(known, v); /* This makes the next resync report the value again. */
+        v = kv_find(stored, key);
+        if (report_change(c, key, v->data, v->len) != 0) {
+            kv_remove(stored, v); /* This makes the next resync report the value again. */
             return ERR_NOMEM;
         }
     }
-    v->mark = c->copy.number;
+    v->mark = c->replica.generation;
     return 0;
 }
 
-void values_sweep(struct cluster *c)
+void cluster_kv_sweep(struct cluster *c)
 {
-    struct list *values = &c->values.known.values;
-    for (struct list *at = values->next, *next; at != values; at = next) {
-        struct kept_value *v = CONTAINER_OF(at, struct kept_value, link);
+    struct list *kv = &c->kv.stored.values;
+    for (struct list *at = kv->next, *next; at != kv; at = next) {
+        struct kv_entry *v = CONTAINER_OF(at, struct kv_entry, link);
         next = at->next;
-        if (v->mark != c->copy.number)
-            forget(c, v);
+        if (v->mark != c->replica.generation)
+            remove_value(c, v);
     }
 }
 
-int values_init(struct cluster *c)
+int cluster_kv_init(struct cluster *c)
 {
-    int rc = kept_init(&c->values.known);
-    rc = kept_init(&c->values.sending) != 0 ? ERR_NOMEM : rc;
-    return kept_init(&c->values.unsaved) != 0 ? ERR_NOMEM : rc;
+    int rc = kv_init(&c->kv.stored);
+    rc = kv_init(&c->kv.sending) != 0 ? ERR_NOMEM : rc;
+    return kv_init(&c->kv.unsaved) != 0 ? ERR_NOMEM : rc;
 }
 
-void values_free(struct cluster *c)
+void cluster_kv_free(struct cluster *c)
 {
-    kept_fini(&c->values.known);
-    kept_fini(&c->values.sending);
-    kept_fini(&c->values.unsaved);
+    kv_fini(&c->kv.stored);
+    kv_fini(&c->kv.sending);
+    kv_fini(&c->kv.unsaved);
 }

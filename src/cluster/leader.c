@@ -22,26 +22,26 @@ int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete)
     char name[NODE_NAME_MAX + 1] = "";
     if (!is_delete && kv->value_len < sizeof(name))
         memcpy(name, kv->value, kv->value_len);
-    bool is_good = node_name_is_good(name) && kv->lease != 0; /* A key without a lease would never expire. */
-    struct node *n = is_good ? node_make(c, name) : NULL;
-    if (is_good && n == NULL)
+    bool is_valid = node_name_is_valid(name) && kv->lease != 0; /* A key without a lease would never expire. */
+    struct node *n = is_valid ? node_find_or_add(c, name) : NULL;
+    if (is_valid && n == NULL)
         return ERR_NOMEM;
     if (n != l->node)
         cluster_log(c, LOG_LEVEL_INFO, "leader", n != NULL ? name : "none", "");
     l->node = n;
     l->lease = kv->lease;
     l->mod = is_delete ? 0 : kv->mod_revision;
-    l->mark = 0;
-    values_led(c);
+    l->compact_to = 0;
+    cluster_kv_on_leader(c);
     return 0;
 }
 
-static void campaign_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void campaign_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct cluster *c = arg;
     (void)result; /* The watch reports which node won the election. */
-    c->leader.is_asking = false;
-    (void)etcd_answered(c, code, why);
+    c->leader.is_pending = false;
+    (void)etcd_succeeded(c, code, reason);
     retry_later(c, &c->leader.retry);
     cluster_wake(c);
 }
@@ -61,46 +61,46 @@ static void campaign(struct cluster *c)
                                 .value_len = strlen(c->options.node),
                                 .lease = c->session.lease};
     const struct etcd_txn txn = {.compares = compares, .n_compares = 2, .then = &put, .n_then = 1};
-    c->leader.is_asking = true;
-    c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, campaign_done, c);
+    c->leader.is_pending = true;
+    c->deps.etcd->vtable->txn(c->deps.etcd, &txn, CALL_MS, campaign_done, c);
 }
 
-bool cluster_abdicate(struct cluster *c, etcd_txn_done *done, void *arg)
+bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg)
 {
     char key[KEY_MAX];
     size_t len = key_name(c, "leader", "", key);
     const struct etcd_compare compare = {ETCD_MOD, key, len, c->leader.mod};
-    const struct etcd_op gone = {.type = ETCD_DELETE, .key = key, .key_len = len};
-    const struct etcd_txn txn = {.compares = &compare, .n_compares = 1, .then = &gone, .n_then = 1};
+    const struct etcd_op op = {.type = ETCD_DELETE, .key = key, .key_len = len};
+    const struct etcd_txn txn = {.compares = &compare, .n_compares = 1, .then = &op, .n_then = 1};
     if (c->leader.node != c->self || c->leader.lease != c->session.lease)
         return false;
-    c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, done, arg);
+    c->deps.etcd->vtable->txn(c->deps.etcd, &txn, CALL_MS, done, arg);
     return true;
 }
 
-static void compact_done(void *arg, int code, const char *why)
+static void compact_done(void *arg, int code, const char *reason)
 {
     struct cluster *c = arg;
     if (code != 0 && code != ERR_NOTFOUND) /* ERR_NOTFOUND means that the revision is already compacted. */
-        cluster_log(c, LOG_LEVEL_WARN, "compaction_failed", "etcd", why);
+        cluster_log(c, LOG_LEVEL_WARN, "compaction_failed", "etcd", reason);
 }
 
 /* Compacts etcd up to the revision recorded compact_ms ago, and records the current revision for the next run. */
 static void compact(struct cluster *c)
 {
     struct leader *l = &c->leader;
-    if (l->mark > l->compacted) {
-        c->parts.etcd->vtable->compact(c->parts.etcd, l->mark, CALL_MS, compact_done, c);
-        l->compacted = l->mark;
+    if (l->compact_to > l->compacted) {
+        c->deps.etcd->vtable->compact(c->deps.etcd, l->compact_to, CALL_MS, compact_done, c);
+        l->compacted = l->compact_to;
     }
-    l->mark = c->received;
-    l->mark_ms = due_in(c, c->options.compact_ms);
+    l->compact_to = c->received;
+    l->compact_at_ms = due_in(c, c->options.compact_ms);
 }
 
 static void sweep(struct cluster *c)
 {
     size_t n = 0;
-    for (struct list *at = c->held.next; at != &c->held && n < SWEEP_MAX; at = at->next) {
+    for (struct list *at = c->unowned.next; at != &c->unowned && n < SWEEP_MAX; at = at->next) {
         const struct key *k = CONTAINER_OF(at, struct key, link);
         if (k->until_ms == 0 || k->until_ms + SWEEP_MS > c->wall_ms || write_find(c, k->path) != NULL)
             continue;
@@ -119,14 +119,14 @@ static void sweep(struct cluster *c)
 void leader_begin(struct cluster *c)
 {
     struct leader *l = &c->leader;
-    if (!copy_is_followed(c) || !view_is_fresh(c) || session_fence(c) == 0)
+    if (!replica_is_watching(c) || !view_is_fresh(c) || session_fence(c) == 0)
         return;
-    if (l->node == NULL && !l->is_asking && is_due(c, l->retry.at_ms))
+    if (l->node == NULL && !l->is_pending && is_due(c, l->retry.at_ms))
         campaign(c);
     if (!cluster_is_leader(c))
         return;
     retry_reset(&l->retry);
-    if (c->options.compact_ms > 0 && (l->mark == 0 || is_due(c, l->mark_ms)))
+    if (c->options.compact_ms > 0 && (l->compact_to == 0 || is_due(c, l->compact_at_ms)))
         compact(c);
     if (is_due(c, l->sweep_ms)) {
         l->sweep_ms = due_in(c, SWEEP_MS);

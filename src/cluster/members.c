@@ -3,17 +3,17 @@
 
 #include <stdio.h>
 
-#define LOOK_MS 10000
+#define POLL_MS 10000
 
-static void member_done(void *arg, int code, const char *why, const struct etcd_status *s)
+static void member_done(void *arg, int code, const char *reason, const struct etcd_status *s)
 {
     struct cluster *c = arg;
     struct members *m = &c->members;
-    struct cluster_member *to = &m->members[m->asked];
-    m->is_asking = false;
+    struct cluster_member *to = &m->members[m->current];
+    m->is_pending = false;
     if (code == ERR_BADARG) { /* The index is past the last endpoint, so this round is complete. */
-        m->n = m->asked;
-        m->asked = 0;
+        m->n = m->current;
+        m->current = 0;
         return;
     }
     if (code == 0) {
@@ -25,29 +25,29 @@ static void member_done(void *arg, int code, const char *why, const struct etcd_
             .revision = s->header.revision,
         };
         (void)snprintf(to->version, sizeof(to->version), "%s", s->version);
-        if (!s->has_no_space && m->asked_ms > c->full_ms)
-            etcd_has_space(c);
+        if (!s->has_no_space && m->sent_ms > c->full_ms)
+            etcd_clear_full(c);
     } else {
-        (void)snprintf(to->failing, sizeof(to->failing), "%s", why);
+        (void)snprintf(to->error, sizeof(to->error), "%s", reason);
     }
     if (s != NULL)
         (void)snprintf(to->endpoint, sizeof(to->endpoint), "%s", s->endpoint);
-    m->asked++;
-    m->n = m->asked > m->n ? m->asked : m->n;
-    m->asked %= MEMBERS_MAX;
+    m->current++;
+    m->n = m->current > m->n ? m->current : m->n;
+    m->current %= MEMBERS_MAX;
     cluster_wake(c);
 }
 
 void members_begin(struct cluster *c)
 {
     struct members *m = &c->members;
-    if (m->is_asking || (m->asked == 0 && !is_due(c, m->due_ms)))
+    if (m->is_pending || (m->current == 0 && !is_due(c, m->due_ms)))
         return;
-    if (m->asked == 0)
-        m->due_ms = due_in(c, LOOK_MS);
-    m->is_asking = true;
-    m->asked_ms = c->now_ms;
-    c->parts.etcd->vtable->status(c->parts.etcd, m->asked, CALL_MS, member_done, c);
+    if (m->current == 0)
+        m->due_ms = due_in(c, POLL_MS);
+    m->is_pending = true;
+    m->sent_ms = c->now_ms;
+    c->deps.etcd->vtable->status(c->deps.etcd, m->current, CALL_MS, member_done, c);
 }
 
 bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out)

@@ -13,8 +13,8 @@
 
 #include "cluster/fields.h"
 
-#define PASS_MS 1000 /* Timeout of a request proxied to the lease owner, during which the client waits. */
-#define DRAW_MS 20   /* Minimum interval between takeovers from an overloaded node. */
+#define PROXY_MS     1000 /* Timeout of a request proxied to the lease owner, during which the client waits. */
+#define REBALANCE_MS 20   /* Minimum interval between takeovers from an overloaded node. */
 
 struct node_value {
     const char *address, *token;
@@ -37,7 +37,7 @@ struct node *node_find(const struct cluster *c, const char *name)
     return n != NULL ? CONTAINER_OF(n, struct node, by_name) : NULL;
 }
 
-struct node *node_make(struct cluster *c, const char *name)
+struct node *node_find_or_add(struct cluster *c, const char *name)
 {
     struct node *n = node_find(c, name);
     size_t len = strlen(name);
@@ -46,7 +46,7 @@ struct node *node_make(struct cluster *c, const char *name)
     n = malloc(sizeof(*n) + len + 1);
     if (n == NULL)
         return NULL;
-    *n = (struct node){.gone_ms = c->now_ms};
+    *n = (struct node){.dead_ms = c->now_ms};
     memcpy(n->name, name, len + 1);
     n->owner.name = n->name;
     list_init(&n->link);
@@ -56,7 +56,7 @@ struct node *node_make(struct cluster *c, const char *name)
     return n;
 }
 
-static void forget_key(struct node *n)
+static void clear_key(struct node *n)
 {
     free(n->address);
     free(n->token);
@@ -69,7 +69,7 @@ void nodes_free(struct cluster *c)
     while (!list_is_empty(&c->nodes)) {
         struct node *n = CONTAINER_OF(c->nodes.next, struct node, link);
         list_remove(&n->link);
-        forget_key(n);
+        clear_key(n);
         free(n);
     }
     map_fini(&c->nodes_by_name);
@@ -83,29 +83,29 @@ void node_write(const struct cluster *c, struct buf *out)
     fields_format(rows, N_ROWS, &v, out);
 }
 
-static int read_value(const struct etcd_kv *kv, char room[FIELDS_SHORT_MAX], struct node_value *v)
+static int read_value(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *v)
 {
     *v = (struct node_value){0};
-    int rc = fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, room, v);
+    int rc = fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, v);
     return rc == 0 && (v->address == NULL || v->token == NULL || strlen(v->token) >= PEER_TOKEN_MAX) ? ERR_FORMAT : rc;
 }
 
 uint64_t node_incarnation(const struct etcd_kv *kv)
 {
-    char room[FIELDS_SHORT_MAX];
+    char scratch[FIELDS_SHORT_MAX];
     struct node_value v;
-    return read_value(kv, room, &v) == 0 ? v.incarnation : 0;
+    return read_value(kv, scratch, &v) == 0 ? v.incarnation : 0;
 }
 
-static void node_gone(struct cluster *c, struct node *n)
+static void node_left(struct cluster *c, struct node *n)
 {
     if (n->mod != 0)
         cluster_log(c, LOG_LEVEL_INFO, "node_left", n->name, "the node's etcd session ended");
-    forget_key(n);
-    n->gone_ms = n->round_ms = c->now_ms;
+    clear_key(n);
+    n->dead_ms = n->scan_ms = c->now_ms;
 }
 
-static int node_here(struct cluster *c, struct node *n, const struct etcd_kv *kv, const struct node_value *v)
+static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *kv, const struct node_value *v)
 {
     char *address = strdup(v->address), *token = strdup(v->token);
     if (address == NULL || token == NULL) {
@@ -115,7 +115,7 @@ static int node_here(struct cluster *c, struct node *n, const struct etcd_kv *kv
     }
     if (n->mod == 0)
         cluster_log(c, LOG_LEVEL_INFO, "node_joined", n->name, v->address);
-    forget_key(n);
+    clear_key(n);
     n->address = address;
     n->token = token;
     n->mod = kv->mod_revision;
@@ -124,17 +124,17 @@ static int node_here(struct cluster *c, struct node *n, const struct etcd_kv *kv
 
 int node_event(struct cluster *c, const char *name, const struct etcd_kv *kv, bool is_delete)
 {
-    char room[FIELDS_SHORT_MAX];
+    char scratch[FIELDS_SHORT_MAX];
     struct node_value v = {0};
     int rc = 0;
-    struct node *n = is_delete ? node_find(c, name) : node_name_is_good(name) ? node_make(c, name) : NULL;
+    struct node *n = is_delete ? node_find(c, name) : node_name_is_valid(name) ? node_find_or_add(c, name) : NULL;
     if (n == NULL)
-        return is_delete || !node_name_is_good(name) ? 0 : ERR_NOMEM;
-    if (is_delete || read_value(kv, room, &v) != 0)
-        node_gone(c, n);
+        return is_delete || !node_name_is_valid(name) ? 0 : ERR_NOMEM;
+    if (is_delete || read_value(kv, scratch, &v) != 0)
+        node_left(c, n);
     else
-        rc = node_here(c, n, kv, &v);
-    n->copy = c->copy.number;
+        rc = node_joined(c, n, kv, &v);
+    n->generation = c->replica.generation;
     c->audit.has_node_changed = true;
     if (n == c->self && rc == 0)
         session_event(c, kv, v.incarnation, is_delete);
@@ -143,53 +143,53 @@ int node_event(struct cluster *c, const char *name, const struct etcd_kv *kv, bo
 
 /* ── proxying to the lease owner ── */
 
-static void answered(void *arg, int code, uint32_t lease_ms, const char *text)
+static void on_proxy_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct item *i = arg;
     struct cluster *c = i->cluster;
     bool is_reached = code != ERR_UNAVAILABLE;
-    i->news.lease_ms = lease_ms;
+    i->update.lease_ms = lease_ms;
     i->text = code != 0 && text != NULL ? strdup(text) : NULL;
-    item_answer(c, i, is_reached ? NEWS_DONE : NEWS_FAILED, code, i->text != NULL ? i->text : err_meaning(code));
+    item_complete(c, i, is_reached ? UPDATE_DONE : UPDATE_FAILED, code, i->text != NULL ? i->text : err_string(code));
 }
 
-bool node_has_too_many(const struct cluster *c, const struct node *n)
+bool node_is_overloaded(const struct cluster *c, const struct node *n)
 {
     uint64_t own = c->self->n_keys;
-    return n->n_keys > own + own / 2 + c->options.uneven;
+    return n->n_keys > own + own / 2 + c->options.imbalance;
 }
 
 /* Returns true if this node should take over an instance from `n` now. Each takeover is an etcd write; they stop once
  * the load is balanced, so renewals write nothing in steady state. */
-static bool draws_from(struct cluster *c, const struct node *n)
+static bool should_take_over(struct cluster *c, const struct node *n)
 {
-    bool takes_writes = c->counts.failing[0] == '\0' && session_fence(c) != 0;
-    if (!node_has_too_many(c, n) || c->now_ms < c->drawn_ms + DRAW_MS || !takes_writes)
+    bool can_write = c->counts.error[0] == '\0' && session_fence(c) != 0;
+    if (!node_is_overloaded(c, n) || c->now_ms < c->takeover_ms + REBALANCE_MS || !can_write)
         return false;
-    c->drawn_ms = c->now_ms;
+    c->takeover_ms = c->now_ms;
     return true;
 }
 
-int nodes_pass(struct cluster *c, const struct store_op *op)
+int nodes_proxy(struct cluster *c, const struct store_op *op)
 {
-    struct item *i = item_new(NEWS_DONE, op->ticket);
+    struct item *i = item_new(UPDATE_DONE, op->ticket);
     const struct node *n = op->owner != NULL ? CONTAINER_OF(op->owner, struct node, owner) : c->self;
     if (i == NULL)
         return ERR_NOMEM;
     if (n->mod == 0 || n == c->self) {
-        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE, "the node that owns this lease has left the cluster");
+        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE, "the node that owns this lease has left the cluster");
         return 0;
     }
-    if (draws_from(c, n)) {
-        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE,
-                    "the node that owns this lease has too many leases; rebalancing");
+    if (should_take_over(c, n)) {
+        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE,
+                      "the node that owns this lease has too many leases; rebalancing");
         return 0;
     }
     i->cluster = c;
-    list_push(&c->asked, &i->link);
-    c->counts.passed++;
+    list_push(&c->proxied, &i->link);
+    c->counts.proxied++;
     const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};
-    const struct peer_question q = {.service = op->service, .id = op->id, .status = op->status, .note = op->note};
-    c->parts.peers->vtable->ask(c->parts.peers, &to, &q, PASS_MS, answered, i);
+    const struct proxy_request q = {.service = op->service, .id = op->id, .status = op->status, .note = op->note};
+    c->deps.peers->vtable->request(c->deps.peers, &to, &q, PROXY_MS, on_proxy_reply, i);
     return 0;
 }

@@ -11,7 +11,7 @@
  *     writes.c     batches writes into fenced transactions, whose outcome the watch determines
  *     updates.c    delivers updates to the registry in order
  *     freshness.c  the age of the replica, and STORE_SYNC
- *     nodes.c      membership, and proxying to lease owners (STORE_PASS)
+ *     nodes.c      membership, and proxying to lease owners (STORE_PROXY)
  *     adopt.c      adopts the instances of dead nodes
  *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
@@ -39,10 +39,10 @@
 #include "cluster/record.h"
 #include "registry/registry.h"
 
-#define WRITE_MS 4000 /* Timeout of a write, counted from submission. Shorter than the client timeout of 5 s. */
-#define CALL_MS  2000 /* Timeout of most etcd calls. Shorter than the client timeout. */
-#define KEY_MAX  384  /* Buffer size that fits any etcd key written by rollcall. */
-#define LOOKS    8    /* Maximum concurrent freshness reads. */
+#define WRITE_MS  4000 /* Timeout of a write, counted from submission. Shorter than the client timeout of 5 s. */
+#define CALL_MS   2000 /* Timeout of most etcd calls. Shorter than the client timeout. */
+#define KEY_MAX   384  /* Buffer size that fits any etcd key written by rollcall. */
+#define READS_MAX 8    /* Maximum concurrent freshness reads. */
 
 /* Retry state of a failed call: exponential backoff with jitter. */
 struct retry {
@@ -57,12 +57,12 @@ struct node {
     struct list link; /* In cluster->nodes. */
     struct list keys; /* The struct key of each instance that the node owns. */
     uint64_t n_keys;
-    char *address, *token;   /* Owned copies of the values in the node key, or NULL if there is no key. */
-    int64_t mod;             /* Revision of the node key, or 0 if there is none (the node is dead). */
-    uint32_t copy;           /* Resync generation in which the node key was last seen. */
-    uint64_t gone_ms;        /* When the node key was found to be missing. */
-    uint64_t took_ms;        /* When the node last adopted an instance from a dead node. */
-    uint64_t round_ms, left; /* Adoption scan of its keys: next start time; keys left in the current scan. */
+    char *address, *token;       /* Owned copies of the values in the node key, or NULL if there is no key. */
+    int64_t mod;                 /* Revision of the node key, or 0 if there is none (the node is dead). */
+    uint32_t generation;         /* Resync generation in which the node key was last seen. */
+    uint64_t dead_ms;            /* When the node key was found to be missing. */
+    uint64_t adopted_ms;         /* When the node last adopted an instance from a dead node. */
+    uint64_t scan_ms, scan_left; /* Adoption scan of its keys: next start time; keys left in the current scan. */
     char name[];
 };
 
@@ -73,11 +73,11 @@ struct key {
     struct node *owner;   /* NULL if the key holds a re-registration block or an invalid value. */
     int64_t mod;          /* etcd revision of the last modification. */
     uint64_t until_ms;    /* Expiry of a re-registration block on the wall clock, otherwise 0. */
-    uint32_t copy;        /* Resync generation in which the key was last seen. */
-    bool is_former;       /* Owned under this node's name, but delivered before this process held the node key. */
+    uint32_t generation;  /* Resync generation in which the key was last seen. */
+    bool is_inherited;    /* Owned under this node's name, but delivered before this process held the node key. */
     bool is_imported;     /* Another node wrote it as an imported instance, which has no renewals or client session. */
     bool is_lost;         /* Missing from etcd after etcd was replaced or restored. */
-    uint8_t place;        /* Position within its transaction. Saved because a resync cannot recover it. */
+    uint8_t position;     /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];
 };
 
@@ -86,10 +86,10 @@ struct item {
     struct list link;
     struct cluster *cluster; /* Set only for requests proxied to another node. */
     char *text;              /* Owned storage for the record's names or a peer's error message, or NULL. */
-    char *why;               /* Owned storage for the record's health check failure message. */
+    char *health_reason;     /* Owned storage for the record's health check failure message. */
     int64_t revision;        /* etcd revision of the event behind this update, or 0 if there is none. */
     uint64_t deadline_ms;    /* When a write or STORE_SYNC request times out. */
-    struct store_news news;
+    struct store_update update;
     struct store_record record; /* Holds a reference to its instance spec. */
 };
 
@@ -115,11 +115,11 @@ struct batch {
     uint64_t number;
     int64_t fence;
     uint8_t reason;
-    bool is_decided, is_answered; /* The batch is freed when both are true. */
+    bool is_resolved, has_response; /* The batch is freed when both are true. */
 };
 
 /* Value of the etcd key `last`, which identifies the writer of the latest instance transaction. */
-struct last {
+struct last_writer {
     const char *node;
     uint64_t incarnation;
     uint64_t batch;  /* Batch number, or 0 if another process wrote the transaction. */
@@ -128,11 +128,11 @@ struct last {
 };
 
 /* A linearizable read of the key `last`, which establishes how fresh the replica is. */
-struct look {
+struct freshness_read {
     struct cluster *cluster;
-    bool is_used, is_answered;
-    uint32_t copy; /* Resync generation at send time. A later resync invalidates the result. */
-    uint64_t sent_ms, answered_ms;
+    bool is_used, has_response;
+    uint32_t generation; /* Resync generation at send time. A later resync invalidates the result. */
+    uint64_t sent_ms, response_ms;
     int64_t received, last; /* Values of cluster->received and cluster->last at send time. */
     int64_t revision;       /* The result: etcd revision of the latest instance change. */
     struct list syncs;      /* STORE_SYNC requests (struct item) that wait for this read. */
@@ -143,44 +143,44 @@ struct epoch {
 };
 
 struct etcd_session {
-    int64_t lease;               /* etcd lease ID, or 0 if there is no session. */
-    int64_t key;                 /* Latest known revision of the node key, or 0 if it does not exist. */
-    int64_t heard;               /* Revision of the latest event for the node key. */
-    int64_t fence;               /* Node key revision that writes compare, from its event; 0 if not held. */
-    bool is_taken;               /* This process holds the node key, as far as it knows. */
-    bool was_taken, has_failed;  /* The node key was held at least once; an attempt failed at least once. */
-    bool is_asking, is_renewing; /* A grant or node key write is in flight; a keepalive is in flight. */
+    int64_t lease;                /* etcd lease ID, or 0 if there is no session. */
+    int64_t key;                  /* Latest known revision of the node key, or 0 if it does not exist. */
+    int64_t event_revision;       /* Revision of the latest event for the node key. */
+    int64_t fence;                /* Node key revision that writes compare, from its event; 0 if not held. */
+    bool has_key;                 /* This process holds the node key, as far as it knows. */
+    bool had_key, has_failed;     /* The node key was held at least once; an attempt failed at least once. */
+    bool is_pending, is_renewing; /* A grant or node key write is in flight; a keepalive is in flight. */
     uint64_t renew_ms;
     struct retry retry;
 };
 
-struct resync {
-    bool is_wanted; /* The replica is not loaded yet or may differ from etcd. */
-    bool is_asking, is_serializable;
-    bool is_own;        /* This process had acquired the node key when the latest resync began. */
-    uint32_t number;    /* Number of resyncs started. */
-    int64_t revision;   /* etcd revision of the resync in progress, or 0 if there is none. */
-    char next[KEY_MAX]; /* First key of the next page. */
+struct cluster_replica {
+    bool needs_resync; /* The replica is not loaded yet or may differ from etcd. */
+    bool is_pending, is_serializable;
+    bool had_node_key;   /* This process had acquired the node key when the latest resync began. */
+    uint32_t generation; /* Number of resyncs started. */
+    int64_t revision;    /* etcd revision of the resync in progress, or 0 if there is none. */
+    char next[KEY_MAX];  /* First key of the next page. */
     size_t next_len;
     struct etcd_watcher *watcher;
-    uint64_t heard_ms; /* When the watch started or last delivered events. */
+    uint64_t activity_ms; /* When the watch started or last delivered events. */
     struct retry retry;
 };
 
 struct leader {
     struct node *node; /* The leader, or NULL if there is none. */
     int64_t lease, mod;
-    bool is_asking;
-    uint64_t mark_ms; /* Time of the next compaction, which discards the history before `compact_to`. */
-    int64_t mark, compacted;
+    bool is_pending;
+    uint64_t compact_at_ms; /* Time of the next compaction, which discards the history before `compact_to`. */
+    int64_t compact_to, compacted;
     uint64_t sweep_ms;
     struct retry retry;
 };
 
 struct audit {
-    bool is_asking, is_doubtful; /* has_deletes: keys were deleted while the request was in flight. */
+    bool is_pending, has_deletes; /* has_deletes: keys were deleted while the request was in flight. */
     bool are_nodes_next, has_node_changed;
-    uint32_t copy;
+    uint32_t generation;
     int64_t from, at; /* The audit covers the etcd revisions after `from`, up to `at`. */
     uint64_t n_keys;  /* Number of instance keys in the replica at revision `at`. */
     uint64_t due_ms;
@@ -189,24 +189,24 @@ struct audit {
 #define MEMBERS_MAX 16
 struct members {
     struct cluster_member members[MEMBERS_MAX];
-    size_t n, asked;
-    bool is_asking;
-    uint64_t asked_ms, due_ms;
+    size_t n, current;
+    bool is_pending;
+    uint64_t sent_ms, due_ms;
 };
 
-struct values {
-    struct kept known;            /* Replica of the values in etcd. */
-    struct kept unsaved, sending; /* Local changes that are queued, and those in flight. */
-    bool is_asking;
-    int64_t fence, doubted; /* Fences of the in-flight transaction and of the last unconfirmed one. */
+struct cluster_kv {
+    struct kv stored;           /* Replica of the values in etcd. */
+    struct kv unsaved, sending; /* Local changes that are queued, and those in flight. */
+    bool is_pending;
+    int64_t fence, stale_fence; /* Fences of the in-flight transaction and of the last unconfirmed one. */
     struct retry retry;
 };
 
 struct cluster {
     const struct store_vtable *vtable; /* Must be the first member. */
     struct cluster_options options;
-    char *texts; /* Owned storage for the strings in `options`. */
-    struct cluster_parts parts;
+    char *strings; /* Owned storage for the strings in `options`. */
+    struct cluster_deps deps;
     size_t prefix_len;
     struct rng rng;
     char token[PEER_TOKEN_MAX];
@@ -215,54 +215,54 @@ struct cluster {
     struct node *self;
 
     struct map nodes_by_name, keys, writes;
-    struct list nodes, held;
-    uint64_t n_lost;             /* Number of keys with is_lost set. */
-    uint64_t draw_ms;            /* When to next scan overloaded nodes for an imported instance to take over. */
-    uint64_t drawn_ms;           /* When a renewal last took over an instance from an overloaded node. */
-    uint64_t lost_ms, forget_ms; /* For keys lost in an etcd restore: when they may be adopted, and removed. */
-    uint64_t full_ms;            /* When etcd last rejected a write for lack of space, or 0 if it has space. */
-    struct list gathered, batches;
-    struct list ghosts;     /* In-flight creates that lost a conflict but may still commit; see writes.c. */
-    struct list unanswered; /* Resolved batches that still await etcd's response. */
-    struct list asked;      /* Requests (struct item) that await another node's reply. */
+    struct list nodes, unowned;
+    uint64_t n_lost;            /* Number of keys with is_lost set. */
+    uint64_t rebalance_ms;      /* When to next scan overloaded nodes for an imported instance to take over. */
+    uint64_t takeover_ms;       /* When a renewal last took over an instance from an overloaded node. */
+    uint64_t lost_ms, purge_ms; /* For keys lost in an etcd restore: when they may be adopted, and removed. */
+    uint64_t full_ms;           /* When etcd last rejected a write for lack of space, or 0 if it has space. */
+    struct list queued, batches;
+    struct list abandoned; /* In-flight creates that lost a conflict but may still commit; see writes.c. */
+    struct list resolved;  /* Resolved batches that still await etcd's response. */
+    struct list proxied;   /* Requests (struct item) that await another node's reply. */
     size_t n_batches;
     uint64_t last_batch;
-    struct list answers, events; /* Updates for the registry: results go first, then events in revision order. */
-    struct item *telling;        /* The update that the last poll returned. */
+    struct list results, events; /* Updates for the registry: results go first, then events in revision order. */
+    struct item *delivering;     /* The update that the last poll returned. */
     int64_t received;            /* All events up to this etcd revision are in `events` or delivered. */
     int64_t last;                /* etcd revision of the key `last` in the replica. */
     struct epoch epoch;
 
     struct list syncs; /* STORE_SYNC requests that are not yet assigned to a read. */
-    struct look looks[LOOKS];
-    uint64_t look_ms;  /* When the next periodic freshness read is due. */
+    struct freshness_read reads[READS_MAX];
+    uint64_t read_ms;  /* When the next periodic freshness read is due. */
     uint64_t fresh_ms; /* Time as of which the registry is known to be complete, or 0 if never. */
-    bool is_paused, is_pause_told, is_ready;
-    bool was_trusted; /* The node was unpaused at some point in this event loop iteration. */
+    bool is_paused, is_pause_reported, is_ready;
+    bool was_fresh; /* The node was unpaused at some point in this event loop iteration. */
 
     struct etcd_session session;
-    struct resync copy;
+    struct cluster_replica replica;
     struct leader leader;
     struct audit audit;
     struct members members;
-    struct values values;
+    struct cluster_kv kv;
     struct record_reader reader;
     struct buf value; /* Scratch buffer for the etcd value that is being formatted. */
-    bool is_superseded, is_left;
-    bool is_revoking;     /* The request to revoke the session has been sent. */
-    void (*left)(void *); /* Called after the revocation or at leave_ms, then set to NULL. */
-    void *left_arg;
-    uint64_t left_ms;
+    bool is_superseded, has_left;
+    bool is_revoking;        /* The request to revoke the session has been sent. */
+    void (*on_left)(void *); /* Called after the revocation or at leave_ms, then set to NULL. */
+    void *leave_arg;
+    uint64_t leave_ms;
     int64_t newest; /* etcd's revision in the latest freshness read; newest_last is that of the key `last`. */
     int64_t newest_last;
-    bool is_failing_told; /* The current etcd failure has been logged, at error_logged_ms. */
-    uint64_t failing_told_ms;
+    bool is_error_logged; /* The current etcd failure has been logged, at error_logged_ms. */
+    uint64_t error_logged_ms;
     struct cluster_status counts; /* Only the counters and `error` are maintained here. */
 };
 
 /* ── cluster.c ── */
 /* Logs an event through the log callback, if there is one. */
-void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *what, const char *why);
+void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *subject, const char *reason);
 /* Requests another event loop iteration. */
 void cluster_wake(struct cluster *c);
 /* Returns true if `at_ms` has been reached; otherwise schedules a wakeup for it. Use only within cluster_begin. */
@@ -287,9 +287,9 @@ static inline void retry_reset(struct retry *r)
     *r = (struct retry){0};
 }
 /* Records the result of an etcd call for the status and the log. Returns true if `code` is 0. */
-bool etcd_answered(struct cluster *c, int code, const char *why);
+bool etcd_succeeded(struct cluster *c, int code, const char *reason);
 /* Clears the out-of-space state after etcd has accepted a write or reported no alarm. */
-void etcd_has_space(struct cluster *c);
+void etcd_clear_full(struct cluster *c);
 /* Hashes a name for the maps of nodes, keys and writes. */
 uint64_t cluster_hash(const struct cluster *c, const char *name);
 /* Finds an entry of `m` by name, or returns NULL. `name_at` is the offset of an entry's name from its map_node. */
@@ -299,20 +299,20 @@ size_t key_name(const struct cluster *c, const char *name, const char *path, cha
 
 /* ── updates.c ── */
 /* Allocates an update for the request identified by `ticket`. Returns NULL if out of memory. */
-struct item *item_new(enum store_news_kind kind, uint64_t ticket);
+struct item *item_new(enum store_update_kind kind, uint64_t ticket);
 void item_free(struct item *i); /* Unlinks and frees an item, or the write that embeds it. Accepts NULL. */
 /* Sets the item's result and queues it for the registry, ahead of all watch events. Borrows `text`. */
-void item_answer(struct cluster *c, struct item *i, enum store_news_kind kind, int code, const char *text);
+void item_complete(struct cluster *c, struct item *i, enum store_update_kind kind, int code, const char *text);
 /* Returns the etcd revision up to which the registry has received all changes. */
-int64_t news_told(const struct cluster *c);
+int64_t updates_delivered(const struct cluster *c);
 /* Queues the current state of an instance for the registry, and takes a reference to its spec. If the names in `r` are
  * NULL, they are taken from `path`. Returns 0 or ERR_NOMEM. */
-int news_copied(struct cluster *c, const char *path, const struct store_record *r, int64_t revision,
-                size_t place) MUST_CHECK;
+int updates_add(struct cluster *c, const char *path, const struct store_record *r, int64_t revision,
+                size_t position) MUST_CHECK;
 /* Queues an update that makes the registry take ownership of the instance. Returns 0 or ERR_NOMEM. */
-int news_orphaned(struct cluster *c, const char *path) MUST_CHECK;
+int updates_add_orphan(struct cluster *c, const char *path) MUST_CHECK;
 /* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
-size_t news_poll(struct store *s, struct store_news *out, size_t cap);
+size_t updates_poll(struct store *s, struct store_update *out, size_t cap);
 
 /* ── writes.c ── */
 /* writes_submit encodes and queues a write (0 or ERR_NOMEM). writes_send sends the queue in batches, and writes_begin
@@ -321,26 +321,26 @@ int writes_submit(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void writes_send(struct cluster *c);
 void writes_begin(struct cluster *c);
 struct write *write_find(const struct cluster *c, const char *path); /* Returns the pending write, or NULL. */
-bool writes_haunt(const struct cluster *c);                          /* True if an abandoned create may still commit. */
+bool writes_has_abandoned(const struct cluster *c);                  /* True if an abandoned create may still commit. */
 /* Cancels a write that lost a conflict. The registry receives the conflicting change instead of a result. */
-void write_overtaken(struct cluster *c, struct write *w);
+void write_abandon(struct cluster *c, struct write *w);
 /* Completes a write whose watch event arrived at etcd revision `revision`. */
-void write_done(struct cluster *c, struct write *w, int64_t revision, size_t place);
+void write_committed(struct cluster *c, struct write *w, int64_t revision, size_t position);
 /* Parses the value of the key `last`. Leaves out->node NULL. */
-void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *out);
+void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last_writer *out);
 /* Called after the watch events of batch `number`. Its remaining writes have failed their comparison. */
-void batch_decided(struct cluster *c, uint64_t number);
+void batch_committed(struct cluster *c, uint64_t number);
 /* Requeues all in-flight writes after the node key has changed, because their transactions can no longer commit. */
 void writes_fenced(struct cluster *c);
 /* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. */
-void writes_give_up(struct cluster *c);
+void writes_mark_unknown(struct cluster *c);
 void writes_free(struct cluster *c);
 
 /* ── keys.c ── */
 /* Returns the key for `path` (SERVICE/ID), or NULL. */
 struct key *key_find(const struct cluster *c, const char *path);
 /* Finds or creates the key. Returns NULL if out of memory. */
-struct key *key_make(struct cluster *c, const char *path);
+struct key *key_find_or_add(struct cluster *c, const char *path);
 /* Records a write of the key. `owner` is NULL if the value is not an instance. */
 void key_put(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster *c, struct key *k); /* Removes and frees the key. Accepts NULL. */
@@ -348,30 +348,30 @@ void keys_free(struct cluster *c);
 
 /* ── events.c ── */
 /* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
-int event_copied(struct cluster *c, const struct etcd_kv *kv) MUST_CHECK;
+int event_from_resync(struct cluster *c, const struct etcd_kv *kv) MUST_CHECK;
 /* Watch callback that applies the events. `arg` is the cluster. */
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
 
 /* ── replica.c ── */
 /* replica_begin reads the next page or starts the watch. replica_resync pauses the node and schedules a full reload. */
-void copy_begin(struct cluster *c);
-void copy_want(struct cluster *c, const char *why);
-bool copy_is_followed(const struct cluster *c); /* True if the replica is loaded and its watch is running. */
-void copy_watch_again(struct cluster *c);
-void copy_stop(struct cluster *c); /* Cancels the watch. */
+void replica_begin(struct cluster *c);
+void replica_resync(struct cluster *c, const char *reason);
+bool replica_is_watching(const struct cluster *c); /* True if the replica is loaded and its watch is running. */
+void replica_restart_watch(struct cluster *c);
+void replica_stop(struct cluster *c); /* Cancels the watch. */
 
 /* ── freshness.c ── */
 /* view_sync queues a STORE_SYNC request (0 or ERR_NOMEM). view_begin sends due reads and pauses a stale node. */
 int view_sync(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void view_begin(struct cluster *c);
-void view_follow(struct cluster *c); /* Re-evaluates freshness after the registry has received updates. */
+void view_update(struct cluster *c); /* Re-evaluates freshness after the registry has received updates. */
 /* Returns true if this process is a cluster member and its replica is younger than max_staleness_ms. */
 bool view_is_fresh(const struct cluster *c);
 
 /* ── epoch.c ── */
-#define PLACES 128 /* Number of public revisions per etcd revision. */
+#define TXN_POSITIONS 128 /* Number of public revisions per etcd revision. */
 /* Convert between etcd revisions and the public revisions that clients see. */
-uint64_t epoch_public(const struct cluster *c, int64_t revision, size_t place);
+uint64_t epoch_public(const struct cluster *c, int64_t revision, size_t position);
 int64_t epoch_revision(const struct cluster *c, uint64_t public); /* Returns 0 for 0 or an earlier epoch. */
 uint64_t epoch_offset(const struct etcd_kv *kv); /* Parses the key `epoch`; returns 0 if it is invalid. */
 /* Returns the key `epoch` from a range result, or NULL if it is absent. */
@@ -385,24 +385,25 @@ void epoch_raise(struct cluster *c, const struct etcd_header *header, const stru
 /* Opens or renews the session and writes the node key, as needed. */
 void session_begin(struct cluster *c);
 /* Schedules a rewrite of the node key, because `fence` may be outdated or a write that compares it may commit late. */
-void session_doubt(struct cluster *c, int64_t fence);
+void session_advance_fence(struct cluster *c, int64_t fence);
 /* Returns the node key revision that writes must compare, or 0 if the node cannot write now. */
 int64_t session_fence(const struct cluster *c);
-void session_forget(struct cluster *c); /* Resets the node key state after etcd was replaced. */
+void session_reset_key(struct cluster *c); /* Resets the node key state after etcd was replaced. */
 void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarnation,
                    bool is_delete); /* Handles an event for this node's own node key. */
 
 /* ── nodes.c ── */
-struct node *node_make(struct cluster *c, const char *name); /* Finds or creates a node; NULL if out of memory. */
+struct node *node_find_or_add(struct cluster *c,
+                              const char *name); /* Finds or creates a node; NULL if out of memory. */
 struct node *node_find(const struct cluster *c, const char *name);
 /* Applies an event for the key nodes/NAME. Returns 0 or ERR_NOMEM. */
 int node_event(struct cluster *c, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 uint64_t node_incarnation(const struct etcd_kv *kv);       /* Returns 0 if `kv` is not a valid node key. */
 void node_write(const struct cluster *c, struct buf *out); /* Appends the value of this node's key to `out`. */
 /* Returns true if `n` owns so many more instances than this node that this node should take some over. */
-bool node_has_too_many(const struct cluster *c, const struct node *n);
+bool node_is_overloaded(const struct cluster *c, const struct node *n);
 /* Proxies a renewal or check report to the lease owner. The result arrives as an update. Returns 0 or ERR_NOMEM. */
-int nodes_pass(struct cluster *c, const struct store_op *op) MUST_CHECK;
+int nodes_proxy(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void nodes_free(struct cluster *c);
 
 /* ── adopt.c, leader.c, audit.c, members.c ── */
@@ -411,19 +412,19 @@ void adopt_begin(struct cluster *c);
 void leader_begin(struct cluster *c);
 int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 void audit_begin(struct cluster *c);
-void audit_copied(struct cluster *c, int64_t revision); /* Records a completed resync at `revision`. */
+void audit_resynced(struct cluster *c, int64_t revision); /* Records a completed resync at `revision`. */
 void members_begin(struct cluster *c);
 
 /* ── kv.c ── */
-int values_init(struct cluster *c) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
-void values_free(struct cluster *c);
+int cluster_kv_init(struct cluster *c) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
+void cluster_kv_free(struct cluster *c);
 /* Implement store_vtable.kv_put and kv_load. Leader-only keys fail with ERR_UNAVAILABLE if another node leads. */
-int values_keep(struct store *s, const char *key, const void *value, size_t len);
-int values_kept(struct store *s, kept_visit *each, void *arg, struct err *e);
-void values_begin(struct cluster *c);
-void values_led(struct cluster *c); /* Drops unsaved leader-only values if another node leads. */
+int cluster_kv_put(struct store *s, const char *key, const void *value, size_t len);
+int cluster_kv_load(struct store *s, kv_visit_fn *each, void *arg, struct err *e);
+void cluster_kv_begin(struct cluster *c);
+void cluster_kv_on_leader(struct cluster *c); /* Drops unsaved leader-only values if another node leads. */
 /* Applies an event for kept/KEY. Returns 0 or ERR_NOMEM. */
-int values_event(struct cluster *c, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-void values_sweep(struct cluster *c); /* Removes the values that a completed resync did not find. */
+int cluster_kv_event(struct cluster *c, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+void cluster_kv_sweep(struct cluster *c); /* Removes the values that a completed resync did not find. */
 
 #endif

@@ -13,12 +13,12 @@
 
 /* The highest configurable limits. Local limits do not apply, because another node has already accepted the
  * instance. */
-static const struct description_limits limits = {
+static const struct spec_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
 
 struct record_header {
-    const char *owner, *state, *why, *service;
-    struct description_input in;
+    const char *owner, *state, *reason, *service;
+    struct spec_input in;
     uint64_t lease_ms, is_draining, has_passed, held_until_ms;
 };
 
@@ -28,7 +28,7 @@ struct record_header {
 static const struct record_field rows[] = {
     {"owner", TEXT(owner)},
     {"state", TEXT(state)},
-    {"why", TEXT(why)},
+    {"why", TEXT(reason)},
     {"draining", NUMBER(is_draining)},
     {"passed", NUMBER(has_passed)},
     {"service", TEXT(service)},
@@ -49,20 +49,20 @@ size_t record_path(const char *service, const char *id, char out[RECORD_PATH_MAX
     return len + strlen(label_fold(id, out + len));
 }
 
-bool record_path_is_good(const char *path)
+bool record_path_is_valid(const char *path)
 {
-    char service[RECORD_PATH_MAX], own[RECORD_PATH_MAX];
+    char service[RECORD_PATH_MAX], expected[RECORD_PATH_MAX];
     const char *slash = strchr(path, '/');
     if (slash == NULL || strlen(path) >= RECORD_PATH_MAX)
         return false;
     (void)snprintf(service, sizeof(service), "%.*s", (int)(slash - path), path);
     if (service_name_check(service, NULL) != 0 || instance_id_check(slash + 1, NULL) != 0)
         return false;
-    (void)record_path(service, slash + 1, own);
-    return strcmp(own, path) == 0;
+    (void)record_path(service, slash + 1, expected);
+    return strcmp(expected, path) == 0;
 }
 
-bool node_name_is_good(const char *name)
+bool node_name_is_valid(const char *name)
 {
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
     return len > 0 && len <= NODE_NAME_MAX && name[len] == '\0';
@@ -70,10 +70,10 @@ bool node_name_is_good(const char *name)
 
 /* ── writing ── */
 
-static const char *number_unless(uint16_t n, int usual, char out[8])
+static const char *number_unless(uint16_t n, int omitted, char out[8])
 {
     (void)snprintf(out, 8, "%u", n);
-    return n != usual ? out : NULL;
+    return n != omitted ? out : NULL;
 }
 
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out)
@@ -84,14 +84,14 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
         fields_format(rows, N_ROWS, &h, out);
         return;
     }
-    const struct description *d = op->desc;
-    char address[ADDRESS_TEXT_MAX], port[8], weight[8], priority[8], why[CHECKS_WHY_MAX];
+    const struct instance_spec *d = op->desc;
+    char address[ADDRESS_TEXT_MAX], port[8], weight[8], priority[8], reason[CHECKS_REASON_MAX];
     h.owner = owner;
     h.state = instance_state_name(op->state);
-    h.why = op->checks != NULL ? checks_why(op->checks, why) : NULL;
+    h.reason = op->checks != NULL ? checks_reason(op->checks, reason) : NULL;
     h.is_draining = op->is_draining;
     h.has_passed = op->has_passed;
-    h.in.address = description_address(d, address);
+    h.in.address = spec_address(d, address);
     h.in.port = number_unless(d->port, -1, port); /* Always written, even 0, because the parser requires it. */
     h.in.weight = number_unless(d->weight, 1, weight);
     h.in.priority = number_unless(d->priority, 0, priority);
@@ -99,7 +99,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     fields_format(rows, N_ROWS, &h, out);
     if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
         buf_putc(out, '\n');
-        description_text_write(d, out);
+        spec_text_write(d, out);
     }
 }
 
@@ -118,7 +118,7 @@ static bool find_state(const char *name, uint8_t *out)
 
 static int check_names(const struct record_header *h, const char *path, struct err *e)
 {
-    char own[RECORD_PATH_MAX];
+    char expected[RECORD_PATH_MAX];
     if (h->service == NULL || h->in.id == NULL)
         return err_set(e, ERR_FORMAT, "%s is missing", h->service == NULL ? "service" : "id");
     int rc = service_name_check(h->service, e);
@@ -126,18 +126,18 @@ static int check_names(const struct record_header *h, const char *path, struct e
         rc = instance_id_check(h->in.id, e);
     if (rc != 0)
         return rc;
-    (void)record_path(h->service, h->in.id, own);
-    return strcmp(own, path) == 0
+    (void)record_path(h->service, h->in.id, expected);
+    return strcmp(expected, path) == 0
                ? 0
-               : err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", own);
+               : err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", expected);
 }
 
-static int read_instance(struct record_reader *r, const struct record_header *h, char *parts, struct record *out,
+static int read_instance(struct record_reader *r, const struct record_header *h, char *attributes, struct record *out,
                          struct err *e)
 {
-    struct description_input in = h->in;
+    struct spec_input in = h->in;
     in.lease_ms = (uint32_t)h->lease_ms;
-    if (h->owner == NULL || !node_name_is_good(h->owner))
+    if (h->owner == NULL || !node_name_is_valid(h->owner))
         return err_set(e, ERR_FORMAT, "invalid owner: expected a node name");
     if (h->in.address == NULL || h->in.port == NULL || h->lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
@@ -146,18 +146,18 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     out->is_draining = h->is_draining != 0;
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
-    out->why = h->why;
+    out->health_reason = h->reason;
     int rc = 0;
-    if (*parts != '\0')
-        rc = description_text_read(&r->parts, parts, &in, e);
-    return rc == 0 ? description_new(&in, &limits, &out->desc, e) : rc;
+    if (*attributes != '\0')
+        rc = spec_text_read(&r->attributes, attributes, &in, e);
+    return rc == 0 ? spec_new(&in, &limits, &out->desc, e) : rc;
 }
 
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,
                 struct err *e)
 {
     struct record_header h = {0};
-    char *parts;
+    char *attributes;
     *out = (struct record){0};
     if (len > VALUE_MAX || memchr(value, '\0', len) != NULL)
         return err_set(e, ERR_FORMAT, "invalid record: expected text of at most %d bytes", VALUE_MAX);
@@ -167,7 +167,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     if (text == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     *text = '\0';
-    int rc = fields_parse(rows, N_ROWS, (char *)r->text.data, &h, &parts, e);
+    int rc = fields_parse(rows, N_ROWS, (char *)r->text.data, &h, &attributes, e);
     if (rc == 0)
         rc = check_names(&h, path, e);
     if (rc != 0)
@@ -175,11 +175,11 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     out->service = h.service;
     out->id = h.in.id;
     out->held_until_ms = h.held_until_ms;
-    return h.held_until_ms != 0 ? 0 : read_instance(r, &h, parts, out, e);
+    return h.held_until_ms != 0 ? 0 : read_instance(r, &h, attributes, out, e);
 }
 
 void record_reader_fini(struct record_reader *r)
 {
     buf_fini(&r->text);
-    description_text_fini(&r->parts);
+    spec_text_fini(&r->attributes);
 }

@@ -9,7 +9,7 @@
  *     port 8080
  *     weight 5                defaults: weight 1, priority 0, no lease (permanent), draining 0, passed 0
  *     lease_ms 30000
- *                             an empty line, then the attributes as in registry/description_text.h
+ *                             an empty line, then the attributes as in registry/spec_text.h
  *     tag blue
  *
  * A re-registration block (DEREGISTER ... HOLD) has no owner or address, but `held_until_ms` on the wall clock. */
@@ -21,8 +21,8 @@
 #include <stdint.h>
 
 #include "base/buf.h"
-#include "registry/description.h"
-#include "registry/description_text.h"
+#include "registry/spec.h"
+#include "registry/spec_text.h"
 #include "registry/store.h"
 
 #define NODE_NAME_MAX   63
@@ -31,9 +31,9 @@
 struct record {
     const char *owner; /* Name of the owner node, or NULL for a re-registration block. */
     const char *service, *id;
-    struct description *desc; /* The caller owns this reference. NULL for a re-registration block. */
-    uint8_t state;            /* enum instance_state */
-    const char *why;          /* Untrusted message of the failing health check, or NULL if unknown. */
+    struct instance_spec *desc; /* The caller owns this reference. NULL for a re-registration block. */
+    uint8_t state;              /* enum instance_state */
+    const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
     bool is_draining, has_passed;
     uint64_t held_until_ms;
 };
@@ -41,15 +41,15 @@ struct record {
 /* Reusable buffers for record_read. Initialise to zero, and release with record_reader_fini. */
 struct record_reader {
     struct buf text;
-    struct description_text parts;
+    struct spec_text attributes;
 };
 
 /* Writes "service/id" with case-folded names to `out`. Returns its length. */
 size_t record_path(const char *service, const char *id, char out[RECORD_PATH_MAX]);
 /* Returns true if `path` is what record_path produces for a valid service name and instance ID. */
-bool record_path_is_good(const char *path);
+bool record_path_is_valid(const char *path);
 /* Returns true if `name` consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. */
-bool node_name_is_good(const char *name);
+bool node_name_is_valid(const char *name);
 
 /* Appends the etcd value for `op`: a put, or a delete that blocks re-registration. `wall_ms` is the current time. */
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out);

@@ -12,13 +12,13 @@
 
 #include "base/must.h"
 
-struct item *item_new(enum store_news_kind kind, uint64_t ticket)
+struct item *item_new(enum store_update_kind kind, uint64_t ticket)
 {
     struct item *i = calloc(1, sizeof(*i));
     if (i == NULL)
         return NULL;
     list_init(&i->link);
-    i->news = (struct store_news){.kind = kind, .ticket = ticket};
+    i->update = (struct store_update){.kind = kind, .ticket = ticket};
     return i;
 }
 
@@ -27,27 +27,27 @@ void item_free(struct item *i)
     if (i == NULL)
         return;
     list_remove(&i->link);
-    description_unref(i->record.desc);
-    free(i->why);
+    spec_unref(i->record.desc);
+    free(i->health_reason);
     free(i->text);
     free(i);
 }
 
-void item_answer(struct cluster *c, struct item *i, enum store_news_kind kind, int code, const char *text)
+void item_complete(struct cluster *c, struct item *i, enum store_update_kind kind, int code, const char *text)
 {
-    i->news.kind = kind;
-    i->news.code = code;
-    i->news.text = text;
+    i->update.kind = kind;
+    i->update.code = code;
+    i->update.text = text;
     list_remove(&i->link);
-    list_push(&c->answers, &i->link);
+    list_push(&c->results, &i->link);
     cluster_wake(c);
 }
 
-int64_t news_told(const struct cluster *c)
+int64_t updates_delivered(const struct cluster *c)
 {
     int64_t first = c->received + 1;
-    if (c->telling != NULL && c->telling->revision != 0)
-        first = c->telling->revision;
+    if (c->delivering != NULL && c->delivering->revision != 0)
+        first = c->delivering->revision;
     else if (!list_is_empty(&c->events))
         first = CONTAINER_OF(c->events.next, struct item, link)->revision;
     return first - 1 < c->received ? first - 1 : c->received;
@@ -56,7 +56,8 @@ int64_t news_told(const struct cluster *c)
 /* ── queueing ── */
 
 /* Creates an update for an instance. `service` and `id` give the original spelling; if NULL, `path` supplies them. */
-static struct item *item_about(enum store_news_kind kind, const char *path, const char *service, const char *id)
+static struct item *item_for_instance(enum store_update_kind kind, const char *path, const char *service,
+                                      const char *id)
 {
     struct item *i = item_new(kind, 0);
     size_t len = strlen(path) + 1;
@@ -76,25 +77,25 @@ static struct item *item_about(enum store_news_kind kind, const char *path, cons
     i->text = names;
     i->record.service = names;
     i->record.id = slash + 1;
-    i->news.record = &i->record;
+    i->update.record = &i->record;
     return i;
 }
 
 /* Cancels a pending write to the instance if it is based on an older revision. The registry applies the same rule. */
-static void overtake(struct cluster *c, const char *path, const struct item *i)
+static void check_conflict(struct cluster *c, const char *path, const struct item *i)
 {
     struct write *w = write_find(c, path);
-    bool is_nothing = i->record.desc == NULL && i->record.hold_ms == 0;
-    if (w != NULL && w->base < i->news.revision && !(is_nothing && w->base == 0))
-        write_overtaken(c, w);
+    bool is_absent = i->record.desc == NULL && i->record.hold_ms == 0;
+    if (w != NULL && w->base < i->update.revision && !(is_absent && w->base == 0))
+        write_abandon(c, w);
 }
 
-int news_copied(struct cluster *c, const char *path, const struct store_record *r, int64_t revision, size_t place)
+int updates_add(struct cluster *c, const char *path, const struct store_record *r, int64_t revision, size_t position)
 {
-    struct item *i = item_about(NEWS_COPIED, path, r->service, r->id);
+    struct item *i = item_for_instance(UPDATE_REPLICATED, path, r->service, r->id);
     if (i == NULL)
         return ERR_NOMEM;
-    if (check_output_copy(r->why, &i->why) != 0) {
+    if (check_output_copy(r->health_reason, &i->health_reason) != 0) {
         item_free(i);
         return ERR_NOMEM;
     }
@@ -102,76 +103,76 @@ int news_copied(struct cluster *c, const char *path, const struct store_record *
     i->record = *r;
     i->record.service = names.service;
     i->record.id = names.id;
-    i->record.why = i->why;
-    i->record.desc = r->desc != NULL ? description_ref(r->desc) : NULL;
-    i->news.revision = i->record.revision = epoch_public(c, revision, place);
+    i->record.health_reason = i->health_reason;
+    i->record.desc = r->desc != NULL ? spec_ref(r->desc) : NULL;
+    i->update.revision = i->record.revision = epoch_public(c, revision, position);
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
-    i->revision = c->copy.is_wanted ? c->copy.revision : revision;
+    i->revision = c->replica.needs_resync ? c->replica.revision : revision;
     list_push(&c->events, &i->link);
-    overtake(c, path, i);
+    check_conflict(c, path, i);
     return 0;
 }
 
-int news_orphaned(struct cluster *c, const char *path)
+int updates_add_orphan(struct cluster *c, const char *path)
 {
-    struct item *i = item_about(NEWS_ORPHANED, path, NULL, NULL);
+    struct item *i = item_for_instance(UPDATE_ORPHANED, path, NULL, NULL);
     if (i == NULL)
         return ERR_NOMEM;
-    item_answer(c, i, NEWS_ORPHANED, 0, NULL);
+    item_complete(c, i, UPDATE_ORPHANED, 0, NULL);
     return 0;
 }
 
 /* ── delivery ── */
 
 /* Repeats the conflict check for a write that was submitted after the event was queued. */
-static void overtake_again(struct cluster *c, const struct item *i)
+static void recheck_conflict(struct cluster *c, const struct item *i)
 {
     char path[RECORD_PATH_MAX];
-    if (i->news.kind != NEWS_COPIED || c->writes.len == 0)
+    if (i->update.kind != UPDATE_REPLICATED || c->writes.len == 0)
         return;
     (void)record_path(i->record.service, i->record.id, path);
-    overtake(c, path, i);
+    check_conflict(c, path, i);
 }
 
 /* Frees the update from the previous poll, or returns false if there is none. Checks for conflicts again, because a
  * registry that was out of memory may have processed the update late. */
-static bool told(struct cluster *c)
+static bool finish_delivery(struct cluster *c)
 {
-    struct item *i = c->telling;
+    struct item *i = c->delivering;
     if (i == NULL)
         return false;
-    overtake_again(c, i);
+    recheck_conflict(c, i);
     item_free(i);
-    c->telling = NULL;
+    c->delivering = NULL;
     return true;
 }
 
-static void tell(struct cluster *c, struct item *i)
+static void begin_delivery(struct cluster *c, struct item *i)
 {
     list_remove(&i->link);
-    c->telling = i;
-    overtake_again(c, i);
+    c->delivering = i;
+    recheck_conflict(c, i);
 }
 
-size_t news_poll(struct store *s, struct store_news *out, size_t cap)
+size_t updates_poll(struct store *s, struct store_update *out, size_t cap)
 {
     struct cluster *c = (struct cluster *)(void *)s;
     if (cap == 0)
         return 0;
-    bool was_telling = told(c);
-    view_follow(c);
-    if (c->is_paused != c->is_pause_told) {
-        c->is_pause_told = c->is_paused;
-        *out = (struct store_news){.kind = c->is_paused ? NEWS_PAUSED : NEWS_RESUMED};
+    bool was_delivering = finish_delivery(c);
+    view_update(c);
+    if (c->is_paused != c->is_pause_reported) {
+        c->is_pause_reported = c->is_paused;
+        *out = (struct store_update){.kind = c->is_paused ? UPDATE_PAUSED : UPDATE_RESUMED};
         return 1;
     }
-    struct list *from = !list_is_empty(&c->answers) ? &c->answers : &c->events;
+    struct list *from = !list_is_empty(&c->results) ? &c->results : &c->events;
     if (!list_is_empty(from)) {
-        tell(c, CONTAINER_OF(from->next, struct item, link));
-        *out = c->telling->news;
+        begin_delivery(c, CONTAINER_OF(from->next, struct item, link));
+        *out = c->delivering->update;
         return 1;
     }
-    if (was_telling && !copy_is_followed(c))
+    if (was_delivering && !replica_is_watching(c))
         cluster_wake(c); /* The resync reads its next page only when the queue is empty. */
     writes_send(c);
     return 0;

@@ -27,11 +27,11 @@
 
 #define BATCH_OPS   100          /* Writes per transaction. With the put of `last`, must fit ETCD_TXN_OPS. */
 #define BATCHES_MAX 8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
-#define LOOK_AT_MAX 1000         /* Maximum queued writes examined to fill one batch. */
+#define SCAN_MAX    1000         /* Maximum queued writes examined to fill one batch. */
 #define BATCH_BYTES (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
 
-static const char too_late[] = "timeout before etcd accepted the change";
-static const char unknown[] = "etcd request timed out; the change may or may not have been applied";
+static const char timeout_message[] = "timeout before etcd accepted the change";
+static const char unknown_message[] = "etcd request timed out; the change may or may not have been applied";
 
 /* ── pending writes ── */
 
@@ -46,7 +46,7 @@ struct write *write_find(const struct cluster *c, const char *path)
 }
 
 /* Removes the write from the map and its list. The caller must free it or queue it elsewhere. */
-static void leave(struct cluster *c, struct write *w)
+static void unlink_write(struct cluster *c, struct write *w)
 {
     map_remove(&c->writes, &w->node);
     list_remove(&w->item.link);
@@ -60,58 +60,58 @@ static void leave(struct cluster *c, struct write *w)
  * Further writes for that instance therefore wait until the abandoned write's batch is resolved. So does STORE_SYNC, on
  * which replies without a write depend. */
 
-bool writes_haunt(const struct cluster *c)
+bool writes_has_abandoned(const struct cluster *c)
 {
-    return !list_is_empty(&c->ghosts);
+    return !list_is_empty(&c->abandoned);
 }
 
-static bool is_haunted(const struct cluster *c, const struct write *w)
+static bool is_blocked(const struct cluster *c, const struct write *w)
 {
-    struct list *at = c->ghosts.next;
-    while (at != &c->ghosts && strcmp(CONTAINER_OF(at, struct write, item.link)->path, w->path) != 0)
+    struct list *at = c->abandoned.next;
+    while (at != &c->abandoned && strcmp(CONTAINER_OF(at, struct write, item.link)->path, w->path) != 0)
         at = at->next;
-    return at != &c->ghosts;
+    return at != &c->abandoned;
 }
 
 /* Frees the abandoned creates of a batch whose outcome is resolved. */
-static void lay(struct cluster *c, const struct batch *b)
+static void free_abandoned(struct cluster *c, const struct batch *b)
 {
-    LIST_FOR_EACH_SAFE (struct write, w, &c->ghosts, item.link)
+    LIST_FOR_EACH_SAFE (struct write, w, &c->abandoned, item.link)
         if (w->batch == b)
             item_free(&w->item);
 }
 
-void write_overtaken(struct cluster *c, struct write *w)
+void write_abandon(struct cluster *c, struct write *w)
 {
-    leave(c, w);
-    c->counts.overtaken++;
+    unlink_write(c, w);
+    c->counts.conflicts++;
     if (w->batch != NULL && w->compared == 0)
-        list_push(&c->ghosts, &w->item.link);
+        list_push(&c->abandoned, &w->item.link);
     else
         item_free(&w->item);
 }
 
-static void answer(struct cluster *c, struct write *w, enum store_news_kind kind, const char *text)
+static void fail_write(struct cluster *c, struct write *w, enum store_update_kind kind, const char *text)
 {
-    leave(c, w);
-    c->counts.undecided += kind == NEWS_UNDECIDED;
-    item_answer(c, &w->item, kind, ERR_UNAVAILABLE, text);
+    unlink_write(c, w);
+    c->counts.unknown_outcomes += kind == UPDATE_OUTCOME_UNKNOWN;
+    item_complete(c, &w->item, kind, ERR_UNAVAILABLE, text);
 }
 
-void write_done(struct cluster *c, struct write *w, int64_t revision, size_t place)
+void write_committed(struct cluster *c, struct write *w, int64_t revision, size_t position)
 {
-    leave(c, w);
+    unlink_write(c, w);
     w->item.revision = revision;
-    w->item.news.kind = NEWS_DONE;
-    w->item.news.revision = epoch_public(c, revision, place);
+    w->item.update.kind = UPDATE_DONE;
+    w->item.update.revision = epoch_public(c, revision, position);
     list_push(&c->events, &w->item.link);
     c->counts.writes++;
 }
 
-static void gather(struct cluster *c, struct write *w)
+static void enqueue(struct cluster *c, struct write *w)
 {
     list_remove(&w->item.link);
-    list_push(&c->gathered, &w->item.link);
+    list_push(&c->queued, &w->item.link);
     w->batch = NULL;
 }
 
@@ -129,10 +129,10 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     if (w == NULL)
         return ERR_NOMEM;
     if (write_find(c, path) != NULL) /* A second write to an instance means that the registry abandoned the first. */
-        write_overtaken(c, write_find(c, path));
+        write_abandon(c, write_find(c, path));
     list_init(&w->item.link);
     w->item.deadline_ms = c->now_ms + WRITE_MS;
-    w->item.news.ticket = op->ticket;
+    w->item.update.ticket = op->ticket;
     w->base = op->base;
     w->owner = is_instance ? owner : NULL;
     w->until_ms = !is_instance && op->hold_ms > 0 ? c->wall_ms + op->hold_ms : 0;
@@ -143,25 +143,27 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     w->value = c->value.len > 0 ? memcpy(w->key + key_len + 1, c->value.data, c->value.len) : NULL;
     w->value_len = c->value.len;
     map_insert(&c->writes, &w->node, cluster_hash(c, w->path));
-    gather(c, w);
+    enqueue(c, w);
     return 0;
 }
 
 /* ── batches ── */
 
 static const struct record_field last_rows[] = {
-    {"node", offsetof(struct last, node), false},  {"incarnation", offsetof(struct last, incarnation), true},
-    {"batch", offsetof(struct last, batch), true}, {"reason", offsetof(struct last, reason), true},
-    {"epoch", offsetof(struct last, epoch), true},
+    {"node", offsetof(struct last_writer, node), false},
+    {"incarnation", offsetof(struct last_writer, incarnation), true},
+    {"batch", offsetof(struct last_writer, batch), true},
+    {"reason", offsetof(struct last_writer, reason), true},
+    {"epoch", offsetof(struct last_writer, epoch), true},
 };
 #define N_LAST_ROWS (sizeof(last_rows) / sizeof(last_rows[0]))
 
-void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *out)
+void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last_writer *out)
 {
-    char room[FIELDS_SHORT_MAX];
-    *out = (struct last){0};
-    if (fields_parse_short(last_rows, N_LAST_ROWS, kv->value, kv->value_len, room, out) != 0)
-        *out = (struct last){0};
+    char scratch[FIELDS_SHORT_MAX];
+    *out = (struct last_writer){0};
+    if (fields_parse_short(last_rows, N_LAST_ROWS, kv->value, kv->value_len, scratch, out) != 0)
+        *out = (struct last_writer){0};
     if (out->incarnation != c->incarnation || out->node == NULL || strcmp(out->node, c->options.node) != 0)
         out->batch = 0;
     out->reason = out->reason <= CHANGE_REMOVED ? out->reason : 0;
@@ -169,28 +171,28 @@ void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *o
 }
 
 /* Marks a batch as resolved. It must have no writes left, and it is freed once etcd has also responded. */
-static void decide(struct cluster *c, struct batch *b)
+static void resolve_batch(struct cluster *c, struct batch *b)
 {
     must(list_is_empty(&b->writes));
-    lay(c, b);
-    b->is_decided = true;
+    free_abandoned(c, b);
+    b->is_resolved = true;
     list_remove(&b->link);
     c->n_batches--;
-    if (b->is_answered)
+    if (b->has_response)
         free(b);
     else
-        list_push(&c->unanswered, &b->link);
+        list_push(&c->resolved, &b->link);
 }
 
-static void give_up(struct cluster *c, struct batch *b)
+static void mark_batch_unknown(struct cluster *c, struct batch *b)
 {
     while (!list_is_empty(&b->writes))
-        answer(c, CONTAINER_OF(b->writes.next, struct write, item.link), NEWS_UNDECIDED, unknown);
-    decide(c, b);
+        fail_write(c, CONTAINER_OF(b->writes.next, struct write, item.link), UPDATE_OUTCOME_UNKNOWN, unknown_message);
+    resolve_batch(c, b);
 }
 
 /* Returns the etcd revision that the key must have for the write to commit, or 0 if the key must be absent. */
-static int64_t compared(const struct cluster *c, const struct write *w)
+static int64_t expected_revision(const struct cluster *c, const struct write *w)
 {
     int64_t base = epoch_revision(c, w->base);
     const struct key *k = base == 0 ? key_find(c, w->path) : NULL;
@@ -200,9 +202,9 @@ static int64_t compared(const struct cluster *c, const struct write *w)
 /* Writes that lost a conflict were already removed by the conflicting event. A remaining write was rejected because a
  * key that the registry treats as absent (an expired re-registration block or an invalid value) appeared or
  * disappeared, and it is requeued. A rejection without such a cause triggers a resync. */
-void batch_decided(struct cluster *c, uint64_t number)
+void batch_committed(struct cluster *c, uint64_t number)
 {
-    bool is_lost = false;
+    bool has_missed_event = false;
     struct list *batch = c->batches.next;
     while (batch != &c->batches && CONTAINER_OF(batch, struct batch, link)->number != number)
         batch = batch->next;
@@ -210,63 +212,63 @@ void batch_decided(struct cluster *c, uint64_t number)
         return;
     struct batch *b = CONTAINER_OF(batch, struct batch, link);
     LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
-        if (w->compared == compared(c, w))
-            is_lost = true;
+        if (w->compared == expected_revision(c, w))
+            has_missed_event = true;
         else
-            gather(c, w);
-    give_up(c, b);
-    if (is_lost)
-        copy_want(c, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
+            enqueue(c, w);
+    mark_batch_unknown(c, b);
+    if (has_missed_event)
+        replica_resync(c, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
 }
 
-static void batch_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void batch_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct batch *b = arg;
     struct cluster *c = b->cluster;
-    bool is_answer = etcd_answered(c, code, why);
-    if (is_answer && result->succeeded)
-        etcd_has_space(c);
-    b->is_answered = true;
+    bool is_ok = etcd_succeeded(c, code, reason);
+    if (is_ok && result->succeeded)
+        etcd_clear_full(c);
+    b->has_response = true;
     c->counts.transactions++;
-    if (b->is_decided) {
+    if (b->is_resolved) {
         list_remove(&b->link);
         free(b);
-    } else if (code == ERR_UNAVAILABLE || (is_answer && !result->succeeded)) {
-        session_doubt(c, b->fence);
+    } else if (code == ERR_UNAVAILABLE || (is_ok && !result->succeeded)) {
+        session_advance_fence(c, b->fence);
     } else if (code == ERR_LIMIT) { /* etcd is full, so the node key cannot be rewritten to resolve the outcome. */
-        give_up(c, b);
-    } else if (!is_answer) { /* etcd rejected the request itself, so nothing was written. */
+        mark_batch_unknown(c, b);
+    } else if (!is_ok) { /* etcd rejected the request itself, so nothing was written. */
         while (!list_is_empty(&b->writes))
-            answer(c, CONTAINER_OF(b->writes.next, struct write, item.link), NEWS_FAILED, c->counts.failing);
-        decide(c, b);
+            fail_write(c, CONTAINER_OF(b->writes.next, struct write, item.link), UPDATE_FAILED, c->counts.error);
+        resolve_batch(c, b);
     }
     cluster_wake(c);
 }
 
 /* Returns true for a delete whose key is already missing from etcd, as after a restore, and stops tracking the key. */
-static bool is_gone_already(struct cluster *c, const struct write *w)
+static bool is_already_deleted(struct cluster *c, const struct write *w)
 {
     struct key *k = w->value == NULL && w->compared == 0 ? key_find(c, w->path) : NULL;
-    bool is_gone = w->value == NULL && w->compared == 0 && (k == NULL || k->is_lost);
-    if (is_gone)
+    bool is_deleted = w->value == NULL && w->compared == 0 && (k == NULL || k->is_lost);
+    if (is_deleted)
         key_free(c, k);
-    return is_gone;
+    return is_deleted;
 }
 
 /* Moves queued writes into the batch and returns their number. All deletes in one batch must have the same reason. */
-static size_t fill(struct cluster *c, struct batch *b, struct write *writes[BATCH_OPS])
+static size_t fill_batch(struct cluster *c, struct batch *b, struct write *writes[BATCH_OPS])
 {
-    size_t n = 0, looked = 0, bytes = 0;
-    for (struct list *at = c->gathered.next, *next; at != &c->gathered && looked < LOOK_AT_MAX; at = next, looked++) {
+    size_t n = 0, scanned = 0, bytes = 0;
+    for (struct list *at = c->queued.next, *next; at != &c->queued && scanned < SCAN_MAX; at = next, scanned++) {
         struct write *w = CONTAINER_OF(at, struct write, item.link);
         next = at->next;
-        if (is_haunted(c, w))
+        if (is_blocked(c, w))
             continue;
-        w->compared = compared(c, w);
-        if (is_gone_already(c, w)) { /* Deleting an absent key produces no watch event, so complete the write now. */
-            leave(c, w);
-            w->item.news.revision = epoch_public(c, c->received, 0); /* Use the replica's current revision. */
-            item_answer(c, &w->item, NEWS_DONE, 0, NULL);
+        w->compared = expected_revision(c, w);
+        if (is_already_deleted(c, w)) { /* Deleting an absent key produces no watch event, so complete the write now. */
+            unlink_write(c, w);
+            w->item.update.revision = epoch_public(c, c->received, 0); /* Use the replica's current revision. */
+            item_complete(c, &w->item, UPDATE_DONE, 0, NULL);
             continue;
         }
         if (w->reason != 0 && b->reason != 0 && w->reason != b->reason)
@@ -289,9 +291,9 @@ static void send_batch(struct cluster *c, struct batch *b, struct write *const w
     struct etcd_op changes[BATCH_OPS], ops[BATCH_OPS + 1];
     struct etcd_txn txns[BATCH_OPS];
     char self[KEY_MAX], last[KEY_MAX];
-    const struct last note = {c->options.node, c->incarnation, b->number, b->reason, c->epoch.offset};
+    const struct last_writer writer = {c->options.node, c->incarnation, b->number, b->reason, c->epoch.offset};
     buf_reset(&c->value);
-    fields_format(last_rows, N_LAST_ROWS, &note, &c->value);
+    fields_format(last_rows, N_LAST_ROWS, &writer, &c->value);
     ops[0] = (struct etcd_op){.type = ETCD_PUT,
                               .key = last,
                               .key_len = key_name(c, "last", "", last),
@@ -310,20 +312,21 @@ static void send_batch(struct cluster *c, struct batch *b, struct write *const w
         ops[i + 1] = (struct etcd_op){.type = ETCD_TXN, .txn = &txns[i]};
     }
     const struct etcd_txn txn = {.compares = compares, .n_compares = 1, .then = ops, .n_then = n + 1};
-    c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, batch_done, b);
+    c->deps.etcd->vtable->txn(c->deps.etcd, &txn, CALL_MS, batch_done, b);
 }
 
 void writes_send(struct cluster *c)
 {
     struct write *writes[BATCH_OPS];
-    while (!list_is_empty(&c->gathered) && c->n_batches < BATCHES_MAX && copy_is_followed(c) && session_fence(c) != 0) {
+    while (!list_is_empty(&c->queued) && c->n_batches < BATCHES_MAX && replica_is_watching(c) &&
+           session_fence(c) != 0) {
         struct batch *b = calloc(1, sizeof(*b));
         if (b == NULL)
             return; /* Later event loop iterations retry until the writes time out. */
         *b = (struct batch){.cluster = c, .number = ++c->last_batch, .fence = session_fence(c)};
         list_init(&b->link);
         list_init(&b->writes);
-        size_t n = fill(c, b, writes);
+        size_t n = fill_batch(c, b, writes);
         if (n == 0) {
             free(b);
             return;
@@ -338,51 +341,51 @@ void writes_send(struct cluster *c)
 
 void writes_fenced(struct cluster *c)
 {
-    struct list again;
-    list_init(&again);
+    struct list resend;
+    list_init(&resend);
     while (!list_is_empty(&c->batches)) {
         struct batch *b = CONTAINER_OF(c->batches.next, struct batch, link);
         LIST_FOR_EACH (struct write, w, &b->writes, item.link)
             w->batch = NULL;
-        list_splice(&again, &b->writes);
-        decide(c, b);
+        list_splice(&resend, &b->writes);
+        resolve_batch(c, b);
     }
-    list_splice(&again, &c->gathered);
-    list_splice(&c->gathered, &again);
+    list_splice(&resend, &c->queued);
+    list_splice(&c->queued, &resend);
 }
 
-void writes_give_up(struct cluster *c)
+void writes_mark_unknown(struct cluster *c)
 {
-    if (writes_haunt(c))
-        session_doubt(c, c->session.key); /* A new fence keeps the abandoned creates from committing. */
+    if (writes_has_abandoned(c))
+        session_advance_fence(c, c->session.key); /* A new fence keeps the abandoned creates from committing. */
     while (!list_is_empty(&c->batches))
-        give_up(c, CONTAINER_OF(c->batches.next, struct batch, link));
+        mark_batch_unknown(c, CONTAINER_OF(c->batches.next, struct batch, link));
 }
 
-static void give_up_late(struct cluster *c, struct list *writes, enum store_news_kind kind, const char *text)
+static void expire_writes(struct cluster *c, struct list *writes, enum store_update_kind kind, const char *text)
 {
     while (!list_is_empty(writes)) {
         struct write *w = CONTAINER_OF(writes->next, struct write, item.link);
         if (w->item.deadline_ms > c->now_ms)
             return;
-        answer(c, w, kind, text);
+        fail_write(c, w, kind, text);
     }
 }
 
 void writes_begin(struct cluster *c)
 {
-    give_up_late(c, &c->gathered, NEWS_FAILED, too_late);
+    expire_writes(c, &c->queued, UPDATE_FAILED, timeout_message);
     LIST_FOR_EACH (struct batch, batch, &c->batches, link)
-        give_up_late(c, &batch->writes, NEWS_UNDECIDED, unknown);
+        expire_writes(c, &batch->writes, UPDATE_OUTCOME_UNKNOWN, unknown_message);
 }
 
 void writes_free(struct cluster *c)
 {
     MAP_FOR_EACH_SAFE (struct write, w, &c->writes, node)
         item_free(&w->item);
-    while (writes_haunt(c))
-        item_free(&CONTAINER_OF(c->ghosts.next, struct write, item.link)->item);
-    list_splice(&c->batches, &c->unanswered);
+    while (writes_has_abandoned(c))
+        item_free(&CONTAINER_OF(c->abandoned.next, struct write, item.link)->item);
+    list_splice(&c->batches, &c->resolved);
     while (!list_is_empty(&c->batches)) {
         struct batch *b = CONTAINER_OF(c->batches.next, struct batch, link);
         list_remove(&b->link);

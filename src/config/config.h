@@ -64,8 +64,8 @@ struct config_region { /* a [region NAME] section; all names are normalized by l
     char name[REGION_NAME_MAX + 1];
     struct config_network subnets[CONFIG_SUBNETS_MAX];
     size_t n_subnets;
-    char near[CONFIG_LIST_MAX][REGION_NAME_MAX + 1];
-    size_t n_near;
+    char fallback[CONFIG_LIST_MAX][REGION_NAME_MAX + 1];
+    size_t n_fallback;
 };
 
 struct config_script { /* a [script NAME] section; health checks can run only these commands */
@@ -76,7 +76,7 @@ struct config_script { /* a [script NAME] section; health checks can run only th
     uint32_t output_max;
 };
 
-struct draft_section;
+struct ini_section;
 
 /* The values of a section: an array of its struct. The unnamed section comes first, then named ones in file order. */
 struct config_values {
@@ -168,7 +168,7 @@ void config_free(struct config *c); /* accepts NULL */
 const struct config_values *config_values(const struct config *c, const struct config_section *section);
 
 /* Appends a comma-separated list ("section.key") of the options that differ and need a restart to take effect. */
-void config_fixed_changes(const struct config *now, const struct config *next, struct buf *out);
+void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out);
 
 /* Generate the commented sample configuration, and the OPTIONS section of rollcalld.conf(5) in mdoc format. */
 void config_write_sample(const struct config_schema *schema, struct buf *out);

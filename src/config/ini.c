@@ -21,17 +21,17 @@
 #define INIH_LINE_EXTRA 3 /* inih needs buffer space for CR, LF and NUL */
 
 struct ini_input {
-    struct draft *draft;
+    struct ini_file *ini;
     struct err *e;
-    const char *at, *end;          /* the text not yet read */
-    unsigned line;                 /* number of the current line, starting at 1 */
-    struct draft_section *section; /* current section, or NULL before the first heading */
+    const char *at, *end;        /* the text not yet read */
+    unsigned line;               /* number of the current line, starting at 1 */
+    struct ini_section *section; /* current section, or NULL before the first heading */
     int rc;
 };
 
-void draft_fini(struct draft *d)
+void ini_fini(struct ini_file *d)
 {
-    for (struct draft_section *s; (s = d->first) != NULL; free(s)) {
+    for (struct ini_section *s; (s = d->first) != NULL; free(s)) {
         d->first = s->next;
         for (size_t i = 0; i < s->section->n_rows; i++)
             free(s->settings[i].value);
@@ -39,9 +39,9 @@ void draft_fini(struct draft *d)
     }
 }
 
-struct draft_section *draft_section(const struct draft *d, const struct config_section *section)
+struct ini_section *ini_find_section(const struct ini_file *d, const struct config_section *section)
 {
-    struct draft_section *s = d->first;
+    struct ini_section *s = d->first;
     while (s != NULL && (s->section != section || s->name != NULL))
         s = s->next;
     return s;
@@ -56,30 +56,30 @@ static int row_index(const struct config_section *section, const char *key)
     return -1;
 }
 
-const char *draft_value(const struct draft_section *s, const char *key)
+const char *ini_value(const struct ini_section *s, const char *key)
 {
     int i = row_index(s->section, key);
     must(i >= 0);
     return s->settings[i].value;
 }
 
-int draft_error(const struct draft_section *s, const char *key, struct err *e, const char *fmt, ...)
+int ini_error(const struct ini_section *s, const char *key, struct err *e, const char *fmt, ...)
 {
-    char why[ERR_TEXT_MAX];
+    char reason[ERR_TEXT_MAX];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(why, sizeof(why), fmt, args);
+    vsnprintf(reason, sizeof(reason), fmt, args);
     va_end(args);
-    const char *section = s->section->name, *gap = s->name != NULL ? " " : "", *name = s->name != NULL ? s->name : "";
-    bool is_given = key != NULL && draft_value(s, key) != NULL;
-    unsigned line = is_given ? s->settings[row_index(s->section, key)].line : s->line;
-    if (is_given && line == 0)
-        return err_set(e, ERR_BADARG, "-o %s%s%s.%s: %s", section, gap, name, key, why);
+    const char *section = s->section->name, *sep = s->name != NULL ? " " : "", *name = s->name != NULL ? s->name : "";
+    bool is_set = key != NULL && ini_value(s, key) != NULL;
+    unsigned line = is_set ? s->settings[row_index(s->section, key)].line : s->line;
+    if (is_set && line == 0)
+        return err_set(e, ERR_BADARG, "-o %s%s%s.%s: %s", section, sep, name, key, reason);
     if (line == 0)
-        return err_set(e, ERR_BADARG, "[%s%s%s] %s: %s", section, gap, name, key != NULL ? key : "", why);
+        return err_set(e, ERR_BADARG, "[%s%s%s] %s: %s", section, sep, name, key != NULL ? key : "", reason);
     if (key == NULL)
-        return err_set(e, ERR_BADARG, "%s:%u: %s", s->draft->label, line, why);
-    return err_set(e, ERR_BADARG, "%s:%u: [%s%s%s] %s: %s", s->draft->label, line, section, gap, name, key, why);
+        return err_set(e, ERR_BADARG, "%s:%u: %s", s->ini->label, line, reason);
+    return err_set(e, ERR_BADARG, "%s:%u: [%s%s%s] %s: %s", s->ini->label, line, section, sep, name, key, reason);
 }
 
 /* ── sections ── */
@@ -116,10 +116,10 @@ static bool is_same_name(const struct config_section *s, const char *a, const ch
 }
 
 /* Finds the section or appends it. Returns its index in the list, or ERR_NOMEM. */
-static int section_get(struct draft *d, const struct config_section *section, const char *name, unsigned line,
-                       struct draft_section **out)
+static int section_get(struct ini_file *d, const struct config_section *section, const char *name, unsigned line,
+                       struct ini_section **out)
 {
-    struct draft_section **link = &d->first, *s;
+    struct ini_section **link = &d->first, *s;
     int position = 0;
     for (; (*out = s = *link) != NULL; link = &s->next, position++)
         if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name))
@@ -127,12 +127,12 @@ static int section_get(struct draft *d, const struct config_section *section, co
     *out = *link = s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     if (s == NULL)
         return ERR_NOMEM;
-    *s = (struct draft_section){.section = section, .draft = d, .line = line};
+    *s = (struct ini_section){.section = section, .ini = d, .line = line};
     return name[0] != '\0' && (s->name = strdup(name)) == NULL ? ERR_NOMEM : position;
 }
 
 /* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". */
-static int section_open(struct draft *d, const char *heading, unsigned line, struct draft_section **out, struct err *e)
+static int section_open(struct ini_file *d, const char *heading, unsigned line, struct ini_section **out, struct err *e)
 {
     char word[64];
     size_t len = strcspn(heading, " \t");
@@ -150,7 +150,7 @@ static int section_open(struct draft *d, const char *heading, unsigned line, str
 
 /* ── keys ── */
 
-static int unknown_key(const struct draft_section *s, const char *key, struct err *e)
+static int unknown_key(const struct ini_section *s, const char *key, struct err *e)
 {
     struct nearest near;
     nearest_init(&near, key);
@@ -159,8 +159,8 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
     if (nearest_best(&near) != NULL)
         return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; did you mean \"%s\"?", key, s->section->name,
                        nearest_best(&near));
-    for (size_t i = 0; i < s->draft->schema->n_sections; i++) {
-        const struct config_section *other = s->draft->schema->sections[i];
+    for (size_t i = 0; i < s->ini->schema->n_sections; i++) {
+        const struct config_section *other = s->ini->schema->sections[i];
         if (row_index(other, key) >= 0)
             return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs in [%s]", key, s->section->name,
                            other->name);
@@ -169,7 +169,7 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
 }
 
 /* Stores a value. A duplicate key is an error, except for a command-line override (`line` 0), which replaces it. */
-static int setting_put(struct draft_section *s, const char *key, const char *value, unsigned line, struct err *e)
+static int setting_put(struct ini_section *s, const char *key, const char *value, unsigned line, struct err *e)
 {
     int i = row_index(s->section, key);
     if (i < 0)
@@ -189,10 +189,10 @@ static int setting_put(struct draft_section *s, const char *key, const char *val
 /* ── line reader ── */
 
 /* Records the first error, prefixed with the file name and line number. */
-static void reading_fail(struct ini_input *r, int rc, const struct err *why)
+static void reader_fail(struct ini_input *r, int rc, const struct err *reason)
 {
     if (rc != 0 && r->rc == 0)
-        r->rc = err_set(r->e, rc, "%s:%u: %s", r->draft->label, r->line, why->text);
+        r->rc = err_set(r->e, rc, "%s:%u: %s", r->ini->label, r->line, reason->text);
 }
 
 /* Parses a section heading such as "[service web] ; comment". `line` starts at the opening bracket. */
@@ -213,13 +213,13 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
         close--;
     char heading[CONFIG_LINE_MAX];
     snprintf(heading, sizeof(heading), "%.*s", (int)(close - begin), begin);
-    return section_open(r->draft, heading, r->line, &r->section, e);
+    return section_open(r->ini, heading, r->line, &r->section, e);
 }
 
-static int line_check(const char *line, size_t len, size_t most, struct err *e)
+static int line_check(const char *line, size_t len, size_t max_len, struct err *e)
 {
-    if (len > most)
-        return err_set(e, ERR_BADARG, "line too long: %zu bytes, at most %zu are allowed", len, most);
+    if (len > max_len)
+        return err_set(e, ERR_BADARG, "line too long: %zu bytes, at most %zu are allowed", len, max_len);
     for (size_t i = 0; i < len; i++)
         if (((unsigned char)line[i] < ' ' && line[i] != '\t') || line[i] == 0x7f)
             return err_set(e, ERR_BADARG, "byte %zu of the line is a control character", i + 1);
@@ -241,14 +241,14 @@ static char *reader_line(char *out, int cap, void *arg)
     while (line < end && (*line == ' ' || *line == '\t'))
         line++;
 
-    struct err why = {.code = 0};
-    size_t len = (size_t)(end - line), most = (size_t)(cap - INIH_LINE_EXTRA);
-    int rc = line_check(line, len, most < CONFIG_LINE_MAX ? most : CONFIG_LINE_MAX, &why);
+    struct err reason = {.code = 0};
+    size_t len = (size_t)(end - line), max_len = (size_t)(cap - INIH_LINE_EXTRA);
+    int rc = line_check(line, len, max_len < CONFIG_LINE_MAX ? max_len : CONFIG_LINE_MAX, &reason);
     if (rc == 0 && len > 0 && line[0] == '[') {
-        rc = heading_read(r, line, len, &why);
+        rc = heading_read(r, line, len, &reason);
         len = 0; /* The heading is handled, so pass inih an empty line. */
     }
-    reading_fail(r, rc, &why);
+    reader_fail(r, rc, &reason);
     if (rc != 0)
         return NULL;
     memcpy(out, line, len);
@@ -260,21 +260,21 @@ static char *reader_line(char *out, int cap, void *arg)
 static int reader_key(void *arg, const char *inih_section, const char *key, const char *value)
 {
     struct ini_input *r = arg;
-    struct err why = {.code = 0};
+    struct err reason = {.code = 0};
     int rc;
     if (r->rc != 0)
         return 0;
     if (key[0] == '\0')
-        rc = err_set(&why, ERR_BADARG, "missing key before the =");
+        rc = err_set(&reason, ERR_BADARG, "missing key before the =");
     else if (r->section == NULL)
-        rc = err_set(&why, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [dns]", key);
+        rc = err_set(&reason, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [dns]", key);
     else
-        rc = setting_put(r->section, key, value, r->line, &why);
-    reading_fail(r, rc, &why);
+        rc = setting_put(r->section, key, value, r->line, &reason);
+    reader_fail(r, rc, &reason);
     return rc == 0;
 }
 
-static int text_read(struct draft *d, const char *text, size_t len, struct err *e)
+static int text_read(struct ini_file *d, const char *text, size_t len, struct err *e)
 {
     /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
     static char comments[] = ";#";
@@ -286,7 +286,7 @@ static int text_read(struct draft *d, const char *text, size_t len, struct err *
         text += 3;
         len -= 3;
     }
-    struct ini_input r = {.draft = d, .e = e, .at = text, .end = text + len};
+    struct ini_input r = {.ini = d, .e = e, .at = text, .end = text + len};
     int line = ini_parse_stream(reader_line, &r, reader_key, &r);
     if (r.rc != 0)
         return r.rc;
@@ -298,19 +298,19 @@ static int text_read(struct draft *d, const char *text, size_t len, struct err *
     return 0;
 }
 
-static int override_read(struct draft *d, const struct config_override *o, struct err *e)
+static int override_read(struct ini_file *d, const struct config_override *o, struct err *e)
 {
-    struct draft_section *s;
-    struct err why = {.code = 0};
-    int rc = section_open(d, o->section, 0, &s, &why);
+    struct ini_section *s;
+    struct err reason = {.code = 0};
+    int rc = section_open(d, o->section, 0, &s, &reason);
     if (rc == 0)
-        rc = setting_put(s, o->key, o->value, 0, &why);
-    return rc == 0 ? 0 : err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, why.text);
+        rc = setting_put(s, o->key, o->value, 0, &reason);
+    return rc == 0 ? 0 : err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, reason.text);
 }
 
-int draft_read(struct draft *d, const char *text, size_t len, const struct config_source *src, struct err *e)
+int ini_read(struct ini_file *d, const char *text, size_t len, const struct config_source *src, struct err *e)
 {
-    struct draft_section *s;
+    struct ini_section *s;
     int rc = text_read(d, text, len, e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)
         rc = override_read(d, &src->overrides[i], e);

@@ -30,13 +30,13 @@ int option_list(const struct option *row, const char *value, void *base, option_
                 struct err *e)
 {
     char element[ELEMENT_MAX];
-    size_t n = 0, most = row->len_max != 0 ? row->len_max : CONFIG_LIST_MAX;
+    size_t n = 0, max_len = row->len_max != 0 ? row->len_max : CONFIG_LIST_MAX;
     for (const char *at = value[0] == '\0' ? NULL : value; at != NULL; n++) {
         int rc = element_next(&at, element, e);
         if (rc != 0)
             return rc;
-        if (n == most)
-            return err_set(e, ERR_BADARG, "too many list entries: at most %zu", most);
+        if (n == max_len)
+            return err_set(e, ERR_BADARG, "too many list entries: at most %zu", max_len);
         rc = each(row, element, n, base, e);
         if (rc != 0)
             return rc;

@@ -25,9 +25,9 @@ const struct config_values *config_values(const struct config *c, const struct c
 }
 
 /* Returns the build switch that makes this setting unavailable, or NULL. */
-static const char *disabled_by(const struct draft_section *s, const char *key, const char *value)
+static const char *disabled_by(const struct ini_section *s, const char *key, const char *value)
 {
-    const struct config_schema *schema = s->draft->schema;
+    const struct config_schema *schema = s->ini->schema;
     for (size_t i = 0; i < schema->n_requirements; i++) {
         const struct config_requirement *r = &schema->requirements[i];
         if ((r->part & schema->missing_parts) != 0 && r->section == s->section &&
@@ -37,21 +37,23 @@ static const char *disabled_by(const struct draft_section *s, const char *key, c
     return NULL;
 }
 
-static int row_load(const struct draft_section *s, const struct option *row, bool is_dev, struct err *e)
+static int row_load(const struct ini_section *s, const struct option *row, bool is_dev, struct err *e)
 {
-    const char *given = draft_value(s, row->key);
-    const char *value = given != NULL ? given : is_dev && row->dev_value != NULL ? row->dev_value : row->value;
+    const char *configured = ini_value(s, row->key);
+    const char *value = configured != NULL                 ? configured
+                        : is_dev && row->dev_value != NULL ? row->dev_value
+                                                           : row->value;
     const char *build_switch = value != NULL ? disabled_by(s, row->key, value) : NULL;
-    if (build_switch != NULL && given != NULL)
-        return draft_error(s, row->key, e, "not available, because rollcalld was built with %s", build_switch);
+    if (build_switch != NULL && configured != NULL)
+        return ini_error(s, row->key, e, "not available, because rollcalld was built with %s", build_switch);
     if (build_switch != NULL || value == NULL)
         return 0;
-    struct err why = {.code = 0};
-    int rc = row->type->set(row, value, s->values, &why);
-    return rc == 0 || rc == ERR_NOMEM ? rc : draft_error(s, row->key, e, "%s", why.text);
+    struct err reason = {.code = 0};
+    int rc = row->type->set(row, value, s->values, &reason);
+    return rc == 0 || rc == ERR_NOMEM ? rc : ini_error(s, row->key, e, "%s", reason.text);
 }
 
-static int section_load(struct draft_section *s, struct config *c, struct err *e)
+static int section_load(struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_section *section = s->section;
     struct config_values *v = &c->values[section_index(c->schema, section)];
@@ -62,28 +64,28 @@ static int section_load(struct draft_section *s, struct config *c, struct err *e
     return rc;
 }
 
-static void *items_new(const struct draft *d, const struct config_section *section)
+static void *items_new(const struct ini_file *d, const struct config_section *section)
 {
     size_t n = 0;
-    for (const struct draft_section *s = d->first; s != NULL; s = s->next)
+    for (const struct ini_section *s = d->first; s != NULL; s = s->next)
         n += s->section == section;
     return calloc(n > 0 ? n : 1, section->size);
 }
 
-static int draft_load(const struct draft *d, struct config *c, struct err *e)
+static int sections_load(const struct ini_file *d, struct config *c, struct err *e)
 {
     const struct config_schema *schema = d->schema;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < schema->n_sections; i++) {
-        struct draft_section *s = draft_section(d, schema->sections[i]);
+        struct ini_section *s = ini_find_section(d, schema->sections[i]);
         c->values[i].items = schema->sections[i]->size > 0 ? items_new(d, schema->sections[i]) : c;
         if (c->values[i].items == NULL)
             return ERR_NOMEM;
         rc = s != NULL ? section_load(s, c, e) : 0;
     }
-    for (struct draft_section *s = d->first; rc == 0 && s != NULL; s = s->next)
+    for (struct ini_section *s = d->first; rc == 0 && s != NULL; s = s->next)
         rc = s->name != NULL ? section_load(s, c, e) : 0;
-    for (const struct draft_section *s = d->first; rc == 0 && s != NULL; s = s->next)
+    for (const struct ini_section *s = d->first; rc == 0 && s != NULL; s = s->next)
         rc = s->section->finish != NULL ? s->section->finish(s, c, e) : 0;
     return rc == 0 && schema->verify != NULL ? schema->verify(d, c, e) : rc;
 }
@@ -91,16 +93,16 @@ static int draft_load(const struct draft *d, struct config *c, struct err *e)
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e)
 {
-    struct draft d = {.schema = src->schema, .label = label};
+    struct ini_file d = {.schema = src->schema, .label = label};
     struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
     if (c == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     c->schema = src->schema;
     c->is_dev = src->is_dev;
-    int rc = draft_read(&d, text, len, src, e);
+    int rc = ini_read(&d, text, len, src, e);
     if (rc == 0)
-        rc = draft_load(&d, c, e);
-    draft_fini(&d);
+        rc = sections_load(&d, c, e);
+    ini_fini(&d);
     if (rc == 0)
         *out = c;
     else
@@ -121,16 +123,16 @@ void config_free(struct config *c)
     free(c);
 }
 
-void config_fixed_changes(const struct config *now, const struct config *next, struct buf *out)
+void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out)
 {
-    const char *gap = "";
-    for (size_t i = 0; i < now->schema->n_sections; i++) {
-        const struct config_section *s = now->schema->sections[i];
+    const char *sep = "";
+    for (size_t i = 0; i < current->schema->n_sections; i++) {
+        const struct config_section *s = current->schema->sections[i];
         for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
-            if (!row->is_fixed || row->type->is_equal(row, now->values[i].items, next->values[i].items))
+            if (!row->is_fixed || row->type->is_equal(row, current->values[i].items, next->values[i].items))
                 continue;
-            buf_printf(out, "%s%s.%s", gap, row->section, row->key);
-            gap = ", ";
+            buf_printf(out, "%s%s.%s", sep, row->section, row->key);
+            sep = ", ";
         }
     }
 }

@@ -56,9 +56,9 @@ struct config_section {
     bool folds_name;                                    /* names are compared after label_fold() */
     int (*check_name)(const char *name, struct err *e); /* NULL if the section takes no name */
     /* Prepares s->values before the rows are applied. A named section can read all unnamed sections here. */
-    int (*init)(const struct draft_section *s, struct config *c, struct err *e);
+    int (*init)(const struct ini_section *s, struct config *c, struct err *e);
     /* Validates s->values and computes derived values, after the rows of all sections have been applied. */
-    int (*finish)(const struct draft_section *s, struct config *c, struct err *e);
+    int (*finish)(const struct ini_section *s, struct config *c, struct err *e);
 };
 
 /* A setting that is an error if an optional part of the program was left out of the build. */
@@ -76,7 +76,7 @@ struct config_schema {
     size_t n_requirements;
     unsigned missing_parts;
     /* Checks the rules that span features, after all other checks. May be NULL. */
-    int (*verify)(const struct draft *d, const struct config *c, struct err *e);
+    int (*verify)(const struct ini_file *d, const struct config *c, struct err *e);
 };
 
 /* Scalar option types, defined in values.c. */

@@ -98,34 +98,34 @@ static const struct option server_options[] = {
 const struct config_section server_section = {
     "server", OPTIONS(server_options), .help = "Settings of the server process: threads, privileges and logging."};
 
-static int verify_registry_listen(const struct draft_section *s, const struct config *c, struct err *e)
+static int verify_registry_listen(const struct ini_section *s, const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->registry.n_listen; i++) {
         const struct config_listen *l = &c->registry.listen[i];
         if (!config_listen_is_local(l) && c->registry.password_file == NULL && !c->registry.insecure)
-            return draft_error(s, "listen", e,
-                               "%.120s can be reached from other machines: set password_file, or insecure = yes",
-                               l->text);
+            return ini_error(s, "listen", e,
+                             "%.120s can be reached from other machines: set password_file, or insecure = yes",
+                             l->text);
         for (size_t k = 0; k < c->dns.n_listen; k++) {
             const struct config_listen *dns = &c->dns.listen[k];
             if (!l->is_unix && l->port != 0 && l->port == dns->port && l->is_v6 == dns->is_v6 &&
                 memcmp(l->address, dns->address, sizeof(l->address)) == 0)
-                return draft_error(s, "listen", e, "%.120s is already used by [dns] listen", l->text);
+                return ini_error(s, "listen", e, "%.120s is already used by [dns] listen", l->text);
         }
     }
     return 0;
 }
 
-static int registry_finish(const struct draft_section *s, struct config *c, struct err *e)
+static int registry_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct registry_options *o = &c->registry.options;
     char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
     duration_format(o->lease_min_ms, low);
     duration_format(o->lease_max_ms, high);
     if (o->lease_min_ms > o->lease_max_ms)
-        return draft_error(s, "lease_min", e, "%s exceeds lease_max, which is %s", low, high);
+        return ini_error(s, "lease_min", e, "%s exceeds lease_max, which is %s", low, high);
     if (o->lease_default_ms < o->lease_min_ms || o->lease_default_ms > o->lease_max_ms)
-        return draft_error(s, "lease_default", e, "must be between lease_min and lease_max (%s to %s)", low, high);
+        return ini_error(s, "lease_default", e, "must be between lease_min and lease_max (%s to %s)", low, high);
     c->registry.options.expiry_slice = EXPIRY_SLICE;
     return verify_registry_listen(s, c, e);
 }
@@ -202,22 +202,22 @@ static int script_check_name(const char *name, struct err *e)
     return option_name_check(name, CHECK_SCRIPT_NAME_MAX, "a script", e);
 }
 
-static int script_init(const struct draft_section *s, struct config *c, struct err *e)
+static int script_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     c->scripts = config_values(c, s->section)->items;
     strcpy(c->scripts[c->n_scripts++].name, s->name);
     return 0;
 }
 
-static int script_finish(const struct draft_section *s, struct config *c, struct err *e)
+static int script_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_script *script = s->values;
     const char *user = c->server.user;
     if (script->command == NULL)
-        return draft_error(s, NULL, e, "missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
+        return ini_error(s, NULL, e, "missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
     if (user == NULL || script->user == NULL || strcmp(script->user, user) == 0 || strcmp(user, "root") == 0)
         return 0;
-    return draft_error(
+    return ini_error(
         s, "user", e,
         "a server that runs as [server] user %.60s cannot run scripts as %.60s; remove one of the two user options",
         user, script->user);

@@ -15,7 +15,7 @@ static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
 
-static int verify_domains(const struct draft_section *s, const struct config *c, struct err *e)
+static int verify_domains(const struct ini_section *s, const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         for (size_t k = 0; k < c->dns.n_domains; k++) {
@@ -25,24 +25,23 @@ static int verify_domains(const struct draft_section *s, const struct config *c,
             if (i == k || !dns_name_is_under(&a, &b))
                 continue;
             char inner[DNS_NAME_TEXT_MAX], outer[DNS_NAME_TEXT_MAX];
-            return draft_error(s, "domain", e,
-                               a.len == b.len ? "%.100s is listed twice"
-                                              : "%.100s is a subdomain of %.100s; domains may not be nested",
-                               dns_name_text(a.wire, inner), dns_name_text(b.wire, outer));
+            return ini_error(s, "domain", e,
+                             a.len == b.len ? "%.100s is listed twice"
+                                            : "%.100s is a subdomain of %.100s; domains may not be nested",
+                             dns_name_text(a.wire, inner), dns_name_text(b.wire, outer));
         }
     }
     return 0;
 }
 
-static int verify_ttl(const struct draft_section *s, const struct config *c, uint32_t ttl_s, struct err *e)
+static int verify_ttl(const struct ini_section *s, const struct config *c, uint32_t ttl_s, struct err *e)
 {
-    return ttl_s < c->dns.ttl_min_s
-               ? draft_error(s, "ttl", e, "must be at least ttl_min, which is %us", c->dns.ttl_min_s)
-               : 0;
+    return ttl_s < c->dns.ttl_min_s ? ini_error(s, "ttl", e, "must be at least ttl_min, which is %us", c->dns.ttl_min_s)
+                                    : 0;
 }
 
 /* Checks that the region which `key` refers to has a section. `name` must be normalized by label_fold(). */
-static int verify_region(const struct draft_section *s, const char *key, const struct config *c, const char *name,
+static int verify_region(const struct ini_section *s, const char *key, const struct config *c, const char *name,
                          struct err *e)
 {
     struct nearest near;
@@ -53,13 +52,13 @@ static int verify_region(const struct draft_section *s, const char *key, const s
         nearest_offer(&near, c->regions[i].name);
     }
     const char *best = nearest_best(&near);
-    return draft_error(s, key, e,
-                       best != NULL ? "there is no section [region %s]; did you mean %s?"
-                                    : "there is no section [region %s]",
-                       name, best);
+    return ini_error(s, key, e,
+                     best != NULL ? "there is no section [region %s]; did you mean %s?"
+                                  : "there is no section [region %s]",
+                     name, best);
 }
 
-static int dns_finish(const struct draft_section *s, struct config *c, struct err *e)
+static int dns_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     char region[REGION_NAME_MAX + 1];
     int rc = verify_domains(s, c, e);
@@ -67,17 +66,17 @@ static int dns_finish(const struct draft_section *s, struct config *c, struct er
         return rc;
     for (size_t i = c->dns.n_domains; i < CONFIG_LIST_MAX; i++) {
         if (c->dns.zone_files[i] != NULL)
-            return draft_error(s, "zone_file", e,
-                               "%.120s is zone file %zu, but the domain option lists only %zu; zone files are matched "
-                               "to domains by position",
-                               c->dns.zone_files[i], i + 1, c->dns.n_domains);
+            return ini_error(s, "zone_file", e,
+                             "%.120s is zone file %zu, but the domain option lists only %zu; zone files are matched "
+                             "to domains by position",
+                             c->dns.zone_files[i], i + 1, c->dns.n_domains);
     }
     if (c->dns.n_listen == 0)
-        return draft_error(s, "listen", e, "at least one address is required, such as 127.0.0.1:53");
+        return ini_error(s, "listen", e, "at least one address is required, such as 127.0.0.1:53");
     for (size_t i = 0; i < c->dns.n_listen; i++) {
         if (c->dns.listen[i].is_unix)
-            return draft_error(s, "listen", e, "cannot serve DNS on the Unix socket %.120s: expected address:port",
-                               c->dns.listen[i].text);
+            return ini_error(s, "listen", e, "cannot serve DNS on the Unix socket %.120s: expected address:port",
+                             c->dns.listen[i].text);
     }
     rc = verify_ttl(s, c, c->dns.policy.ttl_s, e);
     return rc == 0 && c->dns.region != NULL ? verify_region(s, "region", c, label_fold(c->dns.region, region), e) : rc;
@@ -189,7 +188,7 @@ const struct config_section dns_section = {
     .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty, "
             "failover, protect_threshold and protect_time are defaults that a [service NAME] section can override."};
 
-static int service_init(const struct draft_section *s, struct config *c, struct err *e)
+static int service_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     c->services = config_values(c, s->section)->items;
     struct config_service *service = &c->services[c->n_services++];
@@ -207,12 +206,12 @@ static bool has_script(const struct config *c, const char *name)
     return false;
 }
 
-static int service_finish(const struct draft_section *s, struct config *c, struct err *e)
+static int service_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_service *service = s->values;
     const struct check_spec *check = service->policy.check = service->check;
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
-        return draft_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
+        return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
     return verify_ttl(s, c, service->policy.ttl_s, e);
 }
 
@@ -256,27 +255,27 @@ const struct config_section service_section = {"service",
                                                    "Settings for one service, which override the defaults in [dns]. A "
                                                    "service that has a section exists even when it has no instances."};
 
-static int region_init(const struct draft_section *s, struct config *c, struct err *e)
+static int region_init(const struct ini_section *s, struct config *c, struct err *e)
 {
     if (c->n_regions == CONFIG_REGIONS_MAX)
-        return draft_error(s, NULL, e, "too many regions: at most %d", CONFIG_REGIONS_MAX);
+        return ini_error(s, NULL, e, "too many regions: at most %d", CONFIG_REGIONS_MAX);
     c->regions = config_values(c, s->section)->items;
     label_fold(s->name, c->regions[c->n_regions++].name);
     return 0;
 }
 
-static int region_finish(const struct draft_section *s, struct config *c, struct err *e)
+static int region_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_region *r = s->values;
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < r->n_near; i++)
-        rc = verify_region(s, "fallback", c, r->near[i], e);
+    for (size_t i = 0; rc == 0 && i < r->n_fallback; i++)
+        rc = verify_region(s, "fallback", c, r->fallback[i], e);
     for (size_t i = 0; rc == 0 && i < r->n_subnets; i++)
         for (const struct config_region *other = c->regions; other < r; other++)
             for (size_t k = 0; k < other->n_subnets; k++)
                 if (memcmp(&other->subnets[k], &r->subnets[i], sizeof(r->subnets[i])) == 0)
-                    return draft_error(s, "subnets", e, "network %zu of the list already belongs to [region %s]", i + 1,
-                                       other->name);
+                    return ini_error(s, "subnets", e, "network %zu of the list already belongs to [region %s]", i + 1,
+                                     other->name);
     return rc;
 }
 
@@ -286,7 +285,7 @@ static const struct option region_options[] = {
      .help = "Networks of the clients and instances in this region. If the networks of several regions contain an "
              "address, the longest prefix wins. The limit is 256 networks. If you have more, list a covering prefix "
              "and assign the exceptions to their own regions."},
-    {"region", "fallback", &option_regions, REGION_AT(near, n_near), .value = "",
+    {"region", "fallback", &option_regions, REGION_AT(fallback, n_fallback), .value = "",
      .help = "Regions that serve this region's clients when too few local instances are healthy, in order of "
              "preference, for example eu-central, us-east. They are used before any other region."},
 };

@@ -11,7 +11,7 @@
 
 #include "base/duration.h"
 #include "config/option.h"
-#include "registry/description.h"
+#include "registry/spec.h"
 
 /* ── formatting of bounds ── */
 

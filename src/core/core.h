@@ -22,11 +22,11 @@ struct core;
 #define CORE_REQUEST_BITS 62
 #define CORE_HANDLERS_MAX (1 << (64 - CORE_REQUEST_BITS))
 
-/* Receives each EFFECT_REPLY, in order, from core_turn. If the core has no memory to queue replies, it calls the
+/* Receives each EFFECT_REPLY, in order, from core_tick. If the core has no memory to queue replies, it calls the
  * handler from core_event instead. The handler may submit events; their replies follow in a later iteration. */
 typedef void core_reply_fn(void *arg, const struct effect *reply);
 
-struct core_hooks {
+struct core_callbacks {
     void *arg;
     /* Starts a probe, whose result goes to core_probe_done later. The callback may call core_probe_done directly only
      * with CHECK_NONE, meaning that the probe could not start and is retried after its interval. */
@@ -39,21 +39,21 @@ struct core_hooks {
     void (*change)(void *arg, const struct effect *change);
     /* Called before replies are delivered. Returns true if the iteration took so long (for example, the process was
      * stopped) that the cluster replica may be stale. Successful replies then become ERR_UNAVAILABLE. May be NULL. */
-    bool (*is_outrun)(void *arg);
+    bool (*is_stalled)(void *arg);
 };
 
-struct core_parts { /* All members are borrowed and must outlive the core. */
+struct core_deps { /* All members are borrowed and must outlive the core. */
     struct registry *registry;
     struct publisher *publisher;
     struct health *health;
-    struct residents *residents; /* If NULL, host names of instances are not resolved. */
-    struct changes *changes;
+    struct host_instances *host_instances; /* If NULL, host names of instances are not resolved. */
+    struct changelog *changelog;
     const struct store_vtable *store_vtable;
     struct store *store;
 };
 
 /* Creates a core, or returns ERR_NOMEM. core_free does not free the dependencies. */
-int core_new(const struct core_parts *parts, const struct core_hooks *hooks, struct core **out) MUST_CHECK;
+int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out) MUST_CHECK;
 void core_free(struct core *c);
 /* Registers one of at most CORE_HANDLERS_MAX reply handlers. Returns the tag that the caller must OR into
  * event.request; the first tag is 0. `arg` must stay valid while the core processes events. */
@@ -72,7 +72,7 @@ bool core_is_full(const struct core *c);
  * not logged or reported to watchers. */
 int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t) MUST_CHECK;
 /* Deletes the saved health state of a static instance that no file defines any more. */
-void core_forget(struct core *c, const char *service, const char *id);
+void core_delete_saved_health(struct core *c, const char *service, const char *id);
 /* Executes and clears the effects of direct registry calls, such as registry_configure and registry_reserve. */
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
 /* Submits the result of a probe. CHECK_NONE means that the probe could not start. */
@@ -80,12 +80,12 @@ void core_probe_done(struct core *c, uint64_t probe, enum check_status status, c
                      const struct loop_time *t);
 /* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the
  * replies, wakes the watchers and starts the probes that are due. */
-void core_turn(struct core *c, const struct loop_time *t);
+void core_tick(struct core *c, const struct loop_time *t);
 /* Returns the lease clock time at which core_tick next has work: 0 for immediately, or UINT64_MAX for never. */
 uint64_t core_next_ms(const struct core *c);
-const struct core_parts *core_parts(const struct core *c);
+const struct core_deps *core_deps(const struct core *c);
 /* Returns true if no reply or store operation is pending. Only then may core_set_store replace the store. */
-bool core_is_settled(const struct core *c);
+bool core_is_idle(const struct core *c);
 void core_set_store(struct core *c, const struct store_vtable *vtable, struct store *store);
 
 #endif

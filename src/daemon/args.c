@@ -58,7 +58,7 @@ static const struct row rows[ROWS] = {
     [ROW_HELP] = {"help", 'h', NULL, NULL, "print this help"},
 };
 
-#define LETTERLESS 256 /* getopt_long returns LONG_OPTION_BASE + i for the long form of rows[i] */
+#define LONG_OPTION_BASE 256 /* getopt_long returns LONG_OPTION_BASE + i for the long form of rows[i] */
 
 void options_help(FILE *to)
 {
@@ -89,9 +89,9 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
                        OPTIONS_OVERRIDES_MAX);
     char *text = strndup(key, key_len);
     if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     text[dot - key] = '\0';
-    o->texts[n] = text;
+    o->names[n] = text;
     o->overrides[n] = (struct config_override){.section = text, .key = text + (dot - key) + 1, .value = value};
     o->source.n_overrides++;
     return 0;
@@ -109,13 +109,13 @@ static int set_ready_fd(struct options *o, const char *text, struct err *e)
     return 0;
 }
 
-static int take(struct options *o, size_t row, const char *arg, struct err *e)
+static int apply_option(struct options *o, size_t row, const char *arg, struct err *e)
 {
     const char *eq;
     switch (row) {
     case ROW_CONFIG:
         o->source.path = arg;
-        o->is_file_given = true;
+        o->has_config_path = true;
         return 0;
     case ROW_TEST:
         o->action = OPTIONS_TEST;
@@ -151,7 +151,7 @@ static int take(struct options *o, size_t row, const char *arg, struct err *e)
 static size_t row_of(int value)
 {
     for (size_t i = 0; i < ROWS; i++)
-        if (value == LETTERLESS + (int)i || (rows[i].letter != 0 && value == rows[i].letter))
+        if (value == LONG_OPTION_BASE + (int)i || (rows[i].letter != 0 && value == rows[i].letter))
             return i;
     return ROWS;
 }
@@ -165,7 +165,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
         longs[i] = (struct option){
             .name = rows[i].name,
             .has_arg = rows[i].arg != NULL ? required_argument : no_argument,
-            .val = LETTERLESS + (int)i,
+            .val = LONG_OPTION_BASE + (int)i,
         };
         if (rows[i].letter != 0) {
             shorts[n++] = rows[i].letter;
@@ -185,7 +185,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
             return err_set(e, ERR_BADARG, "%s: %s", argv[optind - 1],
                            value == ':' ? "needs a value" : "unknown option; see --help");
         }
-        int rc = take(out, row, optarg, e);
+        int rc = apply_option(out, row, optarg, e);
         if (rc != 0)
             return rc;
     }
@@ -197,5 +197,5 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
 void options_fini(struct options *o)
 {
     for (size_t i = 0; i < o->source.n_overrides; i++)
-        free(o->texts[i]);
+        free(o->names[i]);
 }

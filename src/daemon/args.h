@@ -15,12 +15,12 @@ enum options_action { OPTIONS_RUN, OPTIONS_TEST, OPTIONS_VERSION, OPTIONS_HELP }
 struct options {
     enum options_action action;
     int ready_fd; /* descriptor from --ready-fd, or -1 */
-    bool is_file_given;
+    bool has_config_path;
     bool replaces; /* --replace: take over from the running server */
     bool is_background;
     struct config_source source; /* points into this struct and into argv */
     struct config_override overrides[OPTIONS_OVERRIDES_MAX];
-    char *texts[OPTIONS_OVERRIDES_MAX]; /* owned copies of the section and key names in `overrides` */
+    char *names[OPTIONS_OVERRIDES_MAX]; /* owned copies of the section and key names in `overrides` */
 };
 
 /* Parses the command line. Returns 0, ERR_BADARG or ERR_NOMEM. Call options_fini in every case. */

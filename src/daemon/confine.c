@@ -40,7 +40,7 @@ static void enter_sandbox(struct server *s)
     if (c->server.sandbox == CONFIG_SANDBOX_NO)
         return;
     if (sandbox_enter(&o, &e) == 0)
-        s->runs_no_programs = !o.runs_programs;
+        s->is_exec_denied = !o.runs_programs;
     else
         log_event(LOG_LEVEL_WARN, "no_sandbox", "reason", e.text, NULL);
 }

@@ -42,13 +42,13 @@ static void write_options(struct buf *out)
     config_write_man(&daemon_schema, out);
 }
 
-static const struct part {
+static const struct doc_block {
     const char *begin, *end;
     void (*write)(struct buf *out);
-} parts[] = {{".\\\" options begin", ".\\\" options end", write_options},
-             {".\\\" paths begin", ".\\\" paths end", http_write_man},
-             {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
-             {".\\\" info begin", ".\\\" info end", write_info_fields}};
+} blocks[] = {{".\\\" options begin", ".\\\" options end", write_options},
+              {".\\\" paths begin", ".\\\" paths end", http_write_man},
+              {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
+              {".\\\" info begin", ".\\\" info end", write_info_fields}};
 
 static int write_text(struct buf *text)
 {
@@ -59,25 +59,25 @@ static int write_text(struct buf *text)
     return 0;
 }
 
-static const struct part *begun(const char *line)
+static const struct doc_block *block_starting_at(const char *line)
 {
-    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
-        if (strncmp(line, parts[i].begin, strlen(parts[i].begin)) == 0)
-            return &parts[i];
+    for (size_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++)
+        if (strncmp(line, blocks[i].begin, strlen(blocks[i].begin)) == 0)
+            return &blocks[i];
     return NULL;
 }
 
 static int splice_page(FILE *page, struct buf *text)
 {
     char line[4096];
-    const struct part *inside = NULL;
+    const struct doc_block *inside = NULL;
     bool was_inside = false;
     while (fgets(line, sizeof(line), page) != NULL) {
         if (inside != NULL && strncmp(line, inside->end, strlen(inside->end)) == 0)
             inside = NULL;
         if (inside == NULL)
             fputs(line, stdout);
-        if (inside == NULL && (inside = begun(line)) != NULL) {
+        if (inside == NULL && (inside = block_starting_at(line)) != NULL) {
             was_inside = true;
             buf_reset(text);
             inside->write(text);

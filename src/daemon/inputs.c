@@ -29,7 +29,7 @@ static int default_user(struct config *c, bool is_dev, struct err *e)
         user = c->scripts[i].user == NULL ? user : NULL;
     if (user != NULL) {
         c->server.user = strdup(user);
-        return c->server.user != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return c->server.user != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
     return 0;
 }
@@ -38,10 +38,10 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
 {
     struct inputs *in = calloc(1, sizeof(*in));
     if (in == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     int rc = config_load(src, &in->config, e);
     if (rc == 0)
-        rc = names_load(in->config, &in->names, e);
+        rc = zones_load(in->config, &in->names, e);
     if (rc == 0)
         rc = modules_load(in->config, &in->files, e);
     if (rc == 0 && in->config->server.user != NULL)
@@ -63,7 +63,7 @@ void inputs_free(struct inputs *in)
     if (in == NULL)
         return;
     modules_unload(&in->files);
-    names_fini(&in->names);
+    zones_fini(&in->names);
     config_free(in->config);
     free(in);
 }

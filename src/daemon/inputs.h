@@ -9,7 +9,7 @@
 
 struct inputs {
     struct config *config;
-    struct names names;
+    struct zones names;
     struct module_files files;
 };
 

@@ -16,13 +16,13 @@
 
 enum { EXIT_USAGE = 2, EXIT_SUPERSEDED = 3 };
 
-static int complain(const struct err *e)
+static int report_failure(const struct err *e)
 {
     fprintf(stderr, "rollcalld: %s\n", e->text);
     return EXIT_FAILURE;
 }
 
-static void print_wrong(const char *text)
+static void print_error(const char *text)
 {
     fprintf(stderr, "rollcalld: %s\n", text);
 }
@@ -32,17 +32,17 @@ static int run(const struct options *o, struct inputs *in)
     struct server s;
     struct err e;
     int background_fd = -1;
-    if (o->is_background && background_begin(&background_fd, &e) != 0) {
+    if (o->is_background && daemonize_begin(&background_fd, &e) != 0) {
         inputs_free(in);
-        return complain(&e);
+        return report_failure(&e);
     }
     int rc = server_start(&s, &o->source, in, o->replaces, &e);
     if (rc == 0 && server_join(&s))
         rc = server_take_over(&s, &e);
     if (rc == 0 && s.env.stop == STOP_NONE) {
-        server_tell_ready(&s, o->ready_fd);
+        server_report_ready(&s, o->ready_fd);
         if (background_fd >= 0)
-            background_ready(background_fd);
+            daemonize_ready(background_fd);
         server_run(&s);
     }
     if (rc == 0)
@@ -64,7 +64,7 @@ static int test_or_run(struct options *o)
     struct inputs *in;
     struct err e;
     bool is_test = o->action == OPTIONS_TEST;
-    if (!o->is_file_given && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
+    if (!o->has_config_path && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
         o->source.path = ROLLCALL_CONFIG;
     int rc = inputs_load(&o->source, &in, &e);
     if (rc == 0 && !is_test) {
@@ -73,8 +73,8 @@ static int test_or_run(struct options *o)
         log_set_level(in->config->server.log_level);
     }
     if (rc != 0)
-        return complain(&e);
-    if (is_test && services_check(in->config, &in->names, print_wrong) != 0) {
+        return report_failure(&e);
+    if (is_test && services_check(in->config, &in->names, print_error) != 0) {
         inputs_free(in);
         return EXIT_FAILURE;
     }
@@ -93,7 +93,7 @@ int main(int argc, char **argv)
     int status = EXIT_SUCCESS;
     log_open_stderr();
     if (options_parse(argc, argv, &o, &e) != 0) {
-        complain(&e);
+        report_failure(&e);
         options_fini(&o);
         return EXIT_USAGE;
     }

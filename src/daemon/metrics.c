@@ -16,7 +16,7 @@ struct process_values {
     const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http;
     uint64_t pid, uptime_s, start_ms, workers, reloads, failed_reloads;
     bool is_dev, is_ready;
-    struct turn_counts loop;
+    struct main_loop_stats loop;
     struct metric_histogram durations;
 };
 
@@ -59,7 +59,7 @@ static const struct metric rows[] = {
     {"dev", NULL, "1 in development mode, otherwise 0.", AT(is_dev)},
     {"reloads", "rollcall_reloads_total", "Successful configuration reloads.", AT(reloads)},
     {"failed_reloads", "rollcall_reloads_failed_total", "Failed configuration reloads.", AT(failed_reloads)},
-    {"loop_iterations", NULL, "Event loop iterations of the control thread.", AT(loop.turns)},
+    {"loop_iterations", NULL, "Event loop iterations of the control thread.", AT(loop.iterations)},
     {"loop_max_ms", NULL, "Longest iteration since the process started.", AT(loop.longest_ms)},
     {"loop_recent_max_ms", NULL, "Longest iteration in the current and the previous minute.", AT(loop.recent_ms)},
     {NULL, "rollcall_loop_iteration_duration_seconds", "Duration of the control thread's event loop iterations.",
@@ -93,7 +93,7 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
     const struct nameserver *ns = s->env.nameserver;
     for (unsigned i = 0; ns != NULL && i < ns->n_workers; i++)
-        if (worker_cpu(ns->workers[i]) != WORKER_ANYWHERE)
+        if (worker_cpu(ns->workers[i]) != WORKER_ANY_CPU)
             buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(ns->workers[i]));
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
@@ -117,8 +117,8 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .is_dev = s->source.is_dev,
         .is_ready = modules_status(&s->modules).not_ready == NULL,
     };
-    turn_counts(s->env.turn, &v.loop);
-    v.durations = (struct metric_histogram){turn_lengths_ms, v.loop.by_length, TURN_LENGTHS, v.loop.sum_ms};
+    main_loop_stats(s->env.main_loop, &v.loop);
+    v.durations = (struct metric_histogram){main_loop_buckets_ms, v.loop.buckets, MAIN_LOOP_BUCKETS, v.loop.sum_ms};
     metrics_emit(sink, &process_metrics, &v);
     buf_fini(&cpus);
     buf_fini(&dns);
@@ -134,6 +134,6 @@ void server_collect(void *env, struct metric_sink *sink)
     modules_collect(&s->modules, &s->env, sink);
     publish_collect(s->env.publisher, clock_mono_ms(), sink);
     metrics_emit(sink, &registry_metrics, s->env.registry);
-    hosts_collect(s->env.hosts, sink);
+    host_cache_collect(s->env.host_cache, sink);
     store_collect(s->env.store_vtable, s->env.store, s->registry_id, sink);
 }

@@ -22,7 +22,7 @@ struct ns_addresses {
 };
 
 /* Returns true if an earlier DNS listener has the same IP address as listener `i`. */
-static bool is_listened_before(const struct sockets *s, size_t i)
+static bool is_duplicate_address(const struct sockets *s, size_t i)
 {
     for (size_t k = 0; k < i; k++)
         if (s->dns[k].is_v6 == s->dns[i].is_v6 &&
@@ -31,10 +31,10 @@ static bool is_listened_before(const struct sockets *s, size_t i)
     return false;
 }
 
-static void ns_of_sockets(const struct sockets *s, struct ns_addresses *out)
+static void ns_from_sockets(const struct sockets *s, struct ns_addresses *out)
 {
     for (size_t i = 0; i < s->n_dns; i++) {
-        if (listen_is_wildcard(&s->dns[i]) || is_listened_before(s, i))
+        if (listen_is_wildcard(&s->dns[i]) || is_duplicate_address(s, i))
             continue;
         if (s->dns[i].is_v6)
             memcpy(out->v6[out->n_v6++], s->dns[i].address, 16);
@@ -44,7 +44,7 @@ static void ns_of_sockets(const struct sockets *s, struct ns_addresses *out)
 }
 
 /* Warns about each domain whose name server has no address, because resolvers that follow a delegation need one. */
-static void warn_of_ns(const struct names *n)
+static void warn_missing_ns_address(const struct zones *n)
 {
     for (size_t i = 0; i < n->n_domains; i++) {
         const struct publish_domain *d = &n->domains[i];
@@ -63,10 +63,10 @@ static void warn_of_ns(const struct names *n)
 
 static bool has_failover(const struct config *c)
 {
-    bool has_some = c->dns.policy.failover[0] != 0;
+    bool has_any = c->dns.policy.failover[0] != 0;
     for (size_t i = 0; i < c->n_services; i++)
-        has_some |= c->services[i].policy.failover[0] != 0;
-    return has_some;
+        has_any |= c->services[i].policy.failover[0] != 0;
+    return has_any;
 }
 
 struct resolvers {
@@ -90,9 +90,9 @@ static int apply_names(struct server *s, const struct inputs *in)
     memcpy(ns.v4, c->dns.ns_v4, sizeof(ns.v4));
     memcpy(ns.v6, c->dns.ns_v6, sizeof(ns.v6));
     if (ns.n_v4 + ns.n_v6 == 0)
-        ns_of_sockets(&s->sockets, &ns);
+        ns_from_sockets(&s->sockets, &ns);
     if (ns.n_v4 + ns.n_v6 == 0)
-        warn_of_ns(&in->names);
+        warn_missing_ns_address(&in->names);
     char region[REGION_NAME_MAX + 1];
     struct resolvers resolvers = {.n = 0};
     forwarding_networks(&c->dns.client_subnet_from, add_resolver, &resolvers);
@@ -106,7 +106,7 @@ static int apply_names(struct server *s, const struct inputs *in)
         .n_ns_v4 = ns.n_v4,
         .ns_v6 = ns.v6,
         .n_ns_v6 = ns.n_v6,
-        .limits = {.is_ra_always = c->dns.ra_always,
+        .answer = {.is_ra_always = c->dns.ra_always,
                    .has_chaos = c->dns.chaos,
                    .version = "rollcall " PACKAGE_VERSION,
                    .server_id = s->id},
@@ -115,7 +115,7 @@ static int apply_names(struct server *s, const struct inputs *in)
         .has_failover = has_failover(c),
         .regions = {.regions = c->regions,
                     .n = c->n_regions,
-                    .own = c->dns.region != NULL ? label_fold(c->dns.region, region) : NULL,
+                    .local = c->dns.region != NULL ? label_fold(c->dns.region, region) : NULL,
                     .threshold = (uint8_t)c->dns.region_threshold,
                     .resolvers = resolvers.networks,
                     .n_resolvers = resolvers.n},
@@ -130,7 +130,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
     out->domains = c->dns.domains;
     out->n_domains = c->dns.n_domains;
     out->is_shared = s->env.store_vtable->is_shared;
-    out->lease_slack_ms = out->is_shared ? etcd_config(s->first->config)->freshness_ms : 0;
+    out->lease_slack_ms = out->is_shared ? etcd_config(s->initial->config)->max_staleness_ms : 0;
 }
 
 /* Applies the policies, [service] sections and reserved names. The effects of each step run before the next step. */
@@ -162,7 +162,7 @@ static int apply_registry(struct server *s, const struct inputs *in)
 
 int server_apply(struct server *s, const struct inputs *in, struct err *e)
 {
-    if (s->runs_no_programs && server_runs_programs(in->config)) {
+    if (s->is_exec_denied && server_runs_programs(in->config)) {
         return err_set(e, ERR_BADARG,
                        "adding the first [script NAME], or [notify NAME] with a command, requires a restart: the "
                        "current sandbox does not allow running programs");
@@ -174,7 +174,7 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
     if (rc == 0)
         rc = apply_names(s, in);
     if (rc != 0)
-        return err_set(e, rc, "%s", err_meaning(rc));
+        return err_set(e, rc, "%s", err_string(rc));
     log_set_level(in->config->server.log_level);
     return 0;
 }
@@ -183,7 +183,7 @@ static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
-    if (publish_behind_since_ms(s->env.publisher) != 0)
+    if (publish_stalled_since_ms(s->env.publisher) != 0)
         return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
@@ -191,22 +191,22 @@ static int read_and_apply(struct server *s, struct err *e)
         return rc;
     rc = server_apply(s, next, e);
     if (rc != 0) {
-        struct err ignored;
-        if (server_apply(s, s->inputs, &ignored) != 0) {
-            log_event(LOG_LEVEL_ERROR, "reload_rollback_failed", "reason", ignored.text, NULL);
+        struct err rollback_err;
+        if (server_apply(s, s->inputs, &rollback_err) != 0) {
+            log_event(LOG_LEVEL_ERROR, "reload_rollback_failed", "reason", rollback_err.text, NULL);
             return rc; /* Leak `next`, because parts of it may still be in use. */
         }
         inputs_free(next);
         return rc;
     }
     buf_init(&fixed, 0);
-    config_fixed_changes(s->first->config, next->config, &fixed);
+    config_fixed_changes(s->initial->config, next->config, &fixed);
     if (fixed.len > 0)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
     buf_fini(&fixed);
     s->env.config = next->config;
     modules_reloaded(&s->modules, &next->files);
-    if (s->inputs != s->first)
+    if (s->inputs != s->initial)
         inputs_free(s->inputs);
     s->inputs = next;
     return 0;
@@ -215,7 +215,7 @@ static int read_and_apply(struct server *s, struct err *e)
 void server_reload(struct server *s)
 {
     struct err e;
-    supervisor_tell_reloading();
+    sd_notify_reloading();
     int rc = read_and_apply(s, &e);
     if (rc == 0) {
         s->reloads++;
@@ -225,5 +225,5 @@ void server_reload(struct server *s)
         log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e.text, "impact",
                   "the previous configuration remains in effect", NULL);
     }
-    supervisor_tell("READY=1");
+    sd_notify_send("READY=1");
 }

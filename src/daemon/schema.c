@@ -21,9 +21,9 @@ static const struct config_requirement requirements[] = {
     {SCHEMA_ETCD, "--without-etcd", &store_section, "type", "etcd"},
 };
 
-static int verify(const struct draft *d, const struct config *c, struct err *e)
+static int verify(const struct ini_file *d, const struct config *c, struct err *e)
 {
-    return etcd_config_verify(draft_section(d, &etcd_section), c, config_is_cluster(c), e);
+    return etcd_config_verify(ini_find_section(d, &etcd_section), c, config_is_cluster(c), e);
 }
 
 const struct config_schema daemon_schema = {

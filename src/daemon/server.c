@@ -25,9 +25,9 @@
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 
-#define PROBE_FILES       2     /* descriptors per probe: a script's pipe and pidfd, or sockets for two addresses */
-#define KEPT_PROBES_MAX   16384 /* maximum number of connections kept open between probes */
-#define FILES_BESIDE      512   /* descriptors reserved for uses other than connections and probes */
+#define FDS_PER_PROBE     2     /* descriptors per probe: a script's pipe and pidfd, or sockets for two addresses */
+#define IDLE_PROBES_MAX   16384 /* maximum number of connections kept open between probes */
+#define RESERVED_FDS      512   /* descriptors reserved for uses other than connections and probes */
 #define HOST_NAME_MAX_LEN 256
 
 static unsigned usable_cores(void)
@@ -43,7 +43,7 @@ static void on_module_event(struct module_env *env, enum module_event event)
 {
     struct server *s = CONTAINER_OF(env, struct server, env);
     if (event == MODULE_SYNCED) {
-        server_store_presume(s);
+        server_restore_health(s);
         ev_break(env->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
     modules_emit(&s->modules, event);
@@ -64,7 +64,7 @@ static void on_change(void *arg, const struct effect *change)
     modules_change(&((struct server *)arg)->modules, change);
 }
 
-static void on_changed(void *arg)
+static void on_history_changed(void *arg)
 {
     modules_emit(&((struct server *)arg)->modules, MODULE_HISTORY_CHANGED);
 }
@@ -74,18 +74,18 @@ static bool has_stalled(void *arg)
     return modules_status(&((struct server *)arg)->modules).has_stalled;
 }
 
-static void on_turn_begin(void *arg)
+static void on_iteration_begin(void *arg)
 {
     modules_emit(&((struct server *)arg)->modules, MODULE_BEGIN);
 }
 
-static void on_turn_end(void *arg)
+static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
-    core_turn(s->env.core, s->env.time);
+    core_tick(s->env.core, s->env.time);
     modules_emit(&s->modules, MODULE_AFTER_CORE);
-    successor_turn(s);
+    old_process_tick(s);
     modules_emit(&s->modules, MODULE_FLUSH);
 }
 
@@ -111,21 +111,21 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
 /* ── startup ── */
 
 /* Determines the number of workers and raises the descriptor limit to fit the configuration. */
-static void size_up(struct server *s)
+static void size_resources(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    unsigned places = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
-    s->env.n_workers = c->server.workers > 0 ? c->server.workers : places;
-    uint64_t wanted = FILES_BESIDE + c->registry.clients + http_config(c)->clients +
+    unsigned n_cpus = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
+    s->env.n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
+    uint64_t needed = RESERVED_FDS + c->registry.clients + http_config(c)->clients +
                       (uint64_t)s->env.n_workers * c->dns.tcp_clients +
-                      PROBE_FILES * (uint64_t)health_config(c)->max_probes;
-    uint64_t have = privileges_raise_files(wanted + KEPT_PROBES_MAX);
+                      FDS_PER_PROBE * (uint64_t)health_config(c)->max_probes;
+    uint64_t limit = privileges_raise_files(needed + IDLE_PROBES_MAX);
     /* If descriptors are scarce, idle probe connections may use half, because few servers reach their client limits. */
     s->env.max_probe_connections =
-        have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
-    if (have < wanted) {
+        limit >= needed + IDLE_PROBES_MAX || limit / 2 > IDLE_PROBES_MAX ? IDLE_PROBES_MAX : limit / 2;
+    if (limit < needed) {
         log_event(
-            LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(have), "required", LOG_NUM(wanted), "reason",
+            LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(limit), "required", LOG_NUM(needed), "reason",
             "the open file limit is too low for the configured number of connections; raise LimitNOFILE or ulimit -n",
             NULL);
     }
@@ -151,32 +151,33 @@ static int make_core(struct server *s)
     server_registry_options(s, c, &options);
     if (revision == 0 && !s->env.store_vtable->is_shared)
         revision = s->env.time->wall_us; /* keeps revisions increasing across restarts without a durable store */
-    if (s->predecessor.fd >= 0) {
-        s->registry_id = s->predecessor.registry_id;
-        revision = revision > s->predecessor.revision ? revision : s->predecessor.revision;
+    if (s->upgrade_in.fd >= 0) {
+        s->registry_id = s->upgrade_in.registry_id;
+        revision = revision > s->upgrade_in.revision ? revision : s->upgrade_in.revision;
     }
-    if (answers_new(s->env.n_workers + 1, random_u64(), &s->env.answers) != 0 ||
+    if (answer_db_new(s->env.n_workers + 1, random_u64(), &s->env.answer_db) != 0 ||
         registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->env.registry) != 0 ||
-        publisher_new(s->env.answers, s->env.registry, &s->env.publisher) != 0 ||
+        publisher_new(s->env.answer_db, s->env.registry, &s->env.publisher) != 0 ||
         health_new(health_config(c)->max_probes, random_u64(), now_ms, &s->health) != 0 ||
-        residents_new(s->env.hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
+        host_instances_new(s->env.host_cache, &s->host_instances) != 0 ||
+        changelog_new(c->registry.history, revision, &s->changelog) != 0)
         return ERR_NOMEM;
-    struct core_parts parts = {
+    struct core_deps deps = {
         .registry = s->env.registry,
         .publisher = s->env.publisher,
         .health = s->health,
-        .residents = s->residents,
-        .changes = s->changes,
+        .host_instances = s->host_instances,
+        .changelog = s->changelog,
         .store_vtable = s->env.store_vtable,
         .store = s->env.store,
     };
-    struct core_hooks hooks = {.arg = s,
-                               .probe = on_probe,
-                               .changed = on_changed,
-                               .log = journal_change,
-                               .change = on_change,
-                               .is_outrun = s->env.store_vtable->is_shared ? has_stalled : NULL};
-    return core_new(&parts, &hooks, &s->env.core);
+    struct core_callbacks callbacks = {.arg = s,
+                                       .probe = on_probe,
+                                       .changed = on_history_changed,
+                                       .log = core_log_change,
+                                       .change = on_change,
+                                       .is_stalled = s->env.store_vtable->is_shared ? has_stalled : NULL};
+    return core_new(&deps, &callbacks, &s->env.core);
 }
 
 static int start_modules(struct server *s, enum module_stage stage, struct err *e)
@@ -204,18 +205,19 @@ static void watch_signals(struct server *s)
 
 static int make_loop(struct server *s)
 {
-    struct turn_hooks hooks = {.arg = s, .begin = on_turn_begin, .end = on_turn_end, .next_ms = on_next_ms};
+    struct main_loop_callbacks callbacks = {
+        .arg = s, .begin = on_iteration_begin, .end = on_iteration_end, .next_ms = on_next_ms};
     s->env.loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
-    if (s->env.loop == NULL || turn_new(s->env.loop, &hooks, &s->env.turn) != 0 ||
-        hosts_new(random_u64(), clock_mono_ms(), &s->env.hosts) != 0 ||
-        resolver_new(s->env.loop, s->env.hosts, &s->env.resolver) != 0)
+    if (s->env.loop == NULL || main_loop_new(s->env.loop, &callbacks, &s->env.main_loop) != 0 ||
+        host_cache_new(random_u64(), clock_mono_ms(), &s->env.host_cache) != 0 ||
+        resolver_new(s->env.loop, s->env.host_cache, &s->env.resolver) != 0)
         return ERR_NOMEM;
-    s->env.time = turn_time(s->env.turn);
+    s->env.time = main_loop_time(s->env.main_loop);
     return 0;
 }
 
 /* Starts everything but the workers. */
-static int make_parts(struct server *s, struct err *e)
+static int start_components(struct server *s, struct err *e)
 {
     int rc = make_loop(s);
     if (rc == 0)
@@ -237,9 +239,10 @@ static int make_parts(struct server *s, struct err *e)
     if (rc != 0)
         return rc;
     if (modules_status(&s->modules).is_syncing)
-        answers_set_view(s->env.answers, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
+        answer_db_set_view(s->env.answer_db,
+                           VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
     else
-        server_store_presume(s);
+        server_restore_health(s);
     modules_emit(&s->modules, MODULE_RESTORED);
     return 0;
 }
@@ -254,24 +257,24 @@ int server_start(struct server *s, const struct config_source *src, struct input
                                  .emit = on_module_event,
                                  .collect = server_collect,
                                  .not_ready = not_ready};
-    s->predecessor.fd = -1;
-    list_init(&s->notes);
+    s->upgrade_in.fd = -1;
+    list_init(&s->saved_health);
     e->text[0] = '\0';
     s->source = *src;
-    s->inputs = s->first = in;
+    s->inputs = s->initial = in;
     s->started_ms = clock_mono_ms();
-    size_up(s);
+    size_resources(s);
     int rc = server_open_sockets(s, replaces, e);
     if (rc == 0)
         rc = modules_open(&s->modules, &s->env, e);
     if (rc == 0)
-        rc = server_store_find(s);
+        rc = server_store_select(s);
     if (rc == 0)
         rc = server_confine(s, e);
     if (rc == 0)
-        rc = make_parts(s, e);
+        rc = start_components(s, e);
     if (rc == 0) {
-        core_turn(s->env.core, s->env.time); /* publish a snapshot before the first query arrives */
+        core_tick(s->env.core, s->env.time); /* publish a snapshot before the first query arrives */
         watch_signals(s);
     }
     if (rc == 0 && replaces)
@@ -280,7 +283,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
     else if (rc == 0)
         rc = server_start_workers(s, e);
     if (rc != 0 && e->text[0] == '\0')
-        err_set(e, rc, "%s", err_meaning(rc));
+        err_set(e, rc, "%s", err_string(rc));
     return rc;
 }
 
@@ -289,7 +292,7 @@ bool server_join(struct server *s)
     if (modules_status(&s->modules).is_syncing) {
         if (s->env.upgrade == UPGRADE_TAKING_OVER)
             forwarding_configure_resolver(&s->env);
-        turn_begin(s->env.turn);
+        main_loop_begin(s->env.main_loop);
     }
     while (modules_status(&s->modules).is_syncing && s->env.stop == STOP_NONE)
         ev_run(s->env.loop, 0);
@@ -297,7 +300,7 @@ bool server_join(struct server *s)
 }
 
 /* Writes the listening addresses and the PID as JSON to the --ready-fd descriptor, and closes it. */
-static void tell_listeners(const struct server *s, int fd)
+static void write_ready_fd(const struct server *s, int fd)
 {
     struct buf text;
     buf_init(&text, 0);
@@ -316,7 +319,7 @@ static void tell_listeners(const struct server *s, int fd)
     close(fd);
 }
 
-void server_tell_ready(const struct server *s, int fd)
+void server_report_ready(const struct server *s, int fd)
 {
     struct buf dns, registry, http;
     buf_init(&dns, 0);
@@ -328,9 +331,9 @@ void server_tell_ready(const struct server *s, int fd)
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
               buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->env.n_workers), "store",
               s->env.store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
-    supervisor_tell("READY=1");
+    sd_notify_send("READY=1");
     if (fd >= 0)
-        tell_listeners(s, fd);
+        write_ready_fd(s, fd);
     buf_fini(&dns);
     buf_fini(&registry);
     buf_fini(&http);
@@ -338,11 +341,11 @@ void server_tell_ready(const struct server *s, int fd)
 
 void server_run(struct server *s)
 {
-    turn_begin(s->env.turn);
+    main_loop_begin(s->env.main_loop);
     ev_run(s->env.loop, 0);
-    on_turn_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */
+    on_iteration_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */
     if (s->env.stop != STOP_REPLACED)
-        supervisor_tell("STOPPING=1");
+        sd_notify_send("STOPPING=1");
 }
 
 /* ── shutdown ── */
@@ -367,7 +370,7 @@ static void ignore_signals(void)
 void server_stop(struct server *s)
 {
     ignore_signals();
-    successor_stop(s);
+    old_process_stop(s);
     modules_stop(&s->modules);
     resolver_free(s->env.resolver);
     sockets_close(&s->sockets); /* Closing the store may block on disk, so first let new clients fail over. */
@@ -377,20 +380,20 @@ void server_stop(struct server *s)
 void server_free(struct server *s)
 {
     core_free(s->env.core);
-    changes_free(s->changes);
+    changelog_free(s->changelog);
     health_free(s->health);
-    residents_free(s->residents);
+    host_instances_free(s->host_instances);
     publisher_free(s->env.publisher);
     registry_free(s->env.registry);
     modules_free(&s->modules);
-    hosts_free(s->env.hosts); /* must come after its subscribers have been freed */
-    answers_free(s->env.answers);
-    turn_free(s->env.turn);
+    host_cache_free(s->env.host_cache); /* must come after its subscribers have been freed */
+    answer_db_free(s->env.answer_db);
+    main_loop_free(s->env.main_loop);
     if (s->env.loop != NULL)
         ev_loop_destroy(s->env.loop);
     free(s->id);
     server_store_free(s);
-    if (s->first != s->inputs)
-        inputs_free(s->first);
+    if (s->initial != s->inputs)
+        inputs_free(s->initial);
     inputs_free(s->inputs);
 }

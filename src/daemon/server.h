@@ -19,22 +19,22 @@ struct server {
     struct modules modules;
     struct config_source source; /* borrowed; read again on reload */
     struct inputs *inputs;       /* the current configuration */
-    struct inputs *first;        /* the startup configuration, for options that a reload cannot change */
+    struct inputs *initial;      /* the startup configuration, for options that a reload cannot change */
     struct sockets sockets;
-    struct predecessor predecessor;
-    struct successor successor;
+    struct incoming_upgrade upgrade_in;
+    struct outgoing_upgrade upgrade_out;
     struct ev_signal on_term, on_int, on_hup;
     char *id; /* server name returned for CHAOS queries */
 
     struct health *health;
-    struct residents *residents;
-    struct changes *changes;
+    struct host_instances *host_instances;
+    struct changelog *changelog;
     char *store_path;
-    uint64_t registry_id; /* used if the store has no ID of its own */
-    struct list notes;    /* held from server_store_load until server_restore_health */
+    uint64_t registry_id;     /* used if the store has no ID of its own */
+    struct list saved_health; /* held from server_store_load until server_restore_health */
 
     uint64_t started_ms, reloads, failed_reloads;
-    bool runs_no_programs; /* The sandbox forbids exec, because no program was configured at startup. */
+    bool is_exec_denied; /* The sandbox forbids exec, because no program was configured at startup. */
 };
 
 /* ── server.c ── */
@@ -48,7 +48,7 @@ int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
 /* Waits for the initial state from etcd, if any. Returns false if the server must shut down instead. */
 bool server_join(struct server *s);
 /* Reports readiness. Unless `fd` is -1, writes the listening addresses to it as JSON and closes it. */
-void server_tell_ready(const struct server *s, int fd);
+void server_report_ready(const struct server *s, int fd);
 void server_run(struct server *s);   /* returns when env.stop is set */
 void server_leave(struct server *s); /* leaves the cluster, waiting at most one second */
 void server_stop(struct server *s);  /* stops the modules, and closes the sockets and the store */
@@ -71,12 +71,12 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 /* ── storage.c, in calling order ── */
 
-int server_store_find(struct server *s) MUST_CHECK; /* selects the store and creates its directory, still as root */
+int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates its directory, still as root */
 /* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
-void server_store_presume(struct server *s); /* restores the health of static instances once they are all loaded */
-void server_store_close(struct server *s);   /* waits for pending writes */
+void server_restore_health(struct server *s); /* restores the health of static instances once they are all loaded */
+void server_store_close(struct server *s);    /* waits for pending writes */
 void server_store_free(struct server *s);
 
 /* ── graceful upgrade ── */
@@ -90,14 +90,14 @@ void server_pause(struct server *s, bool is_paused);
 /* Writes the registry to a temporary file. server_store_discard removes it and frees `*path`, which may be NULL. */
 int server_store_save(struct server *s, char **path, struct err *e) MUST_CHECK;
 void server_store_discard(char **path);
-int server_store_carry(struct store *from, struct store *to, struct err *e) MUST_CHECK; /* copies key-value state */
-void server_store_mend(struct server *s); /* rewrites a store that a failed new process may have changed */
+int server_store_copy_kv(struct store *from, struct store *to, struct err *e) MUST_CHECK; /* copies key-value state */
+void server_store_repair(struct server *s); /* rewrites a store that a failed new process may have changed */
 /* Transfer the remaining lease times and the resolver cache. The caller closes the FILE, which is NULL if memory is
  * exhausted. The readers take ownership of `fd`; server_hosts_read accepts -1. */
 FILE *server_leases_write(const struct server *s);
-void server_leases_take(struct server *s, int fd);
+void server_leases_read(struct server *s, int fd);
 FILE *server_hosts_write(const struct server *s);
-void server_hosts_take(struct server *s, int fd);
+void server_hosts_read(struct server *s, int fd);
 
 /* ── metrics.c ── */
 

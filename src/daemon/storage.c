@@ -22,7 +22,7 @@
 #include "store/options.h"
 #include "sys/mkdir.h"
 
-#define SAVED_IN "/tmp/rollcalld-XXXXXX"
+#define TEMP_DIR_TEMPLATE "/tmp/rollcalld-XXXXXX"
 
 /* Returns the allocated path of the store file, by default in the state directory, or NULL if out of memory. */
 static char *store_path(const struct config *c)
@@ -33,7 +33,7 @@ static char *store_path(const struct config *c)
     return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
 }
 
-int server_store_find(struct server *s)
+int server_store_select(struct server *s)
 {
     const struct config *c = s->inputs->config;
     if (s->env.store_vtable != NULL) /* a module provides the store */
@@ -43,16 +43,16 @@ int server_store_find(struct server *s)
     if (s->store_path == NULL)
         return ERR_NOMEM;
     if (s->env.store_vtable->is_durable)
-        (void)folder_make(s->store_path, c->server.user);
+        (void)parent_dir_create(s->store_path, c->server.user);
     return 0;
 }
 
 int server_store_open(struct server *s, struct err *e)
 {
-    int rc = s->predecessor.fd >= 0 ? predecessor_take_registry(s, e) : 0;
+    int rc = s->upgrade_in.fd >= 0 ? new_process_take_registry(s, e) : 0;
     if (rc != 0 || s->env.store_vtable->is_shared)
         return rc;
-    return s->env.store_vtable->open(s->store_path, turn_wake, s->env.turn, &s->env.store, e);
+    return s->env.store_vtable->open(s->store_path, main_loop_wake, s->env.main_loop, &s->env.store, e);
 }
 
 void server_store_close(struct server *s)
@@ -62,42 +62,43 @@ void server_store_close(struct server *s)
 }
 
 /* The stored health state of a static instance, held until the service files have been loaded. */
-struct note {
+struct saved_health_entry {
     struct list link;
     struct store_record record; /* record.service and record.id point into `names` */
     char names[];
 };
 
-static int keep_note(struct server *s, const struct store_record *rec)
+static int push_saved_health(struct server *s, const struct store_record *rec)
 {
     size_t service = strlen(rec->service) + 1, id = strlen(rec->id) + 1;
-    struct note *n = malloc(sizeof(*n) + service + id);
+    struct saved_health_entry *n = malloc(sizeof(*n) + service + id);
     if (n == NULL)
         return ERR_NOMEM;
     n->record = *rec;
     n->record.service = memcpy(n->names, rec->service, service);
     n->record.id = memcpy(n->names + service, rec->id, id);
     list_init(&n->link);
-    list_push(&s->notes, &n->link);
+    list_push(&s->saved_health, &n->link);
     return 0;
 }
 
-static struct note *pop_note(struct server *s)
+static struct saved_health_entry *pop_saved_health(struct server *s)
 {
-    struct note *n = !list_is_empty(&s->notes) ? CONTAINER_OF(s->notes.next, struct note, link) : NULL;
+    struct saved_health_entry *n =
+        !list_is_empty(&s->saved_health) ? CONTAINER_OF(s->saved_health.next, struct saved_health_entry, link) : NULL;
     if (n != NULL)
         list_remove(&n->link);
     return n;
 }
 
-void server_store_presume(struct server *s)
+void server_restore_health(struct server *s)
 {
     const struct loop_time *t = s->env.time;
     struct effects x;
     effects_init(&x);
-    for (struct note *n; (n = pop_note(s)) != NULL; free(n)) {
-        if (registry_presume(s->env.registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
-            core_forget(s->env.core, n->record.service, n->record.id);
+    for (struct saved_health_entry *n; (n = pop_saved_health(s)) != NULL; free(n)) {
+        if (registry_restore_health(s->env.registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
+            core_delete_saved_health(s->env.core, n->record.service, n->record.id);
         core_effects(s->env.core, &x, t);
     }
     effects_fini(&x);
@@ -105,47 +106,47 @@ void server_store_presume(struct server *s)
 
 void server_store_free(struct server *s)
 {
-    for (struct note *n; (n = pop_note(s)) != NULL;)
+    for (struct saved_health_entry *n; (n = pop_saved_health(s)) != NULL;)
         free(n);
     free(s->store_path);
 }
 
-struct restored {
+struct restore_ctx {
     struct server *server;
-    uint64_t instances, held, away_ms;
+    uint64_t instances, blocked, downtime_ms;
 };
 
 static int restore_one(const struct store_record *rec, void *arg)
 {
-    struct restored *r = arg;
-    if (rec->is_note)
-        return keep_note(r->server, rec);
+    struct restore_ctx *r = arg;
+    if (rec->is_saved_health)
+        return push_saved_health(r->server, rec);
     r->instances += rec->desc != NULL;
-    r->held += rec->desc == NULL;
-    r->away_ms = rec->away_ms;
+    r->blocked += rec->desc == NULL;
+    r->downtime_ms = rec->downtime_ms;
     return core_restore(r->server->env.core, rec, r->server->env.time);
 }
 
-static int carry_one(void *arg, const char *key, const void *value, size_t len)
+static int copy_kv_entry(void *arg, const char *key, const void *value, size_t len)
 {
     struct store *to = arg;
-    return to->vtable->keep(to, key, value, len);
+    return to->vtable->kv_put(to, key, value, len);
 }
 
-int server_store_carry(struct store *from, struct store *to, struct err *e)
+int server_store_copy_kv(struct store *from, struct store *to, struct err *e)
 {
-    return from->vtable->kept(from, carry_one, to, e);
+    return from->vtable->kv_load(from, copy_kv_entry, to, e);
 }
 
 /* Loads the temporary file in which an old process with a memory store has saved its registry. */
-static int load_saved(struct server *s, struct restored *r, struct err *e)
+static int load_saved(struct server *s, struct restore_ctx *r, struct err *e)
 {
     struct store *store;
-    int rc = store_sqlite.open(s->predecessor.saved, turn_wake, s->env.turn, &store, e);
+    int rc = store_sqlite.open(s->upgrade_in.saved_path, main_loop_wake, s->env.main_loop, &store, e);
     if (rc == 0) {
         rc = store_sqlite.load(store, restore_one, r, e);
         if (rc == 0)
-            rc = server_store_carry(store, s->env.store, e);
+            rc = server_store_copy_kv(store, s->env.store, e);
         store_sqlite.close(store);
     }
     return rc;
@@ -153,17 +154,17 @@ static int load_saved(struct server *s, struct restored *r, struct err *e)
 
 int server_store_load(struct server *s, struct err *e)
 {
-    struct restored r = {.server = s};
+    struct restore_ctx r = {.server = s};
     uint64_t begin_ms = clock_mono_ms();
     if (s->env.store_vtable->is_shared)
         return 0; /* The contents of a shared store arrive later, as store updates. */
-    int rc = s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e)
-                                             : s->env.store_vtable->load(s->env.store, restore_one, &r, e);
-    if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
-        server_leases_take(s, s->predecessor.leases);
-    if (rc == 0 && r.instances + r.held > 0) {
-        log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.held), "downtime_ms",
-                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "duration_ms",
+    int rc = s->upgrade_in.saved_path[0] != '\0' ? load_saved(s, &r, e)
+                                                 : s->env.store_vtable->load(s->env.store, restore_one, &r, e);
+    if (rc == 0 && s->upgrade_in.fd >= 0 && s->upgrade_in.leases_fd >= 0)
+        server_leases_read(s, s->upgrade_in.leases_fd);
+    if (rc == 0 && r.instances + r.blocked > 0) {
+        log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.blocked),
+                  "downtime_ms", r.downtime_ms != UINT64_MAX ? LOG_NUM(r.downtime_ms) : "unknown", "duration_ms",
                   LOG_NUM(clock_mono_ms() - begin_ms), NULL);
     }
     return rc;
@@ -171,31 +172,31 @@ int server_store_load(struct server *s, struct err *e)
 
 /* ── saving the registry for a graceful upgrade ── */
 
-struct saving {
+struct save_ctx {
     struct store *store;
     size_t n_waiting;
 };
 
 /* Collects completed writes, or sleeps for 1 ms if there are none. Returns ERR_IO if a write has failed. */
-static int take_news(struct saving *to)
+static int poll_writes(struct save_ctx *to)
 {
-    const struct timespec moment = {.tv_nsec = 1000000};
-    struct store_news news[64];
-    size_t n = store_sqlite.poll(to->store, news, sizeof(news) / sizeof(news[0]));
+    const struct timespec delay = {.tv_nsec = 1000000};
+    struct store_update updates[64];
+    size_t n = store_sqlite.poll(to->store, updates, sizeof(updates) / sizeof(updates[0]));
     for (size_t i = 0; i < n; i++)
-        if (news[i].kind != NEWS_DONE)
+        if (updates[i].kind != UPDATE_DONE)
             return ERR_IO;
     to->n_waiting -= n;
     if (n == 0)
-        (void)nanosleep(&moment, NULL);
+        (void)nanosleep(&delay, NULL);
     return 0;
 }
 
 static int save_one(const struct store_op *op, void *arg)
 {
-    struct saving *to = arg;
+    struct save_ctx *to = arg;
     int rc;
-    while ((rc = store_sqlite.submit(to->store, op)) == ERR_UNAVAILABLE && (rc = take_news(to)) == 0) {
+    while ((rc = store_sqlite.submit(to->store, op)) == ERR_UNAVAILABLE && (rc = poll_writes(to)) == 0) {
         /* The store's write queue is full, so retry. */
     }
     to->n_waiting += rc == 0;
@@ -204,24 +205,24 @@ static int save_one(const struct store_op *op, void *arg)
 
 static int save_all(const struct server *s, struct store *store)
 {
-    struct saving to = {.store = store};
+    struct save_ctx to = {.store = store};
     int rc = registry_save(s->env.registry, s->env.time->now_ms, save_one, &to);
     while (rc == 0 && to.n_waiting > 0)
-        rc = take_news(&to);
+        rc = poll_writes(&to);
     return rc;
 }
 
 int server_store_save(struct server *s, char **path, struct err *e)
 {
     struct store *store;
-    char folder[] = SAVED_IN;
-    if (mkdtemp(folder) == NULL || asprintf(path, "%s/registry.db", folder) < 0) {
+    char dir[] = TEMP_DIR_TEMPLATE;
+    if (mkdtemp(dir) == NULL || asprintf(path, "%s/registry.db", dir) < 0) {
         *path = NULL;
-        return err_set(e, ERR_IO, "%s: %s", folder, strerror(errno));
+        return err_set(e, ERR_IO, "%s: %s", dir, strerror(errno));
     }
-    int rc = store_sqlite.open(*path, turn_wake, s->env.turn, &store, e);
+    int rc = store_sqlite.open(*path, main_loop_wake, s->env.main_loop, &store, e);
     if (rc == 0) {
-        rc = server_store_carry(s->env.store, store, e);
+        rc = server_store_copy_kv(s->env.store, store, e);
         if (rc == 0)
             rc = save_all(s, store);
         store_sqlite.close(store);
@@ -231,7 +232,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
     return rc;
 }
 
-void server_store_mend(struct server *s)
+void server_store_repair(struct server *s)
 {
     if (save_all(s, s->env.store) != 0) {
         log_event(LOG_LEVEL_ERROR, "store_incomplete", "reason",
@@ -241,14 +242,14 @@ void server_store_mend(struct server *s)
 
 void server_store_discard(char **path)
 {
-    static const char *const parts[] = {"", "-wal", "-shm", ".lock"};
+    static const char *const suffixes[] = {"", "-wal", "-shm", ".lock"};
     char name[PATH_MAX];
-    for (size_t i = 0; *path != NULL && i < sizeof(parts) / sizeof(parts[0]); i++) {
-        snprintf(name, sizeof(name), "%s%s", *path, parts[i]);
+    for (size_t i = 0; *path != NULL && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+        snprintf(name, sizeof(name), "%s%s", *path, suffixes[i]);
         (void)unlink(name);
     }
     if (*path != NULL)
-        folder_remove(*path);
+        parent_dir_remove(*path);
     free(*path);
     *path = NULL;
 }

@@ -15,7 +15,7 @@
 #define VERSION    1
 #define HASHED_LEN 16   /* Leading bytes of the cookie that the hash covers. */
 #define AGE_MAX_S  3600 /* RFC 9018 section 4.3 */
-#define AHEAD_S    300  /* Allowed clock skew between servers that share a secret. */
+#define SKEW_MAX_S 300  /* Allowed clock skew between servers that share a secret. */
 
 /* ── SipHash-2-4 (Aumasson and Bernstein, 2012) ── */
 
@@ -82,13 +82,13 @@ static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const 
     return s.v0 ^ s.v1 ^ s.v2 ^ s.v3;
 }
 
-void cookie_write_option(const struct cookie_client *c, const uint8_t client_part[COOKIE_CLIENT_LEN],
+void cookie_write_option(const struct cookie_client *c, const uint8_t client_cookie[COOKIE_CLIENT_LEN],
                          uint8_t out[COOKIE_OPTION_LEN])
 {
     uint8_t *cookie = out + 4;
     wire_put16(out, DNS_OPTION_COOKIE);
     wire_put16(out + 2, COOKIE_LEN);
-    memcpy(cookie, client_part, COOKIE_CLIENT_LEN);
+    memcpy(cookie, client_cookie, COOKIE_CLIENT_LEN);
     wire_put32(cookie + 8, (uint32_t)VERSION << 24);
     wire_put32(cookie + 12, c->cookies->now_s);
     uint64_t hash = cookie_hash(c, 0, cookie);
@@ -99,7 +99,7 @@ void cookie_write_option(const struct cookie_client *c, const uint8_t client_par
 bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN])
 {
     int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + 12)); /* RFC 1982 serial arithmetic */
-    if (cookie[8] != VERSION || age_s > AGE_MAX_S || age_s < -AHEAD_S)
+    if (cookie[8] != VERSION || age_s > AGE_MAX_S || age_s < -SKEW_MAX_S)
         return false;
     for (size_t i = 0; i < c->cookies->secrets.n; i++)
         if (cookie_hash(c, i, cookie) == little_endian(cookie + HASHED_LEN))

@@ -38,7 +38,7 @@ struct cookie_client {
 int cookie_secrets_parse(const char *text, struct cookie_secrets *out, struct err *e) MUST_CHECK;
 
 /* Writes a complete COOKIE option with the client cookie and a new server cookie. `c->cookies` must not be NULL. */
-void cookie_write_option(const struct cookie_client *c, const uint8_t client_part[COOKIE_CLIENT_LEN],
+void cookie_write_option(const struct cookie_client *c, const uint8_t client_cookie[COOKIE_CLIENT_LEN],
                          uint8_t out[COOKIE_OPTION_LEN]);
 /* Returns whether the cookie was issued to this client within the last hour. */
 bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN]);

@@ -24,7 +24,7 @@ static void put(struct buf *out, char *text)
     free(text);
 }
 
-static void write_head(const ldns_pkt *p, const char *rcode, struct buf *out)
+static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
 {
     buf_printf(out, ";; ->>HEADER<<- opcode: QUERY, status: %s\n;; flags: qr%s%s%s%s%s%s;", rcode,
                ldns_pkt_aa(p) ? " aa" : "", ldns_pkt_tc(p) ? " tc" : "", ldns_pkt_rd(p) ? " rd" : "",
@@ -42,7 +42,7 @@ static void write_section(const char *name, const ldns_rr_list *records, struct 
         put(out, ldns_rr2str(ldns_rr_list_rr(records, i)));
 }
 
-static void name_rcode(const ldns_pkt *p, char out[MESSAGE_RCODE_MAX])
+static void format_rcode(const ldns_pkt *p, char out[MESSAGE_RCODE_MAX])
 {
     unsigned rcode = ldns_pkt_get_rcode(p) | (unsigned)ldns_pkt_edns_extended_rcode(p) << 4;
     char *text = ldns_pkt_rcode2str((ldns_pkt_rcode)rcode);
@@ -73,7 +73,7 @@ static void write_reason(const ldns_pkt *p, struct buf *out)
 
 void message_status(const ldns_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
 {
-    name_rcode(p, rcode);
+    format_rcode(p, rcode);
     write_reason(p, reason);
 }
 
@@ -84,7 +84,7 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
     if (status != LDNS_STATUS_OK)
         return status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG;
     message_status(p, reason, rcode);
-    write_head(p, rcode, out);
+    write_header(p, rcode, out);
     if (ldns_pkt_edns(p))
         buf_printf(out, "\n;; OPT PSEUDOSECTION:\n; EDNS: version: %u, flags:%s; udp: %u\n", ldns_pkt_edns_version(p),
                    ldns_pkt_edns_do(p) ? " do" : "", ldns_pkt_edns_udp_size(p));

@@ -58,7 +58,7 @@ static block block_head(block b, size_t n)
     return b & block_load(mask + HASH_BLOCK - n);
 }
 
-static inline void fold_block(struct question *q, size_t at, block b)
+static inline void fold_block(struct parsed_query *q, size_t at, block b)
 {
     block exact = fold_case(b);
     block_store(q->exact + at, exact);
@@ -66,7 +66,7 @@ static inline void fold_block(struct question *q, size_t at, block b)
 }
 
 /* Normalizes a name into `q`. Reads whole blocks and masks out the bytes after the end of the name. */
-static inline void fold(struct question *q, const uint8_t *name, size_t len, size_t cap)
+static inline void fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t cap)
 {
     q->name_len = (uint8_t)len;
     if (cap < (len + HASH_BLOCK - 1) / HASH_BLOCK * HASH_BLOCK) {
@@ -80,22 +80,22 @@ static inline void fold(struct question *q, const uint8_t *name, size_t len, siz
 }
 
 /* Restores the leading '_' of each label in q->loose, which block-wise normalization replaced with '-'. */
-__attribute__((noinline)) static void keep_leading(struct question *q)
+__attribute__((noinline)) static void restore_leading_underscores(struct parsed_query *q)
 {
     for (size_t at = 0; q->exact[at] != 0; at += (size_t)q->exact[at] + 1)
         if (q->exact[at + 1] == UNDERSCORE)
             q->loose[at + 1] = UNDERSCORE;
 }
 
-void question_fold(struct question *q, const uint8_t *name, size_t len, size_t cap)
+void query_fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t cap)
 {
     fold(q, name, len, cap);
-    keep_leading(q);
+    restore_leading_underscores(q);
 }
 
 /* ── the question section ── */
 
-static bool read_question(struct question *q, const uint8_t *packet, size_t len, size_t cap)
+static bool read_question(struct parsed_query *q, const uint8_t *packet, size_t len, size_t cap)
 {
     size_t at = DNS_HEADER_LEN, last = len - QUESTION_FIXED; /* Last possible offset of the root label. */
     bool has_leading = false;
@@ -112,13 +112,13 @@ static bool read_question(struct question *q, const uint8_t *packet, size_t len,
     q->end = (uint16_t)(at + 4);
     fold(q, packet + DNS_HEADER_LEN, at - DNS_HEADER_LEN, cap - DNS_HEADER_LEN);
     if (has_leading)
-        keep_leading(q);
+        restore_leading_underscores(q);
     return true;
 }
 
 /* ── resource records ── */
 
-static void read_opt_fields(struct question *q, const uint8_t *class_at)
+static void read_opt_fields(struct parsed_query *q, const uint8_t *class_at)
 {
     q->has_opt = true;
     q->udp_size = wire_get16(class_at);
@@ -133,13 +133,13 @@ static bool is_opt(const uint8_t *p, size_t len)
 }
 
 /* Returns false if the cookie has an invalid length. Only the first cookie option is used (RFC 7873 section 5.2). */
-static bool read_cookie(struct question *q, const uint8_t *cookie, uint16_t len)
+static bool read_cookie(struct parsed_query *q, const uint8_t *cookie, uint16_t len)
 {
-    if ((q->extras & QUESTION_COOKIE) != 0)
+    if ((q->extras & QUERY_COOKIE) != 0)
         return true;
     if (len != COOKIE_CLIENT_LEN && (len < COOKIE_MIN || len > COOKIE_MAX))
         return false;
-    q->extras |= QUESTION_COOKIE;
+    q->extras |= QUERY_COOKIE;
     q->cookie_len = (uint8_t)len;
     memcpy(q->cookie, cookie, COOKIE_CLIENT_LEN);
     if (len == COOKIE_LEN)
@@ -148,14 +148,14 @@ static bool read_cookie(struct question *q, const uint8_t *cookie, uint16_t len)
 }
 
 /* Copies the client subnet option. It is validated later, and only if the server trusts it. */
-static void read_subnet(struct question *q, const uint8_t *subnet, uint16_t len)
+static void read_subnet(struct parsed_query *q, const uint8_t *subnet, uint16_t len)
 {
-    q->extras |= QUESTION_SUBNET;
+    q->extras |= QUERY_SUBNET;
     q->subnet_len = (uint8_t)(len <= SUBNET_MAX ? len : SUBNET_MAX + 1);
     memcpy(q->subnet, subnet, len <= SUBNET_MAX ? len : SUBNET_MAX);
 }
 
-bool question_subnet_is_sound(const struct question *q)
+bool query_subnet_is_valid(const struct parsed_query *q)
 {
     if (q->subnet_len < SUBNET_ADDRESS_AT || q->subnet_len > SUBNET_MAX || q->subnet[SUBNET_SCOPE_AT] != 0)
         return false;
@@ -166,7 +166,7 @@ bool question_subnet_is_sound(const struct question *q)
     return family <= 2 && source <= bits && q->subnet_len == SUBNET_ADDRESS_AT + (source + 7) / 8 && is_tail_clear;
 }
 
-static bool read_options(struct question *q, const uint8_t *data, size_t len)
+static bool read_options(struct parsed_query *q, const uint8_t *data, size_t len)
 {
     struct wire_reader r = wire_reader(data, len);
     while (r.at < r.end) {
@@ -175,7 +175,7 @@ static bool read_options(struct question *q, const uint8_t *data, size_t len)
         if (option == NULL || (code == DNS_OPTION_COOKIE && !read_cookie(q, option, option_len)))
             return false;
         if (code == DNS_OPTION_KEEPALIVE)
-            q->extras |= QUESTION_KEEPALIVE;
+            q->extras |= QUERY_KEEPALIVE;
         if (code == DNS_OPTION_SUBNET)
             read_subnet(q, option, option_len);
     }
@@ -183,7 +183,7 @@ static bool read_options(struct question *q, const uint8_t *data, size_t len)
 }
 
 /* Checks the TSIG format (RFC 8945 section 4.2). Names must be uncompressed, so that the response can echo them. */
-static bool tsig_is_sound(const uint8_t *record, size_t owner_len, const uint8_t *rdata, size_t rdlen)
+static bool tsig_is_well_formed(const uint8_t *record, size_t owner_len, const uint8_t *rdata, size_t rdlen)
 {
     size_t algorithm = dns_name_len(rdata, rdlen);
     if (algorithm == 0 || dns_name_len(record, owner_len) != owner_len)
@@ -200,7 +200,7 @@ struct rr_position {
     bool is_additional, is_last; /* is_last is set for the last record in the packet. */
 };
 
-static bool read_record(struct question *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
+static bool read_record(struct parsed_query *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
 {
     const uint8_t *record = r->at;
     wire_skip_name(r);
@@ -219,7 +219,7 @@ static bool read_record(struct question *q, const uint8_t *packet, struct wire_r
         read_opt_fields(q, fixed + 2);
         return read_options(q, rdata, rdlen);
     case DNS_TSIG:
-        if (!where.is_additional || !where.is_last || !tsig_is_sound(record, owner_len, rdata, rdlen))
+        if (!where.is_additional || !where.is_last || !tsig_is_well_formed(record, owner_len, rdata, rdlen))
             return false;
         q->tsig_at = (uint16_t)(record - packet);
         q->tsig_len = (uint16_t)(r->at - record);
@@ -230,7 +230,7 @@ static bool read_record(struct question *q, const uint8_t *packet, struct wire_r
 }
 
 /* Discards the EDNS and TSIG data of a malformed query. Always returns false. */
-static bool forget_edns(struct question *q)
+static bool discard_edns(struct parsed_query *q)
 {
     q->has_opt = false;
     q->extras = 0;
@@ -239,7 +239,7 @@ static bool forget_edns(struct question *q)
     return false;
 }
 
-static bool read_records(struct question *q, const uint8_t *packet, size_t len)
+static bool read_records(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
     uint32_t n_before = (uint32_t)wire_get16(packet + 6) + wire_get16(packet + 8);
     uint32_t n = n_before + wire_get16(packet + 10);
@@ -247,21 +247,21 @@ static bool read_records(struct question *q, const uint8_t *packet, size_t len)
     for (uint32_t i = 0; i < n; i++) {
         struct rr_position where = {.is_additional = i >= n_before, .is_last = i + 1 == n};
         if (!read_record(q, packet, &r, where))
-            return forget_edns(q);
+            return discard_edns(q);
     }
     return r.at == r.end;
 }
 
 /* A query without a question may ask for a cookie, RFC 7873 section 5.4. */
-static bool read_cookie_query(struct question *q, const uint8_t *packet, size_t len)
+static bool read_cookie_query(struct parsed_query *q, const uint8_t *packet, size_t len)
 {
     q->end = DNS_HEADER_LEN;
-    bool is_sound = read_records(q, packet, len) && (q->extras & QUESTION_COOKIE) != 0;
+    bool is_valid = read_records(q, packet, len) && (q->extras & QUERY_COOKIE) != 0;
     q->end = 0;
-    return is_sound || forget_edns(q);
+    return is_valid || discard_edns(q);
 }
 
-void question_read(struct question *q, const uint8_t *packet, size_t len, size_t cap)
+void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size_t cap)
 {
     q->flags = wire_get16(packet + 2);
     q->end = q->tsig_at = q->tsig_len = 0;
@@ -286,7 +286,7 @@ void question_read(struct question *q, const uint8_t *packet, size_t len, size_t
     }
     read_opt_fields(q, rest + 3);
     if (rest_len > DNS_OPT_LEN && !read_options(q, rest + DNS_OPT_LEN, rest_len - DNS_OPT_LEN))
-        q->is_malformed = !forget_edns(q);
+        q->is_malformed = !discard_edns(q);
 }
 
 static void put_option(struct wire_writer *w, uint16_t code, const void *data, uint16_t len)
@@ -296,7 +296,7 @@ static void put_option(struct wire_writer *w, uint16_t code, const void *data, u
     wire_write(w, data, len);
 }
 
-size_t question_write(const struct question *q, uint8_t *packet, size_t cap)
+size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
 {
     struct wire_writer w = wire_writer(packet, cap);
     w.at += q->end;
@@ -312,9 +312,9 @@ size_t question_write(const struct question *q, uint8_t *packet, size_t cap)
     wire_write_u16(&w, q->is_do ? DNS_EDNS_DO : 0);
     wire_write_u16(&w, 0);
     uint8_t *options = w.at;
-    if ((q->extras & QUESTION_COOKIE) != 0)
+    if ((q->extras & QUERY_COOKIE) != 0)
         put_option(&w, DNS_OPTION_COOKIE, q->cookie, COOKIE_CLIENT_LEN);
-    if ((q->extras & QUESTION_SUBNET) != 0) {
+    if ((q->extras & QUERY_SUBNET) != 0) {
         put_option(&w, DNS_OPTION_SUBNET, q->subnet, q->subnet_len);
         options[(w.at - options) - q->subnet_len + SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */
     }

@@ -10,11 +10,11 @@
 #include "dns/proto.h"
 
 /* Flags that may add EDNS options to the response. */
-enum question_extra {
-    QUESTION_KEEPALIVE = 1 << 0, /* The query has a TCP keepalive option (RFC 7828). */
-    QUESTION_STALE = 1 << 1,     /* Set by the server, not the parser: the answer may be stale. */
-    QUESTION_COOKIE = 1 << 2,    /* The query has a cookie option (RFC 7873). */
-    QUESTION_SUBNET = 1 << 3,    /* The query has a client subnet option (RFC 7871). */
+enum query_extra {
+    QUERY_KEEPALIVE = 1 << 0, /* The query has a TCP keepalive option (RFC 7828). */
+    QUERY_STALE = 1 << 1,     /* Set by the server, not the parser: the answer may be stale. */
+    QUERY_COOKIE = 1 << 2,    /* The query has a cookie option (RFC 7873). */
+    QUERY_SUBNET = 1 << 3,    /* The query has a client subnet option (RFC 7871). */
 };
 
 /* Offsets in the client subnet option (RFC 7871 section 6): family, source prefix, scope prefix, address. */
@@ -23,7 +23,7 @@ enum question_extra {
 #define SUBNET_ADDRESS_AT 4
 #define SUBNET_MAX        (SUBNET_ADDRESS_AT + 16)
 
-struct question {
+struct parsed_query {
     uint16_t flags; /* Header flags. */
     uint16_t type, class;
     /* Offset of the end of the question section. It is 0 if the question is malformed, or if a valid query has no
@@ -47,7 +47,7 @@ struct question {
 };
 
 /* Returns the maximum size in bytes of a UDP response to this query. */
-static inline size_t question_udp_limit(const struct question *q)
+static inline size_t query_udp_limit(const struct parsed_query *q)
 {
     size_t limit = q->udp_size > DNS_UDP_MIN ? q->udp_size : DNS_UDP_MIN;
     return limit < DNS_UDP_MAX ? limit : DNS_UDP_MAX;
@@ -55,14 +55,14 @@ static inline size_t question_udp_limit(const struct question *q)
 
 /* Parses `packet`, which holds at least a DNS header, in a buffer of `cap` >= len bytes. Errors set q->is_malformed.
  * The names are valid only if q->end is not 0. */
-void question_read(struct question *q, const uint8_t *packet, size_t len, size_t cap);
+void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size_t cap);
 /* Returns whether the client subnet option is valid according to RFC 7871 section 6. */
-bool question_subnet_is_sound(const struct question *q);
+bool query_subnet_is_valid(const struct parsed_query *q);
 /* Rebuilds the query in `packet`, whose question section must be intact: resets the record counts and restores the OPT
- * record with the client cookie and subnet. Returns the length, at most ANSWER_AGAIN_MAX. */
-size_t question_write(const struct question *q, uint8_t *packet, size_t cap);
+ * record with the client cookie and subnet. Returns the length, at most ANSWER_DEFERRED_MAX. */
+size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap);
 /* Stores both normalized forms of a wire-format name in `q`; used to follow a CNAME chain. `cap` >= len is the number
  * of readable bytes at `name`. */
-void question_fold(struct question *q, const uint8_t *name, size_t len, size_t cap);
+void query_fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t cap);
 
 #endif

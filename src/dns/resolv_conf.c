@@ -25,7 +25,7 @@ static void add_server(struct resolv_conf *r, const char *text)
 void resolv_conf_read_line(char *line, struct resolv_conf *r)
 {
     if (line[0] == '#' || line[0] == ';') {
-        r->is_of_networkmanager |= strstr(line, "NetworkManager") != NULL;
+        r->is_from_networkmanager |= strstr(line, "NetworkManager") != NULL;
         return;
     }
     char *rest = NULL;

@@ -1,7 +1,7 @@
 /* Accepts only the canonical reverse name of an address. Leading zeros and partial addresses are rejected. */
 #include "dns/reverse.h"
 
-static const uint8_t v4_top[] = "\7in-addr\4arpa", v6_top[] = "\3ip6\4arpa"; /* The NUL is the root label. */
+static const uint8_t v4_suffix[] = "\7in-addr\4arpa", v6_suffix[] = "\3ip6\4arpa"; /* The NUL is the root label. */
 
 #define V6_DIGITS 32
 
@@ -28,9 +28,9 @@ static bool read_digit(const uint8_t *label, uint8_t *out)
     return at != NULL;
 }
 
-size_t reverse_read(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX])
+size_t reverse_parse(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX])
 {
-    if (len == 2 * V6_DIGITS + sizeof(v6_top) && memcmp(name + 2 * V6_DIGITS, v6_top, sizeof(v6_top)) == 0) {
+    if (len == 2 * V6_DIGITS + sizeof(v6_suffix) && memcmp(name + 2 * V6_DIGITS, v6_suffix, sizeof(v6_suffix)) == 0) {
         for (size_t i = 0; i < V6_DIGITS; i += 2) {
             uint8_t low, high;
             if (!read_digit(name + 2 * i, &low) || !read_digit(name + 2 * i + 2, &high))
@@ -40,12 +40,12 @@ size_t reverse_read(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADD
         return 16;
     }
     size_t at = 0;
-    for (int i = 3; i >= 0 && at + sizeof(v4_top) < len; i--) {
+    for (int i = 3; i >= 0 && at + sizeof(v4_suffix) < len; i--) {
         size_t n = read_octet(name + at, &address[i]);
         if (n == 0)
             return 0;
         at += n;
-        if (i == 0 && len - at == sizeof(v4_top) && memcmp(name + at, v4_top, sizeof(v4_top)) == 0)
+        if (i == 0 && len - at == sizeof(v4_suffix) && memcmp(name + at, v4_suffix, sizeof(v4_suffix)) == 0)
             return 4;
     }
     return 0;

@@ -10,11 +10,11 @@
 #define REVERSE_ADDRESS_MAX 16
 
 /* A quick test for possible reverse names: returns whether a lower-case wire-format name ends in "arpa". */
-static inline bool reverse_is_near(const uint8_t *name, size_t len)
+static inline bool reverse_is_arpa(const uint8_t *name, size_t len)
 {
     return len >= sizeof("\4arpa") && memcmp(name + len - sizeof("\4arpa"), "\4arpa", 5) == 0;
 }
 /* Converts a lower-case wire-format reverse name to an address. Returns its length (4 or 16), or 0 for other names. */
-size_t reverse_read(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX]);
+size_t reverse_parse(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX]);
 
 #endif

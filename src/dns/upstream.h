@@ -20,10 +20,10 @@ struct forward_server {
 };
 
 struct forward_route {
-    struct dns_name domain; /* In lower case. The root domain is the default route. */
-    struct dns_name as;     /* Lower-case name that the upstreams use for `domain`; empty if the same. */
-    uint32_t number;        /* identifies the route in service_policy.failover */
-    uint32_t servers;       /* bit i selects forward_table.servers[i]; if 0, queries are refused */
+    struct dns_name domain;        /* In lower case. The root domain is the default route. */
+    struct dns_name remote_domain; /* Lower-case name that the upstreams use for `domain`; empty if the same. */
+    uint32_t number;               /* identifies the route in service_policy.failover */
+    uint32_t servers;              /* bit i selects forward_table.servers[i]; if 0, queries are refused */
     /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */
     uint32_t is_cluster;
 };

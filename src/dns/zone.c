@@ -19,10 +19,10 @@
 
 #define RDATA_MAX     65535
 #define LDNS_TEXT_MAX 65000 /* ldns silently truncates longer input at LDNS_MAX_PACKETLEN. */
-#define SHOWN(w)      (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s". */
+#define WORD_ARGS(w)  (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s". */
 
 struct zone_parser {
-    const char *label;
+    const char *file_name;
     struct err *e;
     size_t line;          /* Line number of the current record. */
     struct dns_name apex; /* In lower case. */
@@ -33,11 +33,11 @@ struct zone_parser {
     struct zone_records records;
 };
 
-#define REFUSE(l, ...) zone_refuse((l)->e, (l)->label, (l)->line, __VA_ARGS__)
+#define PARSE_ERROR(l, ...) zone_error((l)->e, (l)->file_name, (l)->line, __VA_ARGS__)
 
 static int no_memory(const struct zone_parser *l)
 {
-    return err_set(l->e, ERR_NOMEM, "%.80s: %s", l->label, err_meaning(ERR_NOMEM));
+    return err_set(l->e, ERR_NOMEM, "%.80s: %s", l->file_name, err_string(ERR_NOMEM));
 }
 
 /* ── names ── */
@@ -56,24 +56,24 @@ static bool is_absolute(const char *text, size_t len)
 static int read_name(const struct zone_parser *l, const struct zone_word *w, struct dns_name *out)
 {
     char text[DNS_NAME_TEXT_MAX];
-    struct err why;
+    struct err reason;
     if (zone_word_is(w, "@")) {
         *out = l->origin;
         return 0;
     }
     if (w->len >= sizeof(text))
-        return REFUSE(l, "the name exceeds 255 bytes");
+        return PARSE_ERROR(l, "the name exceeds 255 bytes");
     if (w->at[0] == '"')
-        return REFUSE(l, "a domain name must not be quoted: %.*s", SHOWN(w));
+        return PARSE_ERROR(l, "a domain name must not be quoted: %.*s", WORD_ARGS(w));
     memcpy(text, w->at, w->len);
     text[w->len] = '\0';
-    if (dns_name_parse(text, out, &why) != 0)
-        return REFUSE(l, "%s", why.text);
+    if (dns_name_parse(text, out, &reason) != 0)
+        return PARSE_ERROR(l, "%s", reason.text);
     if (is_absolute(text, w->len))
         return 0;
     size_t head = (size_t)out->len - 1;
     if (head + l->origin.len > DNS_NAME_MAX)
-        return REFUSE(l, "name '%.*s' with its origin exceeds 255 bytes", SHOWN(w));
+        return PARSE_ERROR(l, "name '%.*s' with its origin exceeds 255 bytes", WORD_ARGS(w));
     memcpy(out->wire + head, l->origin.wire, l->origin.len);
     out->len = (uint8_t)(head + l->origin.len);
     return 0;
@@ -89,14 +89,14 @@ static int read_type(const struct zone_parser *l, const struct zone_word *w, uin
         memcpy(text, w->at, w->len);
     struct zone_word digits = {w->at + 4, w->len > 4 ? w->len - 4 : 0};
     if (strncasecmp(text, "TYPE", 4) == 0 && zone_word_number(&digits, UINT16_MAX, &number) != 0)
-        return REFUSE(l, "invalid record type '%.*s': expected TYPE0 to TYPE65535", SHOWN(w));
+        return PARSE_ERROR(l, "invalid record type '%.*s': expected TYPE0 to TYPE65535", WORD_ARGS(w));
     *type = digits.len > 0 && number != 0 ? (uint16_t)number : (uint16_t)ldns_get_rr_type_by_name(text);
     if (*type == 0)
-        return REFUSE(l, "unknown record type '%.*s'; the syntax is: [name] [TTL] [IN] TYPE data", SHOWN(w));
+        return PARSE_ERROR(l, "unknown record type '%.*s'; the syntax is: [name] [TTL] [IN] TYPE data", WORD_ARGS(w));
     if (zone_type_is_meta(*type))
-        return REFUSE(l, "type '%.*s' is only valid in queries, not in zone data", SHOWN(w));
+        return PARSE_ERROR(l, "type '%.*s' is only valid in queries, not in zone data", WORD_ARGS(w));
     const struct zone_type *row = zone_type_find(*type);
-    return row != NULL && row->refused != NULL ? REFUSE(l, "%s", row->refused) : 0;
+    return row != NULL && row->error != NULL ? PARSE_ERROR(l, "%s", row->error) : 0;
 }
 
 /* ── RDATA ── */
@@ -121,12 +121,13 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
             break;
         case LDNS_RDF_TYPE_PERIOD:
             if (zone_word_ttl(&w, &period_s) != 0)
-                return REFUSE(l, "invalid time '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                              SHOWN(&w));
+                return PARSE_ERROR(l,
+                                   "invalid time '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                                   WORD_ARGS(&w));
             break;
         case LDNS_RDF_TYPE_DNAME:
             if (w.at[0] == '"')
-                return REFUSE(l, "a domain name must not be quoted: %.*s", SHOWN(&w));
+                return PARSE_ERROR(l, "a domain name must not be quoted: %.*s", WORD_ARGS(&w));
             break;
         case LDNS_RDF_TYPE_STR:
         case LDNS_RDF_TYPE_TAG:
@@ -139,7 +140,7 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
             return 0; /* This field may span several words, so later fields cannot be located. */
         }
         if (max != 0 && zone_word_number(&w, max, &number) != 0)
-            return REFUSE(l, "invalid number '%.*s': expected 0 to %llu", SHOWN(&w), (unsigned long long)max);
+            return PARSE_ERROR(l, "invalid number '%.*s': expected 0 to %llu", WORD_ARGS(&w), (unsigned long long)max);
     }
     return 0;
 }
@@ -150,7 +151,7 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
     struct zone_word w;
     uint64_t len;
     if (!zone_word_next(&data, &w) || zone_word_number(&w, RDATA_MAX, &len) != 0)
-        return REFUSE(l, "\\# must be followed by the RDATA length, 0 to 65535");
+        return PARSE_ERROR(l, "\\# must be followed by the RDATA length, 0 to 65535");
     unsigned byte = 1; /* Accumulates hex digits after a sentinel bit, which exceeds 0xff after two digits. */
     for (; *data != '\0'; data++) {
         static const char hex[] = "0123456789abcdef";
@@ -158,7 +159,7 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
         if (*data == ' ')
             continue;
         if (digit == NULL)
-            return REFUSE(l, "invalid hexadecimal digit '%c'", *data);
+            return PARSE_ERROR(l, "invalid hexadecimal digit '%c'", *data);
         byte = byte << 4 | (unsigned)(digit - hex);
         if (byte > 0xff) {
             buf_putc(rdata, (char)byte);
@@ -166,21 +167,21 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
         }
     }
     if (!rdata->failed && (rdata->len != len || byte != 1))
-        return REFUSE(l, "\\# declares %llu bytes, but the data has %zu%s", (unsigned long long)len, rdata->len,
-                      byte != 1 ? " and a half" : "");
+        return PARSE_ERROR(l, "\\# declares %llu bytes, but the data has %zu%s", (unsigned long long)len, rdata->len,
+                           byte != 1 ? " and a half" : "");
     return 0;
 }
 
-static int refuse_data(const struct zone_parser *l, uint16_t type, const char *why)
+static int rdata_error(const struct zone_parser *l, uint16_t type, const char *reason)
 {
     const struct zone_type *row = zone_type_find(type);
     char name[16];
     snprintf(name, sizeof(name), "TYPE%u", type);
     const ldns_rr_descriptor *d = ldns_rr_descript(type);
-    const char *shown = d->_name != NULL ? d->_name : name;
+    const char *type_name = d->_name != NULL ? d->_name : name;
     if (row != NULL)
-        return REFUSE(l, "invalid %s record data (%s); example: %s", shown, why, row->example);
-    return REFUSE(l, "invalid %s record data: %s", shown, why);
+        return PARSE_ERROR(l, "invalid %s record data (%s); example: %s", type_name, reason, row->example);
+    return PARSE_ERROR(l, "invalid %s record data: %s", type_name, reason);
 }
 
 /* Parses RDATA with ldns, by wrapping it in a record with a dummy owner, TTL and class. */
@@ -205,7 +206,7 @@ static int read_data(const struct zone_parser *l, uint16_t type, const char *dat
     if (zone_word_next(&rest, &w) && zone_word_is(&w, "\\#"))
         return read_generic(l, rest, rdata);
     if (strlen(data) > LDNS_TEXT_MAX)
-        return refuse_data(l, type, "over 65000 characters");
+        return rdata_error(l, type, "over 65000 characters");
     int rc = check_fields(l, ldns_rr_descript(type), data);
     if (rc != 0)
         return rc;
@@ -214,7 +215,7 @@ static int read_data(const struct zone_parser *l, uint16_t type, const char *dat
     if (status == LDNS_STATUS_MEM_ERR)
         return no_memory(l);
     if (status != LDNS_STATUS_OK)
-        return refuse_data(l, type, ldns_get_errorstr_by_id(status));
+        return rdata_error(l, type, ldns_get_errorstr_by_id(status));
     for (size_t i = 0; i < ldns_rr_rd_count(rr); i++)
         buf_append(rdata, ldns_rdf_data(ldns_rr_rdf(rr, i)), ldns_rdf_size(ldns_rr_rdf(rr, i)));
     ldns_rr_free(rr);
@@ -223,23 +224,23 @@ static int read_data(const struct zone_parser *l, uint16_t type, const char *dat
 
 /* ── lines ── */
 
-static int check_place(const struct zone_parser *l, uint16_t type)
+static int check_owner_name(const struct zone_parser *l, uint16_t type)
 {
     char text[DNS_NAME_TEXT_MAX], apex[DNS_NAME_TEXT_MAX];
     struct dns_name owner = l->owner;
     dns_name_fold_exact(&owner);
     dns_name_text(l->owner.wire, text);
     if (!dns_name_is_under(&owner, &l->apex))
-        return REFUSE(l, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
-                      dns_name_text(l->apex.wire, apex));
+        return PARSE_ERROR(l, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
+                           dns_name_text(l->apex.wire, apex));
     if (owner.wire[0] == 1 && owner.wire[1] == '*')
-        return REFUSE(l, "wildcards are not supported; list each name instead of '%.80s'", text);
+        return PARSE_ERROR(l, "wildcards are not supported; list each name instead of '%.80s'", text);
     bool is_apex = dns_name_is_equal(&owner, &l->apex);
     if (type == DNS_NS && !is_apex)
-        return REFUSE(l, "cannot delegate '%.80s': NS records are only supported at the zone apex", text);
+        return PARSE_ERROR(l, "cannot delegate '%.80s': NS records are only supported at the zone apex", text);
     if (type == DNS_SOA && !is_apex)
-        return REFUSE(l, "the SOA record must be at the apex '%.80s', not at '%.80s'",
-                      dns_name_text(l->apex.wire, apex), text);
+        return PARSE_ERROR(l, "the SOA record must be at the apex '%.80s', not at '%.80s'",
+                           dns_name_text(l->apex.wire, apex), text);
     return 0;
 }
 
@@ -260,18 +261,19 @@ static int read_head(const struct zone_parser *l, const char **at, uint32_t *ttl
     while (zone_word_next(at, &w)) {
         if (!has_class && is_class(&w)) {
             if (!zone_word_is(&w, "IN") && !zone_word_is(&w, "CLASS1"))
-                return REFUSE(l, "class %.*s is not supported; use IN", SHOWN(&w));
+                return PARSE_ERROR(l, "class %.*s is not supported; use IN", WORD_ARGS(&w));
             has_class = true;
         } else if (!has_ttl && w.at[0] >= '0' && w.at[0] <= '9') {
             if (zone_word_ttl(&w, ttl_s) != 0)
-                return REFUSE(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                              SHOWN(&w));
+                return PARSE_ERROR(l,
+                                   "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                                   WORD_ARGS(&w));
             has_ttl = true;
         } else {
             return read_type(l, &w, type);
         }
     }
-    return REFUSE(l, "missing record type; the syntax is: [name] [TTL] [IN] TYPE data");
+    return PARSE_ERROR(l, "missing record type; the syntax is: [name] [TTL] [IN] TYPE data");
 }
 
 static int read_record(struct zone_parser *l, const char *text)
@@ -285,13 +287,13 @@ static int read_record(struct zone_parser *l, const char *text)
             return rc;
         l->has_owner = true;
     } else if (!l->has_owner) {
-        return REFUSE(l, "the first record needs an owner name ('@' is the zone apex)");
+        return PARSE_ERROR(l, "the first record needs an owner name ('@' is the zone apex)");
     }
 
     struct zone_record record = {.owner = l->owner, .ttl_s = l->ttl_s, .line = l->line};
     int rc = read_head(l, &at, &record.ttl_s, &record.type);
     if (rc == 0)
-        rc = check_place(l, record.type);
+        rc = check_owner_name(l, record.type);
     if (rc != 0)
         return rc;
 
@@ -299,10 +301,10 @@ static int read_record(struct zone_parser *l, const char *text)
     buf_init(&rdata, RDATA_MAX);
     rc = read_data(l, record.type, at, &rdata);
     if (rc == 0 && rdata.failed)
-        rc = rdata.len == RDATA_MAX ? refuse_data(l, record.type, "over 65535 bytes") : no_memory(l);
+        rc = rdata.len == RDATA_MAX ? rdata_error(l, record.type, "over 65535 bytes") : no_memory(l);
     const uint8_t *wire = (const uint8_t *)buf_cstr(&rdata);
-    if (rc == 0 && !zone_type_is_sound(record.type, wire, rdata.len))
-        rc = refuse_data(l, record.type, "inconsistent lengths or a duplicate key");
+    if (rc == 0 && !zone_rdata_is_valid(record.type, wire, rdata.len))
+        rc = rdata_error(l, record.type, "inconsistent lengths or a duplicate key");
     record.len = (uint16_t)rdata.len;
     if (rc == 0 && zone_records_add(&l->records, &record, wire) != 0)
         rc = no_memory(l);
@@ -315,14 +317,14 @@ static int read_directive(struct zone_parser *l, const char *at)
     struct zone_word name, value, more;
     zone_word_next(&at, &name);
     if (zone_word_is(&name, "$INCLUDE"))
-        return REFUSE(l, "$INCLUDE is not supported; put the records into this file");
+        return PARSE_ERROR(l, "$INCLUDE is not supported; put the records into this file");
     if (zone_word_is(&name, "$GENERATE"))
-        return REFUSE(l, "$GENERATE is not supported; list each record");
+        return PARSE_ERROR(l, "$GENERATE is not supported; list each record");
     bool is_ttl = zone_word_is(&name, "$TTL");
     if (!is_ttl && !zone_word_is(&name, "$ORIGIN"))
-        return REFUSE(l, "unknown directive %.*s; only $TTL and $ORIGIN are supported", SHOWN(&name));
+        return PARSE_ERROR(l, "unknown directive %.*s; only $TTL and $ORIGIN are supported", WORD_ARGS(&name));
     if (!zone_word_next(&at, &value) || zone_word_next(&at, &more))
-        return REFUSE(l, "%.*s requires exactly one value", SHOWN(&name));
+        return PARSE_ERROR(l, "%.*s requires exactly one value", WORD_ARGS(&name));
     if (!is_ttl) {
         struct dns_name origin;
         int rc = read_name(l, &value, &origin);
@@ -331,8 +333,8 @@ static int read_directive(struct zone_parser *l, const char *at)
         return rc;
     }
     if (zone_word_ttl(&value, &l->ttl_s) != 0)
-        return REFUSE(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                      SHOWN(&value));
+        return PARSE_ERROR(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                           WORD_ARGS(&value));
     return 0;
 }
 
@@ -348,23 +350,23 @@ static int read_lines(struct zone_parser *l, struct zone_text *t)
     }
     if (rc == ERR_NOMEM)
         return no_memory(l);
-    return rc != 0 ? zone_refuse(l->e, l->label, t->problem_line, "%s", t->problem) : 0;
+    return rc != 0 ? zone_error(l->e, l->file_name, t->error_line, "%s", t->error) : 0;
 }
 
-int zone_parse(const char *text, size_t len, const char *label, const struct dns_name *apex, uint32_t default_ttl,
+int zone_parse(const char *text, size_t len, const char *file_name, const struct dns_name *apex, uint32_t default_ttl,
                struct zone **out, struct err *e)
 {
     struct zone_text t;
     struct zone_parser *l = calloc(1, sizeof(*l));
     if (l == NULL)
-        return err_set(e, ERR_NOMEM, "%.80s: %s", label, err_meaning(ERR_NOMEM));
-    *l = (struct zone_parser){.label = label, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
+        return err_set(e, ERR_NOMEM, "%.80s: %s", file_name, err_string(ERR_NOMEM));
+    *l = (struct zone_parser){.file_name = file_name, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
     dns_name_fold_exact(&l->apex);
     zone_records_init(&l->records);
     zone_text_init(&t, text, len);
     int rc = read_lines(l, &t);
     if (rc == 0)
-        rc = zone_records_build(&l->records, &l->apex, label, out, e);
+        rc = zone_records_build(&l->records, &l->apex, file_name, out, e);
     zone_text_fini(&t);
     zone_records_fini(&l->records);
     free(l);

@@ -34,12 +34,13 @@ struct zone {
  * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, out-of-zone names, a CNAME with other
  * data, CNAME loops or chains of more than 8 links, wildcards, DNAME, NS below the apex, a second SOA, classes other
  * than IN, TTLs above 2^31-1, $INCLUDE, DNSSEC types, and RRsets too large for a TCP message. */
-int zone_parse(const char *text, size_t len, const char *label, const struct dns_name *apex, uint32_t default_ttl,
+int zone_parse(const char *text, size_t len, const char *file_name, const struct dns_name *apex, uint32_t default_ttl,
                struct zone **out, struct err *e) MUST_CHECK;
 void zone_free(struct zone *z); /* Accepts NULL. */
 /* Returns ERR_FORMAT if CNAMEs across the zones form a loop or a chain of more than 8 links. zones[i] is NULL for a
  * domain without a zone file. file_names[i] identifies zones[i] in error messages. */
-int zone_check_between(const struct zone *const *zones, const char *const *labels, size_t n, struct err *e) MUST_CHECK;
+int zone_check_cname_chains(const struct zone *const *zones, const char *const *file_names, size_t n,
+                            struct err *e) MUST_CHECK;
 /* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type);
 

@@ -34,10 +34,10 @@ void zone_records_fini(struct zone_records *r);
 int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata) MUST_CHECK;
 /* Merges duplicates, checks the CNAME and SOA rules, and builds the zone, which takes over r->wire. `apex` is in lower
  * case. Returns 0, ERR_FORMAT or ERR_NOMEM. */
-int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *label, struct zone **out,
+int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *file_name, struct zone **out,
                        struct err *e) MUST_CHECK;
 
 /* Sets `e` to "file_name:line: message" and returns ERR_FORMAT. Only the end of a long file name is shown. */
-int zone_refuse(struct err *e, const char *label, size_t line, const char *fmt, ...) PRINTF_LIKE(4, 5);
+int zone_error(struct err *e, const char *file_name, size_t line, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
 #endif

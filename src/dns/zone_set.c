@@ -14,7 +14,7 @@
 #include "base/list.h"
 
 #define CNAME_LINKS_MAX 8 /* Maximum length of a CNAME chain. */
-#define LABEL_SHOWN     80
+#define FILE_NAME_MAX   80
 
 /* A zone with the memory that backs it. Callers see only the `zone` member. */
 struct zone_store {
@@ -23,17 +23,18 @@ struct zone_store {
     uint8_t *wire;            /* Concatenated RDATA of all records. */
 };
 
-int zone_refuse(struct err *e, const char *label, size_t line, const char *fmt, ...)
+int zone_error(struct err *e, const char *file_name, size_t line, const char *fmt, ...)
 {
     char text[ERR_TEXT_MAX];
-    size_t len = strlen(label);
-    const char *cut = len > LABEL_SHOWN ? "..." : "";
+    size_t len = strlen(file_name);
+    const char *ellipsis = len > FILE_NAME_MAX ? "..." : "";
     va_list args;
     va_start(args, fmt);
     if (vsnprintf(text, sizeof(text), fmt, args) < 0)
         text[0] = '\0';
     va_end(args);
-    return err_set(e, ERR_FORMAT, "%s%s:%zu: %s", cut, label + (len > LABEL_SHOWN ? len - LABEL_SHOWN : 0), line, text);
+    return err_set(e, ERR_FORMAT, "%s%s:%zu: %s", ellipsis, file_name + (len > FILE_NAME_MAX ? len - FILE_NAME_MAX : 0),
+                   line, text);
 }
 
 void zone_records_init(struct zone_records *r)
@@ -116,19 +117,19 @@ static size_t set_end(const struct zone_records *r, size_t from)
 }
 
 /* Groups the records into RRsets and removes duplicates. Each RRset stays in file order. */
-static void sort_and_fold(struct zone_records *r)
+static void sort_and_deduplicate(struct zone_records *r)
 {
-    size_t kept = 0;
+    size_t n_unique = 0;
     qsort(r->items, r->n, sizeof(r->items[0]), by_set_and_rdata);
     for (size_t i = 0; i < r->n; i++) {
-        struct zone_record *last = kept > 0 ? &r->items[kept - 1] : NULL;
+        struct zone_record *last = n_unique > 0 ? &r->items[n_unique - 1] : NULL;
         if (last != NULL && compare_sets(last, &r->items[i]) == 0 && compare_rdata(last, &r->items[i]) == 0) {
             last->ttl_s = r->items[i].ttl_s < last->ttl_s ? r->items[i].ttl_s : last->ttl_s;
             continue;
         }
-        r->items[kept++] = r->items[i];
+        r->items[n_unique++] = r->items[i];
     }
-    r->n = kept;
+    r->n = n_unique;
     for (size_t from = 0, end; from < r->n; from = end) {
         end = set_end(r, from);
         qsort(r->items + from, end - from, sizeof(r->items[0]), by_line);
@@ -137,15 +138,15 @@ static void sort_and_fold(struct zone_records *r)
 
 /* Checks the CNAME and SOA rules for one owner name, whose records are items[from, end). */
 static int check_owner(const struct zone_records *r, size_t from, size_t end, const struct dns_name *apex,
-                       const char *label, struct err *e)
+                       const char *file_name, struct err *e)
 {
     char text[DNS_NAME_TEXT_MAX];
     const struct zone_record *cname = NULL, *other = NULL;
     for (size_t i = from; i < end; i++) {
         const struct zone_record *at = &r->items[i];
         if (at->type == DNS_SOA && i > from && r->items[i - 1].type == DNS_SOA)
-            return zone_refuse(e, label, at->line, "duplicate SOA record (the first is on line %zu)",
-                               r->items[i - 1].line);
+            return zone_error(e, file_name, at->line, "duplicate SOA record (the first is on line %zu)",
+                              r->items[i - 1].line);
         if (at->type == DNS_CNAME && cname == NULL)
             cname = at;
         else
@@ -155,22 +156,22 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
         return 0;
     dns_name_text(cname->owner.wire, text);
     if (other != NULL)
-        return zone_refuse(
-            e, label, cname->line > other->line ? cname->line : other->line,
+        return zone_error(
+            e, file_name, cname->line > other->line ? cname->line : other->line,
             "'%.80s' has a CNAME and other data (lines %zu and %zu); a CNAME must be the only record of its name", text,
             cname->line, other->line);
     if (compare_owners(&cname->owner, apex) == 0)
-        return zone_refuse(e, label, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
+        return zone_error(e, file_name, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
     return 0;
 }
 
-static int check_owners(const struct zone_records *r, const struct dns_name *apex, const char *label, struct err *e)
+static int check_owners(const struct zone_records *r, const struct dns_name *apex, const char *file_name, struct err *e)
 {
     for (size_t from = 0, end; from < r->n; from = end) {
         for (end = from + 1; end < r->n; end++)
             if (compare_owners(&r->items[from].owner, &r->items[end].owner) != 0)
                 break;
-        int rc = check_owner(r, from, end, apex, label, e);
+        int rc = check_owner(r, from, end, apex, file_name, e);
         if (rc != 0)
             return rc;
     }
@@ -179,7 +180,7 @@ static int check_owners(const struct zone_records *r, const struct dns_name *ape
 
 /* Checks that each RRset fits in one TCP response with the header, the longest possible question and an OPT record.
  * Owner names count as compression pointers. */
-static int check_sizes(const struct zone_records *r, const char *label, struct err *e)
+static int check_sizes(const struct zone_records *r, const char *file_name, struct err *e)
 {
     enum { ROOM = DNS_TCP_MAX - DNS_HEADER_LEN - (DNS_NAME_MAX + 4) - DNS_OPT_LEN, RR_HEAD = 2 + 10 };
     char text[DNS_NAME_TEXT_MAX];
@@ -190,10 +191,9 @@ static int check_sizes(const struct zone_records *r, const char *label, struct e
             used = 0;
         used += RR_HEAD + (size_t)at->len;
         if (used > ROOM)
-            return zone_refuse(
-                e, label, at->line,
-                "RRset too large: '%.80s' needs %zu bytes for type %u, but a DNS message has room for %d",
-                dns_name_text(at->owner.wire, text), used, at->type, ROOM);
+            return zone_error(e, file_name, at->line,
+                              "RRset too large: '%.80s' needs %zu bytes for type %u, but a DNS message has room for %d",
+                              dns_name_text(at->owner.wire, text), used, at->type, ROOM);
     }
     return 0;
 }
@@ -257,7 +257,7 @@ static const struct zone_rrset *next_link(const struct zone *const *zones, size_
     return next;
 }
 
-static int check_chain(const struct zone *const *zones, size_t n, const struct zone_rrset *first, const char *label,
+static int check_chain(const struct zone *const *zones, size_t n, const struct zone_rrset *first, const char *file_name,
                        struct err *e)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -265,22 +265,22 @@ static int check_chain(const struct zone *const *zones, size_t n, const struct z
     for (size_t links = 1; (at = next_link(zones, n, at)) != NULL; links++) {
         dns_name_text(first->owner.wire, text);
         if (at == first)
-            return zone_refuse(e, label, first->line, "the CNAME of '%.80s' forms a loop", text);
+            return zone_error(e, file_name, first->line, "the CNAME of '%.80s' forms a loop", text);
         if (links == CNAME_LINKS_MAX)
-            return zone_refuse(
-                e, label, first->line,
+            return zone_error(
+                e, file_name, first->line,
                 "the CNAME chain of '%.80s' has more than %d links or forms a loop; point it at the final name", text,
                 CNAME_LINKS_MAX);
     }
     return 0;
 }
 
-int zone_check_between(const struct zone *const *zones, const char *const *labels, size_t n, struct err *e)
+int zone_check_cname_chains(const struct zone *const *zones, const char *const *file_names, size_t n, struct err *e)
 {
     for (size_t i = 0; i < n; i++) {
         for (size_t k = 0; zones[i] != NULL && k < zones[i]->n; k++) {
             const struct zone_rrset *set = &zones[i]->rrsets[k];
-            int rc = set->type == DNS_CNAME ? check_chain(zones, n, set, labels[i], e) : 0;
+            int rc = set->type == DNS_CNAME ? check_chain(zones, n, set, file_names[i], e) : 0;
             if (rc != 0)
                 return rc;
         }
@@ -288,23 +288,23 @@ int zone_check_between(const struct zone *const *zones, const char *const *label
     return 0;
 }
 
-int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *label, struct zone **out,
+int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *file_name, struct zone **out,
                        struct err *e)
 {
     for (size_t i = 0; i < r->n; i++)
         /* The buffer is complete and will not be reallocated, so pointers into it are now safe. */
         r->items[i].rdata = (const uint8_t *)buf_cstr(&r->wire) + r->items[i].wire_at;
     if (r->n > 0)
-        sort_and_fold(r);
-    int rc = check_owners(r, apex, label, e);
+        sort_and_deduplicate(r);
+    int rc = check_owners(r, apex, file_name, e);
     if (rc == 0)
-        rc = check_sizes(r, label, e);
+        rc = check_sizes(r, file_name, e);
     if (rc != 0)
         return rc;
     struct zone_store *s = store_new(r, apex);
     if (s == NULL)
-        return err_set(e, ERR_NOMEM, "%.80s: %s", label, err_meaning(ERR_NOMEM));
-    rc = zone_check_between(&(const struct zone *){&s->zone}, &label, 1, e);
+        return err_set(e, ERR_NOMEM, "%.80s: %s", file_name, err_string(ERR_NOMEM));
+    rc = zone_check_cname_chains(&(const struct zone *){&s->zone}, &file_name, 1, e);
     if (rc != 0) {
         zone_free(&s->zone);
         return rc;

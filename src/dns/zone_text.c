@@ -21,15 +21,15 @@ void zone_text_fini(struct zone_text *t)
     buf_fini(&t->record);
 }
 
-static bool is_blank(char c)
+static bool is_space(char c)
 {
     return c == ' ' || c == '\t' || c == '\r';
 }
 
-static int problem(struct zone_text *t, size_t line, const char *what)
+static int syntax_error(struct zone_text *t, size_t line, const char *message)
 {
-    t->problem = what;
-    t->problem_line = line;
+    t->error = message;
+    t->error_line = line;
     return ERR_FORMAT;
 }
 
@@ -50,8 +50,8 @@ static int take_escape(struct zone_text *t)
 {
     buf_putc(&t->record, *t->at++);
     if (peek(t) == '\n' || peek(t) == '\r')
-        return problem(t, t->line,
-                       "a line ends with a backslash; use parentheses to continue a record on the next line");
+        return syntax_error(t, t->line,
+                            "a line ends with a backslash; use parentheses to continue a record on the next line");
     buf_putc(&t->record, *t->at++);
     return 0;
 }
@@ -61,11 +61,11 @@ static int take_quoted(struct zone_text *t)
 {
     const struct buf *r = &t->record;
     if (r->len > 0 && r->data[r->len - 1] != ' ' && r->data[r->len - 1] != '=')
-        return problem(t, t->line, "a quote inside a word must be escaped as \\\"");
+        return syntax_error(t, t->line, "a quote inside a word must be escaped as \\\"");
     buf_putc(&t->record, *t->at++);
     while (peek(t) != '"') {
         if (peek(t) == '\n')
-            return problem(t, t->line, "a quoted string is not closed on its line");
+            return syntax_error(t, t->line, "a quoted string is not closed on its line");
         if (*t->at == '\\') {
             int rc = take_escape(t);
             if (rc != 0)
@@ -75,14 +75,14 @@ static int take_quoted(struct zone_text *t)
         }
     }
     buf_putc(&t->record, *t->at++);
-    if (!is_blank(peek(t)) && strchr("\n;()", peek(t)) == NULL)
-        return problem(t, t->line, "missing space after a closing quote; escape a quote inside a string as \\\"");
+    if (!is_space(peek(t)) && strchr("\n;()", peek(t)) == NULL)
+        return syntax_error(t, t->line, "missing space after a closing quote; escape a quote inside a string as \\\"");
     return 0;
 }
 
 static bool is_control(char c)
 {
-    return ((unsigned char)c < 0x20 && !is_blank(c) && c != '\n') || c == 0x7f;
+    return ((unsigned char)c < 0x20 && !is_space(c) && c != '\n') || c == 0x7f;
 }
 
 /* Reads one logical line and consumes its terminating newline. */
@@ -93,7 +93,7 @@ static int take_line(struct zone_text *t)
     while (rc == 0 && !t->record.failed) {
         char c = peek(t);
         if (c == '\n' && t->at == t->end && depth > 0)
-            return problem(t, opened_line, "a parenthesis is opened but never closed");
+            return syntax_error(t, opened_line, "a parenthesis is opened but never closed");
         if (c == '\n' && depth == 0)
             break;
         if (c == ';') {
@@ -108,12 +108,12 @@ static int take_line(struct zone_text *t)
             t->at++;
         } else if (c == ')') {
             if (depth-- == 0)
-                return problem(t, t->line, "unmatched closing parenthesis");
+                return syntax_error(t, t->line, "unmatched closing parenthesis");
             buf_putc(&t->record, ' ');
             t->at++;
         } else {
             t->line += c == '\n';
-            buf_putc(&t->record, c == '\n' || is_blank(c) ? ' ' : c);
+            buf_putc(&t->record, c == '\n' || is_space(c) ? ' ' : c);
             t->at++;
         }
     }
@@ -130,7 +130,7 @@ static int check_bytes(struct zone_text *t)
     size_t line = t->line;
     for (const char *p = t->at; p < t->end; p++) {
         if (is_control(*p))
-            return problem(t, line, "invalid control character; escape it as \\DDD in names and strings");
+            return syntax_error(t, line, "invalid control character; escape it as \\DDD in names and strings");
         line += *p == '\n';
     }
     return 0;
@@ -147,7 +147,7 @@ int zone_text_next(struct zone_text *t)
         if (rc != 0)
             return rc;
         if (t->record.failed && t->record.len == ZONE_LINE_MAX)
-            return problem(t, t->record_line, "record too long: RDATA is limited to 65535 bytes");
+            return syntax_error(t, t->record_line, "record too long: RDATA is limited to 65535 bytes");
         if (t->record.failed)
             return ERR_NOMEM;
         const char *text = buf_cstr(&t->record);

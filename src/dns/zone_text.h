@@ -17,8 +17,8 @@ struct zone_text {
     size_t line;          /* Line number of `at`, starting at 1. */
     struct buf record;    /* Current logical line, NUL-terminated. Leading white space is preserved. */
     size_t record_line;   /* Line number at which `record` starts. */
-    const char *problem;  /* Static error message, set when parsing fails. */
-    size_t problem_line;
+    const char *error;    /* Static error message, set when parsing fails. */
+    size_t error_line;
 };
 
 /* Starts reading `text`, which must stay valid until zone_text_fini. */

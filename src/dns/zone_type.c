@@ -78,7 +78,7 @@ static void skip_name(struct wire_reader *r)
     wire_take(r, len);
 }
 
-bool zone_type_is_sound(uint16_t type, const uint8_t *wire, size_t len)
+bool zone_rdata_is_valid(uint16_t type, const uint8_t *wire, size_t len)
 {
     struct wire_reader r = wire_reader(wire, len);
     switch (type) {

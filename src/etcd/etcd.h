@@ -57,7 +57,7 @@ struct etcd_range_result {
 
 /* `code` is 0, ERR_UNAVAILABLE, ERR_NOAUTH, ERR_NOTFOUND (revision compacted) or ERR_BADARG (invalid request). `reason`
  * is an error message, or "" on success. `result` is NULL on failure. */
-typedef void etcd_range_done(void *arg, int code, const char *why, const struct etcd_range_result *result);
+typedef void etcd_range_done(void *arg, int code, const char *reason, const struct etcd_range_result *result);
 
 /* ── writing ── */
 
@@ -67,7 +67,7 @@ struct etcd_compare { /* A condition. A transaction succeeds only if all of its 
     enum etcd_target target;
     const char *key;
     size_t key_len;
-    int64_t is; /* The target must equal this. For ETCD_MOD and ETCD_CREATE, 0 matches an absent key. */
+    int64_t expected; /* The target must equal this. For ETCD_MOD and ETCD_CREATE, 0 matches an absent key. */
 };
 
 enum etcd_op_type { ETCD_PUT, ETCD_DELETE, ETCD_GET, ETCD_TXN };
@@ -104,7 +104,7 @@ struct etcd_op_result {
     const struct etcd_txn_result *txn; /* Result of ETCD_TXN. */
 };
 
-typedef void etcd_txn_done(void *arg, int code, const char *why, const struct etcd_txn_result *result);
+typedef void etcd_txn_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result);
 
 /* ── watching ── */
 
@@ -127,13 +127,13 @@ struct etcd_watch_handler {
     void (*events)(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
     /* Called when the watch ends, unless it was cancelled. `code` is ERR_NOTFOUND if the start revision is compacted,
      * or ERR_UNAVAILABLE if the member disconnected, lost its leader or timed out. */
-    void (*ended)(void *arg, int code, const char *why);
+    void (*ended)(void *arg, int code, const char *reason);
 };
 
 /* ── leases and member status ── */
 
 /* Completion callback of grant and keepalive. After a keepalive, a ttl_s of 0 means that the lease has expired. */
-typedef void etcd_lease_done(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s);
+typedef void etcd_lease_done(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s);
 
 struct etcd_status {
     struct etcd_header header;
@@ -144,8 +144,8 @@ struct etcd_status {
     bool has_no_space; /* The NOSPACE alarm is raised: the quota is exhausted and etcd rejects writes. */
 };
 /* If the member did not respond, `status` is NULL or has only `endpoint` set. */
-typedef void etcd_status_done(void *arg, int code, const char *why, const struct etcd_status *status);
-typedef void etcd_done(void *arg, int code, const char *why);
+typedef void etcd_status_done(void *arg, int code, const char *reason, const struct etcd_status *status);
+typedef void etcd_done(void *arg, int code, const char *reason);
 
 struct etcd; /* Every implementation's struct starts with `const struct etcd_vtable *vtable`. */
 struct etcd_watcher;

@@ -10,7 +10,7 @@
 #define AT(field)      .offset = offsetof(struct config_etcd, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_etcd, n_##field)
 #define ETCD_PORT      2379
-#define WHERE_MAX      sizeof(((struct config_import *)NULL)->where)
+#define KEYS_MAX       sizeof(((struct config_import *)NULL)->keys)
 
 static const char *const forms[] = {
     [IMPORT_SKYDNS] = "skydns", [IMPORT_ENDPOINTS] = "endpoints", [IMPORT_PLAIN] = "plain"};
@@ -27,23 +27,23 @@ static int import_parse(const char *text, struct config_import *out, struct err 
                        "invalid value \"%.60s\": expected skydns:, endpoints: or plain: followed by a key prefix, such "
                        "as skydns:/skydns",
                        text);
-    const char *where = text + len + 1;
-    *out = (struct config_import){.form = (enum config_import_form)form, .is_names = where[0] == '='};
+    const char *keys = text + len + 1;
+    *out = (struct config_import){.form = (enum config_import_form)form, .is_names = keys[0] == '='};
     if (out->is_names && out->form == IMPORT_SKYDNS)
         return err_set(e, ERR_BADARG,
                        "invalid value \"%.60s\": the skydns format does not support =NAME; use a key prefix, such as "
                        "skydns:/skydns",
                        text);
-    where += out->is_names;
-    if (where[0] == '\0' || where[0] == '|' || strlen(where) >= WHERE_MAX || strstr(where, "||") != NULL)
+    keys += out->is_names;
+    if (keys[0] == '\0' || keys[0] == '|' || strlen(keys) >= KEYS_MAX || strstr(keys, "||") != NULL)
         return err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected 1 to %zu bytes after the colon, such as %s",
-                       text, WHERE_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
-    if (strpbrk(where, out->is_names ? " =/" : " =|") != NULL)
+                       text, KEYS_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
+    if (strpbrk(keys, out->is_names ? " =/" : " =|") != NULL)
         return err_set(e, ERR_BADARG,
                        "invalid value \"%.60s\": expected a key prefix, such as plain:/svc, or a list of keys named "
                        "after services, such as plain:=user_service|video_service",
                        text);
-    strcpy(out->where, where);
+    strcpy(out->keys, keys);
     return 0;
 }
 
@@ -111,7 +111,7 @@ static const struct option options[] = {
      .help =
          "Timeout of this node's etcd session. If the node does not contact etcd for this long, other nodes take over "
          "the leases and health checks of its instances. The instances remain in DNS responses in the meantime."},
-    {"etcd", "max_staleness", &option_duration, AT(freshness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
+    {"etcd", "max_staleness", &option_duration, AT(max_staleness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
      .is_fixed = true,
      .help = "Maximum time since this node last confirmed that its copy of the registry matches etcd. Beyond it, the "
              "node rejects writes and lease renewals and suspends lease expiry, and clients should retry on another "
@@ -168,14 +168,14 @@ const struct config_section etcd_section = {
     .help = "Connection to etcd and cluster settings. With type = etcd in [store], several rollcall servers (nodes) "
             "share one registry that is stored in etcd. The import and export options work with any store type."};
 
-static int verify_names(const struct draft_section *s, const struct config_etcd *o, struct err *e)
+static int verify_names(const struct ini_section *s, const struct config_etcd *o, struct err *e)
 {
     const char *prefix = o->prefix, *node = o->node;
     if (prefix == NULL || strspn(prefix, NAME_CHARS "/") < strlen(prefix) || prefix[strlen(prefix) - 1] != '/')
-        return draft_error(s, "prefix", e,
-                           "must consist of letters, digits and \"-_./\" and end with /, such as /rollcall/");
+        return ini_error(s, "prefix", e,
+                         "must consist of letters, digits and \"-_./\" and end with /, such as /rollcall/");
     if (node != NULL && strspn(node, NAME_CHARS) < strlen(node))
-        return draft_error(s, "node", e, "a node name may contain only letters, digits, '-', '_' and '.'");
+        return ini_error(s, "node", e, "a node name may contain only letters, digits, '-', '_' and '.'");
     return 0;
 }
 
@@ -199,59 +199,59 @@ int config_node_listener(const struct config *c)
     return c->is_dev ? loopback : -1;
 }
 
-static int verify_address(const struct draft_section *s, const struct config *c, struct err *e)
+static int verify_address(const struct ini_section *s, const struct config *c, struct err *e)
 {
     const struct config_etcd *o = s->values;
     struct config_listen at;
-    struct err why;
+    struct err cause;
     if (o->address == NULL && config_node_listener(c) >= 0)
         return 0;
     if (o->address == NULL)
-        return draft_error(s, "address", e,
-                           "required because [registry] listen has no specific address that other nodes can reach; set "
-                           "this node's address, such as 10.0.0.5:5380 (127.0.0.1:5380 if all nodes are local)");
-    if (config_listen_parse(o->address, &at, &why) != 0)
-        return draft_error(s, "address", e, "%s", why.text);
+        return ini_error(s, "address", e,
+                         "required because [registry] listen has no specific address that other nodes can reach; set "
+                         "this node's address, such as 10.0.0.5:5380 (127.0.0.1:5380 if all nodes are local)");
+    if (config_listen_parse(o->address, &at, &cause) != 0)
+        return ini_error(s, "address", e, "%s", cause.text);
     if (at.is_unix || is_wildcard(&at) || at.port == 0)
-        return draft_error(
+        return ini_error(
             s, "address", e,
             "must be the specific address and port at which other nodes reach this node, such as 10.0.0.5:5380");
     return 0;
 }
 
-static int verify_times(const struct draft_section *s, const struct config_etcd *o, struct err *e)
+static int verify_times(const struct ini_section *s, const struct config_etcd *o, struct err *e)
 {
     char text[DURATION_TEXT_MAX];
-    if (2 * (uint64_t)o->freshness_ms > (uint64_t)o->session_s * 1000) {
-        return draft_error(s, "max_staleness", e,
-                           "must be at most half of session, which is %us, so that an isolated node stops accepting "
-                           "writes before other nodes take over",
-                           o->session_s);
+    if (2 * (uint64_t)o->max_staleness_ms > (uint64_t)o->session_s * 1000) {
+        return ini_error(s, "max_staleness", e,
+                         "must be at most half of session, which is %us, so that an isolated node stops accepting "
+                         "writes before other nodes take over",
+                         o->session_s);
     }
-    if (o->stale_ms != 0 && o->stale_ms < o->freshness_ms) {
-        return draft_error(s, "stale_after", e, "must be at least max_staleness, which is %s",
-                           duration_format(o->freshness_ms, text));
+    if (o->stale_ms != 0 && o->stale_ms < o->max_staleness_ms) {
+        return ini_error(s, "stale_after", e, "must be at least max_staleness, which is %s",
+                         duration_format(o->max_staleness_ms, text));
     }
     return 0;
 }
 
-static int verify_identity(const struct draft_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
+static int verify_identity(const struct ini_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
 {
     static const char without_tls[] = "requires tls = yes";
     if (o->n_endpoints == 0)
-        return draft_error(s, "endpoints", e, "at least one etcd endpoint is required, such as 127.0.0.1:2379");
+        return ini_error(s, "endpoints", e, "at least one etcd endpoint is required, such as 127.0.0.1:2379");
     if (is_cluster && !o->has_tls && o->ca_file != NULL)
-        return draft_error(s, "ca_file", e, without_tls);
+        return ini_error(s, "ca_file", e, without_tls);
     if (is_cluster && !o->has_tls && o->cert_file != NULL)
-        return draft_error(s, "cert_file", e, without_tls);
+        return ini_error(s, "cert_file", e, without_tls);
     if (o->cert_file != NULL && o->key_file == NULL)
-        return draft_error(s, "key_file", e, "required when cert_file is set");
+        return ini_error(s, "key_file", e, "required when cert_file is set");
     if (o->key_file != NULL && o->cert_file == NULL)
-        return draft_error(s, "cert_file", e, "required when key_file is set");
+        return ini_error(s, "cert_file", e, "required when key_file is set");
     if (o->user != NULL && o->password_file == NULL)
-        return draft_error(s, "password_file", e, "required when user is set");
+        return ini_error(s, "password_file", e, "required when user is set");
     if (o->password_file != NULL && o->user == NULL)
-        return draft_error(s, "user", e, "required when password_file is set");
+        return ini_error(s, "user", e, "required when password_file is set");
     return 0;
 }
 
@@ -264,7 +264,7 @@ static bool is_within(const char *key, size_t key_len, const char *other, size_t
 }
 
 /* Returns true if two sets of keys overlap. Each argument is a key prefix or a list of keys, such as "web|api". */
-static bool has_common(const char *a, const char *b)
+static bool keys_overlap(const char *a, const char *b)
 {
     for (size_t n; *a != '\0'; a += n + (a[n] == '|')) {
         n = strcspn(a, "|");
@@ -279,24 +279,24 @@ static bool has_common(const char *a, const char *b)
 }
 
 /* Two exports of the same key would overwrite each other, and the keys of the cluster are reserved. */
-static int verify_export(const struct draft_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
+static int verify_export(const struct ini_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
 {
     for (size_t i = 0; i < o->n_export; i++) {
-        const char *where = o->export[i].where;
-        if (is_cluster && is_within(where, strlen(where), o->prefix, strlen(o->prefix)))
-            return draft_error(s, "export", e,
-                               "cannot export below [etcd] prefix, which is reserved for the cluster's own keys");
+        const char *keys = o->export[i].keys;
+        if (is_cluster && is_within(keys, strlen(keys), o->prefix, strlen(o->prefix)))
+            return ini_error(s, "export", e,
+                             "cannot export below [etcd] prefix, which is reserved for the cluster's own keys");
         for (size_t k = 0; k < i; k++) {
-            const char *other = o->export[k].where;
-            if (has_common(where, other))
-                return draft_error(s, "export", e, "%.60s and %.60s overlap; use a separate key prefix for each export",
-                                   other, where);
+            const char *other = o->export[k].keys;
+            if (keys_overlap(keys, other))
+                return ini_error(s, "export", e, "%.60s and %.60s overlap; use a separate key prefix for each export",
+                                 other, keys);
         }
     }
     return 0;
 }
 
-int etcd_config_verify(const struct draft_section *s, const struct config *c, bool is_cluster, struct err *e)
+int etcd_config_verify(const struct ini_section *s, const struct config *c, bool is_cluster, struct err *e)
 {
     const struct config_etcd *o = s->values;
     int rc = is_cluster ? verify_names(s, o, e) : 0;
@@ -307,9 +307,9 @@ int etcd_config_verify(const struct draft_section *s, const struct config *c, bo
     if (rc != 0 || !is_cluster)
         return rc;
     if (o->n_import > 0 && !c->registry.options.allow_permanent)
-        return draft_error(s, "import", e,
-                           "requires [registry] allow_permanent = yes in a cluster, because imported instances are "
-                           "registered without a lease");
+        return ini_error(s, "import", e,
+                         "requires [registry] allow_permanent = yes in a cluster, because imported instances are "
+                         "registered without a lease");
     rc = verify_address(s, c, e);
     return rc == 0 ? verify_times(s, o, e) : rc;
 }

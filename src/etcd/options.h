@@ -8,8 +8,8 @@ enum config_import_form { IMPORT_SKYDNS, IMPORT_ENDPOINTS, IMPORT_PLAIN };
 
 struct config_import { /* One import or export element, such as "skydns:/skydns" or "plain:=web|api". */
     enum config_import_form form;
-    bool is_names;   /* `keys` lists service names, each of which is an etcd key. */
-    char where[256]; /* The key prefix, or service names separated by '|'. */
+    bool is_names;  /* `keys` lists service names, each of which is an etcd key. */
+    char keys[256]; /* The key prefix, or service names separated by '|'. */
 };
 
 struct config_etcd {
@@ -18,7 +18,7 @@ struct config_etcd {
     char *prefix;
     char *node;    /* Node name, or NULL to use the host name. */
     char *address; /* Advertised address, such as "10.0.0.5:5380"; if NULL, config_node_listener selects one. */
-    uint32_t session_s, freshness_ms, stale_ms, compact_ms;
+    uint32_t session_s, max_staleness_ms, stale_ms, compact_ms;
     uint64_t quota; /* etcd's storage quota, in bytes. */
     bool has_tls;
     char *ca_file, *cert_file, *key_file;
@@ -37,8 +37,7 @@ static inline const struct config_etcd *etcd_config(const struct config *c)
 }
 
 /* Validates the section. The rules for a node apply only if `is_cluster`, that is, if etcd is the store. ERR_BADARG. */
-int etcd_config_verify(const struct draft_section *s, const struct config *c, bool is_cluster,
-                       struct err *e) MUST_CHECK;
+int etcd_config_verify(const struct ini_section *s, const struct config *c, bool is_cluster, struct err *e) MUST_CHECK;
 /* Returns the index of the first [registry] listener that other nodes can reach, or -1. --dev allows loopback. */
 int config_node_listener(const struct config *c);
 

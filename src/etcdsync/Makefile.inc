@@ -2,12 +2,12 @@ noinst_LIBRARIES += libetcdsync.a
 libetcdsync_a_SOURCES = \
 	src/etcdsync/export.c \
 	src/etcdsync/export.h \
-	src/etcdsync/export_form.c \
+	src/etcdsync/export_format.c \
 	src/etcdsync/export_private.h \
 	src/etcdsync/export_write.c \
 	src/etcdsync/import.c \
 	src/etcdsync/import.h \
-	src/etcdsync/import_follow.c \
+	src/etcdsync/import_sync.c \
 	src/etcdsync/import_private.h \
 	src/etcdsync/import_read.c
 

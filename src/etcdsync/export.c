@@ -13,33 +13,33 @@
 #include "base/hash.h"
 
 #define SLICE    500  /* Maximum instances scanned per event loop iteration. */
-#define PAUSE_MS 1000 /* Delay before a new scan after running out of memory. */
+#define RETRY_MS 1000 /* Delay before a new scan after running out of memory. */
 
 /* ── keys ── */
 
-void export_key_due(struct export *x, struct export_key *k)
+void export_key_queue(struct export *x, struct export_key *k)
 {
-    k->is_said = false;
+    k->is_written = false;
     list_remove(&k->link);
-    list_push(&x->due, &k->link);
+    list_push(&x->pending, &k->link);
 }
 
-void export_key_settle(struct export *x, struct export_key *k)
+void export_key_synced(struct export *x, struct export_key *k)
 {
-    k->seen_ms = x->now_ms;
+    k->verified_ms = x->now_ms;
     list_remove(&k->link);
-    list_push(&x->settled, &k->link);
+    list_push(&x->synced, &k->link);
 }
 
 void export_key_free(struct export *x, struct export_key *k)
 {
     map_remove(&x->keys, &k->node);
     list_remove(&k->link);
-    description_unref(k->desc);
+    spec_unref(k->desc);
     free(k);
 }
 
-static struct export_key *find(const struct export *x, const char *key, size_t len, uint64_t hash)
+static struct export_key *find_key(const struct export *x, const char *key, size_t len, uint64_t hash)
 {
     MAP_FOR_EACH_HASH (struct export_key, k, &x->keys, node, hash)
         if (k->len == len && memcmp(k->key, key, len) == 0)
@@ -47,8 +47,8 @@ static struct export_key *find(const struct export *x, const char *key, size_t l
     return NULL;
 }
 
-static struct export_key *make(struct export *x, const struct import_source *s, const char *key, size_t len,
-                               uint64_t hash)
+static struct export_key *create_key(struct export *x, const struct import_source *s, const char *key, size_t len,
+                                     uint64_t hash)
 {
     struct export_key *k = calloc(1, sizeof(*k) + len);
     if (k == NULL)
@@ -64,62 +64,62 @@ static struct export_key *make(struct export *x, const struct import_source *s, 
 /* ── instances ── */
 
 /* Sets the desired state of an instance's key in one export target. A NULL `desc` deletes the key. */
-static int want_one(struct export *x, const struct import_source *s, const struct service *service, const char *id,
-                    struct description *desc)
+static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
+                      struct instance_spec *desc)
 {
     char key[EXPORT_KEY_MAX];
     size_t len = export_key(s, service, id, key);
     if (len == 0)
         return 0;
     uint64_t hash = hash_bytes(key, len, x->options.seed);
-    struct export_key *k = find(x, key, len, hash);
+    struct export_key *k = find_key(x, key, len, hash);
     uint32_t ttl_s = s->form == IMPORT_SKYDNS ? service->policy.ttl_s : 0;
     if (k != NULL ? k->source != s : desc == NULL)
         return 0;
     if (k == NULL)
-        k = make(x, s, key, len, hash);
+        k = create_key(x, s, key, len, hash);
     if (k == NULL)
         return ERR_NOMEM;
-    bool is_same = k->desc != NULL && desc != NULL ? description_is_same_but_lease(k->desc, desc) && k->ttl_s == ttl_s
-                                                   : k->desc == desc;
-    struct description *old = k->desc;
-    k->desc = desc != NULL ? description_ref(desc) : NULL;
+    bool is_same =
+        k->desc != NULL && desc != NULL ? spec_equal_except_lease(k->desc, desc) && k->ttl_s == ttl_s : k->desc == desc;
+    struct instance_spec *old = k->desc;
+    k->desc = desc != NULL ? spec_ref(desc) : NULL;
     k->ttl_s = ttl_s;
-    description_unref(old);
+    spec_unref(old);
     if (desc == NULL && k->lease == 0)
         export_key_free(x, k);
     else if (!is_same)
-        export_key_due(x, k);
+        export_key_queue(x, k);
     return 0;
 }
 
-static void want(struct export *x, const struct service *service, const char *id, struct description *desc)
+static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *desc)
 {
     int rc = 0;
     for (size_t i = 0; i < x->options.n_sources && rc == 0; i++)
-        rc = want_one(x, &x->sources[i], service, id, desc);
+        rc = update_key(x, &x->sources[i], service, id, desc);
     if (rc != 0)
-        x->walk_ms = x->now_ms + PAUSE_MS;
+        x->walk_ms = x->now_ms + RETRY_MS;
 }
 
-static void look_at(struct export *x, const struct instance *i)
+static void sync_instance(struct export *x, const struct instance *i)
 {
-    bool is_wanted = instance_is_served(i) && !i->service->is_hidden && !import_made(x->registry, i);
-    want(x, i->service, i->desc->id, is_wanted ? i->desc : NULL);
+    bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
+    update_keys(x, i->service, i->desc->id, is_exported ? i->desc : NULL);
 }
 
 void export_change(struct export *x, const struct effect *change)
 {
     const struct instance *i = change->u.change.instance;
-    const struct description *old = change->u.change.old_desc;
+    const struct instance_spec *old = change->u.change.old_desc;
     if (!x->is_writer)
         return;
     if (i == NULL)
         x->walk_ms = 0;
-    else if (change->u.change.gone && old != NULL)
-        want(x, change->u.change.service, old->id, NULL);
-    else if (!change->u.change.gone && i->desc != NULL)
-        look_at(x, i);
+    else if (change->u.change.is_removed && old != NULL)
+        update_keys(x, change->u.change.service, old->id, NULL);
+    else if (!change->u.change.is_removed && i->desc != NULL)
+        sync_instance(x, i);
 }
 
 /* ── full scan and lifecycle ── */
@@ -144,18 +144,18 @@ static void walk(struct export *x)
     for (unsigned n = 0; n < SLICE && x->is_walking; n++) {
         const struct instance *i = registry_walk_instance(&x->walk);
         if (i != NULL)
-            look_at(x, i);
+            sync_instance(x, i);
         else if (registry_walk_service(&x->walk) == NULL)
             end_walk(x);
     }
 }
 
 /* Drops the local state. The keys stay in etcd until the next writer takes them over or the lease expires. */
-static void forget(struct export *x)
+static void reset_state(struct export *x)
 {
     end_walk(x);
     x->walk_ms = UINT64_MAX;
-    x->lease = x->former = 0;
+    x->lease = x->old_lease = 0;
     x->lease_ms = 0;
     x->has_taken_over = false;
     memset(x->batch, 0, sizeof(x->batch));
@@ -175,8 +175,8 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
     x->registry = registry;
     x->etcd = etcd;
     x->walk_ms = UINT64_MAX;
-    list_init(&x->due);
-    list_init(&x->settled);
+    list_init(&x->pending);
+    list_init(&x->synced);
     buf_init(&x->values, 0);
     if (map_init(&x->keys) != 0) {
         free(x);
@@ -190,19 +190,19 @@ void export_free(struct export *x)
 {
     if (x == NULL)
         return;
-    forget(x);
+    reset_state(x);
     map_fini(&x->keys);
     buf_fini(&x->values);
     free(x);
 }
 
-void export_turn(struct export *x, bool is_writer, uint64_t now_ms)
+void export_tick(struct export *x, bool is_writer, uint64_t now_ms)
 {
     x->now_ms = now_ms;
     if (is_writer && !x->is_writer)
         x->walk_ms = 0;
     else if (!is_writer && x->is_writer)
-        forget(x);
+        reset_state(x);
     x->is_writer = is_writer;
     if (now_ms >= x->walk_ms)
         begin_walk(x);
@@ -223,6 +223,6 @@ void export_counts(const struct export *x, struct export_counts *out)
 {
     *out = x->counts;
     out->keys = x->keys.len;
-    for (const struct list *at = x->due.next; at != &x->due; at = at->next)
-        out->due++;
+    for (const struct list *at = x->pending.next; at != &x->pending; at = at->next)
+        out->pending++;
 }

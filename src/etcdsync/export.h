@@ -20,12 +20,12 @@
 size_t export_key(const struct import_source *s, const struct service *service, const char *id,
                   char out[EXPORT_KEY_MAX]);
 /* Appends an instance's etcd value to `out`. `ttl_s` is the DNS TTL, which only the SkyDNS format includes. */
-void export_value(const struct import_source *s, const struct description *d, uint32_t ttl_s, struct buf *out);
+void export_value(const struct import_source *s, const struct instance_spec *d, uint32_t ttl_s, struct buf *out);
 
 struct export_sink {
     void *arg;
-    void (*tell)(void *arg, const char *why); /* Reports that etcd is failing, or with NULL that it recovered. */
-    void (*wake)(void *arg);                  /* Requests a call of export_tick. */
+    void (*report)(void *arg, const char *reason); /* Reports that etcd is failing, or with NULL that it recovered. */
+    void (*wake)(void *arg);                       /* Requests a call of export_tick. */
 };
 
 struct export_options {
@@ -47,11 +47,11 @@ void export_free(struct export *x);
 void export_change(struct export *x, const struct effect *change);
 /* export_tick runs due work; `is_writer` is true if this process is the one that writes the keys. export_next_ms
  * returns the time of the next tick, or UINT64_MAX if none is needed before the `wake` callback. */
-void export_turn(struct export *x, bool is_writer, uint64_t now_ms);
+void export_tick(struct export *x, bool is_writer, uint64_t now_ms);
 uint64_t export_next_ms(const struct export *x);
 
 struct export_counts {
-    uint64_t keys, due;        /* Tracked keys, including pending deletes; keys waiting to be written or verified. */
+    uint64_t keys, pending;    /* Tracked keys, including pending deletes; keys waiting to be written or verified. */
     uint64_t writes, failures; /* Keys written and failed etcd calls since startup. */
 };
 void export_counts(const struct export *x, struct export_counts *out);

@@ -11,13 +11,13 @@ struct export_key {
     struct map_node node; /* In export.keys, by key. */
     struct list link;     /* In export.pending or export.synced; unlinked while in flight. */
     const struct import_source *source;
-    struct description *desc; /* Reference to the spec to export, or NULL if the key should be deleted. */
-    uint64_t seen_ms;         /* When the key was last written or verified. */
-    int64_t mod;              /* Last known etcd revision of the key, or 0 if it did not exist. */
-    int64_t lease;            /* Lease of the latest put that was sent, or 0 if the key was never written. */
+    struct instance_spec *desc; /* Reference to the spec to export, or NULL if the key should be deleted. */
+    uint64_t verified_ms;       /* When the key was last written or verified. */
+    int64_t mod;                /* Last known etcd revision of the key, or 0 if it did not exist. */
+    int64_t lease;              /* Lease of the latest put that was sent, or 0 if the key was never written. */
     uint32_t ttl_s;
     uint16_t len;
-    bool is_said; /* etcd has the desired value. */
+    bool is_written; /* etcd has the desired value. */
     char key[];
 };
 
@@ -31,19 +31,19 @@ struct export
     bool is_writer;
 
     struct map keys;
-    struct list due;
-    struct list settled; /* Up-to-date keys, least recently verified first. */
+    struct list pending;
+    struct list synced; /* Up-to-date keys, least recently verified first. */
 
     struct registry_cursor walk; /* Position of the registry scan; valid while is_walking. */
     bool is_walking;
     uint64_t walk_ms; /* When to start the next registry scan, or UINT64_MAX if none is needed. */
 
     int64_t lease;               /* ID of this writer's etcd lease, or 0 if not granted yet. */
-    int64_t former;              /* Lease of a previous writer whose keys are being taken over, or 0. */
-    uint64_t former_ms;          /* Earliest time of the next keepalive for old_lease. */
+    int64_t old_lease;           /* Lease of a previous writer whose keys are being taken over, or 0. */
+    uint64_t old_lease_ms;       /* Earliest time of the next keepalive for old_lease. */
     bool has_taken_over;         /* All keys have been moved to this writer's lease at least once. */
     uint64_t lease_ms, write_ms; /* Earliest times of the next lease call and the next batch. */
-    uint64_t doubt_ms;           /* Until this time, a write with an unknown outcome may still commit. */
+    uint64_t in_doubt_ms;        /* Until this time, a write with an unknown outcome may still commit. */
     bool is_leasing, is_writing, is_failing;
     struct export_key *batch[EXPORT_BATCH]; /* Keys in flight. An entry is NULL if the key has been freed. */
     size_t n_batch;
@@ -53,8 +53,8 @@ struct export
 };
 
 /* export.c: queue a key for writing, mark it as verified, or unlink and free it. */
-void export_key_due(struct export *x, struct export_key *k);
-void export_key_settle(struct export *x, struct export_key *k);
+void export_key_queue(struct export *x, struct export_key *k);
+void export_key_synced(struct export *x, struct export_key *k);
 void export_key_free(struct export *x, struct export_key *k);
 
 /* export_write.c: export_write maintains the lease and sends a batch; export_write_ms returns when it is next due. */

@@ -16,68 +16,68 @@
  *   writes it again when it disappears. */
 #include "etcdsync/export_private.h"
 
-#define CALL_MS   5000
-#define PAUSE_MS  1000 /* Delay after a failed etcd call. */
-#define LOOK_MS   60000
-#define RENEWALS  3    /* Number of keepalives per lease TTL. */
-#define FORMER_MS 5000 /* Keepalive interval for a previous writer's lease. */
+#define CALL_MS      5000
+#define RETRY_MS     1000 /* Delay after a failed etcd call. */
+#define VERIFY_MS    60000
+#define RENEWALS     3    /* Number of keepalives per lease TTL. */
+#define OLD_LEASE_MS 5000 /* Keepalive interval for a previous writer's lease. */
 
 /* ── status reporting ── */
 
-static void fail(struct export *x, const char *why)
+static void fail(struct export *x, const char *reason)
 {
     x->counts.failures++;
-    x->write_ms = x->now_ms + PAUSE_MS;
+    x->write_ms = x->now_ms + RETRY_MS;
     if (!x->is_failing)
-        x->sink.tell(x->sink.arg, why);
+        x->sink.report(x->sink.arg, reason);
     x->is_failing = true;
 }
 
 static void succeed(struct export *x)
 {
     if (x->is_failing)
-        x->sink.tell(x->sink.arg, NULL);
+        x->sink.report(x->sink.arg, NULL);
     x->is_failing = false;
 }
 
 /* ── the lease ── */
 
 /* Schedules the next grant or keepalive. */
-static void lease_again(struct export *x, int code, int64_t ttl_s)
+static void schedule_lease(struct export *x, int code, int64_t ttl_s)
 {
     x->is_leasing = false;
-    x->lease_ms = x->now_ms + (code == 0 ? (uint64_t)ttl_s * 1000 / RENEWALS : PAUSE_MS);
+    x->lease_ms = x->now_ms + (code == 0 ? (uint64_t)ttl_s * 1000 / RENEWALS : RETRY_MS);
 }
 
-static void on_granted(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+static void on_granted(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
-    lease_again(x, code, ttl_s);
+    schedule_lease(x, code, ttl_s);
     if (code != 0) {
-        fail(x, why);
+        fail(x, reason);
     } else if (x->is_writer) { /* Otherwise the unused lease expires by itself. */
         x->lease = lease;
-        while (!list_is_empty(&x->settled))
-            export_key_due(x, CONTAINER_OF(x->settled.next, struct export_key, link));
+        while (!list_is_empty(&x->synced))
+            export_key_queue(x, CONTAINER_OF(x->synced.next, struct export_key, link));
     }
     x->sink.wake(x->sink.arg);
 }
 
-static void on_kept(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+static void on_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
     (void)lease;
     if (code == 0 && ttl_s == 0)
         x->lease = 0;
-    lease_again(x, code, x->lease != 0 ? ttl_s : 0); /* If there is no lease any more, request one immediately. */
+    schedule_lease(x, code, x->lease != 0 ? ttl_s : 0); /* If there is no lease any more, request one immediately. */
     if (code != 0)
-        fail(x, why);
-    else if (list_is_empty(&x->due) && !x->is_writing) /* With writes pending, their result decides instead. */
+        fail(x, reason);
+    else if (list_is_empty(&x->pending) && !x->is_writing) /* With writes pending, their result decides instead. */
         succeed(x);
     x->sink.wake(x->sink.arg);
 }
 
-static void keep(struct export *x)
+static void maintain_lease(struct export *x)
 {
     if (x->is_leasing || x->now_ms < x->lease_ms)
         return;
@@ -85,77 +85,77 @@ static void keep(struct export *x)
     if (x->lease == 0)
         x->etcd->vtable->grant(x->etcd, x->options.ttl_s, CALL_MS, on_granted, x);
     else
-        x->etcd->vtable->keepalive(x->etcd, x->lease, CALL_MS, on_kept, x);
+        x->etcd->vtable->keepalive(x->etcd, x->lease, CALL_MS, on_renewed, x);
 }
 
-static void on_former_kept(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+static void on_old_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
-    (void)arg, (void)code, (void)why, (void)lease, (void)ttl_s; /* The keepalive is best effort. */
+    (void)arg, (void)code, (void)reason, (void)lease, (void)ttl_s; /* The keepalive is best effort. */
 }
 
 /* Keeps the previous writer's lease alive until the takeover is complete. Obsolete keys then expire with it. */
-static void keep_former(struct export *x)
+static void renew_old_lease(struct export *x)
 {
-    if (list_is_empty(&x->due) && !x->is_writing && !x->is_walking)
+    if (list_is_empty(&x->pending) && !x->is_writing && !x->is_walking)
         x->has_taken_over = true;
-    if (x->has_taken_over || x->former == 0 || x->now_ms < x->former_ms)
+    if (x->has_taken_over || x->old_lease == 0 || x->now_ms < x->old_lease_ms)
         return;
-    x->former_ms = x->now_ms + FORMER_MS;
-    x->etcd->vtable->keepalive(x->etcd, x->former, CALL_MS, on_former_kept, x);
+    x->old_lease_ms = x->now_ms + OLD_LEASE_MS;
+    x->etcd->vtable->keepalive(x->etcd, x->old_lease, CALL_MS, on_old_renewed, x);
 }
 
 /* ── batches ── */
 
 /* Frees a deleted key, or keeps it for a second delete if a put with an unknown outcome may still commit. */
-static void end(struct export *x, struct export_key *k)
+static void finish_delete(struct export *x, struct export_key *k)
 {
-    if (x->now_ms < x->doubt_ms)
-        export_key_settle(x, k);
+    if (x->now_ms < x->in_doubt_ms)
+        export_key_synced(x, k);
     else
         export_key_free(x, k);
 }
 
 /* Handles the key that a verification or a failed comparison has read. `kv` is NULL if the key is absent. */
-static void take_found(struct export *x, struct export_key *k, const struct etcd_kv *kv)
+static void handle_read(struct export *x, struct export_key *k, const struct etcd_kv *kv)
 {
     /* A key without a lease is a copy, such as from `etcdctl make-mirror`. Treat it as ours, or it would stay
      * forever. */
     bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0);
     if (kv != NULL && !is_ours)
-        x->former = kv->lease;
-    if (k->is_said && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
-        export_key_settle(x, k);
+        x->old_lease = kv->lease;
+    if (k->is_written && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
+        export_key_synced(x, k);
     } else if (k->desc == NULL && !is_ours) {
-        end(x, k);
+        finish_delete(x, k);
     } else {
         k->mod = kv != NULL ? kv->mod_revision : 0;
-        export_key_due(x, k);
+        export_key_queue(x, k);
     }
 }
 
-static void take_written(struct export *x, struct export_key *k, bool is_put, int64_t revision)
+static void handle_written(struct export *x, struct export_key *k, bool is_put, int64_t revision)
 {
     bool is_changed = !list_is_empty(&k->link);
     k->mod = is_put ? revision : 0;
     x->counts.writes++;
     if (is_changed)
         return;
-    k->is_said = is_put;
+    k->is_written = is_put;
     if (is_put)
-        export_key_settle(x, k);
+        export_key_synced(x, k);
     else
-        end(x, k);
+        finish_delete(x, k);
 }
 
-static void on_written(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct export *x = arg;
     x->is_writing = false;
     if (code == 0) {
         succeed(x);
     } else {
-        fail(x, why);
-        x->doubt_ms = x->now_ms + LOOK_MS;
+        fail(x, reason);
+        x->in_doubt_ms = x->now_ms + VERIFY_MS;
         x->lease_ms = x->now_ms; /* Check immediately whether the lease still exists. */
     }
     for (size_t i = 0; i < x->n_batch; i++) {
@@ -164,13 +164,13 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
         if (k == NULL)
             continue;
         if (r == NULL)
-            export_key_due(x, k);
+            export_key_queue(x, k);
         else if (r->type != ETCD_TXN)
-            take_found(x, k, r->kv);
+            handle_read(x, k, r->kv);
         else if (r->txn->succeeded)
-            take_written(x, k, r->txn->ops[0].type == ETCD_PUT, result->header.revision);
+            handle_written(x, k, r->txn->ops[0].type == ETCD_PUT, result->header.revision);
         else
-            take_found(x, k, r->txn->ops[0].kv);
+            handle_read(x, k, r->txn->ops[0].kv);
     }
     x->sink.wake(x->sink.arg);
 }
@@ -206,18 +206,18 @@ static void prepare(struct export *x, struct export_key *k, struct export_txn *p
  * so that verifications are grouped. */
 static struct list *next_due(const struct export *x, bool is_first)
 {
-    struct list *oldest = x->settled.next;
-    if (!list_is_empty(&x->due))
-        return x->due.next;
-    uint64_t age_ms = is_first ? LOOK_MS : LOOK_MS / 2;
-    return oldest != &x->settled && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->seen_ms + age_ms
+    struct list *oldest = x->synced.next;
+    if (!list_is_empty(&x->pending))
+        return x->pending.next;
+    uint64_t age_ms = is_first ? VERIFY_MS : VERIFY_MS / 2;
+    return oldest != &x->synced && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->verified_ms + age_ms
                ? oldest
                : NULL;
 }
 
 static void send_batch(struct export *x)
 {
-    struct export_txn parts[EXPORT_BATCH];
+    struct export_txn txns[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
     struct list *next;
     size_t n = 0;
@@ -225,38 +225,38 @@ static void send_batch(struct export *x)
     for (; n < EXPORT_BATCH && (next = next_due(x, n == 0)) != NULL; n++) {
         struct export_key *k = x->batch[n] = CONTAINER_OF(next, struct export_key, link);
         list_remove(next);
-        prepare(x, k, &parts[n]);
-        ops[n] = k->is_said ? parts[n].get : (struct etcd_op){.type = ETCD_TXN, .txn = &parts[n].txn};
+        prepare(x, k, &txns[n]);
+        ops[n] = k->is_written ? txns[n].get : (struct etcd_op){.type = ETCD_TXN, .txn = &txns[n].txn};
     }
     x->n_batch = n;
     if (n == 0)
         return;
     if (x->values.failed) {
-        on_written(x, ERR_NOMEM, err_meaning(ERR_NOMEM), NULL);
+        on_written(x, ERR_NOMEM, err_string(ERR_NOMEM), NULL);
         return;
     }
     for (size_t i = 0; i < n; i++)
-        parts[i].change.value = parts[i].change.value_len > 0 ? (const char *)x->values.data + parts[i].value : NULL;
+        txns[i].change.value = txns[i].change.value_len > 0 ? (const char *)x->values.data + txns[i].value : NULL;
     x->is_writing = true;
     x->etcd->vtable->txn(x->etcd, &(struct etcd_txn){.then = ops, .n_then = n}, CALL_MS, on_written, x);
 }
 
 void export_write_due(struct export *x)
 {
-    keep(x);
-    keep_former(x);
+    maintain_lease(x);
+    renew_old_lease(x);
     if (x->lease != 0 && !x->is_writing && x->now_ms >= x->write_ms)
         send_batch(x);
 }
 
 uint64_t export_write_ms(const struct export *x)
 {
-    const struct list *oldest = x->settled.next;
+    const struct list *oldest = x->synced.next;
     uint64_t lease_ms = x->is_leasing ? UINT64_MAX : x->lease_ms, write_ms = UINT64_MAX;
-    if (!list_is_empty(&x->due))
+    if (!list_is_empty(&x->pending))
         write_ms = x->write_ms;
-    else if (oldest != &x->settled)
-        write_ms = CONTAINER_OF((uintptr_t)oldest, struct export_key, link)->seen_ms + LOOK_MS;
+    else if (oldest != &x->synced)
+        write_ms = CONTAINER_OF((uintptr_t)oldest, struct export_key, link)->verified_ms + VERIFY_MS;
     write_ms = write_ms > x->write_ms ? write_ms : x->write_ms;
     if (x->lease == 0 || x->is_writing)
         write_ms = UINT64_MAX;

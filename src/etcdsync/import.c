@@ -15,21 +15,21 @@
 /* ── error reporting ── */
 
 /* Hashes an error message to suppress repeats. Omits the quoted value, which some programs change every second. */
-static uint64_t hash_reason(const char *why)
+static uint64_t hash_reason(const char *reason)
 {
-    const char *value = strchr(why, '"'), *rest = strrchr(why, '"');
-    uint64_t hash = value != NULL ? hash_bytes(why, (size_t)(value - why), 1) : 1;
-    rest = rest != NULL ? rest : why;
+    const char *value = strchr(reason, '"'), *rest = strrchr(reason, '"');
+    uint64_t hash = value != NULL ? hash_bytes(reason, (size_t)(value - reason), 1) : 1;
+    rest = rest != NULL ? rest : reason;
     return hash_bytes(rest, strlen(rest), hash) | 1;
 }
 
-static void tell(struct import_key *k, const char *why)
+static void report_once(struct import_key *k, const char *reason)
 {
     struct import *m = k->range->import;
-    uint64_t hash = hash_reason(why);
-    if (hash != k->told)
-        m->sink.tell(m->sink.arg, k->key, why);
-    k->told = hash;
+    uint64_t hash = hash_reason(reason);
+    if (hash != k->error_hash)
+        m->sink.report(m->sink.arg, k->key, reason);
+    k->error_hash = hash;
 }
 
 /* ── instances ── */
@@ -68,7 +68,7 @@ static uint64_t hash_of(const struct import *m, const struct name *name)
 /* Returns the key that currently defines the named instance, or NULL. */
 static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
 {
-    MAP_FOR_EACH_HASH (struct import_key, key, &m->places, place, hash)
+    MAP_FOR_EACH_HASH (struct import_key, key, &m->instances, by_name, hash)
         if (has_name(&key->instance, name))
             return key;
     return NULL;
@@ -84,9 +84,9 @@ const struct import_instance *import_find(const struct import *m, const char *se
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after)
 {
     const struct map_node *last =
-        after != NULL ? &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->place : NULL;
-    struct map_node *n = map_each(&m->places, last);
-    return n != NULL ? &CONTAINER_OF(n, struct import_key, place)->instance : NULL;
+        after != NULL ? &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->by_name : NULL;
+    struct map_node *n = map_each(&m->instances, last);
+    return n != NULL ? &CONTAINER_OF(n, struct import_key, by_name)->instance : NULL;
 }
 
 static void retry_soon(struct import *m)
@@ -96,21 +96,21 @@ static void retry_soon(struct import *m)
 }
 
 /* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. */
-static int take(struct import_key *k)
+static int remove_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
-    int rc = k->is_placed ? m->sink.take(m->sink.arg, &k->instance) : 0;
-    if (rc != 0 || !k->is_placed)
+    int rc = k->is_added ? m->sink.withdraw(m->sink.arg, &k->instance) : 0;
+    if (rc != 0 || !k->is_added)
         return rc;
-    map_remove(&m->places, &k->place);
-    k->is_placed = false;
+    map_remove(&m->instances, &k->by_name);
+    k->is_added = false;
     m->counts.instances--;
     retry_soon(m);
     return 0;
 }
 
 /* Adds the key's instance to the sink, or updates it if it was already added. */
-static int place(struct import_key *k)
+static int add_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
     struct err e;
@@ -118,29 +118,28 @@ static int place(struct import_key *k)
     uint64_t hash = hash_of(m, &name);
     const struct import_key *owner = find_owner(m, &name, hash);
     int rc = owner == NULL || owner == k
-                 ? m->sink.place(m->sink.arg, &k->instance, k->key, &e)
+                 ? m->sink.add(m->sink.arg, &k->instance, k->key, &e)
                  : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
                            k->instance.desc->id, k->instance.service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {
-        tell(k, e.text);
-        return take(k);
+        report_once(k, e.text);
+        return remove_instance(k);
     }
-    if (!k->is_placed) {
-        map_insert(&m->places, &k->place, hash);
+    if (!k->is_added) {
+        map_insert(&m->instances, &k->by_name, hash);
         m->counts.instances++;
     }
-    k->is_placed = true;
-    k->told = 0;
+    k->is_added = true;
+    k->error_hash = 0;
     return 0;
 }
 
-bool import_made(const struct registry *r, const struct instance *i)
+bool import_owns(const struct registry *r, const struct instance *i)
 {
     const char *origin = registry_file(r, i);
-    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) ||
-           description_is_imported(i->desc);
+    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) || spec_is_imported(i->desc);
 }
 
 /* ── keys ── */
@@ -170,16 +169,16 @@ static void free_key(struct import_key *k)
 {
     map_remove(&k->range->import->keys, &k->node);
     k->range->n_keys--;
-    description_unref(k->instance.desc);
+    spec_unref(k->instance.desc);
     free(k);
 }
 
 int import_put(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import *m = r->import;
-    struct import_instance now;
+    struct import_instance parsed;
     struct err e;
-    r->has_long = r->has_long || kv->key_len > IMPORT_KEY_MAX;
+    r->has_long_keys = r->has_long_keys || kv->key_len > IMPORT_KEY_MAX;
     if (kv->key_len > IMPORT_KEY_MAX)
         return 0;
     uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
@@ -188,31 +187,31 @@ int import_put(struct import_range *r, const struct etcd_kv *kv)
         k = make_key(r, kv, hash);
     if (k == NULL)
         return ERR_NOMEM;
-    k->copy = r->copy;
+    k->generation = r->generation;
     if (k->mod == kv->mod_revision)
         return 0;
-    int rc = import_read(&r->source, &m->options.limits, kv, &now, &e);
+    int rc = import_read(&r->source, &m->options.limits, kv, &parsed, &e);
     if (rc == ERR_NOMEM)
         return rc;
-    bool is_read = rc == 0;
-    rc = is_read && k->is_placed && is_same(&k->instance, &now) ? 0 : take(k);
+    bool is_valid = rc == 0;
+    rc = is_valid && k->is_added && is_same(&k->instance, &parsed) ? 0 : remove_instance(k);
     if (rc == 0) {
-        description_unref(k->instance.desc);
-        k->instance = is_read ? now : (struct import_instance){.desc = NULL};
-        rc = is_read ? place(k) : 0;
-    } else if (is_read) {
-        description_unref(now.desc);
+        spec_unref(k->instance.desc);
+        k->instance = is_valid ? parsed : (struct import_instance){.desc = NULL};
+        rc = is_valid ? add_instance(k) : 0;
+    } else if (is_valid) {
+        spec_unref(parsed.desc);
     }
-    if (!is_read && e.code != ERR_NOTFOUND)
-        tell(k, e.text);
+    if (!is_valid && e.code != ERR_NOTFOUND)
+        report_once(k, e.text);
     k->mod = rc == 0 ? kv->mod_revision : 0;
     return rc;
 }
 
-int import_drop(struct import_range *r, const struct etcd_kv *kv)
+int import_delete(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import_key *k = find_key(r, kv, hash_bytes(kv->key, kv->key_len, r->import->options.seed));
-    int rc = k != NULL ? take(k) : 0;
+    int rc = k != NULL ? remove_instance(k) : 0;
     if (rc == 0 && k != NULL)
         free_key(k);
     return rc;
@@ -224,8 +223,8 @@ int import_sweep(struct import_range *r)
     for (struct map_node *n = map_each(&r->import->keys, NULL), *next; n != NULL && rc == 0; n = next) {
         struct import_key *k = CONTAINER_OF(n, struct import_key, node);
         next = map_each(&r->import->keys, n);
-        if (k->range == r && k->copy != r->copy) {
-            rc = take(k);
+        if (k->range == r && k->generation != r->generation) {
+            rc = remove_instance(k);
             if (rc == 0)
                 free_key(k);
         }
@@ -246,7 +245,7 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
     m->retry_ms = UINT64_MAX;
     for (size_t i = 0; i < o->n_sources; i++)
         m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
-    if (map_init(&m->keys) != 0 || map_init(&m->places) != 0) {
+    if (map_init(&m->keys) != 0 || map_init(&m->instances) != 0) {
         import_free(m);
         return ERR_NOMEM;
     }
@@ -259,11 +258,11 @@ void import_free(struct import *m)
     if (m == NULL)
         return;
     for (size_t i = 0; i < m->options.n_sources; i++)
-        import_unfollow(&m->ranges[i]);
+        import_unwatch(&m->ranges[i]);
     MAP_FOR_EACH_SAFE (struct import_key, key, &m->keys, node)
         free_key(key);
     map_fini(&m->keys);
-    map_fini(&m->places);
+    map_fini(&m->instances);
     free(m);
 }
 
@@ -271,17 +270,17 @@ static void retry(struct import *m)
 {
     m->retry_ms = UINT64_MAX;
     MAP_FOR_EACH (struct import_key, k, &m->keys, node)
-        if (k->instance.desc != NULL && !k->is_placed && place(k) == ERR_NOMEM)
+        if (k->instance.desc != NULL && !k->is_added && add_instance(k) == ERR_NOMEM)
             retry_soon(m);
 }
 
-void import_turn(struct import *m, uint64_t now_ms)
+void import_tick(struct import *m, uint64_t now_ms)
 {
     m->now_ms = now_ms;
     if (now_ms >= m->retry_ms)
         retry(m);
     for (size_t i = 0; i < m->options.n_sources; i++)
-        import_follow(&m->ranges[i]);
+        import_sync(&m->ranges[i]);
 }
 
 uint64_t import_next_ms(const struct import *m)
@@ -289,7 +288,7 @@ uint64_t import_next_ms(const struct import *m)
     uint64_t next = m->retry_ms;
     for (size_t i = 0; i < m->options.n_sources; i++) {
         const struct import_range *r = &m->ranges[i];
-        if (!r->is_asking && r->due_ms < next)
+        if (!r->is_pending && r->due_ms < next)
             next = r->due_ms;
     }
     return next;
@@ -301,5 +300,5 @@ void import_counts(const struct import *m, struct import_counts *out)
     out->keys = m->keys.len;
     out->is_complete = true;
     for (size_t i = 0; i < m->options.n_sources; i++)
-        out->is_complete = out->is_complete && m->ranges[i].is_known;
+        out->is_complete = out->is_complete && m->ranges[i].was_synced;
 }

@@ -20,15 +20,15 @@
 #include "registry/registry.h"
 
 #define IMPORT_KEY_MAX 512         /* Maximum key length in bytes. Longer keys are skipped. */
-#define IMPORT_OWN     "rollcall-" /* Starts the last component of exported keys, which the import skips. */
+#define EXPORT_MARKER  "rollcall-" /* Starts the last component of exported keys, which the import skips. */
 
 /* A range of etcd keys in which a service name follows the prefix: "/svc/" + "web/10.0.0.5:8080". */
 struct import_source {
     enum config_import_form form;
-    bool is_name;   /* `prefix` is itself the service name: "web" covers the keys "web" and "web/...". */
-    bool is_marked; /* Each instance records its etcd key in the metadata META_ETCD_KEY. */
-    uint16_t from_len;
-    char from[IMPORT_KEY_MAX];
+    bool is_name;     /* `prefix` is itself the service name: "web" covers the keys "web" and "web/...". */
+    bool records_key; /* Each instance records its etcd key in the metadata META_ETCD_KEY. */
+    uint16_t prefix_len;
+    char prefix[IMPORT_KEY_MAX];
 };
 
 /* Expands `n` elements of [etcd] import or export into sources; skydns yields one per domain. The caller frees `*out`.
@@ -38,32 +38,32 @@ int import_sources(const struct config_import *imports, size_t n, const struct d
 
 struct import_instance {
     char service[SERVICE_NAME_MAX + 1];
-    struct description *desc; /* Holds a reference. */
+    struct instance_spec *desc; /* Holds a reference. */
 };
 
 /* Parses a key and its value into an instance. Returns 0, ERR_NOMEM, ERR_BADARG or ERR_LIMIT if the instance is
  * invalid, or ERR_NOTFOUND if the key describes no instance, like the TXT ownership records of ExternalDNS. */
-int import_read(const struct import_source *s, const struct description_limits *limits, const struct etcd_kv *kv,
+int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
                 struct import_instance *out, struct err *e) MUST_CHECK;
 
 /* Returns true if the instance was imported from an etcd key. */
-bool import_made(const struct registry *r, const struct instance *i);
+bool import_owns(const struct registry *r, const struct instance *i);
 
 struct import_sink {
     void *arg;
     /* Adds or replaces an instance; `key` is for messages. After ERR_BADARG or ERR_LIMIT, with a message in `e`, the
      * call is retried once another instance has been removed. After ERR_NOMEM it is retried soon. */
-    int (*place)(void *arg, const struct import_instance *i, const char *key, struct err *e);
-    int (*take)(void *arg, const struct import_instance *i); /* Removes an instance. Returns 0 or ERR_NOMEM. */
+    int (*add)(void *arg, const struct import_instance *i, const char *key, struct err *e);
+    int (*withdraw)(void *arg, const struct import_instance *i); /* Removes an instance. Returns 0 or ERR_NOMEM. */
     /* Reports a skipped key, or an etcd failure if `key` is NULL. A NULL `reason` reports that etcd has recovered. */
-    void (*tell)(void *arg, const char *key, const char *why);
+    void (*report)(void *arg, const char *key, const char *reason);
     void (*wake)(void *arg); /* Requests a call of import_tick. */
 };
 
 struct import_options {
     const struct import_source *sources; /* The array is copied. */
     size_t n_sources;
-    struct description_limits limits;
+    struct spec_limits limits;
     uint64_t seed; /* Hash table seed. */
 };
 
@@ -75,7 +75,7 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
 /* Cancels the watches and frees the importer. Callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void import_free(struct import *m);
 /* import_tick runs due work. import_next_ms returns the time of the next tick, or UINT64_MAX to wait for `wake`. */
-void import_turn(struct import *m, uint64_t now_ms);
+void import_tick(struct import *m, uint64_t now_ms);
 uint64_t import_next_ms(const struct import *m);
 
 /* import_find returns an imported instance or NULL; it ignores case and treats '_' as '-'. import_each iterates over
@@ -85,7 +85,7 @@ const struct import_instance *import_each(const struct import *m, const struct i
 
 struct import_counts {
     uint64_t keys, instances; /* Number of tracked etcd keys, and of instances imported from them. */
-    uint64_t copies;          /* Full reads of a source since startup. */
+    uint64_t resyncs;         /* Full reads of a source since startup. */
     bool is_complete;         /* Every source has been read completely at least once. */
 };
 void import_counts(const struct import *m, struct import_counts *out);

@@ -8,13 +8,13 @@
 #include "etcdsync/import.h"
 
 struct import_key {
-    struct map_node node;  /* In import.keys, by key. */
-    struct map_node place; /* In import.instances, by service and ID, while is_added. */
+    struct map_node node;    /* In import.keys, by key. */
+    struct map_node by_name; /* In import.instances, by service and ID, while is_added. */
     struct import_range *range;
     int64_t mod;
-    uint64_t told; /* Hash of the last error reported for this key, or 0 if none. */
-    uint32_t copy; /* Resync generation in which the key was last seen. */
-    bool is_placed;
+    uint64_t error_hash; /* Hash of the last error reported for this key, or 0 if none. */
+    uint32_t generation; /* Resync generation in which the key was last seen. */
+    bool is_added;
     struct import_instance instance; /* `desc` is NULL if the value does not describe a valid instance. */
     uint16_t len;
     char key[];
@@ -25,17 +25,17 @@ struct import_range {
     struct import *import;
     struct import_source source;
     struct etcd_watcher *watcher;
-    uint64_t cluster; /* etcd cluster ID. */
-    int64_t revision; /* etcd revision of the resync in progress, or 0 if there is none. */
-    int64_t received; /* All changes up to this etcd revision have been applied. */
-    uint64_t due_ms;  /* Time of the next retry or audit. */
-    uint64_t n_keys;  /* Number of keys tracked for this source. */
-    uint32_t copy;    /* Number of resyncs started. */
-    uint8_t n_odd;    /* Consecutive audits in which etcd's key count differed from n_keys. */
-    bool has_copy, is_asking;
-    bool is_known;     /* At least one resync has completed. */
-    bool has_long;     /* The source has oversized keys, which n_keys does not include. */
-    uint16_t next_len; /* Length of `next`, the first key of the resync's next page. */
+    uint64_t cluster;     /* etcd cluster ID. */
+    int64_t revision;     /* etcd revision of the resync in progress, or 0 if there is none. */
+    int64_t received;     /* All changes up to this etcd revision have been applied. */
+    uint64_t due_ms;      /* Time of the next retry or audit. */
+    uint64_t n_keys;      /* Number of keys tracked for this source. */
+    uint32_t generation;  /* Number of resyncs started. */
+    uint8_t n_mismatches; /* Consecutive audits in which etcd's key count differed from n_keys. */
+    bool is_synced, is_pending;
+    bool was_synced;    /* At least one resync has completed. */
+    bool has_long_keys; /* The source has oversized keys, which n_keys does not include. */
+    uint16_t next_len;  /* Length of `next`, the first key of the resync's next page. */
     char next[IMPORT_KEY_MAX + 1];
 };
 
@@ -45,19 +45,19 @@ struct import {
     struct etcd *etcd;
     /* retry_ms is when rejected instances are retried, or UINT64_MAX if no retry is scheduled. */
     uint64_t now_ms, retry_ms;
-    struct map keys, places;
+    struct map keys, instances;
     struct import_counts counts;
     bool is_failing; /* An etcd outage has been reported to the sink. */
     struct import_range ranges[];
 };
 
 /* import.c. These functions return 0 or ERR_NOMEM, after which the caller must resync. */
-int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;  /* Applies a new or changed key. */
-int import_drop(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* Applies a deletion. */
+int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;    /* Applies a new or changed key. */
+int import_delete(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* Applies a deletion. */
 int import_sweep(struct import_range *r) MUST_CHECK; /* Removes the keys that a completed resync did not find. */
 
 /* import_sync.c. import_sync starts a source's next read, watch or audit when due; import_unwatch cancels its watch. */
-void import_follow(struct import_range *r);
-void import_unfollow(struct import_range *r);
+void import_sync(struct import_range *r);
+void import_unwatch(struct import_range *r);
 
 #endif

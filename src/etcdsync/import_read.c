@@ -10,25 +10,25 @@
 
 #include "etcdsync/import.h"
 
-#define MIDDLES_MAX 8  /* Maximum SkyDNS key components between the service and the last one that become tags. */
-#define META_MAX    32 /* Maximum metadata entries imported per instance. */
-#define NUMBERS     4
+#define KEY_TAGS_MAX 8  /* Maximum SkyDNS key components between the service and the last one that become tags. */
+#define META_MAX     32 /* Maximum metadata entries imported per instance. */
+#define NUMBERS      4
 
 /* An instance spec under construction. `in` points into the other members, which provide the storage. */
 struct import_fields {
-    struct description_input in;
+    struct spec_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
     char numbers[NUMBERS][24];
-    char middles[MIDDLES_MAX][TAG_MAX + 1];
-    const char *tags[MIDDLES_MAX];
+    char key_tags[KEY_TAGS_MAX][TAG_MAX + 1];
+    const char *tags[KEY_TAGS_MAX];
     struct meta meta[META_MAX];
-    char meta_texts[META_MAX][24];
-    char mark[IMPORT_KEY_MAX + 1];
+    char meta_values[META_MAX][24];
+    char etcd_key[IMPORT_KEY_MAX + 1];
 };
 
 /* ── keys ── */
 
-static int take_service(const char *name, size_t len, struct import_instance *out, struct err *e)
+static int parse_service(const char *name, size_t len, struct import_instance *out, struct err *e)
 {
     if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
         return err_set(e, ERR_BADARG, "invalid service name (limited to %d bytes, without NUL): \"%.*s\"",
@@ -40,24 +40,24 @@ static int take_service(const char *name, size_t len, struct import_instance *ou
 
 /* Returns true if an export wrote the key. The marker is in the key itself, so it works across processes and
  * restarts. */
-static bool is_own(const char *rest, const char *end)
+static bool is_exported(const char *rest, const char *end)
 {
     const char *last = end;
     while (last > rest && last[-1] != '/')
         last--;
-    return (size_t)(end - last) >= strlen(IMPORT_OWN) && memcmp(last, IMPORT_OWN, strlen(IMPORT_OWN)) == 0;
+    return (size_t)(end - last) >= strlen(EXPORT_MARKER) && memcmp(last, EXPORT_MARKER, strlen(EXPORT_MARKER)) == 0;
 }
 
 /* Derives the instance ID from the key suffix: "eu/10.0.0.5:8080" becomes eu-10-0-0-5-8080. If the result is invalid or
  * too long, the ID stays unset and defaults to the address and port. */
-static void take_id(const char *rest, size_t len, struct import_fields *p)
+static void parse_id(const char *rest, size_t len, struct import_fields *p)
 {
     if (len == 0 || len > INSTANCE_ID_MAX)
         return;
     for (size_t i = 0; i < len; i++) {
         char c = rest[i];
-        bool is_good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-        p->id[i] = is_good ? c : '-';
+        bool is_alnum = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+        p->id[i] = is_alnum ? c : '-';
     }
     p->id[len] = '\0';
     if (instance_id_check(p->id, NULL) == 0)
@@ -65,11 +65,11 @@ static void take_id(const char *rest, size_t len, struct import_fields *p)
 }
 
 /* Turns the inner components of a SkyDNS key into tags, so that eu.web.service.local also finds "web/eu/x". */
-static void take_middles(const char *rest, size_t len, struct import_fields *p)
+static void parse_key_tags(const char *rest, size_t len, struct import_fields *p)
 {
     const char *end = rest + len, *slash;
-    while ((slash = memchr(rest, '/', (size_t)(end - rest))) != NULL && p->in.n_tags < MIDDLES_MAX) {
-        char *tag = p->middles[p->in.n_tags];
+    while ((slash = memchr(rest, '/', (size_t)(end - rest))) != NULL && p->in.n_tags < KEY_TAGS_MAX) {
+        char *tag = p->key_tags[p->in.n_tags];
         size_t n = (size_t)(slash - rest);
         if (n <= TAG_MAX) {
             memcpy(tag, rest, n);
@@ -85,7 +85,7 @@ static void take_middles(const char *rest, size_t len, struct import_fields *p)
 /* ── values ── */
 
 /* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5". */
-static int take_pair(const char *text, size_t len, struct import_fields *p, struct err *e)
+static int parse_host_port(const char *text, size_t len, struct import_fields *p, struct err *e)
 {
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
         len--;
@@ -111,7 +111,7 @@ static int take_pair(const char *text, size_t len, struct import_fields *p, stru
 static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)value;
-    return take_pair(kv->value, kv->value_len, p, e);
+    return parse_host_port(kv->value, kv->value_len, p, e);
 }
 
 /* Returns a JSON member of any type as a string, to be validated later. Returns NULL if it is absent, null or 0. */
@@ -161,9 +161,9 @@ static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json
         return err_set(e, ERR_BADARG, "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
     json_object_foreach(metadata, key, member)
     {
-        char *text = p->meta_texts[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
+        char *text = p->meta_values[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
         if (json_is_integer(member)) {
-            (void)snprintf(text, sizeof(p->meta_texts[0]), "%lld", (long long)json_integer_value(member));
+            (void)snprintf(text, sizeof(p->meta_values[0]), "%lld", (long long)json_integer_value(member));
             add_meta(p, key, text);
         } else {
             add_meta(p, key,
@@ -171,11 +171,11 @@ static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json
         }
     }
     add_meta(p, "metadata", json_string_value(metadata));
-    return take_pair(addr, strlen(addr), p, e);
+    return parse_host_port(addr, strlen(addr), p, e);
 }
 
 static const struct form {
-    bool is_json, has_middles;
+    bool is_json, has_key_tags;
     int (*read)(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e);
 } forms[] = {
     [IMPORT_SKYDNS] = {true, true, read_skydns},
@@ -183,28 +183,28 @@ static const struct form {
     [IMPORT_PLAIN] = {false, false, read_plain},
 };
 
-int import_read(const struct import_source *s, const struct description_limits *limits, const struct etcd_kv *kv,
+int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
                 struct import_instance *out, struct err *e)
 {
     const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.n_tags = 0}};
     /* Do not trust etcd to return only keys with the requested prefix. */
-    bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
-    if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))
+    bool has_prefix = kv->key_len >= s->prefix_len && memcmp(kv->key, s->prefix, s->prefix_len) == 0;
+    if (!has_prefix || (s->is_name && kv->key_len > s->prefix_len && kv->key[s->prefix_len] != '/'))
         return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
-    const char *name = kv->key + (s->is_name ? 0 : s->from_len), *end = kv->key + kv->key_len;
+    const char *name = kv->key + (s->is_name ? 0 : s->prefix_len), *end = kv->key + kv->key_len;
     const char *slash = memchr(name, '/', (size_t)(end - name));
     const char *rest = slash != NULL ? slash + 1 : end;
-    if (is_own(rest, end))
+    if (is_exported(rest, end))
         return err_set(e, ERR_NOTFOUND, "the key was written by a rollcall export");
-    int rc = take_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
+    int rc = parse_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
     if (rc != 0)
         return rc;
-    take_id(rest, (size_t)(end - rest), &p);
-    memcpy(p.mark, kv->key, s->is_marked ? kv->key_len : 0);
-    add_meta(&p, META_ETCD_KEY, p.mark);
-    if (form->has_middles)
-        take_middles(rest, (size_t)(end - rest), &p);
+    parse_id(rest, (size_t)(end - rest), &p);
+    memcpy(p.etcd_key, kv->key, s->records_key ? kv->key_len : 0);
+    add_meta(&p, META_ETCD_KEY, p.etcd_key);
+    if (form->has_key_tags)
+        parse_key_tags(rest, (size_t)(end - rest), &p);
     json_t *value = form->is_json ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
     if (form->is_json && !json_is_object(value))
         rc = err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
@@ -213,7 +213,7 @@ int import_read(const struct import_source *s, const struct description_limits *
     if (rc == 0)
         rc = form->read(kv, &p, value, e);
     if (rc == 0)
-        rc = description_new(&p.in, limits, &out->desc, e);
+        rc = spec_new(&p.in, limits, &out->desc, e);
     json_decref(value);
     return rc;
 }
@@ -221,15 +221,15 @@ int import_read(const struct import_source *s, const struct description_limits *
 /* ── sources ── */
 
 /* Creates a source. Unless `prefix` is a service name, it is normalised to end with exactly one slash. */
-static struct import_source begin(const struct config_import *c, const char *where, size_t len, bool is_name)
+static struct import_source make_source(const struct config_import *c, const char *prefix, size_t len, bool is_name)
 {
     struct import_source s = {.form = c->form, .is_name = is_name};
-    while (!is_name && len > 0 && where[len - 1] == '/')
+    while (!is_name && len > 0 && prefix[len - 1] == '/')
         len--;
-    memcpy(s.from, where, len);
+    memcpy(s.prefix, prefix, len);
     if (!is_name)
-        s.from[len++] = '/';
-    s.from_len = (uint16_t)len;
+        s.prefix[len++] = '/';
+    s.prefix_len = (uint16_t)len;
     return s;
 }
 
@@ -242,9 +242,9 @@ static void add_domain(struct import_source *s, const struct dns_name *domain)
         labels[n++] = at;
     while (n > 0) {
         const uint8_t *label = labels[--n];
-        memcpy(s->from + s->from_len, label + 1, *label);
-        s->from_len = (uint16_t)(s->from_len + *label);
-        s->from[s->from_len++] = '/';
+        memcpy(s->prefix + s->prefix_len, label + 1, *label);
+        s->prefix_len = (uint16_t)(s->prefix_len + *label);
+        s->prefix[s->prefix_len++] = '/';
     }
 }
 
@@ -255,20 +255,20 @@ static size_t expand(const struct config_import *c, const struct dns_name *domai
     size_t n = 0;
     if (c->form == IMPORT_SKYDNS) {
         for (; n < n_domains && out != NULL; n++) {
-            out[n] = begin(c, c->where, strlen(c->where), false);
+            out[n] = make_source(c, c->keys, strlen(c->keys), false);
             add_domain(&out[n], &domains[n]);
         }
         return n_domains;
     }
     if (!c->is_names) {
         if (out != NULL)
-            *out = begin(c, c->where, strlen(c->where), false);
+            *out = make_source(c, c->keys, strlen(c->keys), false);
         return 1;
     }
-    for (const char *name = c->where; *name != '\0'; n++) {
+    for (const char *name = c->keys; *name != '\0'; n++) {
         size_t len = strcspn(name, "|");
         if (out != NULL)
-            out[n] = begin(c, name, len, true);
+            out[n] = make_source(c, name, len, true);
         name += len + (name[len] == '|');
     }
     return n;

@@ -20,24 +20,24 @@
 #include "base/map.h"
 #include "dns/wire.h"
 
-#define TTL_MAX_S      86400 /* RFC 8767 section 4 recommends at most one week. */
-#define NEGATIVE_MAX_S 3600  /* RFC 2308 section 5 recommends at most three hours. */
-#define STALE_TTL_S    30    /* TTL in stale responses (RFC 8767 section 4). */
-#define STALE_RETRY_MS 30000 /* Failure recheck timer (RFC 8767 section 5). */
-#define FAILED_MS      1000  /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
-#define FAILURES       1024  /* Slots in the failure table. A new failure overwrites a colliding one. */
-#define RECORDS_MAX    4096  /* Responses with more records than this are not cached. */
-#define HOT_HITS       3     /* Hits that qualify an entry for a prefetch before it expires. */
-#define ENDING         10    /* A popular entry is prefetched in the last tenth of its TTL. */
-#define MALLOC_BYTES   16    /* Estimated allocator overhead per entry. */
-#define KEY_FIXED      8
-#define KEY_MAX        (KEY_FIXED + DNS_NAME_MAX)
-#define EDE_LEN        6
+#define TTL_MAX_S        86400 /* RFC 8767 section 4 recommends at most one week. */
+#define NEGATIVE_MAX_S   3600  /* RFC 2308 section 5 recommends at most three hours. */
+#define STALE_TTL_S      30    /* TTL in stale responses (RFC 8767 section 4). */
+#define STALE_RETRY_MS   30000 /* Failure recheck timer (RFC 8767 section 5). */
+#define FAILED_MS        1000  /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
+#define FAILURE_SLOTS    1024  /* Slots in the failure table. A new failure overwrites a colliding one. */
+#define RECORDS_MAX      4096  /* Responses with more records than this are not cached. */
+#define PREFETCH_HITS    3     /* Hits that qualify an entry for a prefetch before it expires. */
+#define PREFETCH_DIVISOR 10    /* A popular entry is prefetched in the last tenth of its TTL. */
+#define MALLOC_BYTES     16    /* Estimated allocator overhead per entry. */
+#define KEY_FIXED        8
+#define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
+#define EDE_LEN          6
 
 struct cache_entry {
     struct map_node node;
     struct list link; /* In forward_cache.lru, with the most recently used entry last. */
-    uint64_t came_ms, end_ms;
+    uint64_t stored_ms, expiry_ms;
     uint64_t failed_ms[2]; /* Time of the last failed refresh over UDP [0] and TCP [1], or 0 if none. */
     uint32_t hits;
     uint16_t len, n_ttls, opt_at; /* opt_at is the offset of the OPT record if it comes last, otherwise 0. */
@@ -47,14 +47,14 @@ struct cache_entry {
 
 struct failure {
     uint64_t hash; /* Hash of the cache key and transport. With 64 bits, collisions are negligible. */
-    uint64_t end_ms;
+    uint64_t expiry_ms;
     uint16_t rcode;
 };
 
 struct forward_cache {
-    struct failure failures[FAILURES]; /* Indexed by hash. */
+    struct failure failures[FAILURE_SLOTS]; /* Indexed by hash. */
     struct map entries;
-    struct list used;
+    struct list lru;
     uint64_t key, stale_ms;
     size_t bytes, bytes_max;
 };
@@ -112,10 +112,10 @@ static void entry_drop(struct forward_cache *c, struct cache_entry *e)
     free(e);
 }
 
-static void make_room(struct forward_cache *c, size_t bytes)
+static void evict_for(struct forward_cache *c, size_t bytes)
 {
-    while (!list_is_empty(&c->used) && c->bytes + bytes > c->bytes_max)
-        entry_drop(c, CONTAINER_OF(c->used.next, struct cache_entry, link));
+    while (!list_is_empty(&c->lru) && c->bytes + bytes > c->bytes_max)
+        entry_drop(c, CONTAINER_OF(c->lru.next, struct cache_entry, link));
 }
 
 /* ── storing a response ── */
@@ -160,7 +160,7 @@ static bool read_record(struct ttl_scan *g, const uint8_t *packet, struct wire_r
 }
 
 /* Collects the TTLs of a response. Returns false if the response must not be cached. */
-static bool read_answer(struct ttl_scan *g, const struct forward_query *q, const uint8_t *packet, size_t len)
+static bool scan_response(struct ttl_scan *g, const struct forward_query *q, const uint8_t *packet, size_t len)
 {
     uint16_t flags = wire_get16(packet + 2), rcode = flags & DNS_RCODE_MASK;
     uint32_t n_answers = wire_get16(packet + 6), n_authority = wire_get16(packet + 8);
@@ -170,12 +170,12 @@ static bool read_answer(struct ttl_scan *g, const struct forward_query *q, const
     g->ttl_s = TTL_MAX_S;
     g->n_ttls = g->opt_at = g->soa_ttl_at = 0;
     struct wire_reader r = wire_reader(packet + q->end, len - q->end);
-    uint16_t asked = wire_get16(q->bytes + q->end - 4);
+    uint16_t qtype = wire_get16(q->bytes + q->end - 4);
     bool is_negative = true;
     for (uint32_t i = 0; i < n; i++) {
         if (!read_record(g, packet, &r, i >= n_answers && i < n_answers + n_authority))
             return false;
-        is_negative &= i >= n_answers || (g->type != asked && asked != DNS_ANY);
+        is_negative &= i >= n_answers || (g->type != qtype && qtype != DNS_ANY);
     }
     is_negative |= rcode == DNS_NXDOMAIN;
     return r.at == r.end && g->ttl_s > 0 && (g->soa_ttl_at != 0 || !is_negative);
@@ -186,13 +186,13 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
 {
     struct ttl_scan g;
     struct cache_key key;
-    if (c->bytes_max == 0 || !read_answer(&g, q, packet, len))
+    if (c->bytes_max == 0 || !scan_response(&g, q, packet, len))
         return;
     struct cache_entry *old = entry_find(c, q, &key);
     if (old != NULL)
         entry_drop(c, old);
-    struct cache_entry head = {.came_ms = now_ms,
-                               .end_ms = now_ms + (uint64_t)g.ttl_s * 1000,
+    struct cache_entry head = {.stored_ms = now_ms,
+                               .expiry_ms = now_ms + (uint64_t)g.ttl_s * 1000,
                                .len = (uint16_t)len,
                                .n_ttls = g.n_ttls,
                                .opt_at = g.opt_at,
@@ -201,7 +201,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     struct cache_entry *e = bytes <= c->bytes_max / 8 ? malloc(bytes - MALLOC_BYTES) : NULL;
     if (e == NULL)
         return;
-    make_room(c, bytes);
+    evict_for(c, bytes);
     *e = head;
     memcpy(e->bytes, key.bytes, key.len);
     memcpy(e->bytes + key.len, packet, len);
@@ -209,7 +209,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     if (g.soa_ttl_at != 0)
         wire_put32(e->bytes + key.len + g.soa_ttl_at, g.soa_ttl_s);
     c->bytes += bytes;
-    list_push(&c->used, &e->link);
+    list_push(&c->lru, &e->link);
     map_insert(&c->entries, &e->node, key.hash);
 }
 
@@ -226,11 +226,11 @@ static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)
     return e->len + EDE_LEN;
 }
 
-static size_t write_answer(const struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
+static size_t write_response(const struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
 {
     const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len;
-    bool is_stale = now_ms >= e->end_ms;
-    uint32_t age_s = (uint32_t)((now_ms - e->came_ms) / 1000);
+    bool is_stale = now_ms >= e->expiry_ms;
+    uint32_t age_s = (uint32_t)((now_ms - e->stored_ms) / 1000);
     memcpy(out, packet, e->len);
     wire_put16(out, 0);
     out[2] &= (uint8_t) ~(DNS_AA >> 8); /* A cached response is not authoritative. */
@@ -243,32 +243,35 @@ static size_t write_answer(const struct cache_entry *e, uint64_t now_ms, uint8_t
 }
 
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
-                         size_t cap, struct forward_cached *how)
+                         size_t cap, struct forward_cached *cached)
 {
     struct cache_key key;
     struct cache_entry *e = entry_find(c, q, &key);
     uint64_t hash = failure_hash(q, &key);
-    const struct failure *failure = &c->failures[hash % FAILURES];
-    *how = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->end_ms,
-                                   .failed = failure->hash == hash && now_ms < failure->end_ms ? failure->rcode : 0};
+    const struct failure *failure = &c->failures[hash % FAILURE_SLOTS];
+    *cached = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->expiry_ms,
+                                      .failed_rcode =
+                                          failure->hash == hash && now_ms < failure->expiry_ms ? failure->rcode : 0};
     if (e == NULL)
         return 0;
     uint64_t failed_ms = e->failed_ms[q->is_tcp];
-    if (how->is_stale && (now_ms >= e->end_ms + c->stale_ms || failed_ms == 0 || now_ms - failed_ms >= STALE_RETRY_MS))
+    if (cached->is_stale &&
+        (now_ms >= e->expiry_ms + c->stale_ms || failed_ms == 0 || now_ms - failed_ms >= STALE_RETRY_MS))
         return 0;
     list_remove(&e->link);
-    list_push(&c->used, &e->link);
+    list_push(&c->lru, &e->link);
     e->hits++;
-    how->is_ending = !how->is_stale && e->hits >= HOT_HITS && (e->end_ms - now_ms) * ENDING < e->end_ms - e->came_ms;
-    e->hits = how->is_ending ? 0 : e->hits; /* Another prefetch requires PREFETCH_HITS new hits. */
-    return e->len <= cap ? write_answer(e, now_ms, out, cap) : e->len;
+    cached->needs_prefetch = !cached->is_stale && e->hits >= PREFETCH_HITS &&
+                             (e->expiry_ms - now_ms) * PREFETCH_DIVISOR < e->expiry_ms - e->stored_ms;
+    e->hits = cached->needs_prefetch ? 0 : e->hits; /* Another prefetch requires PREFETCH_HITS new hits. */
+    return e->len <= cap ? write_response(e, now_ms, out, cap) : e->len;
 }
 
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms)
 {
     struct cache_key key;
     const struct cache_entry *e = c->stale_ms != 0 && c->bytes != 0 ? entry_find(c, q, &key) : NULL;
-    return e != NULL && now_ms < e->end_ms + c->stale_ms;
+    return e != NULL && now_ms < e->expiry_ms + c->stale_ms;
 }
 
 void forward_cache_failed(struct forward_cache *c, const struct forward_query *q, uint16_t rcode, uint64_t now_ms)
@@ -278,7 +281,7 @@ void forward_cache_failed(struct forward_cache *c, const struct forward_query *q
     if (e != NULL)
         e->failed_ms[q->is_tcp] = now_ms;
     uint64_t hash = failure_hash(q, &key);
-    c->failures[hash % FAILURES] = (struct failure){.hash = hash, .end_ms = now_ms + FAILED_MS, .rcode = rcode};
+    c->failures[hash % FAILURE_SLOTS] = (struct failure){.hash = hash, .expiry_ms = now_ms + FAILED_MS, .rcode = rcode};
 }
 
 /* ── lifecycle ── */
@@ -290,15 +293,15 @@ struct forward_cache *forward_cache_new(uint64_t key)
         free(c);
         return NULL;
     }
-    list_init(&c->used);
+    list_init(&c->lru);
     c->key = key;
     return c;
 }
 
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms)
 {
-    while (!list_is_empty(&c->used))
-        entry_drop(c, CONTAINER_OF(c->used.next, struct cache_entry, link));
+    while (!list_is_empty(&c->lru))
+        entry_drop(c, CONTAINER_OF(c->lru.next, struct cache_entry, link));
     memset(c->failures, 0, sizeof(c->failures));
     c->bytes_max = bytes;
     c->stale_ms = stale_ms;

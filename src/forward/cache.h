@@ -11,10 +11,10 @@
 struct forward_cache;
 
 struct forward_cached {
-    bool is_stale;  /* The response has expired and is served because the upstreams have failed. */
-    bool is_ending; /* The entry is popular and about to expire, so the caller should refresh it. */
+    bool is_stale;       /* The response has expired and is served because the upstreams have failed. */
+    bool needs_prefetch; /* The entry is popular and about to expire, so the caller should refresh it. */
     /* RCODE of a recent failure, or 0. If set, the query must not be sent upstream again yet (RFC 9520). */
-    uint16_t failed;
+    uint16_t failed_rcode;
 };
 
 /* Creates an empty cache with `key` as the hash seed. Returns NULL if out of memory. */
@@ -30,7 +30,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
  * Returns the length, or 0 on a miss; if the length exceeds `cap`, nothing was written. An expired response is returned
  * only after a recent forward_cache_failed for the query. */
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
-                         size_t cap, struct forward_cached *how);
+                         size_t cap, struct forward_cached *cached);
 /* Returns true if the cache has a response that could be served stale should the upstreams fail. */
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms);
 /* Records an upstream failure. For a short time, forward_cache_get then returns the stale response or the RCODE. */

@@ -14,10 +14,10 @@
 #include "dns/wire.h"
 #include "forward/rename.h"
 
-#define CLUSTER_MS    1000 /* Timeout for a remote cluster, which responds from memory. */
-#define CROWDED_MS    1000 /* Timeout while over half of the waiter slots are in use; most responses are faster. */
-#define STALE_WAIT_MS 1800 /* Timeout if a stale response can be served instead (RFC 8767 section 5). */
-#define TURN          8    /* Maximum timers handled per tick, to avoid delaying queries for local names. */
+#define CLUSTER_MS      1000 /* Timeout for a remote cluster, which responds from memory. */
+#define OVERLOAD_MS     1000 /* Timeout while over half of the waiter slots are in use; most responses are faster. */
+#define STALE_WAIT_MS   1800 /* Timeout if a stale response can be served instead (RFC 8767 section 5). */
+#define TIMERS_PER_TICK 8    /* Maximum timers handled per tick, to avoid delaying queries for local names. */
 
 /* Timers can fire up to one tick late, so deadlines are set this much early to stay within the timeout. */
 #define EARLY_MS (2 * WHEEL_TICK_MS)
@@ -29,19 +29,19 @@ const struct forward_counters *forward_counters(const struct forward *f)
 
 struct forward_health forward_health(const struct forward *f, size_t server)
 {
-    const struct forward_peer *p = &f->peers[server];
+    const struct forward_upstream *p = &f->upstreams[server];
     return (struct forward_health){.rtt_us = atomic_load_explicit(&p->rtt_us, memory_order_relaxed),
-                                   .silent = atomic_load_explicit(&p->silent, memory_order_relaxed),
+                                   .timeouts = atomic_load_explicit(&p->timeouts, memory_order_relaxed),
                                    .errors = atomic_load_explicit(&p->errors, memory_order_relaxed),
                                    .rcode = atomic_load_explicit(&p->rcode, memory_order_relaxed),
-                                   .is_loop = ((forward_loops(f) & ~forward_helpful(f)) >> server & 1) != 0};
+                                   .is_loop = ((forward_loops(f) & ~forward_usable(f)) >> server & 1) != 0};
 }
 
 /* ── waiters ── */
 
-static struct forward_waiter *waiter_new(struct forward *f, uint16_t share)
+static struct forward_waiter *waiter_new(struct forward *f, uint16_t bucket)
 {
-    if (f->shares[share] >= f->n_waiters - f->n_busy)
+    if (f->usage[bucket] >= f->n_waiters - f->n_busy)
         return NULL;
     struct forward_waiter *w = &f->waiters[f->n_used];
     if (list_is_empty(&f->free_waiters)) {
@@ -50,10 +50,10 @@ static struct forward_waiter *waiter_new(struct forward *f, uint16_t share)
         w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
         list_remove(&w->link);
     }
-    w->share = share;
-    w->flight = NULL;
+    w->bucket = bucket;
+    w->inflight = NULL;
     list_init(&w->link);
-    f->shares[share]++;
+    f->usage[bucket]++;
     f->n_busy++;
     return w;
 }
@@ -61,7 +61,7 @@ static struct forward_waiter *waiter_new(struct forward *f, uint16_t share)
 static void waiter_free(struct forward *f, struct forward_waiter *w)
 {
     list_remove(&w->link);
-    f->shares[w->share]--;
+    f->usage[w->bucket]--;
     f->n_busy--;
     w->link.next = f->free_waiters.next; /* Reuse slots in LIFO order, to touch little memory. */
     w->link.prev = &f->free_waiters;
@@ -70,40 +70,40 @@ static void waiter_free(struct forward *f, struct forward_waiter *w)
 
 /* ── in-flight queries ── */
 
-static uint64_t flight_hash(const struct forward *f, const struct forward_query *q)
+static uint64_t inflight_hash(const struct forward *f, const struct forward_query *q)
 {
     return hash_bytes(q->bytes, q->len, f->key + q->is_tcp);
 }
 
-static struct forward_flight *flight_find(const struct forward *f, const struct forward_query *q)
+static struct forward_inflight *inflight_find(const struct forward *f, const struct forward_query *q)
 {
-    for (struct map_node *n = map_first(&f->flights, flight_hash(f, q)); n != NULL; n = map_next(n)) {
-        struct forward_flight *fl = CONTAINER_OF(n, struct forward_flight, node);
-        if (forward_query_is_same(&fl->query, q))
+    for (struct map_node *n = map_first(&f->inflight, inflight_hash(f, q)); n != NULL; n = map_next(n)) {
+        struct forward_inflight *fl = CONTAINER_OF(n, struct forward_inflight, node);
+        if (forward_query_equal(&fl->query, q))
             return fl;
     }
     return NULL;
 }
 
 /* Cannot fail, because the pool has an entry for every waiter and prefetch. */
-static struct forward_flight *flight_new(struct forward *f)
+static struct forward_inflight *inflight_new(struct forward *f)
 {
-    struct forward_flight *fl = f->free_flights;
+    struct forward_inflight *fl = f->free_inflight;
     if (fl == NULL)
-        return &f->all_flights[f->n_used_flights++];
-    f->free_flights = fl->next_free;
+        return &f->pool[f->n_pool_used++];
+    f->free_inflight = fl->next_free;
     return fl;
 }
 
-static void flight_begin(struct forward *f, struct forward_flight *fl, const struct forward_route *route,
-                         uint64_t now_ms)
+static void inflight_begin(struct forward *f, struct forward_inflight *fl, const struct forward_route *route,
+                           uint64_t now_ms)
 {
     fl->route = route;
     fl->servers = fl->untried = forward_servers_of(f, &fl->query, route);
-    fl->n_tries = fl->round = 0;
-    fl->is_careful = false;
-    fl->seed = f->o.has_random_case ? f->hooks.draw(f->hooks.arg) | 1 : 0;
-    forward_try_next(f, fl, now_ms);
+    fl->n_attempts = fl->round = 0;
+    fl->force_tcp = false;
+    fl->seed = f->o.has_random_case ? f->callbacks.random(f->callbacks.arg) | 1 : 0;
+    forward_attempt_next(f, fl, now_ms);
 }
 
 static bool is_root(const struct forward_route *r)
@@ -112,23 +112,23 @@ static bool is_root(const struct forward_route *r)
 }
 
 /* Ends an in-flight query and returns it to the pool. Its list of waiters stays intact for the caller. */
-static void flight_end(struct forward *f, struct forward_flight *fl)
+static void inflight_end(struct forward *f, struct forward_inflight *fl)
 {
-    fl->is_over = true;
+    fl->is_done = true;
     f->n_prefetches -= fl->is_prefetch;
-    forward_try_close_all(f, fl);
+    forward_attempts_close(f, fl);
     wheel_disarm(&f->wheel, &fl->timer);
-    map_remove(&f->flights, &fl->node);
-    fl->next_free = f->free_flights;
-    f->free_flights = fl;
+    map_remove(&f->inflight, &fl->node);
+    fl->next_free = f->free_inflight;
+    f->free_inflight = fl;
 }
 
-void forward_forget(struct forward *f, uint32_t waiter)
+void forward_cancel(struct forward *f, uint32_t waiter)
 {
-    struct forward_flight *fl = f->waiters[waiter].flight;
+    struct forward_inflight *fl = f->waiters[waiter].inflight;
     waiter_free(f, &f->waiters[waiter]);
-    if (fl != NULL && list_is_empty(&fl->waiters) && !fl->is_over && !fl->is_prefetch)
-        flight_end(f, fl); /* No client needs the response any more. */
+    if (fl != NULL && list_is_empty(&fl->waiters) && !fl->is_done && !fl->is_prefetch)
+        inflight_end(f, fl); /* No client needs the response any more. */
 }
 
 static void set_flags(uint8_t *packet, uint16_t flags)
@@ -137,19 +137,19 @@ static void set_flags(uint8_t *packet, uint16_t flags)
 }
 
 /* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
-static void adopt(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len)
+static void adapt_remote(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len)
 {
     uint16_t rcode = packet[3] & DNS_RCODE_MASK;
     if (r == NULL || !r->is_cluster || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN))
         return;
     packet[2] |= DNS_AA >> 8;
-    if (r->as.len != 0)
-        forward_rename_turn(packet, len, f->hooks.draw(f->hooks.arg));
+    if (r->remote_domain.len != 0)
+        forward_rename_rotate(packet, len, f->callbacks.random(f->callbacks.arg));
 }
 
 /* Adapts a response to one waiter: size limit, cookie, name case, flags and ID. Returns `packet` or f->copy. */
-static uint8_t *fit(struct forward *f, const struct forward_query *q, const struct forward_waiter *w, uint8_t *packet,
-                    size_t *len)
+static uint8_t *adapt_to_waiter(struct forward *f, const struct forward_query *q, const struct forward_waiter *w,
+                                uint8_t *packet, size_t *len)
 {
     if (*len > w->limit) {
         struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .flags = FORWARD_TRUNCATED, .ede = -1};
@@ -162,7 +162,7 @@ static uint8_t *fit(struct forward *f, const struct forward_query *q, const stru
         packet = f->copy;
         *len = forward_add_option(packet, *len, sizeof(f->copy), w->cookie, sizeof(w->cookie));
     }
-    forward_spelling_write(&w->spelling, q, packet);
+    forward_case_restore(&w->name_case, q, packet);
     set_flags(packet, w->flags);
     wire_put16(packet, w->id);
     return packet;
@@ -170,18 +170,18 @@ static uint8_t *fit(struct forward *f, const struct forward_query *q, const stru
 
 static const struct forward_query *query_of(const struct forward *f, const struct forward_waiter *w)
 {
-    return w->is_failover ? &f->failovers[w - f->waiters].query : &w->flight->query;
+    return w->is_failover ? &f->failovers[w - f->waiters].query : &w->inflight->query;
 }
 
 static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, size_t len)
 {
-    packet = fit(f, query_of(f, w), w, packet, &len);
+    packet = adapt_to_waiter(f, query_of(f, w), w, packet, &len);
     waiter_free(f, w);
-    f->hooks.reply(f->hooks.arg, (uint32_t)(w - f->waiters), packet, len);
+    f->callbacks.reply(f->callbacks.arg, (uint32_t)(w - f->waiters), packet, len);
 }
 
 /* Moves each failover waiter on to its next cluster, after the previous one had no instance. */
-static void go_on(struct forward *f, struct list *waiters, uint64_t now_ms)
+static void continue_failovers(struct forward *f, struct list *waiters, uint64_t now_ms)
 {
     while (!list_is_empty(waiters)) {
         struct forward_waiter *w = CONTAINER_OF(waiters->next, struct forward_waiter, link);
@@ -192,132 +192,132 @@ static void go_on(struct forward *f, struct list *waiters, uint64_t now_ms)
 }
 
 /* `fl` stays readable after inflight_end until another query starts, and the callbacks cannot start one. */
-void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet, size_t len, uint64_t now_ms)
+void forward_complete(struct forward *f, struct forward_inflight *fl, uint8_t *packet, size_t len, uint64_t now_ms)
 {
-    struct list others;
+    struct list unserved;
     uint32_t servers = fl->servers;
-    bool is_test = fl->route == &f->test_route;
+    bool is_probe = fl->route == &f->probe_route;
     bool is_suspect =
-        fl->is_joined && is_root(fl->route) && (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
-    list_init(&others);
-    flight_end(f, fl);
+        fl->is_coalesced && is_root(fl->route) && (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
+    list_init(&unserved);
+    inflight_end(f, fl);
     while (!list_is_empty(&fl->waiters)) {
         struct forward_waiter *w = CONTAINER_OF(fl->waiters.next, struct forward_waiter, link);
-        size_t taken = !w->is_failover ? len : fl->is_stale ? 0 : forward_failover_take(f, w, packet, len);
-        if (taken > 0) {
+        size_t out_len = !w->is_failover ? len : fl->is_stale ? 0 : forward_failover_result(f, w, packet, len);
+        if (out_len > 0) {
             if (!w->is_failover)
-                adopt(f, fl->route, packet, len);
-            reply(f, w, w->is_failover ? f->copy : packet, taken);
+                adapt_remote(f, fl->route, packet, len);
+            reply(f, w, w->is_failover ? f->copy : packet, out_len);
             continue;
         }
-        w->flight = NULL;
+        w->inflight = NULL;
         list_remove(&w->link);
-        list_push(&others, &w->link);
+        list_push(&unserved, &w->link);
     }
-    go_on(f, &others, now_ms);
-    if (is_test)
-        forward_loop_take(f, servers, packet, len);
+    continue_failovers(f, &unserved, now_ms);
+    if (is_probe)
+        forward_loop_result(f, servers, packet, len);
     else if (is_suspect)
-        forward_loop_look(f, servers, now_ms);
+        forward_loop_probe(f, servers, now_ms);
 }
 
-void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_t now_ms)
+void forward_fail(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms)
 {
     uint8_t packet[DNS_UDP_MIN];
     struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = ede};
-    struct forward_cached how;
+    struct forward_cached cached;
     counter_add(&f->counters.failed, 1);
     forward_cache_failed(f->cache, &fl->query, DNS_SERVFAIL, now_ms);
-    size_t len = forward_cache_get(f->cache, &fl->query, now_ms, f->scratch, sizeof(f->scratch), &how);
+    size_t len = forward_cache_get(f->cache, &fl->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
     fl->is_stale = len > 0;
     if (fl->is_stale) {
         counter_add(&f->counters.stale, 1);
-        forward_land(f, fl, f->scratch, len, now_ms);
+        forward_complete(f, fl, f->scratch, len, now_ms);
         return;
     }
-    forward_land(f, fl, packet, forward_write_status(&fl->query, &status, packet), now_ms);
+    forward_complete(f, fl, packet, forward_write_status(&fl->query, &status, packet), now_ms);
 }
 
 /* ── client queries ── */
 
-static bool wants_cookie(const struct forward_question *ask, const struct question *q)
+static bool wants_cookie(const struct forward_request *req, const struct parsed_query *q)
 {
-    return (q->extras & QUESTION_COOKIE) != 0 && ask->address.cookies != NULL;
+    return (q->extras & QUERY_COOKIE) != 0 && req->address.cookies != NULL;
 }
 
 /* Returns the maximum response size in bytes, excluding the cookie option. */
-static size_t answer_limit(const struct forward_question *ask, const struct question *q)
+static size_t response_limit(const struct forward_request *req, const struct parsed_query *q)
 {
-    if (ask->is_tcp)
+    if (req->is_tcp)
         return DNS_TCP_MAX;
-    return question_udp_limit(q) - (wants_cookie(ask, q) ? COOKIE_OPTION_LEN : 0);
+    return query_udp_limit(q) - (wants_cookie(req, q) ? COOKIE_OPTION_LEN : 0);
 }
 
-static size_t answer_now(const struct forward_question *ask, const struct forward_query *q, uint16_t rcode, int ede)
+static size_t respond_error(const struct forward_request *req, const struct forward_query *q, uint16_t rcode, int ede)
 {
-    struct forward_status status = {.id = wire_get16(ask->packet), .rcode = rcode, .ede = ede};
-    return forward_write_status(q, &status, ask->packet);
+    struct forward_status status = {.id = wire_get16(req->packet), .rcode = rcode, .ede = ede};
+    return forward_write_status(q, &status, req->packet);
 }
 
-static struct forward_flight *flight_start(struct forward *f, const struct forward_query *query,
-                                           const struct forward_route *route, uint16_t share, uint64_t now_ms)
+static struct forward_inflight *inflight_start(struct forward *f, const struct forward_query *query,
+                                               const struct forward_route *route, uint16_t bucket, uint64_t now_ms)
 {
     uint32_t timeout_ms = route->is_cluster && f->o.timeout_ms > CLUSTER_MS ? CLUSTER_MS : f->o.timeout_ms;
-    if (f->n_busy > f->n_waiters / 2 && timeout_ms > CROWDED_MS)
-        timeout_ms = CROWDED_MS;
+    if (f->n_busy > f->n_waiters / 2 && timeout_ms > OVERLOAD_MS)
+        timeout_ms = OVERLOAD_MS;
     bool has_stale = forward_cache_has_stale(f->cache, query, now_ms) && timeout_ms > STALE_WAIT_MS;
-    struct forward_flight *fl = flight_new(f);
+    struct forward_inflight *fl = inflight_new(f);
     fl->query = *query;
-    fl->share = share;
-    fl->is_over = fl->is_prefetch = fl->is_stale = fl->is_joined = false;
-    fl->end_ms = now_ms + (has_stale ? STALE_WAIT_MS : timeout_ms) - EARLY_MS;
+    fl->bucket = bucket;
+    fl->is_done = fl->is_prefetch = fl->is_stale = fl->is_coalesced = false;
+    fl->deadline_ms = now_ms + (has_stale ? STALE_WAIT_MS : timeout_ms) - EARLY_MS;
     list_init(&fl->waiters);
     wheel_entry_init(&fl->timer);
-    map_insert(&f->flights, &fl->node, flight_hash(f, query));
-    flight_begin(f, fl, route, now_ms);
+    map_insert(&f->inflight, &fl->node, inflight_hash(f, query));
+    inflight_begin(f, fl, route, now_ms);
     return fl;
 }
 
-struct forward_flight *forward_flight_get(struct forward *f, const struct forward_query *query,
-                                          const struct forward_route *route, uint16_t share, uint64_t now_ms)
+struct forward_inflight *forward_inflight_get(struct forward *f, const struct forward_query *query,
+                                              const struct forward_route *route, uint16_t bucket, uint64_t now_ms)
 {
-    struct forward_flight *fl = flight_find(f, query);
+    struct forward_inflight *fl = inflight_find(f, query);
     if (fl == NULL)
-        return flight_start(f, query, route, share, now_ms);
-    counter_add(&f->counters.merged, 1);
-    fl->is_joined = true;
+        return inflight_start(f, query, route, bucket, now_ms);
+    counter_add(&f->counters.coalesced, 1);
+    fl->is_coalesced = true;
     return fl;
 }
 
 /* Allocates a waiter for a client query. Returns NULL if no slot is free or the client has reached its quota. */
-static struct forward_waiter *wait_for(struct forward *f, const struct forward_question *ask, const struct question *q,
-                                       const struct forward_query *query)
+static struct forward_waiter *add_waiter(struct forward *f, const struct forward_request *req,
+                                         const struct parsed_query *q, const struct forward_query *query)
 {
-    struct forward_waiter *w = waiter_new(f, (uint16_t)(ask->client % FORWARD_SHARES));
+    struct forward_waiter *w = waiter_new(f, (uint16_t)(req->client % FORWARD_BUCKETS));
     if (w == NULL) {
-        counter_add(&f->counters.crowded, 1);
+        counter_add(&f->counters.overload_rejected, 1);
         return NULL;
     }
-    w->id = wire_get16(ask->packet);
-    w->flags = (uint16_t)((q->flags & DNS_RD) | (ask->has_no_ra ? 0 : DNS_RA));
-    w->spelling = forward_spelling_read(query, ask->packet);
-    w->limit = (uint16_t)answer_limit(ask, q);
+    w->id = wire_get16(req->packet);
+    w->flags = (uint16_t)((q->flags & DNS_RD) | (req->has_no_ra ? 0 : DNS_RA));
+    w->name_case = forward_case_save(query, req->packet);
+    w->limit = (uint16_t)response_limit(req, q);
     w->is_failover = false;
-    w->has_cookie = wants_cookie(ask, q);
+    w->has_cookie = wants_cookie(req, q);
     if (w->has_cookie)
-        cookie_write_option(&ask->address, q->cookie, w->cookie);
+        cookie_write_option(&req->address, q->cookie, w->cookie);
     return w;
 }
 
-static size_t join(struct forward *f, const struct forward_question *ask, const struct question *q,
-                   const struct forward_query *query, const struct forward_route *route, uint64_t now_ms,
-                   uint32_t *waiter)
+static size_t join_inflight(struct forward *f, const struct forward_request *req, const struct parsed_query *q,
+                            const struct forward_query *query, const struct forward_route *route, uint64_t now_ms,
+                            uint32_t *waiter)
 {
-    struct forward_waiter *w = wait_for(f, ask, q, query);
+    struct forward_waiter *w = add_waiter(f, req, q, query);
     if (w == NULL)
-        return answer_now(ask, query, DNS_SERVFAIL, -1);
-    w->flight = forward_flight_get(f, query, route, w->share, now_ms);
-    list_push(&w->flight->waiters, &w->link);
+        return respond_error(req, query, DNS_SERVFAIL, -1);
+    w->inflight = forward_inflight_get(f, query, route, w->bucket, now_ms);
+    list_push(&w->inflight->waiters, &w->link);
     *waiter = (uint32_t)(w - f->waiters);
     return 0;
 }
@@ -325,90 +325,90 @@ static size_t join(struct forward *f, const struct forward_question *ask, const 
 void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
                       uint64_t now_ms)
 {
-    if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || flight_find(f, query) != NULL)
+    if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || inflight_find(f, query) != NULL)
         return;
     counter_add(&f->counters.prefetched, 1);
-    flight_start(f, query, route, FORWARD_SHARES, now_ms)->is_prefetch = true;
+    inflight_start(f, query, route, FORWARD_BUCKETS, now_ms)->is_prefetch = true;
     f->n_prefetches++;
 }
 
 /* Responds from the cache. Returns the response length, or 0 on a cache miss. */
-static size_t answer_cached(struct forward *f, const struct forward_question *ask, const struct question *q,
-                            const struct forward_query *query, uint64_t now_ms)
+static size_t respond_cached(struct forward *f, const struct forward_request *req, const struct parsed_query *q,
+                             const struct forward_query *query, uint64_t now_ms)
 {
-    struct forward_cached how;
-    uint16_t id = wire_get16(ask->packet);
-    size_t limit = answer_limit(ask, q);
-    limit = limit < ask->cap ? limit : ask->cap;
-    size_t len = forward_cache_get(f->cache, query, now_ms, ask->packet, limit, &how);
-    if (len == 0 && how.failed != 0) {
-        counter_add(&f->counters.remembered, 1);
-        return answer_now(ask, query, how.failed, EDE_CACHED_ERROR);
+    struct forward_cached cached;
+    uint16_t id = wire_get16(req->packet);
+    size_t limit = response_limit(req, q);
+    limit = limit < req->cap ? limit : req->cap;
+    size_t len = forward_cache_get(f->cache, query, now_ms, req->packet, limit, &cached);
+    if (len == 0 && cached.failed_rcode != 0) {
+        counter_add(&f->counters.servfail_cache_hits, 1);
+        return respond_error(req, query, cached.failed_rcode, EDE_CACHED_ERROR);
     }
     if (len == 0)
         return 0;
-    counter_add(how.is_stale ? &f->counters.stale : &f->counters.cached, 1);
-    if (how.is_ending)
+    counter_add(cached.is_stale ? &f->counters.stale : &f->counters.cached, 1);
+    if (cached.needs_prefetch)
         forward_prefetch(f, query, forward_route_find(&f->o.table, q->exact, q->name_len), now_ms);
     if (len > limit) {
         struct forward_status status = {.id = id, .flags = FORWARD_TRUNCATED, .ede = -1};
-        return forward_write_status(query, &status, ask->packet);
+        return forward_write_status(query, &status, req->packet);
     }
-    wire_put16(ask->packet, id);
+    wire_put16(req->packet, id);
     return len;
 }
 
-static size_t answer_or_join(struct forward *f, const struct forward_question *ask, const struct question *q,
-                             const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
+static size_t respond_or_join(struct forward *f, const struct forward_request *req, const struct parsed_query *q,
+                              const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
 {
     size_t at;
-    if (forward_loop_is_test(f, q))
-        return forward_loop_answer(f, query, wire_get16(ask->packet), ask->packet);
-    size_t len = answer_cached(f, ask, q, query, now_ms);
+    if (forward_loop_is_probe(f, q))
+        return forward_loop_respond(f, query, wire_get16(req->packet), req->packet);
+    size_t len = respond_cached(f, req, q, query, now_ms);
     if (len > 0)
         return len;
     const struct forward_route *route = forward_route_find(&f->o.table, q->exact, q->name_len);
-    const struct forward_kept *kept = is_root(route) ? forward_kept_find(q->exact, q->name_len, &at) : NULL;
-    if (kept != NULL) {
-        counter_add(&f->counters.kept, 1);
-        return forward_write_kept(query, wire_get16(ask->packet), kept, at, ask->packet);
+    const struct forward_local_zone *zone = is_root(route) ? forward_local_find(q->exact, q->name_len, &at) : NULL;
+    if (zone != NULL) {
+        counter_add(&f->counters.answered_locally, 1);
+        return forward_write_local(query, wire_get16(req->packet), zone, at, req->packet);
     }
     uint32_t servers = forward_servers_of(f, query, route);
     if (is_root(route))
-        forward_loop_look(f, route->servers & forward_loops(f), now_ms);
+        forward_loop_probe(f, route->servers & forward_loops(f), now_ms);
     if (servers == 0) {
         counter_add(&f->counters.refused, 1);
-        return answer_now(ask, query, DNS_REFUSED, EDE_NOT_AUTHORITATIVE);
+        return respond_error(req, query, DNS_REFUSED, EDE_NOT_AUTHORITATIVE);
     }
-    return join(f, ask, q, query, route, now_ms, waiter);
+    return join_inflight(f, req, q, query, route, now_ms, waiter);
 }
 
 /* Starts a cross-cluster failover, which queries the name in the subdomain of each remote cluster. */
-static size_t ask_clusters(struct forward *f, const struct forward_question *ask, const struct question *q,
-                           const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
+static size_t start_failover(struct forward *f, const struct forward_request *req, const struct parsed_query *q,
+                             const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
 {
-    struct forward_waiter *w = wait_for(f, ask, q, query);
+    struct forward_waiter *w = add_waiter(f, req, q, query);
     if (w == NULL)
-        return answer_now(ask, query, DNS_SERVFAIL, -1); /* Temporary overload; the client will retry. */
+        return respond_error(req, query, DNS_SERVFAIL, -1); /* Temporary overload; the client will retry. */
     struct forward_failover *o = &f->failovers[w - f->waiters];
     counter_add(&f->counters.failovers, 1);
     *o = (struct forward_failover){.query = *query};
-    memcpy(&o->where, ask->elsewhere, sizeof(o->where));
+    memcpy(&o->targets, req->failover, sizeof(o->targets));
     w->is_failover = true;
-    size_t room = ask->cap - (w->has_cookie ? COOKIE_OPTION_LEN : 0);
-    w->limit = w->limit < room ? w->limit : (uint16_t)room;
+    size_t space = req->cap - (w->has_cookie ? COOKIE_OPTION_LEN : 0);
+    w->limit = w->limit < space ? w->limit : (uint16_t)space;
     *waiter = (uint32_t)(w - f->waiters);
     size_t len = forward_failover_next(f, w, now_ms);
     if (len == 0)
         return 0;
-    const uint8_t *answer = fit(f, query, w, f->copy, &len);
-    memcpy(ask->packet, answer, len);
+    const uint8_t *response = adapt_to_waiter(f, query, w, f->copy, &len);
+    memcpy(req->packet, response, len);
     waiter_free(f, w);
     return len;
 }
 
 /* If the name belongs to a remote cluster, clears RD in `query` and returns the route. Otherwise returns NULL. */
-static const struct forward_route *find_cluster(const struct forward *f, const struct question *q,
+static const struct forward_route *find_cluster(const struct forward *f, const struct parsed_query *q,
                                                 struct forward_query *query)
 {
     const struct forward_route *route = f->has_clusters ? forward_route_find(&f->o.table, q->exact, q->name_len) : NULL;
@@ -418,40 +418,40 @@ static const struct forward_route *find_cluster(const struct forward *f, const s
     return route;
 }
 
-size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter)
+size_t forward_submit(struct forward *f, const struct forward_request *req, uint64_t now_ms, uint32_t *waiter)
 {
-    struct question q;
+    struct parsed_query q;
     struct forward_query query;
     uint8_t cookie[COOKIE_OPTION_LEN], name[DNS_NAME_MAX]; /* `name` saves the client's letter case. */
-    question_read(&q, ask->packet, ask->len, ask->cap);
+    query_parse(&q, req->packet, req->len, req->cap);
     must(q.end != 0 && !q.is_malformed);
-    counter_add(&f->counters.questions, 1);
-    forward_query_make(&query, &q, ask->packet, ask->is_tcp);
-    if (ask->elsewhere != NULL)
-        return ask_clusters(f, ask, &q, &query, now_ms, waiter);
-    memcpy(name, ask->packet + DNS_HEADER_LEN, q.name_len);
+    counter_add(&f->counters.queries, 1);
+    forward_query_make(&query, &q, req->packet, req->is_tcp);
+    if (req->failover != NULL)
+        return start_failover(f, req, &q, &query, now_ms, waiter);
+    memcpy(name, req->packet + DNS_HEADER_LEN, q.name_len);
     const struct forward_route *cluster = find_cluster(f, &q, &query);
-    size_t len = answer_or_join(f, ask, &q, &query, now_ms, waiter);
+    size_t len = respond_or_join(f, req, &q, &query, now_ms, waiter);
     if (len == 0)
         return 0;
     if (cluster != NULL) {
-        set_flags(ask->packet, (uint16_t)((q.flags & DNS_RD) | (ask->has_no_ra ? 0 : DNS_RA)));
-        adopt(f, cluster, ask->packet, len);
+        set_flags(req->packet, (uint16_t)((q.flags & DNS_RD) | (req->has_no_ra ? 0 : DNS_RA)));
+        adapt_remote(f, cluster, req->packet, len);
     }
-    memcpy(ask->packet + DNS_HEADER_LEN, name, q.name_len);
-    if (!wants_cookie(ask, &q))
+    memcpy(req->packet + DNS_HEADER_LEN, name, q.name_len);
+    if (!wants_cookie(req, &q))
         return len;
-    cookie_write_option(&ask->address, q.cookie, cookie);
-    return forward_add_option(ask->packet, len, ask->cap, cookie, sizeof(cookie));
+    cookie_write_option(&req->address, q.cookie, cookie);
+    return forward_add_option(req->packet, len, req->cap, cookie, sizeof(cookie));
 }
 
 /* ── timers ── */
 
-void forward_turn(struct forward *f, uint64_t now_ms)
+void forward_tick(struct forward *f, uint64_t now_ms)
 {
     struct wheel_entry *e;
-    for (int n = 0; n < TURN && (e = wheel_pop(&f->wheel, now_ms)) != NULL; n++)
-        forward_try_due(f, CONTAINER_OF(e, struct forward_flight, timer), now_ms);
+    for (int n = 0; n < TIMERS_PER_TICK && (e = wheel_pop(&f->wheel, now_ms)) != NULL; n++)
+        forward_attempt_timeout(f, CONTAINER_OF(e, struct forward_inflight, timer), now_ms);
 }
 
 uint64_t forward_next_ms(const struct forward *f)
@@ -461,19 +461,19 @@ uint64_t forward_next_ms(const struct forward *f)
 
 /* ── lifecycle ── */
 
-static void peers_reset(struct forward *f)
+static void upstreams_reset(struct forward *f)
 {
     atomic_store_explicit(&f->loops, 0, memory_order_relaxed);
-    atomic_store_explicit(&f->helpful, 0, memory_order_relaxed);
+    atomic_store_explicit(&f->usable, 0, memory_order_relaxed);
     for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
-        struct forward_peer *p = &f->peers[i];
+        struct forward_upstream *p = &f->upstreams[i];
         atomic_store_explicit(&p->rtt_us, 0, memory_order_relaxed);
-        atomic_store_explicit(&p->silent, 0, memory_order_relaxed);
+        atomic_store_explicit(&p->timeouts, 0, memory_order_relaxed);
         atomic_store_explicit(&p->errors, 0, memory_order_relaxed);
-        p->deviation_us = p->silent_tcp = 0;
-        p->asked_ms = p->sent_ms = p->known_ms = p->lost_ms = p->tested_ms = 0;
-        for (size_t k = 0; k < FORWARD_PATHS; k++)
-            p->paths[k] = FORWARD_NO_PATH;
+        p->deviation_us = p->tcp_timeouts = 0;
+        p->tried_ms = p->sent_ms = p->observed_ms = p->unreachable_ms = p->probed_ms = 0;
+        for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
+            p->sockets[k] = FORWARD_NO_SOCKET;
     }
 }
 
@@ -482,26 +482,26 @@ bool forward_is_idle(const struct forward *f)
     return f->n_busy == 0;
 }
 
-int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms, struct forward **out)
+int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms, struct forward **out)
 {
     struct forward *f = calloc(1, sizeof(*f));
     if (f == NULL)
         return ERR_NOMEM;
-    f->hooks = *hooks;
-    f->key = hooks->draw(hooks->arg);
+    f->callbacks = *callbacks;
+    f->key = callbacks->random(callbacks->arg);
     f->n_waiters = outstanding;
     f->waiters = calloc(outstanding, sizeof(*f->waiters));
     f->failovers = calloc(outstanding, sizeof(*f->failovers));
-    f->all_flights = calloc(outstanding + FORWARD_PREFETCHES, sizeof(*f->all_flights));
+    f->pool = calloc(outstanding + FORWARD_PREFETCHES, sizeof(*f->pool));
     f->cache = forward_cache_new(f->key);
-    if (f->waiters == NULL || f->failovers == NULL || f->cache == NULL || f->all_flights == NULL ||
-        map_init(&f->flights) != 0 || map_init(&f->tries) != 0) {
+    if (f->waiters == NULL || f->failovers == NULL || f->cache == NULL || f->pool == NULL ||
+        map_init(&f->inflight) != 0 || map_init(&f->attempts) != 0) {
         forward_free(f);
         return ERR_NOMEM;
     }
     list_init(&f->free_waiters);
     wheel_init(&f->wheel, now_ms);
-    peers_reset(f);
+    upstreams_reset(f);
     *out = f;
     return 0;
 }
@@ -511,37 +511,38 @@ void forward_free(struct forward *f)
     if (f == NULL)
         return;
     forward_cache_free(f->cache);
-    map_fini(&f->flights);
-    map_fini(&f->tries);
+    map_fini(&f->inflight);
+    map_fini(&f->attempts);
     free(f->waiters);
     free(f->failovers);
-    free(f->all_flights);
+    free(f->pool);
     free(f);
 }
 
-static void ask_anew(struct forward *f, struct forward_flight *fl, uint64_t now_ms)
+static void inflight_restart(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
 {
     const struct forward_query *q = &fl->query;
-    flight_begin(f, fl, forward_route_find(&f->o.table, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)), now_ms);
+    inflight_begin(f, fl, forward_route_find(&f->o.table, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)),
+                   now_ms);
 }
 
 void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms)
 {
     if (memcmp(&f->o, o, sizeof(*o)) == 0)
         return;
-    for (struct map_node *n = map_each(&f->flights, NULL); n != NULL; n = map_each(&f->flights, n))
-        forward_try_close_all(f, CONTAINER_OF(n, struct forward_flight, node));
-    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++)
-        if (f->paths[path].is_open)
-            forward_path_retire(f, path);
+    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
+        forward_attempts_close(f, CONTAINER_OF(n, struct forward_inflight, node));
+    for (uint32_t sock = 0; sock < FORWARD_SOCKETS_MAX; sock++)
+        if (f->sockets[sock].is_open)
+            forward_socket_retire(f, sock);
     memcpy(&f->o, o, sizeof(*o));
     f->has_clusters = false;
     for (size_t i = 0; i < o->table.n_routes; i++)
         f->has_clusters |= o->table.routes[i].is_cluster;
     for (uint32_t i = 0; i < f->n_used; i++) /* The route numbers of the clusters may have changed. */
-        f->failovers[i].is_void = true;
-    peers_reset(f);
+        f->failovers[i].is_outdated = true;
+    upstreams_reset(f);
     forward_cache_reset(f->cache, o->cache_bytes, o->stale_ms);
-    for (struct map_node *n = map_each(&f->flights, NULL); n != NULL; n = map_each(&f->flights, n))
-        ask_anew(f, CONTAINER_OF(n, struct forward_flight, node), now_ms);
+    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
+        inflight_restart(f, CONTAINER_OF(n, struct forward_inflight, node), now_ms);
 }

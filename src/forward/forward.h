@@ -19,8 +19,8 @@
 #include "dns/cookie.h"
 #include "dns/upstream.h"
 
-#define FORWARD_TRIES_MAX 8
-#define FORWARD_PATHS_MAX 512
+#define FORWARD_TRIES_MAX   8
+#define FORWARD_SOCKETS_MAX 512
 
 struct forward_options {
     struct forward_table table;
@@ -30,36 +30,38 @@ struct forward_options {
     size_t cache_bytes; /* Size of the response cache; 0 disables it. */
     uint64_t stale_ms;  /* How long after expiry a cached response may be served if the upstreams fail. */
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
-    uint64_t mark;
+    uint64_t loop_token;
 };
 
-struct forward_hooks {
+struct forward_callbacks {
     void *arg;
     /* Opens socket number `sock`, connected to the upstream from a random port. Returns false on failure. */
-    bool (*open)(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp);
-    void (*close)(void *arg, uint32_t path);
+    bool (*open)(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp);
+    void (*close)(void *arg, uint32_t sock);
     /* Sends a query. The transport reports a failure later, by calling forward_socket_failed. */
-    void (*send)(void *arg, uint32_t path, const uint8_t *query, size_t len);
+    void (*send)(void *arg, uint32_t sock, const uint8_t *query, size_t len);
     /* Delivers the response for a waiter, and may modify `packet`. Never called from within forward_submit. */
     void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
     /* Turns a query without RD into its response from local data, in place in a buffer of `cap` bytes. Returns the
      * length, or 0 if no response is available. Used only for cross-cluster failover. */
-    size_t (*answer)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
+    size_t (*answer_locally)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
     /* Returns cryptographically secure random bits, for query IDs and socket selection. */
-    uint64_t (*draw)(void *arg);
+    uint64_t (*random)(void *arg);
 };
 
 /* The table in metrics.c documents the members. */
 struct forward_counters {
-    _Atomic uint64_t questions, kept, cached, stale, merged, refused, crowded, remembered, answered, prefetched, failed;
-    _Atomic uint64_t sent, unanswered, unreachable, strays, suspected, failovers, rescued;
+    _Atomic uint64_t queries, answered_locally, cached, stale, coalesced, refused, overload_rejected,
+        servfail_cache_hits, answered, prefetched, failed;
+    _Atomic uint64_t sent, timeouts, unreachable, unmatched_responses, spoofing_suspected, failovers,
+        failover_succeeded;
 };
 
 /* Health of an upstream, as observed from forwarded queries. */
 struct forward_health {
-    uint32_t rtt_us; /* Smoothed round-trip time, or 0 if the upstream has never responded. */
-    uint32_t silent; /* Consecutive timeouts since the last response. */
-    uint32_t errors; /* Consecutive error responses; `rcode` is that of the latest. */
+    uint32_t rtt_us;   /* Smoothed round-trip time, or 0 if the upstream has never responded. */
+    uint32_t timeouts; /* Consecutive timeouts since the last response. */
+    uint32_t errors;   /* Consecutive error responses; `rcode` is that of the latest. */
     uint32_t rcode;
     bool is_loop; /* The upstream forwards queries back to this server and is not used. */
 };
@@ -68,36 +70,36 @@ struct forward;
 
 /* Creates a forwarder for up to `outstanding` waiting queries. One client may hold only as many of these slots as
  * remain free. Copies `callbacks`. Returns 0 or ERR_NOMEM. */
-int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms,
+int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms,
                 struct forward **out) MUST_CHECK;
 void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
 /* Applies new options. If they differ, flushes the cache and restarts the in-flight queries. There are no routes before
  * the first call. */
 void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms);
 
-struct forward_question {
+struct forward_request {
     uint8_t *packet; /* A query that answer_batch has validated. An immediate response overwrites it. */
     size_t len, cap; /* `cap` must be at least DNS_UDP_MAX. */
     uint64_t client; /* Keyed hash of the client's address. */
     bool is_tcp;
     struct cookie_client address; /* Used to compute the response cookie, if the query has a cookie. */
     bool has_no_ra;               /* Clear RA, because this client's out-of-zone queries are not forwarded. */
-    /* The clusters to query in order (a struct elsewhere, possibly unaligned), or NULL for normal forwarding. If no
+    /* The clusters to query in order (a struct failover_list, possibly unaligned), or NULL for normal forwarding. If no
      * cluster has an instance, the client receives the local response. */
-    const void *elsewhere;
+    const void *failover;
 };
 
 /* Handles a client query. Returns the length of an immediate response. Otherwise returns 0 and sets `*waiter` to the
  * index, below `outstanding`, with which the `reply` callback will deliver the response. */
-size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter);
+size_t forward_submit(struct forward *f, const struct forward_request *req, uint64_t now_ms, uint32_t *waiter);
 /* Cancels a waiter, which then receives no response. */
-void forward_forget(struct forward *f, uint32_t waiter);
+void forward_cancel(struct forward *f, uint32_t waiter);
 /* Handles an untrusted packet received on an upstream socket. May modify `packet`. */
-void forward_receive(struct forward *f, uint32_t path, uint8_t *packet, size_t len, uint64_t now_ms);
+void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms);
 /* Reports that the socket's upstream is unreachable or has closed the connection. */
-void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms);
+void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms);
 /* forward_tick handles due retries and timeouts. forward_next_ms returns the next deadline, or UINT64_MAX if none. */
-void forward_turn(struct forward *f, uint64_t now_ms);
+void forward_tick(struct forward *f, uint64_t now_ms);
 uint64_t forward_next_ms(const struct forward *f);
 bool forward_is_idle(const struct forward *f); /* True if no client is waiting for a response. */
 

@@ -11,7 +11,7 @@
 #include "dns/wire.h"
 #include "forward/private.h"
 
-#define TEST_MS 30000 /* Minimum interval between loop probes to one upstream. */
+#define PROBE_MS 30000 /* Minimum interval between loop probes to one upstream. */
 
 /* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits. The top-level domain is unassigned; one from
  * RFC 6761 would not work, because resolvers answer those locally. */
@@ -30,14 +30,14 @@ static void write_name(const struct forward *f, uint64_t nonce, uint8_t out[NAME
 {
     struct wire_writer w = wire_writer(out, NAME_LEN);
     write_label(&w, nonce);
-    write_label(&w, f->o.mark);
+    write_label(&w, f->o.loop_token);
     wire_write(&w, suffix, sizeof(suffix));
 }
 
-bool forward_loop_is_test(const struct forward *f, const struct question *q)
+bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q)
 {
     uint8_t name[NAME_LEN];
-    if (q->name_len != NAME_LEN || f->o.mark == 0)
+    if (q->name_len != NAME_LEN || f->o.loop_token == 0)
         return false;
     write_name(f, 0, name);
     return memcmp(q->exact + LABEL_LEN, name + LABEL_LEN, NAME_LEN - LABEL_LEN) == 0;
@@ -47,10 +47,10 @@ bool forward_loop_is_test(const struct forward *f, const struct question *q)
 static void write_proof(const struct forward *f, struct wire_writer *w)
 {
     wire_write(w, "rollcall", 8);
-    wire_write(w, &f->o.mark, sizeof(f->o.mark));
+    wire_write(w, &f->o.loop_token, sizeof(f->o.loop_token));
 }
 
-size_t forward_loop_answer(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out)
+size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out)
 {
     const struct forward_status status = {.id = id, .ede = -1};
     struct forward_query q = *query;
@@ -66,25 +66,25 @@ size_t forward_loop_answer(const struct forward *f, const struct forward_query *
     return (size_t)(w.at - out);
 }
 
-void forward_loop_look(struct forward *f, uint32_t servers, uint64_t now_ms)
+void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms)
 {
     struct forward_query q = {.end = DNS_HEADER_LEN + NAME_LEN + 4, .len = DNS_HEADER_LEN + NAME_LEN + 4};
-    for (; servers != 0 && f->o.mark != 0; servers &= servers - 1) {
-        struct forward_peer *p = &f->peers[__builtin_ctz(servers)];
-        if (p->tested_ms != 0 && now_ms - p->tested_ms < TEST_MS)
+    for (; servers != 0 && f->o.loop_token != 0; servers &= servers - 1) {
+        struct forward_upstream *p = &f->upstreams[__builtin_ctz(servers)];
+        if (p->probed_ms != 0 && now_ms - p->probed_ms < PROBE_MS)
             continue;
-        p->tested_ms = now_ms;
+        p->probed_ms = now_ms;
         wire_put16(q.bytes + 2, DNS_RD);
         wire_put16(q.bytes + 4, 1);
-        write_name(f, f->hooks.draw(f->hooks.arg), q.bytes + DNS_HEADER_LEN);
+        write_name(f, f->callbacks.random(f->callbacks.arg), q.bytes + DNS_HEADER_LEN);
         wire_put16(q.bytes + q.end - 4, DNS_AAAA);
         wire_put16(q.bytes + q.end - 2, DNS_IN);
-        f->test_route = (struct forward_route){.domain.len = 1, .servers = servers & -servers};
-        forward_prefetch(f, &q, &f->test_route, now_ms);
+        f->probe_route = (struct forward_route){.domain.len = 1, .servers = servers & -servers};
+        forward_prefetch(f, &q, &f->probe_route, now_ms);
     }
 }
 
-void forward_loop_take(struct forward *f, uint32_t server, const uint8_t *packet, size_t len)
+void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len)
 {
     uint8_t proof[16];
     struct wire_writer w = wire_writer(proof, sizeof(proof));
@@ -94,17 +94,17 @@ void forward_loop_take(struct forward *f, uint32_t server, const uint8_t *packet
     atomic_store_explicit(&f->loops, is_loop ? loops | server : loops & ~server, memory_order_relaxed);
 }
 
-static bool is_name_of_test(const struct forward_query *q)
+static bool is_probe_name(const struct forward_query *q)
 {
     return forward_query_name_len(q) == NAME_LEN &&
            memcmp(q->bytes + DNS_HEADER_LEN + 2 * LABEL_LEN, suffix, sizeof(suffix)) == 0;
 }
 
-void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8_t server)
+void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server)
 {
-    uint32_t helpful = forward_helpful(f), bit = UINT32_C(1) << server;
-    if ((helpful & bit) == 0 && !is_name_of_test(q))
-        atomic_store_explicit(&f->helpful, helpful | bit, memory_order_relaxed);
+    uint32_t usable = forward_usable(f), bit = UINT32_C(1) << server;
+    if ((usable & bit) == 0 && !is_probe_name(q))
+        atomic_store_explicit(&f->usable, usable | bit, memory_order_relaxed);
 }
 
 /* Probes, including those of other servers, are forwarded even to looping upstreams. Otherwise two servers that have
@@ -112,9 +112,9 @@ void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8
  * so it serves as a last resort if it has ever returned a usable response. */
 uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r)
 {
-    if (r == NULL || r->domain.len > 1 || is_name_of_test(q))
+    if (r == NULL || r->domain.len > 1 || is_probe_name(q))
         return r != NULL ? r->servers : 0;
     uint32_t others = r->servers & ~forward_loops(f);
-    bool has_others = others != 0 && !forward_servers_are_silent(f, others, q->is_tcp);
-    return has_others ? others : others | (r->servers & forward_helpful(f));
+    bool has_others = others != 0 && !forward_servers_are_down(f, others, q->is_tcp);
+    return has_others ? others : others | (r->servers & forward_usable(f));
 }

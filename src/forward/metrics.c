@@ -10,7 +10,7 @@ static void emit_upstreams(const void *values, struct metric_sink *sink)
     for (size_t i = 0; i < v->n_upstreams; i++) {
         const struct upstream_values *u = &v->upstreams[i];
         metric_field(sink, LOG_NUM(i), "address=%s,rtt_ms=%.1f,consecutive_timeouts=%" PRIu32 ",state=%s", u->address,
-                     u->health.rtt_us / 1e3, u->health.silent, u->state);
+                     u->health.rtt_us / 1e3, u->health.timeouts, u->state);
     }
 }
 
@@ -25,38 +25,38 @@ static void emit_timeouts(const void *values, struct metric_sink *sink)
 {
     const struct forward_values *v = values;
     for (const struct upstream_values *u = v->upstreams; u < v->upstreams + v->n_upstreams; u++)
-        metric_sample(sink, u->health.silent, "upstream", u->address, NULL);
+        metric_sample(sink, u->health.timeouts, "upstream", u->address, NULL);
 }
 
 #define AT(member) METRIC_MEMBER(struct forward_values, member)
 static const struct metric rows[] = {
     {NULL, "rollcall_forward_events_total", "Forwarding activity by event.", METRIC_FAMILY},
     {"forward_queries", "event=forward_queries", "Queries for out-of-zone names or for other clusters.",
-     AT(sum.questions)},
+     AT(sum.queries)},
     {"answered_locally", "event=answered_locally", "Queries answered locally: localhost and private reverse zones.",
-     AT(sum.kept)},
+     AT(sum.answered_locally)},
     {"cached", "event=cached", "Queries answered from the cache.", AT(sum.cached)},
     {"stale", "event=stale", "Queries answered from expired cache entries because no upstream responded.",
      AT(sum.stale)},
-    {"coalesced", "event=coalesced", "Queries coalesced with an identical in-flight query.", AT(sum.merged)},
+    {"coalesced", "event=coalesced", "Queries coalesced with an identical in-flight query.", AT(sum.coalesced)},
     {"refused", "event=refused", "Queries refused because their domain has no upstream.", AT(sum.refused)},
     {"overload_rejected", "event=overload_rejected", "Queries rejected because too many were in flight.",
-     AT(sum.crowded)},
+     AT(sum.overload_rejected)},
     {"servfail_cache_hits", "event=servfail_cache_hits", "Queries answered from the SERVFAIL cache.",
-     AT(sum.remembered)},
+     AT(sum.servfail_cache_hits)},
     {"answered", "event=answered", "Queries answered by an upstream.", AT(sum.answered)},
     {"prefetched", "event=prefetched", "Popular cache entries refreshed before they expired.", AT(sum.prefetched)},
     {"failed", "event=failed", "Queries that no upstream answered in time.", AT(sum.failed)},
     {"sent", "event=sent", "Queries sent to upstreams.", AT(sum.sent)},
-    {"timeouts", "event=timeouts", "Upstream queries that timed out.", AT(sum.unanswered)},
+    {"timeouts", "event=timeouts", "Upstream queries that timed out.", AT(sum.timeouts)},
     {"unreachable", "event=unreachable", "Upstream queries that could not be delivered.", AT(sum.unreachable)},
     {"unmatched_responses", "event=unmatched_responses", "Late or forged responses that matched no query.",
-     AT(sum.strays)},
+     AT(sum.unmatched_responses)},
     {"spoofing_suspected", "event=spoofing_suspected", "Sockets replaced by TCP because of suspected spoofing.",
-     AT(sum.suspected)},
+     AT(sum.spoofing_suspected)},
     {"failovers", "event=failovers", "Queries that failed over to other clusters.", AT(sum.failovers)},
     {"failover_succeeded", "event=failover_succeeded", "Failovers that found an instance in another cluster.",
-     AT(sum.rescued)},
+     AT(sum.failover_succeeded)},
     {"upstream_files", NULL, "Files from which upstreams are read.", AT(files)},
     {"upstream_<n>", NULL, "One line per upstream: address, rtt_ms, consecutive_timeouts and state.",
      .emit = emit_upstreams},

@@ -18,7 +18,7 @@ static int file_parse(const char *text, struct config_upstream *out, struct err 
 }
 
 /* Parses "dns.example.com" or "dns.example.com:5353". Returns false if `text` is not a valid host name. */
-static bool is_host(const char *text, struct config_upstream *out)
+static bool parse_host(const char *text, struct config_upstream *out)
 {
     size_t len = strcspn(text, ":");
     if (len >= sizeof(out->host) ||
@@ -43,7 +43,7 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     if (inet_pton(AF_INET6, text, out->address) == 1)
         return 0;
     out->is_v6 = false;
-    if (is_host(text, out))
+    if (parse_host(text, out))
         return 0;
     struct config_listen at;
     if (config_listen_parse(text, &at, NULL) != 0 || at.is_unix || at.port == 0)
@@ -99,18 +99,18 @@ static int check_name(const char *name, struct err *e)
 }
 
 /* A served domain cannot be forwarded, but a subdomain of it may belong to another cluster. */
-static int classify_domain(const struct draft_section *s, struct config *c, struct err *e)
+static int classify_domain(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
     char text[DNS_NAME_TEXT_MAX];
     for (const struct config_forward *other = forward_config(c)->domains; other < f; other++)
         if (dns_name_is_equal(&f->domain, &other->domain))
-            return draft_error(s, NULL, e, "duplicate [forward] section for this domain");
+            return ini_error(s, NULL, e, "duplicate [forward] section for this domain");
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         struct dns_name served = c->dns.domains[i];
         dns_name_fold_exact(&served);
         if (dns_name_is_equal(&f->domain, &served))
-            return draft_error(
+            return ini_error(
                 s, NULL, e,
                 "cannot forward %.100s, which this server serves; only a subdomain can be forwarded to another cluster",
                 dns_name_text(served.wire, text));
@@ -121,7 +121,7 @@ static int classify_domain(const struct draft_section *s, struct config *c, stru
     return 0;
 }
 
-static int init(const struct draft_section *s, struct config *c, struct err *e)
+static int init(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
     if (s->name == NULL) {
@@ -130,22 +130,22 @@ static int init(const struct draft_section *s, struct config *c, struct err *e)
         return 0;
     }
     if (strpbrk(s->name, "*/\"' ") != NULL)
-        return draft_error(s, NULL, e,
-                           "expected a domain, such as [forward corp.example], which includes its subdomains; for "
-                           "reverse lookups, use a zone such as 168.192.in-addr.arpa");
+        return ini_error(s, NULL, e,
+                         "expected a domain, such as [forward corp.example], which includes its subdomains; for "
+                         "reverse lookups, use a zone such as 168.192.in-addr.arpa");
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
-        if (draft_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "remote_domain") != 0)
-            return draft_error(s, key, e, "applies to all forwarded domains; move it to [forward]");
+        if (ini_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "remote_domain") != 0)
+            return ini_error(s, key, e, "applies to all forwarded domains; move it to [forward]");
     }
-    if (draft_value(s, "upstreams") == NULL)
-        return draft_error(s, NULL, e, "a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
+    if (ini_value(s, "upstreams") == NULL)
+        return ini_error(s, NULL, e, "a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
     int rc = option_domain_parse(s->name, &f->domain, e);
     return rc == 0 ? classify_domain(s, c, e) : rc;
 }
 
 /* Converts the `failover` domains of section `s` to route numbers. */
-static int resolve_failover(const struct draft_section *s, const struct config_forward *f,
+static int resolve_failover(const struct ini_section *s, const struct config_forward *f,
                             const struct config_clusters *clusters, struct service_policy *out, struct err *e)
 {
     for (size_t i = 0; i < clusters->n; i++) {
@@ -153,29 +153,28 @@ static int resolve_failover(const struct draft_section *s, const struct config_f
         while (k < f->n_domains && !dns_name_is_equal(&f->domains[k].domain, &clusters->domains[i]))
             k++;
         if (k == f->n_domains || k == UINT8_MAX || !f->domains[k].is_cluster)
-            return draft_error(s, "failover", e,
-                               "each failover cluster must be a subdomain of a [dns] domain and have a section, such "
-                               "as [forward dc2.service.local]");
+            return ini_error(s, "failover", e,
+                             "each failover cluster must be a subdomain of a [dns] domain and have a section, such "
+                             "as [forward dc2.service.local]");
         out->failover[i] = (uint8_t)(k + 1);
     }
     return 0;
 }
 
-static int finish(const struct draft_section *s, struct config *c, struct err *e)
+static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
     if (s->name != NULL)
         return 0;
     f->n_domains = config_values(c, s->section)->n - 1;
     if (!f->allow.has_local && f->allow.n == 0)
-        return draft_error(
-            s, "allow", e,
-            "at least one network is required, such as local; to disable forwarding, set upstreams = no");
-    if (f->as.len != 0)
-        return draft_error(s, "remote_domain", e,
-                           "only valid in a per-domain section, such as [forward dc2.service.local]");
-    int rc = resolve_failover(draft_section(s->draft, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
-    for (const struct draft_section *other = s->draft->first; rc == 0 && other != NULL; other = other->next) {
+        return ini_error(s, "allow", e,
+                         "at least one network is required, such as local; to disable forwarding, set upstreams = no");
+    if (f->remote_domain.len != 0)
+        return ini_error(s, "remote_domain", e,
+                         "only valid in a per-domain section, such as [forward dc2.service.local]");
+    int rc = resolve_failover(ini_find_section(s->ini, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
+    for (const struct ini_section *other = s->ini->first; rc == 0 && other != NULL; other = other->next) {
         struct config_service *service = other->values;
         if (other->section == &service_section)
             rc = resolve_failover(other, f, &service->failover, &service->policy, e);
@@ -194,7 +193,7 @@ static const struct option options[] = {
              "for names that only some upstreams can resolve. If an external CNAME points into the served domains, the "
              "upstreams must forward those domains to this server. Upstreams given by address, except link-local ones, "
              "also resolve the host names of instances. If there are none, /etc/resolv.conf is used for that."},
-    {"forward", "remote_domain", &option_domain, AT(as), .value = "",
+    {"forward", "remote_domain", &option_domain, AT(remote_domain), .value = "",
      .help = "Domain that replaces DOMAIN in the queries forwarded by a [forward DOMAIN] section. For example, with "
              "remote_domain = service.local in [forward dc2.service.local], a query for web.dc2.service.local is sent "
              "upstream as web.service.local, and the names in the response are translated back. Rewriting invalidates "

@@ -22,18 +22,18 @@
 #include "forward/forward.h"
 #include "forward/wire.h"
 
-#define FORWARD_PREFETCHES 64   /* Maximum concurrent background queries, for which no client waits. */
-#define FORWARD_SHARES     4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
-#define FORWARD_PATHS      8    /* Active UDP sockets per upstream. */
-#define FORWARD_ANSWERED   32
-#define FORWARD_OPEN       (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
+#define FORWARD_PREFETCHES  64   /* Maximum concurrent background queries, for which no client waits. */
+#define FORWARD_BUCKETS     4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
+#define FORWARD_UDP_SOCKETS 8    /* Active UDP sockets per upstream. */
+#define FORWARD_RECENT_IDS  32
+#define FORWARD_OPEN_MAX    (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
 
 struct forward_waiter {
     struct list link; /* In inflight->waiters or in the free list. */
-    struct forward_flight *flight;
+    struct forward_inflight *inflight;
     uint16_t id, limit;
-    uint16_t share;
-    struct forward_spelling spelling;
+    uint16_t bucket;
+    struct forward_case name_case;
     bool has_cookie;
     bool is_failover; /* Cross-cluster failover: the original query is in forward.failovers. */
     uint16_t flags;   /* Response flags: the client's RD bit, and RA. */
@@ -42,100 +42,100 @@ struct forward_waiter {
 
 /* Failover state of a waiter, which joins one in-flight query for each cluster that it tries. */
 struct forward_failover {
-    struct elsewhere where;
-    uint8_t n_asked;            /* Number of clusters tried, including the current one. */
-    uint8_t unheard;            /* Bit i is set if cluster i has not responded. */
-    bool is_known;              /* The name exists in a remote cluster, possibly without an instance to serve. */
-    bool is_void;               /* A reload has invalidated the cluster list. */
+    struct failover_list targets;
+    uint8_t n_tried;            /* Number of clusters tried, including the current one. */
+    uint8_t unanswered;         /* Bit i is set if cluster i has not responded. */
+    bool name_exists;           /* The name exists in a remote cluster, possibly without an instance to serve. */
+    bool is_outdated;           /* A reload has invalidated the cluster list. */
     struct forward_query query; /* The client's original query. */
 };
 
-struct forward_try {
+struct forward_attempt {
     struct map_node node; /* In forward.attempts, by socket and query ID. */
     struct list link;     /* In the socket's list of attempts. */
-    struct forward_flight *flight;
+    struct forward_inflight *inflight;
     uint64_t sent_ms;
-    uint16_t path, id;
+    uint16_t sock, id;
     uint8_t server;
-    bool is_open;   /* The attempt awaits a response, and `node` and `link` are in use. */
-    bool is_silent; /* The retransmission timeout has passed; a late response is still accepted. */
+    bool is_open;      /* The attempt awaits a response, and `node` and `link` are in use. */
+    bool is_timed_out; /* The retransmission timeout has passed; a late response is still accepted. */
 };
 
-struct forward_flight {
+struct forward_inflight {
     struct map_node node; /* In forward.inflight, by query. */
-    struct forward_flight *next_free;
+    struct forward_inflight *next_free;
     struct wheel_entry timer; /* Fires at the next retry or at the deadline. */
     struct list waiters;
     struct forward_query query;
     uint64_t seed; /* Seed for randomising the letter case of the name, or 0 for lower case. */
-    uint64_t end_ms;
+    uint64_t deadline_ms;
     const struct forward_route *route; /* NULL if a reload has removed the route. */
-    uint16_t share;                    /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
+    uint16_t bucket;                   /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
     uint32_t servers, untried;         /* Bit masks of the eligible upstreams, and of those not tried in this round. */
-    uint8_t n_tries, round;
-    bool is_over;     /* The query has ended, and this entry is free or about to be. */
-    bool is_joined;   /* An identical query arrived while this one was in flight. */
-    bool is_prefetch; /* A background query, which continues without waiters. */
-    bool is_stale;    /* The upstreams failed, and the result is an expired cache entry. */
-    bool is_careful;  /* Spoofing is suspected, so use TCP even for UDP clients. */
-    struct forward_try tries[FORWARD_OPEN];
+    uint8_t n_attempts, round;
+    bool is_done;      /* The query has ended, and this entry is free or about to be. */
+    bool is_coalesced; /* An identical query arrived while this one was in flight. */
+    bool is_prefetch;  /* A background query, which continues without waiters. */
+    bool is_stale;     /* The upstreams failed, and the result is an expired cache entry. */
+    bool force_tcp;    /* Spoofing is suspected, so use TCP even for UDP clients. */
+    struct forward_attempt attempts[FORWARD_OPEN_MAX];
 };
 
-struct forward_path {
-    struct list tries;
+struct forward_socket {
+    struct list attempts;
     uint64_t opened_ms;
     uint32_t sent;
-    uint32_t owed;   /* Late responses that may still arrive for closed attempts. */
-    uint32_t strays; /* Unmatched packets beyond the expected late responses. */
+    uint32_t n_late;      /* Late responses that may still arrive for closed attempts. */
+    uint32_t n_unmatched; /* Unmatched packets beyond the expected late responses. */
     uint32_t n_answered;
-    uint16_t answered[FORWARD_ANSWERED]; /* IDs of the latest responses, to recognise duplicates. */
-    uint16_t share;                      /* Quota bucket that a TCP socket is charged to. */
+    uint16_t recent_ids[FORWARD_RECENT_IDS]; /* IDs of the latest responses, to recognise duplicates. */
+    uint16_t bucket;                         /* Quota bucket that a TCP socket is charged to. */
     uint8_t server;
     bool is_open, is_tcp;
-    bool is_current; /* New queries may be sent on this socket. */
+    bool is_active; /* New queries may be sent on this socket. */
 };
 
-struct forward_peer { /* Health and sockets of one upstream server. */
-    _Atomic uint32_t rtt_us, silent;
+struct forward_upstream { /* Health and sockets of one upstream server. */
+    _Atomic uint32_t rtt_us, timeouts;
     _Atomic uint32_t errors, rcode; /* Consecutive error responses, and the RCODE of the latest. */
     uint32_t deviation_us;
-    uint32_t silent_tcp;           /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
-    uint64_t asked_ms, known_ms;   /* When the upstream was last tried, and when it last responded or timed out. */
-    uint64_t sent_ms;              /* When the last UDP query was sent. */
-    uint64_t lost_ms;              /* When the upstream was last found unreachable. */
-    uint64_t tested_ms;            /* When the last forwarding loop probe was sent. */
-    uint16_t paths[FORWARD_PATHS]; /* Indexes of the active UDP sockets, or FORWARD_NO_SOCKET. */
+    uint32_t tcp_timeouts;          /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
+    uint64_t tried_ms, observed_ms; /* When the upstream was last tried, and when it last responded or timed out. */
+    uint64_t sent_ms;               /* When the last UDP query was sent. */
+    uint64_t unreachable_ms;        /* When the upstream was last found unreachable. */
+    uint64_t probed_ms;             /* When the last forwarding loop probe was sent. */
+    uint16_t sockets[FORWARD_UDP_SOCKETS]; /* Indexes of the active UDP sockets, or FORWARD_NO_SOCKET. */
 };
 
-#define FORWARD_NO_PATH UINT16_MAX
+#define FORWARD_NO_SOCKET UINT16_MAX
 /* TCP needs a socket per query, so the slots below this index are reserved for UDP. */
-#define FORWARD_TCP_FROM (FORWARD_PATHS_MAX / 2)
+#define FORWARD_TCP_FROM (FORWARD_SOCKETS_MAX / 2)
 
 struct forward {
-    struct forward_hooks hooks;
+    struct forward_callbacks callbacks;
     struct forward_options o;
     struct forward_counters counters;
     struct wheel wheel;
-    struct map flights, tries;
+    struct map inflight, attempts;
     uint64_t key;
     uint32_t n_waiters, n_busy, n_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
-    bool has_clusters;               /* At least one route leads to a remote cluster. */
-    _Atomic uint32_t loops;          /* Bit i is set if upstream i forwards queries back to this server. */
-    _Atomic uint32_t helpful;        /* Bit i is set if upstream i has ever returned a usable response. */
-    struct forward_route test_route; /* The route used by forwarding loop probes. */
+    bool has_clusters;                /* At least one route leads to a remote cluster. */
+    _Atomic uint32_t loops;           /* Bit i is set if upstream i forwards queries back to this server. */
+    _Atomic uint32_t usable;          /* Bit i is set if upstream i has ever returned a usable response. */
+    struct forward_route probe_route; /* The route used by forwarding loop probes. */
     struct forward_waiter *waiters;
-    struct forward_failover *failovers;  /* Parallel to `waiters`. */
-    struct forward_flight *all_flights;  /* Has n_waiters + FORWARD_PREFETCHES entries. */
-    struct forward_flight *free_flights; /* Free list, linked by next_free. */
-    uint32_t n_used_flights, n_prefetches;
+    struct forward_failover *failovers;     /* Parallel to `waiters`. */
+    struct forward_inflight *pool;          /* Has n_waiters + FORWARD_PREFETCHES entries. */
+    struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
+    uint32_t n_pool_used, n_prefetches;
     struct forward_cache *cache;
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */
     uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */
-    uint16_t shares[FORWARD_SHARES];
-    uint16_t tcp_shares[FORWARD_SHARES + 1]; /* Open TCP sockets per client quota bucket. */
-    struct forward_peer peers[FORWARD_SERVERS_MAX];
-    struct forward_path paths[FORWARD_PATHS_MAX];
+    uint16_t usage[FORWARD_BUCKETS];
+    uint16_t tcp_usage[FORWARD_BUCKETS + 1]; /* Open TCP sockets per client quota bucket. */
+    struct forward_upstream upstreams[FORWARD_SERVERS_MAX];
+    struct forward_socket sockets[FORWARD_SOCKETS_MAX];
 };
 
 /* ── upstream.c ── */
@@ -145,51 +145,51 @@ uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_t
 /* Returns an idle upstream that should receive a duplicate of the query to update its health, or -1 if none is due. */
 int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
-uint32_t forward_server_patience_ms(const struct forward *f, uint8_t server);
+uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 /* Returns false if the upstream should be skipped briefly, because it has been unreachable several times in a row. */
-bool forward_server_is_there(const struct forward *f, uint8_t server, uint64_t now_ms);
+bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
-bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp);
+bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns the time since any of `servers` was last queried. */
-uint64_t forward_servers_rest_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
+uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
-void forward_server_answered(struct forward *f, const struct forward_try *t, uint16_t error, uint64_t now_ms);
+void forward_server_responded(struct forward *f, const struct forward_attempt *t, uint16_t error, uint64_t now_ms);
 /* Records the timeout of a query sent at `sent_ms`. It is ignored if the upstream has responded to anything since,
  * because the fault then lies with the queried name. */
-void forward_server_silent(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
+void forward_server_timed_out(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
 /* Records that the upstream is being queried. Counts a timeout if its previous query is still unanswered, which goes
  * unnoticed when a faster upstream completes that query. */
-void forward_server_asked(struct forward *f, uint8_t server, uint64_t now_ms);
+void forward_server_queried(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records a late response to a closed attempt, which shows that the upstream is alive. */
-void forward_server_heard(struct forward *f, uint8_t server, uint64_t now_ms);
+void forward_server_late_response(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records that another attempt received its response before attempt `t`. */
-void forward_server_beaten(struct forward *f, const struct forward_try *t, uint64_t now_ms);
+void forward_server_lost_race(struct forward *f, const struct forward_attempt *t, uint64_t now_ms);
 /* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. */
-uint16_t forward_path_take(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
+uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Stops using the socket for new queries. */
-void forward_path_leave(struct forward *f, uint32_t path);
+void forward_socket_deactivate(struct forward *f, uint32_t sock);
 /* Deactivates the socket and closes it as soon as it has no open attempts. */
-void forward_path_retire(struct forward *f, uint32_t path);
+void forward_socket_retire(struct forward *f, uint32_t sock);
 
 /* ── retry.c ── */
 
 /* Sends the query to the next upstream, and arms the timer for the next retry or the deadline. */
-void forward_try_next(struct forward *f, struct forward_flight *fl, uint64_t now_ms);
+void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
 /* Closes all open attempts of the query, so that their responses no longer match. */
-void forward_try_close_all(struct forward *f, struct forward_flight *fl);
+void forward_attempts_close(struct forward *f, struct forward_inflight *fl);
 /* Handles the timer of an in-flight query: retries the query or fails it. */
-void forward_try_due(struct forward *f, struct forward_flight *fl, uint64_t now_ms);
+void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
 
 /* ── forward.c ── */
 
 /* Ends an in-flight query and sends the response to its waiters. Failover waiters may try their next cluster
  * instead. */
-void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet, size_t len, uint64_t now_ms);
+void forward_complete(struct forward *f, struct forward_inflight *fl, uint8_t *packet, size_t len, uint64_t now_ms);
 /* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede` (-1 for none). */
-void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_t now_ms);
+void forward_fail(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms);
 /* Returns the identical in-flight query if there is one, and otherwise starts a new one. */
-struct forward_flight *forward_flight_get(struct forward *f, const struct forward_query *query,
-                                          const struct forward_route *route, uint16_t share, uint64_t now_ms);
+struct forward_inflight *forward_inflight_get(struct forward *f, const struct forward_query *query,
+                                              const struct forward_route *route, uint16_t bucket, uint64_t now_ms);
 /* Starts a background query, unless an identical one is in flight or FORWARD_PREFETCHES is reached. */
 void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
                       uint64_t now_ms);
@@ -200,21 +200,21 @@ static inline uint32_t forward_loops(const struct forward *f)
 {
     return atomic_load_explicit(&f->loops, memory_order_relaxed);
 }
-static inline uint32_t forward_helpful(const struct forward *f)
+static inline uint32_t forward_usable(const struct forward *f)
 {
-    return atomic_load_explicit(&f->helpful, memory_order_relaxed);
+    return atomic_load_explicit(&f->usable, memory_order_relaxed);
 }
 /* Returns the bit mask of eligible upstreams on route `r`, which may be NULL. Avoids upstreams in a forwarding loop. */
 uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r);
 /* Records that the upstream has returned a usable response. */
-void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8_t server);
+void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server);
 /* Sends a forwarding loop probe to each of `servers` that has not been probed recently. */
-void forward_loop_look(struct forward *f, uint32_t servers, uint64_t now_ms);
+void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Handles a loop probe's response, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. */
-void forward_loop_take(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
+void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
 /* Recognise a loop probe that this process has sent, and write its response to `out`, returning the length. */
-bool forward_loop_is_test(const struct forward *f, const struct question *q);
-size_t forward_loop_answer(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out);
+bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q);
+size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out);
 
 /* ── failover.c ── */
 
@@ -223,6 +223,6 @@ size_t forward_loop_answer(const struct forward *f, const struct forward_query *
 size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms);
 /* Converts the current cluster's response into the client's response in f->copy. Returns its length, or 0 if the
  * cluster has no instance. An instance without the queried record type counts, so that one cluster serves all types. */
-size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len);
+size_t forward_failover_result(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len);
 
 #endif

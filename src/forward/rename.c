@@ -6,17 +6,17 @@
 #include "base/rng.h"
 #include "dns/wire.h"
 
-#define COPIED       UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
-#define OPT_ROOM     64        /* Bytes reserved for a trailing OPT record and its options. */
+#define NO_NAMES     UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
+#define OPT_RESERVE  64        /* Bytes reserved for a trailing OPT record and its options. */
 #define POINTERS_MAX 128       /* Compression pointers allowed per name: one for each possible label. */
 
 struct rename_context {
     const struct forward_renaming *r;
     const uint8_t *packet;
     size_t len, at; /* Length of `packet`, and the read offset. */
-    bool is_bad;
+    bool is_malformed;
     struct wire_writer out; /* out.failed means that the current record does not fit. */
-    size_t opt_room;
+    size_t opt_reserve;
     const uint8_t *question; /* The question name in the output. */
     size_t question_len;
 };
@@ -25,18 +25,18 @@ struct rename_context {
  * prevents loops. Their number is limited, or every record could cost a walk through the whole packet. */
 static void read_name(struct rename_context *j, struct dns_name *name)
 {
-    size_t at = j->at, bound = at, len = 0, behind = 0;
+    size_t at = j->at, bound = at, len = 0, resume_at = 0;
     int pointers = 0;
     for (uint8_t n = 1; n != 0;) {
         n = at < j->len ? j->packet[at] : UINT8_MAX;
         if (n >= 0xc0 && at + 1 < j->len && (wire_get16(j->packet + at) & DNS_POINTER_MAX) < bound &&
             pointers++ < POINTERS_MAX) {
-            behind = behind != 0 ? behind : at + 2;
+            resume_at = resume_at != 0 ? resume_at : at + 2;
             at = bound = wire_get16(j->packet + at) & DNS_POINTER_MAX;
             continue;
         }
         if (n > DNS_LABEL_MAX || at + 1 + n > j->len || len + 1 + n > DNS_NAME_MAX) {
-            j->is_bad = true;
+            j->is_malformed = true;
             return;
         }
         memcpy(name->wire + len, j->packet + at, 1U + n);
@@ -44,7 +44,7 @@ static void read_name(struct rename_context *j, struct dns_name *name)
         at += 1U + n;
     }
     name->len = (uint8_t)len;
-    j->at = behind != 0 ? behind : at;
+    j->at = resume_at != 0 ? resume_at : at;
 }
 
 static void rename_one(struct rename_context *j, struct dns_name *name)
@@ -52,23 +52,23 @@ static void rename_one(struct rename_context *j, struct dns_name *name)
     const struct dns_name *from = j->r->from, *to = j->r->to;
     struct dns_name folded = *name;
     dns_name_fold_exact(&folded);
-    if (!dns_name_is_under(&folded, from) || (j->r->is_whole && name->len != from->len))
+    if (!dns_name_is_under(&folded, from) || (j->r->is_exact && name->len != from->len))
         return;
-    size_t kept = (size_t)name->len - from->len;
-    if (kept + to->len > DNS_NAME_MAX) {
+    size_t prefix_len = (size_t)name->len - from->len;
+    if (prefix_len + to->len > DNS_NAME_MAX) {
         j->out.failed = true; /* The renamed name is too long for DNS, so the record is dropped. */
         return;
     }
-    memcpy(name->wire + kept, to->wire, to->len);
-    name->len = (uint8_t)(kept + to->len);
+    memcpy(name->wire + prefix_len, to->wire, to->len);
+    name->len = (uint8_t)(prefix_len + to->len);
 }
 
-static void take_name(struct rename_context *j, struct dns_name *name)
+static void read_renamed(struct rename_context *j, struct dns_name *name)
 {
     name->len = 1;
     name->wire[0] = 0;
     read_name(j, name);
-    if (!j->is_bad)
+    if (!j->is_malformed)
         rename_one(j, name);
 }
 
@@ -105,30 +105,30 @@ static uint8_t names_at(uint16_t type, int *n)
     case DNS_SRV:
         return 6;
     default:
-        return COPIED;
+        return NO_NAMES;
     }
 }
 
-static void take_rdata(struct rename_context *j, uint16_t type, size_t end)
+static void rewrite_rdata(struct rename_context *j, uint16_t type, size_t end)
 {
     struct dns_name name;
     int n;
     uint8_t before = names_at(type, &n);
-    if (before != COPIED && before <= end - j->at) {
+    if (before != NO_NAMES && before <= end - j->at) {
         wire_write(&j->out, j->packet + j->at, before);
         j->at += before;
-        for (int i = 0; i < n && !j->is_bad; i++) {
-            take_name(j, &name);
+        for (int i = 0; i < n && !j->is_malformed; i++) {
+            read_renamed(j, &name);
             wire_write(&j->out, name.wire, name.len);
         }
     }
-    j->is_bad |= j->at > end;
-    if (!j->is_bad)
+    j->is_malformed |= j->at > end;
+    if (!j->is_malformed)
         wire_write(&j->out, j->packet + j->at, end - j->at);
 }
 
 /* Writes a record's owner name, fixed fields and RDATA. */
-static void take_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
+static void rewrite_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
 {
     uint8_t fixed[DNS_RR_FIXED];
     memcpy(fixed, j->packet + j->at, sizeof(fixed));
@@ -138,41 +138,41 @@ static void take_fields(struct rename_context *j, const struct dns_name *owner, 
     wire_write(&j->out, fixed, sizeof(fixed));
     uint8_t *data = j->out.at;
     j->at += sizeof(fixed);
-    take_rdata(j, type, end);
+    rewrite_rdata(j, type, end);
     if (!j->out.failed)
         wire_put16(data - 2, (uint16_t)(j->out.at - data));
 }
 
 /* Rewrites the next record. Returns false if it is omitted from the output. */
-static bool take_record(struct rename_context *j)
+static bool rewrite_record(struct rename_context *j)
 {
     const struct wire_writer before = j->out;
     struct dns_name owner;
-    take_name(j, &owner);
-    j->is_bad |= j->len - j->at < DNS_RR_FIXED;
-    if (j->is_bad)
+    read_renamed(j, &owner);
+    j->is_malformed |= j->len - j->at < DNS_RR_FIXED;
+    if (j->is_malformed)
         return false;
     uint16_t type = wire_get16(j->packet + j->at);
     size_t end = j->at + DNS_RR_FIXED + wire_get16(j->packet + j->at + 8);
-    j->is_bad |= end > j->len;
-    if (j->is_bad)
+    j->is_malformed |= end > j->len;
+    if (j->is_malformed)
         return false;
-    take_fields(j, &owner, type, end);
+    rewrite_fields(j, &owner, type, end);
     j->at = end;
-    size_t room = (size_t)(j->out.end - j->out.at);
-    bool is_kept = !j->out.failed && (type == DNS_OPT ? !j->r->has_no_opt : room >= j->opt_room);
-    if (!is_kept)
+    size_t space = (size_t)(j->out.end - j->out.at);
+    bool is_written = !j->out.failed && (type == DNS_OPT ? !j->r->has_no_opt : space >= j->opt_reserve);
+    if (!is_written)
         j->out = before;
-    return is_kept;
+    return is_written;
 }
 
-static void take_section(struct rename_context *j, size_t count_at, uint8_t *out)
+static void rewrite_section(struct rename_context *j, size_t count_at, uint8_t *out)
 {
-    uint16_t n = wire_get16(j->packet + count_at), kept = 0;
-    for (uint16_t i = 0; i < n && !j->is_bad; i++)
-        kept += take_record(j);
-    wire_put16(out + count_at, kept);
-    if (count_at == 6 && kept < n && !j->r->is_tcp)
+    uint16_t n = wire_get16(j->packet + count_at), n_written = 0;
+    for (uint16_t i = 0; i < n && !j->is_malformed; i++)
+        n_written += rewrite_record(j);
+    wire_put16(out + count_at, n_written);
+    if (count_at == 6 && n_written < n && !j->r->is_tcp)
         out[2] |= DNS_TC >> 8;
 }
 
@@ -184,8 +184,8 @@ size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, s
     if (len < DNS_HEADER_LEN || wire_get16(packet + 4) != 1)
         return 0;
     wire_write(&j.out, packet, DNS_HEADER_LEN);
-    take_name(&j, &question);
-    if (j.is_bad || len - j.at < 4)
+    read_renamed(&j, &question);
+    if (j.is_malformed || len - j.at < 4)
         return 0;
     wire_write(&j.out, question.wire, question.len);
     wire_write(&j.out, packet + j.at, 4);
@@ -194,17 +194,17 @@ size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, s
     j.at += 4;
     j.question = out + DNS_HEADER_LEN;
     j.question_len = question.len;
-    j.opt_room = wire_get16(packet + 10) > 0 && !r->has_no_opt ? OPT_ROOM : 0;
+    j.opt_reserve = wire_get16(packet + 10) > 0 && !r->has_no_opt ? OPT_RESERVE : 0;
     for (size_t count_at = 6; count_at <= 10; count_at += 2)
-        take_section(&j, count_at, out);
-    return j.is_bad ? 0 : (size_t)(j.out.at - out);
+        rewrite_section(&j, count_at, out);
+    return j.is_malformed ? 0 : (size_t)(j.out.at - out);
 }
 
 /* ── rotation ── */
 
 /* Reads the next record and returns its weight for being placed first, or 0 if it is not rotated. `*priority` tracks
  * the priority field of the first SRV record. */
-static uint32_t take_weight(struct wire_reader *r, uint16_t type, const uint8_t **priority)
+static uint32_t read_weight(struct wire_reader *r, uint16_t type, const uint8_t **priority)
 {
     const uint8_t *data, *fixed = wire_take_record(r, &data);
     if (fixed == NULL || wire_get16(fixed) != type || (type == DNS_SRV && wire_get16(fixed + 8) < 6))
@@ -224,7 +224,7 @@ static void reverse(uint8_t *from, uint8_t *to)
     }
 }
 
-void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed)
+void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed)
 {
     struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
     struct rng rng = {.state = seed};
@@ -235,7 +235,7 @@ void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed)
     wire_take(&r, 2);
     uint8_t *begin = packet + (r.at - packet), *first = begin, *end = begin;
     for (uint16_t n = wire_get16(packet + 6); n > 0; n--) {
-        uint32_t weight = take_weight(&r, type, &priority);
+        uint32_t weight = read_weight(&r, type, &priority);
         if (weight == 0)
             break;
         sum += weight;

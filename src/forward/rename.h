@@ -12,7 +12,7 @@
 
 struct forward_renaming {
     const struct dns_name *from, *to; /* `from` must be in lower case (dns_name_fold_exact). */
-    bool is_whole;                    /* Rename only `from` itself, not the names below it. */
+    bool is_exact;                    /* Rename only `from` itself, not the names below it. */
     uint32_t ttl_max_s;               /* Higher TTLs are reduced to this value. */
     bool is_tcp;                      /* Never set TC, because the response already uses TCP. */
     bool has_no_opt;                  /* Omit the OPT record. */
@@ -24,6 +24,6 @@ struct forward_renaming {
 size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap);
 /* Rotates the answer section of a forward_rename result to a random first record, because many clients share the cached
  * packet and use only that record. SRV records are chosen by weight within the first priority. */
-void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed);
+void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed);
 
 #endif

@@ -13,147 +13,148 @@
 #include "dns/wire.h"
 #include "forward/rename.h"
 
-#define STRAYS_MAX 16
-#define BUSY_MS    50 /* Retry delay while no TCP socket is free. */
-#define ID_DRAWS   16 /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
+#define UNMATCHED_MAX 16
+#define BUSY_MS       50 /* Retry delay while no TCP socket is free. */
+#define ID_ATTEMPTS   16 /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
-static uint64_t try_hash(const struct forward *f, uint32_t path, uint16_t id)
+static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id)
 {
-    return hash_mix(f->key ^ ((uint64_t)path << 16 | id), HASH_C1);
+    return hash_mix(f->key ^ ((uint64_t)sock << 16 | id), HASH_C1);
 }
 
-static struct forward_try *try_find(const struct forward *f, uint32_t path, uint16_t id)
+static struct forward_attempt *attempt_find(const struct forward *f, uint32_t sock, uint16_t id)
 {
-    for (struct map_node *n = map_first(&f->tries, try_hash(f, path, id)); n != NULL; n = map_next(n)) {
-        struct forward_try *t = CONTAINER_OF(n, struct forward_try, node);
-        if (t->path == path && t->id == id)
+    for (struct map_node *n = map_first(&f->attempts, attempt_hash(f, sock, id)); n != NULL; n = map_next(n)) {
+        struct forward_attempt *t = CONTAINER_OF(n, struct forward_attempt, node);
+        if (t->sock == sock && t->id == id)
             return t;
     }
     return NULL;
 }
 
-static void try_remove(struct forward *f, struct forward_try *t)
+static void attempt_remove(struct forward *f, struct forward_attempt *t)
 {
     t->is_open = false;
-    map_remove(&f->tries, &t->node);
+    map_remove(&f->attempts, &t->node);
     list_remove(&t->link);
 }
 
-static void try_close(struct forward *f, struct forward_try *t, bool is_answered)
+static void attempt_close(struct forward *f, struct forward_attempt *t, bool is_answered)
 {
-    struct forward_path *p = &f->paths[t->path];
-    try_remove(f, t);
-    p->owed += !is_answered;
+    struct forward_socket *p = &f->sockets[t->sock];
+    attempt_remove(f, t);
+    p->n_late += !is_answered;
     if (is_answered)
-        p->answered[p->n_answered++ % FORWARD_ANSWERED] = t->id;
-    if (!p->is_current && list_is_empty(&p->tries))
-        forward_path_retire(f, t->path);
+        p->recent_ids[p->n_answered++ % FORWARD_RECENT_IDS] = t->id;
+    if (!p->is_active && list_is_empty(&p->attempts))
+        forward_socket_retire(f, t->sock);
 }
 
-void forward_try_close_all(struct forward *f, struct forward_flight *fl)
+void forward_attempts_close(struct forward *f, struct forward_inflight *fl)
 {
-    for (size_t i = 0; i < FORWARD_OPEN; i++)
-        if (fl->tries[i].is_open)
-            try_close(f, &fl->tries[i], false);
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (fl->attempts[i].is_open)
+            attempt_close(f, &fl->attempts[i], false);
 }
 
 /* ── sending ── */
 
-static struct forward_try *try_free(struct forward_flight *fl)
+static struct forward_attempt *attempt_alloc(struct forward_inflight *fl)
 {
-    for (size_t i = 0; i < FORWARD_OPEN; i++)
-        if (!fl->tries[i].is_open)
-            return &fl->tries[i];
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (!fl->attempts[i].is_open)
+            return &fl->attempts[i];
     return NULL;
 }
 
 /* Returns the query as sent upstream. If the route has a remote_domain, the renamed query is built in `scratch`. */
-static const struct forward_query *query_sent(const struct forward_flight *fl, struct forward_query *room)
+static const struct forward_query *query_sent(const struct forward_inflight *fl, struct forward_query *scratch)
 {
     const struct forward_route *r = fl->route;
-    bool is_other = r != NULL && r->as.len != 0 && forward_query_move(&fl->query, r->domain.len, &r->as, room);
-    return is_other ? room : &fl->query;
+    bool is_renamed = r != NULL && r->remote_domain.len != 0 &&
+                      forward_query_rename(&fl->query, r->domain.len, &r->remote_domain, scratch);
+    return is_renamed ? scratch : &fl->query;
 }
 
-static bool is_over_tcp(const struct forward_flight *fl)
+static bool is_over_tcp(const struct forward_inflight *fl)
 {
-    return fl->query.is_tcp || fl->is_careful;
+    return fl->query.is_tcp || fl->force_tcp;
 }
 
 /* Returns true if a TCP socket slot is available. Unresponsive upstreams tie up sockets until the timeout, so if all
  * slots are in use, the client with the most sockets loses its oldest to a client with fewer. */
-static bool has_tcp_path(struct forward *f, const struct forward_flight *fl)
+static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *fl)
 {
-    const struct forward_path *most = NULL;
-    for (size_t i = FORWARD_TCP_FROM; i < FORWARD_PATHS_MAX; i++) {
-        const struct forward_path *p = &f->paths[i];
+    const struct forward_socket *victim = NULL;
+    for (size_t i = FORWARD_TCP_FROM; i < FORWARD_SOCKETS_MAX; i++) {
+        const struct forward_socket *p = &f->sockets[i];
         if (!p->is_open)
             return true;
-        int more = most != NULL ? f->tcp_shares[p->share] - f->tcp_shares[most->share] : 1;
-        if (!list_is_empty(&p->tries) && (more > 0 || (more == 0 && p->opened_ms < most->opened_ms)))
-            most = p;
+        int excess = victim != NULL ? f->tcp_usage[p->bucket] - f->tcp_usage[victim->bucket] : 1;
+        if (!list_is_empty(&p->attempts) && (excess > 0 || (excess == 0 && p->opened_ms < victim->opened_ms)))
+            victim = p;
     }
-    if (most == NULL || f->tcp_shares[most->share] <= f->tcp_shares[fl->share] + 1)
+    if (victim == NULL || f->tcp_usage[victim->bucket] <= f->tcp_usage[fl->bucket] + 1)
         return false;
-    try_close(f, CONTAINER_OF(most->tries.next, struct forward_try, link), false);
+    attempt_close(f, CONTAINER_OF(victim->attempts.next, struct forward_attempt, link), false);
     return true;
 }
 
 /* Sends one attempt. Returns false if the upstream is unreachable or no socket is available. */
-static bool ask(struct forward *f, struct forward_flight *fl, uint8_t server, uint64_t now_ms)
+static bool send_attempt(struct forward *f, struct forward_inflight *fl, uint8_t server, uint64_t now_ms)
 {
     uint8_t bytes[FORWARD_QUERY_MAX];
-    struct forward_query room;
-    const struct forward_query *query = query_sent(fl, &room);
-    struct forward_try *t = try_free(fl);
-    forward_server_asked(f, server, now_ms);
-    uint16_t path = t != NULL && forward_server_is_there(f, server, now_ms)
-                        ? forward_path_take(f, server, is_over_tcp(fl), now_ms)
-                        : FORWARD_NO_PATH;
-    if (path == FORWARD_NO_PATH)
+    struct forward_query scratch;
+    const struct forward_query *query = query_sent(fl, &scratch);
+    struct forward_attempt *t = attempt_alloc(fl);
+    forward_server_queried(f, server, now_ms);
+    uint16_t sock = t != NULL && forward_server_is_reachable(f, server, now_ms)
+                        ? forward_socket_get(f, server, is_over_tcp(fl), now_ms)
+                        : FORWARD_NO_SOCKET;
+    if (sock == FORWARD_NO_SOCKET)
         return false;
     uint16_t id = 0;
-    for (int i = 0; i < ID_DRAWS && (i == 0 || try_find(f, path, id) != NULL); i++)
-        id = (uint16_t)f->hooks.draw(f->hooks.arg);
-    *t = (struct forward_try){
-        .flight = fl, .sent_ms = now_ms, .path = path, .id = id, .server = server, .is_open = true};
-    map_insert(&f->tries, &t->node, try_hash(f, path, id));
-    list_push(&f->paths[path].tries, &t->link);
-    f->paths[path].sent++;
-    if (f->paths[path].is_tcp) {
-        f->paths[path].share = fl->share;
-        f->tcp_shares[fl->share]++;
+    for (int i = 0; i < ID_ATTEMPTS && (i == 0 || attempt_find(f, sock, id) != NULL); i++)
+        id = (uint16_t)f->callbacks.random(f->callbacks.arg);
+    *t = (struct forward_attempt){
+        .inflight = fl, .sent_ms = now_ms, .sock = sock, .id = id, .server = server, .is_open = true};
+    map_insert(&f->attempts, &t->node, attempt_hash(f, sock, id));
+    list_push(&f->sockets[sock].attempts, &t->link);
+    f->sockets[sock].sent++;
+    if (f->sockets[sock].is_tcp) {
+        f->sockets[sock].bucket = fl->bucket;
+        f->tcp_usage[fl->bucket]++;
     } else {
-        f->peers[server].sent_ms = now_ms;
+        f->upstreams[server].sent_ms = now_ms;
     }
-    forward_query_mix(query, fl->seed, bytes);
+    forward_query_mix_case(query, fl->seed, bytes);
     wire_put16(bytes, id);
     counter_add(&f->counters.sent, 1);
-    f->hooks.send(f->hooks.arg, path, bytes, query->len);
+    f->callbacks.send(f->callbacks.arg, sock, bytes, query->len);
     return true;
 }
 
-static bool is_waited_for(const struct forward_flight *fl)
+static bool has_live_attempt(const struct forward_inflight *fl)
 {
-    for (size_t i = 0; i < FORWARD_OPEN; i++)
-        if (fl->tries[i].is_open && !fl->tries[i].is_silent)
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (fl->attempts[i].is_open && !fl->attempts[i].is_timed_out)
             return true;
     return false;
 }
 
-static bool has_open(const struct forward_flight *fl)
+static bool has_open_attempt(const struct forward_inflight *fl)
 {
-    for (size_t i = 0; i < FORWARD_OPEN; i++)
-        if (fl->tries[i].is_open)
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (fl->attempts[i].is_open)
             return true;
     return false;
 }
 
-void forward_try_next(struct forward *f, struct forward_flight *fl, uint64_t now_ms)
+void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
 {
-    uint64_t next_ms = has_open(fl) ? fl->end_ms : now_ms;
-    while (fl->servers != 0 && fl->n_tries < f->o.tries) {
-        if (is_over_tcp(fl) && !has_tcp_path(f, fl)) {
+    uint64_t next_ms = has_open_attempt(fl) ? fl->deadline_ms : now_ms;
+    while (fl->servers != 0 && fl->n_attempts < f->o.tries) {
+        if (is_over_tcp(fl) && !reserve_tcp_socket(f, fl)) {
             next_ms = now_ms + BUSY_MS;
             break;
         }
@@ -163,95 +164,95 @@ void forward_try_next(struct forward *f, struct forward_flight *fl, uint64_t now
         }
         uint8_t server = forward_server_best(f, fl->untried, is_over_tcp(fl));
         fl->untried &= ~(UINT32_C(1) << server);
-        fl->n_tries++;
-        if (!ask(f, fl, server, now_ms))
+        fl->n_attempts++;
+        if (!send_attempt(f, fl, server, now_ms))
             continue;
-        int due = fl->n_tries == 1 ? forward_server_due(f, fl->untried, now_ms) : -1;
+        int due = fl->n_attempts == 1 ? forward_server_due(f, fl->untried, now_ms) : -1;
         if (due >= 0)
-            (void)ask(f, fl, (uint8_t)due, now_ms);
-        next_ms = now_ms + ((uint64_t)forward_server_patience_ms(f, server) << fl->round);
+            (void)send_attempt(f, fl, (uint8_t)due, now_ms);
+        next_ms = now_ms + ((uint64_t)forward_server_rto_ms(f, server) << fl->round);
         break;
     }
-    wheel_arm(&f->wheel, &fl->timer, next_ms < fl->end_ms ? next_ms : fl->end_ms);
+    wheel_arm(&f->wheel, &fl->timer, next_ms < fl->deadline_ms ? next_ms : fl->deadline_ms);
 }
 
-void forward_try_due(struct forward *f, struct forward_flight *fl, uint64_t now_ms)
+void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
 {
-    for (size_t i = 0; i < FORWARD_OPEN; i++) {
-        struct forward_try *t = &fl->tries[i];
-        if (!t->is_open || t->is_silent || now_ms - t->sent_ms < forward_server_patience_ms(f, t->server))
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        struct forward_attempt *t = &fl->attempts[i];
+        if (!t->is_open || t->is_timed_out || now_ms - t->sent_ms < forward_server_rto_ms(f, t->server))
             continue;
-        t->is_silent = true;
-        if (f->paths[t->path].is_tcp)
-            f->peers[t->server].silent_tcp++;
+        t->is_timed_out = true;
+        if (f->sockets[t->sock].is_tcp)
+            f->upstreams[t->server].tcp_timeouts++;
         else
-            forward_server_silent(f, t->server, t->sent_ms, now_ms);
-        counter_add(&f->counters.unanswered, 1);
+            forward_server_timed_out(f, t->server, t->sent_ms, now_ms);
+        counter_add(&f->counters.timeouts, 1);
     }
-    if (now_ms >= fl->end_ms || (fl->n_tries >= f->o.tries && !has_open(fl)) || fl->servers == 0)
-        forward_fail(f, fl, has_open(fl) ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
+    if (now_ms >= fl->deadline_ms || (fl->n_attempts >= f->o.tries && !has_open_attempt(fl)) || fl->servers == 0)
+        forward_fail(f, fl, has_open_attempt(fl) ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
     else
-        forward_try_next(f, fl, now_ms);
+        forward_attempt_next(f, fl, now_ms);
 }
 
 /* ── responses ── */
 
 /* Closes a socket on which spoofing is suspected and resends its queries over TCP. */
-static void suspect(struct forward *f, uint32_t path, uint64_t now_ms)
+static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
-    struct forward_path *p = &f->paths[path];
-    struct list tries;
-    counter_add(&f->counters.suspected, 1);
-    forward_path_leave(f, path);
-    list_init(&tries);
-    list_splice(&tries, &p->tries);
-    while (!list_is_empty(&tries)) {
-        struct forward_try *t = CONTAINER_OF(tries.next, struct forward_try, link);
-        struct forward_flight *fl = t->flight;
+    struct forward_socket *p = &f->sockets[sock];
+    struct list attempts;
+    counter_add(&f->counters.spoofing_suspected, 1);
+    forward_socket_deactivate(f, sock);
+    list_init(&attempts);
+    list_splice(&attempts, &p->attempts);
+    while (!list_is_empty(&attempts)) {
+        struct forward_attempt *t = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+        struct forward_inflight *fl = t->inflight;
         uint8_t server = t->server;
-        try_remove(f, t);
-        fl->is_careful = true;
-        if (!ask(f, fl, server, now_ms) && !has_open(fl))
-            forward_try_next(f, fl, now_ms);
+        attempt_remove(f, t);
+        fl->force_tcp = true;
+        if (!send_attempt(f, fl, server, now_ms) && !has_open_attempt(fl))
+            forward_attempt_next(f, fl, now_ms);
     }
-    forward_path_retire(f, path);
+    forward_socket_retire(f, sock);
 }
 
 /* Some networks duplicate packets. Ignoring a recently answered ID is safe, because it is a wasted guess for a
  * spoofer. */
-static bool is_double(const struct forward_path *p, const uint8_t *packet, size_t len)
+static bool is_duplicate(const struct forward_socket *p, const uint8_t *packet, size_t len)
 {
-    for (size_t i = 0; len >= DNS_HEADER_LEN && i < FORWARD_ANSWERED; i++)
-        if (p->answered[i] == wire_get16(packet))
+    for (size_t i = 0; len >= DNS_HEADER_LEN && i < FORWARD_RECENT_IDS; i++)
+        if (p->recent_ids[i] == wire_get16(packet))
             return true;
     return false;
 }
 
-static void take_stray(struct forward *f, uint32_t path, const uint8_t *packet, size_t len, uint64_t now_ms)
+static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *packet, size_t len, uint64_t now_ms)
 {
-    struct forward_path *p = &f->paths[path];
-    counter_add(&f->counters.strays, 1);
-    if (is_double(p, packet, len))
+    struct forward_socket *p = &f->sockets[sock];
+    counter_add(&f->counters.unmatched_responses, 1);
+    if (is_duplicate(p, packet, len))
         return;
-    if (p->owed > 0) {
-        p->owed--;
-        forward_server_heard(f, p->server, now_ms);
-    } else if (++p->strays >= STRAYS_MAX) {
-        suspect(f, path, now_ms);
+    if (p->n_late > 0) {
+        p->n_late--;
+        forward_server_late_response(f, p->server, now_ms);
+    } else if (++p->n_unmatched >= UNMATCHED_MAX) {
+        handle_spoofing(f, sock, now_ms);
     }
 }
 
 /* Rewrites names from the route's remote_domain to the local domain. A malformed response becomes SERVFAIL. */
-static uint8_t *take_names(struct forward *f, const struct forward_flight *fl, uint8_t *packet, size_t *len)
+static uint8_t *rename_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
 {
     const struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = -1};
-    if (fl->route == NULL || fl->route->as.len == 0)
+    if (fl->route == NULL || fl->route->remote_domain.len == 0)
         return packet;
     const struct forward_query *q = &fl->query;
-    const struct forward_renaming r = {.from = &fl->route->as,
+    const struct forward_renaming r = {.from = &fl->route->remote_domain,
                                        .to = &fl->route->domain,
                                        .ttl_max_s = UINT32_MAX,
-                                       .is_tcp = q->is_tcp || fl->is_careful};
+                                       .is_tcp = q->is_tcp || fl->force_tcp};
     /* Apply the same size limit as the upstream did. */
     size_t cap = r.is_tcp ? DNS_TCP_MAX : q->len > q->end ? DNS_UDP_MAX : DNS_UDP_MIN;
     *len = forward_rename(&r, packet, *len, f->scratch, cap);
@@ -261,70 +262,72 @@ static uint8_t *take_names(struct forward *f, const struct forward_flight *fl, u
 }
 
 /* Rebuilds an error response that arrived without a question section. */
-static uint8_t *take_bare_error(struct forward *f, const struct forward_flight *fl, const uint8_t *packet, size_t *len)
+static uint8_t *expand_bare_error(struct forward *f, const struct forward_inflight *fl, const uint8_t *packet,
+                                  size_t *len)
 {
     const struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .ede = -1};
     *len = forward_write_status(&fl->query, &status, f->scratch);
     return f->scratch;
 }
 
-void forward_receive(struct forward *f, uint32_t path, uint8_t *packet, size_t len, uint64_t now_ms)
+void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms)
 {
-    struct forward_query room;
-    struct forward_try *t = len >= DNS_HEADER_LEN ? try_find(f, path, wire_get16(packet)) : NULL;
+    struct forward_query scratch;
+    struct forward_attempt *t = len >= DNS_HEADER_LEN ? attempt_find(f, sock, wire_get16(packet)) : NULL;
     bool is_bare = t != NULL && forward_is_bare_error(packet, len);
-    if (t == NULL || (!is_bare && !forward_is_answer(query_sent(t->flight, &room), t->flight->seed, packet, len))) {
-        take_stray(f, path, packet, len, now_ms);
+    if (t == NULL ||
+        (!is_bare && !forward_match_response(query_sent(t->inflight, &scratch), t->inflight->seed, packet, len))) {
+        handle_unmatched(f, sock, packet, len, now_ms);
         return;
     }
-    struct forward_flight *fl = t->flight;
-    packet = is_bare ? take_bare_error(f, fl, packet, &len) : take_names(f, fl, packet, &len);
+    struct forward_inflight *fl = t->inflight;
+    packet = is_bare ? expand_bare_error(f, fl, packet, &len) : rename_response(f, fl, packet, &len);
     uint16_t rcode = wire_get16(packet + 2) & DNS_RCODE_MASK;
-    bool is_good = rcode != DNS_FORMERR && rcode != DNS_SERVFAIL && rcode != DNS_REFUSED && rcode != DNS_NOTIMP;
-    forward_server_answered(f, t, is_good ? 0 : rcode, now_ms);
-    if (is_good)
-        forward_loop_helped(f, &fl->query, t->server);
-    try_close(f, t, true);
-    if (!is_good && is_waited_for(fl))
+    bool is_usable = rcode != DNS_FORMERR && rcode != DNS_SERVFAIL && rcode != DNS_REFUSED && rcode != DNS_NOTIMP;
+    forward_server_responded(f, t, is_usable ? 0 : rcode, now_ms);
+    if (is_usable)
+        forward_loop_mark_usable(f, &fl->query, t->server);
+    attempt_close(f, t, true);
+    if (!is_usable && has_live_attempt(fl))
         return;
-    if (!is_good && fl->untried != 0 && fl->n_tries < f->o.tries) {
-        forward_try_next(f, fl, now_ms);
+    if (!is_usable && fl->untried != 0 && fl->n_attempts < f->o.tries) {
+        forward_attempt_next(f, fl, now_ms);
         return;
     }
-    for (size_t i = 0; i < FORWARD_OPEN; i++)
-        if (fl->tries[i].is_open)
-            forward_server_beaten(f, &fl->tries[i], now_ms);
-    if (!is_good && forward_cache_has_stale(f->cache, &fl->query, now_ms)) {
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (fl->attempts[i].is_open)
+            forward_server_lost_race(f, &fl->attempts[i], now_ms);
+    if (!is_usable && forward_cache_has_stale(f->cache, &fl->query, now_ms)) {
         forward_fail(f, fl, -1, now_ms);
         return;
     }
     counter_add(&f->counters.answered, 1);
-    if (!is_good)
+    if (!is_usable)
         forward_cache_failed(f->cache, &fl->query, rcode, now_ms);
     forward_cache_put(f->cache, &fl->query, packet, len, now_ms);
-    forward_land(f, fl, packet, len, now_ms);
+    forward_complete(f, fl, packet, len, now_ms);
 }
 
-void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms)
+void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
-    struct forward_path *p = &f->paths[path];
-    struct list tries;
-    forward_path_leave(f, path);
-    list_init(&tries);
-    list_splice(&tries, &p->tries);
+    struct forward_socket *p = &f->sockets[sock];
+    struct list attempts;
+    forward_socket_deactivate(f, sock);
+    list_init(&attempts);
+    list_splice(&attempts, &p->attempts);
     if (!p->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
-        f->peers[p->server].lost_ms = now_ms;
-        if (!list_is_empty(&tries))
-            forward_server_silent(f, p->server, now_ms, now_ms);
+        f->upstreams[p->server].unreachable_ms = now_ms;
+        if (!list_is_empty(&attempts))
+            forward_server_timed_out(f, p->server, now_ms, now_ms);
     }
-    while (!list_is_empty(&tries)) {
-        struct forward_try *t = CONTAINER_OF(tries.next, struct forward_try, link);
+    while (!list_is_empty(&attempts)) {
+        struct forward_attempt *t = CONTAINER_OF(attempts.next, struct forward_attempt, link);
         counter_add(&f->counters.unreachable, 1);
-        try_remove(f, t);
+        attempt_remove(f, t);
         /* If TCP failed, use another UDP port, which the attacker has not found. */
-        t->flight->is_careful &= !p->is_tcp;
-        if (!is_waited_for(t->flight))
-            forward_try_next(f, t->flight, now_ms);
+        t->inflight->force_tcp &= !p->is_tcp;
+        if (!has_live_attempt(t->inflight))
+            forward_attempt_next(f, t->inflight, now_ms);
     }
-    forward_path_retire(f, path);
+    forward_socket_retire(f, sock);
 }

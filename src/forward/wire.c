@@ -9,7 +9,7 @@
 
 #define EDE_LEN 6 /* Size of an EDE option without text: option code, length and info code. */
 
-void forward_query_make(struct forward_query *out, const struct question *q, const uint8_t *packet, bool is_tcp)
+void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp)
 {
     out->is_tcp = is_tcp;
     out->len = out->end = q->end;
@@ -20,11 +20,11 @@ void forward_query_make(struct forward_query *out, const struct question *q, con
     wire_put16(out->bytes + 4, 1);
     if (!q->has_opt)
         return;
-    forward_query_extend(out);
+    forward_query_add_opt(out);
     wire_put16(out->bytes + out->end + 7, q->is_do ? DNS_EDNS_DO : 0);
 }
 
-void forward_query_extend(struct forward_query *q)
+void forward_query_add_opt(struct forward_query *q)
 {
     if (q->len > q->end)
         return;
@@ -36,22 +36,22 @@ void forward_query_extend(struct forward_query *q)
     q->len += DNS_OPT_LEN;
 }
 
-bool forward_query_move(const struct forward_query *q, size_t n, const struct dns_name *to, struct forward_query *out)
+bool forward_query_rename(const struct forward_query *q, size_t n, const struct dns_name *to, struct forward_query *out)
 {
-    size_t kept = (size_t)q->end - 4 - n;
-    if (kept + to->len > DNS_HEADER_LEN + DNS_NAME_MAX)
+    size_t head_len = (size_t)q->end - 4 - n;
+    if (head_len + to->len > DNS_HEADER_LEN + DNS_NAME_MAX)
         return false;
-    memcpy(out->bytes, q->bytes, kept);
+    memcpy(out->bytes, q->bytes, head_len);
     out->bytes[2] &= (uint8_t) ~(DNS_RD >> 8);
-    memcpy(out->bytes + kept, to->wire, to->len);
-    memcpy(out->bytes + kept + to->len, q->bytes + q->end - 4, 4U + q->len - q->end);
+    memcpy(out->bytes + head_len, to->wire, to->len);
+    memcpy(out->bytes + head_len + to->len, q->bytes + q->end - 4, 4U + q->len - q->end);
     out->is_tcp = q->is_tcp;
-    out->end = (uint16_t)(kept + to->len + 4);
+    out->end = (uint16_t)(head_len + to->len + 4);
     out->len = (uint16_t)(out->end + q->len - q->end);
     return true;
 }
 
-bool forward_query_is_same(const struct forward_query *a, const struct forward_query *b)
+bool forward_query_equal(const struct forward_query *a, const struct forward_query *b)
 {
     return a->is_tcp == b->is_tcp && a->len == b->len && memcmp(a->bytes, b->bytes, a->len) == 0;
 }
@@ -62,7 +62,7 @@ static bool is_letter(uint8_t byte)
 }
 
 /* Label length octets are below 64, so they are never mistaken for letters. */
-void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX])
+void forward_query_mix_case(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX])
 {
     struct rng rng = {.state = seed};
     uint64_t bits = 0;
@@ -75,15 +75,15 @@ void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out
     }
 }
 
-struct forward_spelling forward_spelling_read(const struct forward_query *q, const uint8_t *packet)
+struct forward_case forward_case_save(const struct forward_query *q, const uint8_t *packet)
 {
-    struct forward_spelling s = {{0}};
+    struct forward_case s = {{0}};
     for (size_t i = 0; i < forward_query_name_len(q); i++)
         s.upper[i / 64] |= (uint64_t)(packet[DNS_HEADER_LEN + i] != q->bytes[DNS_HEADER_LEN + i]) << i % 64;
     return s;
 }
 
-void forward_spelling_write(const struct forward_spelling *s, const struct forward_query *q, uint8_t *packet)
+void forward_case_restore(const struct forward_case *s, const struct forward_query *q, uint8_t *packet)
 {
     for (size_t i = 0; i < forward_query_name_len(q); i++)
         packet[DNS_HEADER_LEN + i] = q->bytes[DNS_HEADER_LEN + i] ^ (uint8_t)((s->upper[i / 64] >> i % 64 & 1) << 5);
@@ -97,16 +97,16 @@ static bool is_same_name(const uint8_t *a, const uint8_t *b, size_t len)
     return true;
 }
 
-bool forward_is_answer(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len)
+bool forward_match_response(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len)
 {
     uint8_t sent[FORWARD_QUERY_MAX];
     if (len < q->end || (wire_get16(packet + 2) & (DNS_QR | DNS_OPCODE_MASK)) != DNS_QR || wire_get16(packet + 4) != 1)
         return false;
     size_t name_len = forward_query_name_len(q);
-    forward_query_mix(q, seed, sent);
-    bool is_ours = seed != 0 ? memcmp(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len) == 0
-                             : is_same_name(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len);
-    if (!is_ours || memcmp(packet + q->end - 4, q->bytes + q->end - 4, 4) != 0)
+    forward_query_mix_case(q, seed, sent);
+    bool is_match = seed != 0 ? memcmp(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len) == 0
+                              : is_same_name(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len);
+    if (!is_match || memcmp(packet + q->end - 4, q->bytes + q->end - 4, 4) != 0)
         return false;
     packet[3] |= DNS_RA;
     return true;
@@ -172,7 +172,8 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
 /* ── locally generated responses ── */
 
 /* Writes the header and question, and returns a writer for the records. */
-static struct wire_writer begin(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
+static struct wire_writer begin_response(const struct forward_query *q, const struct forward_status *status,
+                                         uint8_t *out)
 {
     uint16_t copied = wire_get16(q->bytes + 2) & (DNS_RD | DNS_CD);
     memcpy(out, q->bytes, q->end);
@@ -199,7 +200,7 @@ static size_t end(const struct forward_query *q, int ede, uint8_t *out, struct w
 
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
 {
-    struct wire_writer w = begin(q, status, out);
+    struct wire_writer w = begin_response(q, status, out);
     /* FORMERR without an OPT record tells the client to retry without EDNS (RFC 6891 section 7). */
     if (status->rcode == DNS_FORMERR)
         return q->end;
@@ -208,15 +209,15 @@ size_t forward_write_status(const struct forward_query *q, const struct forward_
 
 /* ── locally served zones ── */
 
-enum kept_kind {
-    KEPT_LOOPBACK, /* The apex and all names below it resolve to the loopback address. */
-    KEPT_MISSING,  /* The apex and all names below it are NXDOMAIN. */
-    KEPT_PARENT,   /* Only the apex exists. NXDOMAIN there would hide served domains below it (RFC 8020). */
-    KEPT_EMPTY,    /* An empty reverse zone, with records only at the apex. */
+enum local_zone_kind {
+    LOCAL_LOOPBACK, /* The apex and all names below it resolve to the loopback address. */
+    LOCAL_NXDOMAIN, /* The apex and all names below it are NXDOMAIN. */
+    LOCAL_PARENT,   /* Only the apex exists. NXDOMAIN there would hide served domains below it (RFC 8020). */
+    LOCAL_EMPTY,    /* An empty reverse zone, with records only at the apex. */
 };
 
-struct forward_kept {
-    enum kept_kind kind;
+struct forward_local_zone {
+    enum local_zone_kind kind;
     const char *domain; /* In wire format. The string's NUL is the root label. */
 };
 
@@ -226,63 +227,63 @@ struct forward_kept {
 #define ZERO8      "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0"
 #define ZERO31     ZERO8 ZERO8 ZERO8 "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0"
 
-static const struct forward_kept table[] = {
-    {KEPT_LOOPBACK, "\11localhost"}, /* RFC 6761 section 6.3 */
-    {KEPT_MISSING, "\7invalid"},     /* RFC 6761 section 6.4 */
-    {KEPT_PARENT, "\5local"},        /* RFC 6762 section 22.1 */
-    {KEPT_MISSING, "\5onion"},       /* RFC 7686 section 2 */
+static const struct forward_local_zone table[] = {
+    {LOCAL_LOOPBACK, "\11localhost"}, /* RFC 6761 section 6.3 */
+    {LOCAL_NXDOMAIN, "\7invalid"},     /* RFC 6761 section 6.4 */
+    {LOCAL_PARENT, "\5local"},        /* RFC 6762 section 22.1 */
+    {LOCAL_NXDOMAIN, "\5onion"},       /* RFC 7686 section 2 */
     /* Reverse zones of RFC 6303 section 4. 100.64.0.0/10 (RFC 7793) is still forwarded, because providers use it. */
-    {KEPT_EMPTY, V4("\2" "10")},
-    {KEPT_EMPTY, V4("\2" "16\3" "172")},
-    {KEPT_EMPTY, V4("\2" "17\3" "172")},
-    {KEPT_EMPTY, V4("\2" "18\3" "172")},
-    {KEPT_EMPTY, V4("\2" "19\3" "172")},
-    {KEPT_EMPTY, V4("\2" "20\3" "172")},
-    {KEPT_EMPTY, V4("\2" "21\3" "172")},
-    {KEPT_EMPTY, V4("\2" "22\3" "172")},
-    {KEPT_EMPTY, V4("\2" "23\3" "172")},
-    {KEPT_EMPTY, V4("\2" "24\3" "172")},
-    {KEPT_EMPTY, V4("\2" "25\3" "172")},
-    {KEPT_EMPTY, V4("\2" "26\3" "172")},
-    {KEPT_EMPTY, V4("\2" "27\3" "172")},
-    {KEPT_EMPTY, V4("\2" "28\3" "172")},
-    {KEPT_EMPTY, V4("\2" "29\3" "172")},
-    {KEPT_EMPTY, V4("\2" "30\3" "172")},
-    {KEPT_EMPTY, V4("\2" "31\3" "172")},
-    {KEPT_EMPTY, V4("\3" "168\3" "192")},
-    {KEPT_EMPTY, V4("\1" "0")},
-    {KEPT_EMPTY, V4("\3" "127")},
-    {KEPT_EMPTY, V4("\3" "254\3" "169")},
-    {KEPT_EMPTY, V4("\1" "2\1" "0\3" "192")},
-    {KEPT_EMPTY, V4("\3" "100\2" "51\3" "198")},
-    {KEPT_EMPTY, V4("\3" "113\1" "0\3" "203")},
-    {KEPT_EMPTY, V4("\3" "255\3" "255\3" "255\3" "255")},
-    {KEPT_EMPTY, V6("\1" "0" ZERO31)},
-    {KEPT_EMPTY, V6("\1" "1" ZERO31)},
-    {KEPT_EMPTY, V6("\1" "d\1" "f")},
-    {KEPT_EMPTY, V6("\1" "8\1" "e\1" "f")},
-    {KEPT_EMPTY, V6("\1" "9\1" "e\1" "f")},
-    {KEPT_EMPTY, V6("\1" "a\1" "e\1" "f")},
-    {KEPT_EMPTY, V6("\1" "b\1" "e\1" "f")},
-    {KEPT_EMPTY, V6("\1" "8\1" "b\1" "d\1" "0\1" "1\1" "0\1" "0\1" "2")},
+    {LOCAL_EMPTY, V4("\2" "10")},
+    {LOCAL_EMPTY, V4("\2" "16\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "17\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "18\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "19\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "20\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "21\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "22\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "23\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "24\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "25\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "26\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "27\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "28\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "29\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "30\3" "172")},
+    {LOCAL_EMPTY, V4("\2" "31\3" "172")},
+    {LOCAL_EMPTY, V4("\3" "168\3" "192")},
+    {LOCAL_EMPTY, V4("\1" "0")},
+    {LOCAL_EMPTY, V4("\3" "127")},
+    {LOCAL_EMPTY, V4("\3" "254\3" "169")},
+    {LOCAL_EMPTY, V4("\1" "2\1" "0\3" "192")},
+    {LOCAL_EMPTY, V4("\3" "100\2" "51\3" "198")},
+    {LOCAL_EMPTY, V4("\3" "113\1" "0\3" "203")},
+    {LOCAL_EMPTY, V4("\3" "255\3" "255\3" "255\3" "255")},
+    {LOCAL_EMPTY, V6("\1" "0" ZERO31)},
+    {LOCAL_EMPTY, V6("\1" "1" ZERO31)},
+    {LOCAL_EMPTY, V6("\1" "d\1" "f")},
+    {LOCAL_EMPTY, V6("\1" "8\1" "e\1" "f")},
+    {LOCAL_EMPTY, V6("\1" "9\1" "e\1" "f")},
+    {LOCAL_EMPTY, V6("\1" "a\1" "e\1" "f")},
+    {LOCAL_EMPTY, V6("\1" "b\1" "e\1" "f")},
+    {LOCAL_EMPTY, V6("\1" "8\1" "b\1" "d\1" "0\1" "1\1" "0\1" "0\1" "2")},
 };
 /* clang-format on */
 
 /* Fast pre-check: returns true if the name ends in a top-level domain that occurs in the table. */
-static bool is_top_of_table(const uint8_t *exact, size_t len)
+static bool has_local_tld(const uint8_t *exact, size_t len)
 {
-    static const char *const tops[] = {"\11localhost", "\7invalid", "\5local", "\5onion", "\4arpa"};
-    for (size_t i = 0; i < sizeof(tops) / sizeof(tops[0]); i++) {
-        size_t top_len = strlen(tops[i]) + 1;
-        if (len >= top_len && memcmp(exact + len - top_len, tops[i], top_len) == 0)
+    static const char *const tlds[] = {"\11localhost", "\7invalid", "\5local", "\5onion", "\4arpa"};
+    for (size_t i = 0; i < sizeof(tlds) / sizeof(tlds[0]); i++) {
+        size_t tld_len = strlen(tlds[i]) + 1;
+        if (len >= tld_len && memcmp(exact + len - tld_len, tlds[i], tld_len) == 0)
             return true;
     }
     return false;
 }
 
-const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, size_t *at)
+const struct forward_local_zone *forward_local_find(const uint8_t *exact, size_t len, size_t *at)
 {
-    if (!is_top_of_table(exact, len))
+    if (!has_local_tld(exact, len))
         return NULL;
     for (*at = 0; exact[*at] != 0; *at += (size_t)exact[*at] + 1)
         for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)
@@ -291,7 +292,7 @@ const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, s
     return NULL;
 }
 
-#define KEPT_TTL_S    10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
+#define LOCAL_TTL_S   10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
 #define REVERSE_TTL_S 5     /* Short, because an instance may register with the address at any time. */
 
 static void write_loopback(struct wire_writer *w, uint16_t type)
@@ -301,7 +302,7 @@ static void write_loopback(struct wire_writer *w, uint16_t type)
     wire_write_u16(w, 0xc000 | DNS_HEADER_LEN);
     wire_write_u16(w, type);
     wire_write_u16(w, DNS_IN);
-    wire_write_u32(w, KEPT_TTL_S);
+    wire_write_u32(w, LOCAL_TTL_S);
     wire_write_u16(w, len);
     wire_write(w, type == DNS_A ? v4 : v6, len);
 }
@@ -334,31 +335,32 @@ static void write_ns(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
 
 /* Returns true for the reverse name of a partial address. NXDOMAIN would hide instance addresses below it (RFC
  * 8020). */
-static bool is_partial(const struct forward_query *q, const struct forward_kept *kept)
+static bool is_partial(const struct forward_query *q, const struct forward_local_zone *zone)
 {
-    unsigned n = 0, all = strstr(kept->domain, "\3ip6") != NULL ? 34 : 6;
+    unsigned n = 0, n_full = strstr(zone->domain, "\3ip6") != NULL ? 34 : 6;
     for (size_t at = DNS_HEADER_LEN; q->bytes[at] != 0; at += 1U + q->bytes[at])
         n++;
-    return n < all;
+    return n < n_full;
 }
 
-size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at,
-                          uint8_t *out)
+size_t forward_write_local(const struct forward_query *q, uint16_t id, const struct forward_local_zone *zone, size_t at,
+                           uint8_t *out)
 {
     uint16_t type = wire_get16(q->bytes + q->end - 4), apex = (uint16_t)(0xc000 | (DNS_HEADER_LEN + at));
-    bool is_empty = kept->kind == KEPT_EMPTY;
-    bool has_address = kept->kind == KEPT_LOOPBACK && (type == DNS_A || type == DNS_AAAA);
+    bool is_empty = zone->kind == LOCAL_EMPTY;
+    bool has_address = zone->kind == LOCAL_LOOPBACK && (type == DNS_A || type == DNS_AAAA);
     bool has_apex = is_empty && at == 0 && (type == DNS_SOA || type == DNS_NS);
     bool exists =
-        kept->kind == KEPT_LOOPBACK || (at == 0 && kept->kind != KEPT_MISSING) || (is_empty && is_partial(q, kept));
-    struct forward_status status = {.id = id, .flags = FORWARD_OURS, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
-    struct wire_writer w = begin(q, &status, out);
+        zone->kind == LOCAL_LOOPBACK || (at == 0 && zone->kind != LOCAL_NXDOMAIN) || (is_empty && is_partial(q, zone));
+    struct forward_status status = {
+        .id = id, .flags = FORWARD_AUTHORITATIVE, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
+    struct wire_writer w = begin_response(q, &status, out);
     if (has_address)
         write_loopback(&w, type);
     else if (has_apex && type == DNS_NS)
         write_ns(&w, apex, REVERSE_TTL_S);
     else
-        write_soa(&w, apex, is_empty ? REVERSE_TTL_S : KEPT_TTL_S);
+        write_soa(&w, apex, is_empty ? REVERSE_TTL_S : LOCAL_TTL_S);
     wire_put16(out + (has_address || has_apex ? 6 : 8), 1);
     return end(q, -1, out, &w);
 }

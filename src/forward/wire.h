@@ -24,27 +24,28 @@ static inline uint8_t forward_query_name_len(const struct forward_query *q)
     return (uint8_t)(q->end - DNS_HEADER_LEN - 4);
 }
 /* Builds the upstream query from the client's `packet` and its parsed form `q`. */
-void forward_query_make(struct forward_query *out, const struct question *q, const uint8_t *packet, bool is_tcp);
+void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp);
 /* Copies the query, clears RD and replaces the last `n` bytes of the name with `to`. Returns false if it is too
  * long. */
-bool forward_query_move(const struct forward_query *q, size_t n, const struct dns_name *to, struct forward_query *out);
+bool forward_query_rename(const struct forward_query *q, size_t n, const struct dns_name *to,
+                          struct forward_query *out);
 /* Adds an OPT record unless the query has one. */
-void forward_query_extend(struct forward_query *q);
-bool forward_query_is_same(const struct forward_query *a, const struct forward_query *b);
+void forward_query_add_opt(struct forward_query *q);
+bool forward_query_equal(const struct forward_query *a, const struct forward_query *b);
 /* Copies the query to `out` and randomises the letter case of its name from `seed`. A seed of 0 keeps lower case. */
-void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX]);
+void forward_query_mix_case(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX]);
 
 /* The letter case of a client's query name, which forward_case_save extracts from the client's packet. */
-struct forward_spelling {
+struct forward_case {
     uint64_t upper[DNS_NAME_MAX / 64 + 1]; /* One bit per byte of the name, set for an upper-case letter. */
 };
-struct forward_spelling forward_spelling_read(const struct forward_query *q, const uint8_t *packet);
+struct forward_case forward_case_save(const struct forward_query *q, const uint8_t *packet);
 /* Restores the client's case in the question of a response, and thus in all names that are compressed against it. */
-void forward_spelling_write(const struct forward_spelling *s, const struct forward_query *q, uint8_t *packet);
+void forward_case_restore(const struct forward_case *s, const struct forward_query *q, uint8_t *packet);
 
 /* Returns true and sets RA if `packet` is a response to the question of `q`. Unless `seed` is 0, the name must have
  * exactly the randomised case that was sent. */
-bool forward_is_answer(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len);
+bool forward_match_response(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len);
 /* Returns true for an error response without a question, as servers send if they deny access or do not support EDNS. */
 bool forward_is_bare_error(const uint8_t *packet, size_t len);
 /* Returns true if the answer section has records beyond a CNAME chain, or the CNAME that was queried. */
@@ -56,7 +57,7 @@ int forward_ede(const uint8_t *packet, size_t len);
 size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len);
 
 /* forward_write_status writes a response without records and returns its length. `out` must hold DNS_UDP_MIN bytes. */
-enum forward_status_flags { FORWARD_TRUNCATED = DNS_TC, FORWARD_OURS = DNS_AA };
+enum forward_status_flags { FORWARD_TRUNCATED = DNS_TC, FORWARD_AUTHORITATIVE = DNS_AA };
 struct forward_status {
     uint16_t id, rcode, flags;
     int ede; /* Extended DNS Error code, or -1 for none. */
@@ -65,10 +66,10 @@ size_t forward_write_status(const struct forward_query *q, const struct forward_
 
 /* A zone that is answered locally instead of forwarded (RFC 6761, 6762, 6303, 7686). forward_local_find returns the
  * zone of the lower-case name `exact`, or NULL, and sets `*at` to the offset of the zone apex within the name. */
-struct forward_kept;
-const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, size_t *at);
+struct forward_local_zone;
+const struct forward_local_zone *forward_local_find(const uint8_t *exact, size_t len, size_t *at);
 /* Writes the response for a result of forward_local_find to `out` (DNS_UDP_MIN bytes). Returns its length. */
-size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at,
-                          uint8_t *out);
+size_t forward_write_local(const struct forward_query *q, uint16_t id, const struct forward_local_zone *zone, size_t at,
+                           uint8_t *out);
 
 #endif

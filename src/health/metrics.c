@@ -12,7 +12,7 @@ struct health_values {
 static void emit_delays(const void *values, struct metric_sink *sink)
 {
     const struct health_values *v = values;
-    for (size_t i = 0; i < HEALTH_LATE_STEPS; i++)
+    for (size_t i = 0; i < HEALTH_LATE_BUCKETS; i++)
         metric_field(sink, LOG_NUM(health_late_ms[i]), "%" PRIu64, v->counts.late[i]);
 }
 

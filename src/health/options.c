@@ -6,7 +6,7 @@
 #define AT(field) .offset = offsetof(struct config_health, field)
 
 /* The registry implements flap suppression, so the flap options are copied into its options. */
-static int finish(const struct draft_section *s, struct config *c, struct err *e)
+static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_health *o = s->values;
     c->registry.options.flap_changes = o->flap_changes;
@@ -16,8 +16,8 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
     char first[DURATION_TEXT_MAX], longest[DURATION_TEXT_MAX];
     if (o->flap_hold_ms <= o->flap_hold_max_ms)
         return 0;
-    return draft_error(s, "flap_hold", e, "%s is more than flap_hold_max, which is %s",
-                       duration_format(o->flap_hold_ms, first), duration_format(o->flap_hold_max_ms, longest));
+    return ini_error(s, "flap_hold", e, "%s is more than flap_hold_max, which is %s",
+                     duration_format(o->flap_hold_ms, first), duration_format(o->flap_hold_max_ms, longest));
 }
 
 static const struct option options[] = {

@@ -23,11 +23,11 @@
 #include "base/must.h"
 #include "base/wheel.h"
 
-#define RETRY_MS      100
-#define FIRST_GAP_US  500 /* spacing of new checks' first probes, so that they do not delay other checks */
-#define FIRST_AT_ONCE 64  /* number of first probes that may start in a burst, without spacing */
+#define RETRY_MS     100
+#define FIRST_GAP_US 500 /* spacing of new checks' first probes, so that they do not delay other checks */
+#define FIRST_BURST  64  /* number of first probes that may start in a burst, without spacing */
 
-const uint32_t health_late_ms[HEALTH_LATE_STEPS] = {10, 50, 200, 1000};
+const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
 
 struct slot {
     struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
@@ -51,7 +51,7 @@ struct active_probe {
     uint64_t next_ms;  /* due time of the next probe: start time plus the jittered interval */
     uint32_t epoch;
     uint16_t check;
-    struct description *desc, *spec_owner; /* both are counted references */
+    struct instance_spec *desc, *spec_owner; /* both are counted references */
     const struct check_spec *spec;
     char service[SERVICE_NAME_MAX + 1];
 };
@@ -96,8 +96,8 @@ static void run_free(struct active_probe *run)
 {
     if (run == NULL)
         return;
-    description_unref(run->desc);
-    description_unref(run->spec_owner);
+    spec_unref(run->desc);
+    spec_unref(run->spec_owner);
     free(run);
 }
 
@@ -149,7 +149,7 @@ static void slot_clear(struct health *h, struct slot *s)
     }
 }
 
-static void plan_drop(struct health *h, struct instance *i)
+static void plan_remove(struct health *h, struct instance *i)
 {
     struct plan *plan = i->checks != NULL ? i->checks->health : NULL;
     if (plan == NULL)
@@ -171,7 +171,7 @@ static bool has_probes(const struct instance *i)
 
 static uint64_t first_due(struct health *h, uint64_t now_ms)
 {
-    uint64_t now_us = now_ms * 1000, lead_us = FIRST_AT_ONCE * FIRST_GAP_US;
+    uint64_t now_us = now_ms * 1000, lead_us = FIRST_BURST * FIRST_GAP_US;
     if (h->first_us + lead_us < now_us)
         h->first_us = now_us - lead_us;
     h->first_us += FIRST_GAP_US;
@@ -184,7 +184,7 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
     const struct plan *old = i->checks != NULL ? i->checks->health : NULL;
     if (old != NULL && i->checks->n > 0 && old->epoch == i->checks->epoch)
         return 0;
-    plan_drop(h, i);
+    plan_remove(h, i);
     if (!has_probes(i))
         return 0;
     struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
@@ -223,8 +223,8 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
     struct instance *i = x->u.change.instance;
     if (i == NULL)
         return x->u.change.kind == CHANGE_POLICY ? service_sync(h, x->u.change.service, now_ms) : 0;
-    if (x->u.change.gone) {
-        plan_drop(h, i);
+    if (x->u.change.is_removed) {
+        plan_remove(h, i);
         return 0;
     }
     return plan_sync(h, i, now_ms);
@@ -260,8 +260,8 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .next_ms = now_ms + with_jitter(&h->rng, i->checks->specs[check].interval_ms),
         .epoch = s->plan->epoch,
         .check = check,
-        .desc = description_ref(i->desc),
-        .spec_owner = description_ref(i->checks->owner),
+        .desc = spec_ref(i->desc),
+        .spec_owner = spec_ref(i->checks->owner),
         .spec = &i->checks->specs[check],
     };
     strncpy(run->service, i->service->name, SERVICE_NAME_MAX);
@@ -272,10 +272,10 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
 
 /* Moves at most HEALTH_BATCH due slots to the waiting queue, because every check may be due after a stall. The rest
  * stay in the timing wheel with their original due times. */
-static void take_due(struct health *h, uint64_t now_ms)
+static void enqueue_due(struct health *h, uint64_t now_ms)
 {
     struct wheel_entry *e;
-    for (int i = 0; i < HEALTH_SLICE && (e = wheel_pop(&h->wheel, now_ms)) != NULL; i++) {
+    for (int i = 0; i < HEALTH_BATCH && (e = wheel_pop(&h->wheel, now_ms)) != NULL; i++) {
         list_push(&h->waiting, &CONTAINER_OF(e, struct slot, timer)->waiting);
         h->counts.waiting++;
     }
@@ -284,7 +284,7 @@ static void take_due(struct health *h, uint64_t now_ms)
 static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 {
     struct health_counts *n = &h->counts;
-    for (size_t i = 0; i < HEALTH_LATE_STEPS; i++)
+    for (size_t i = 0; i < HEALTH_LATE_BUCKETS; i++)
         n->late[i] += late_ms > health_late_ms[i];
     n->skipped += late_ms / interval_ms;
     if (late_ms > n->late_max_ms)
@@ -293,7 +293,7 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
 {
-    take_due(h, now_ms);
+    enqueue_due(h, now_ms);
     if (now_ms < h->retry_ms)
         return 0;
     size_t n = 0;

@@ -19,18 +19,18 @@
 #include "registry/registry.h"
 
 #define HEALTH_JITTER_PERCENT 10
-#define HEALTH_LATE_STEPS     4
-#define HEALTH_SLICE          1024                       /* maximum due checks queued per health_due call */
-extern const uint32_t health_late_ms[HEALTH_LATE_STEPS]; /* ascending thresholds for counting delayed probes */
+#define HEALTH_LATE_BUCKETS   4
+#define HEALTH_BATCH          1024                         /* maximum due checks queued per health_due call */
+extern const uint32_t health_late_ms[HEALTH_LATE_BUCKETS]; /* ascending thresholds for counting delayed probes */
 
 struct health;
 
 struct probe_job {
-    uint64_t probe;                  /* probe ID, to be passed to health_done */
-    const struct check_spec *spec;   /* valid until health_done is called for this probe */
-    const struct description *desc;  /* the instance's address and port; valid until health_done */
-    const char *service, *id;        /* display names; valid until health_done */
-    const struct instance *instance; /* valid until the registry next changes */
+    uint64_t probe;                   /* probe ID, to be passed to health_done */
+    const struct check_spec *spec;    /* valid until health_done is called for this probe */
+    const struct instance_spec *desc; /* the instance's address and port; valid until health_done */
+    const char *service, *id;         /* display names; valid until health_done */
+    const struct instance *instance;  /* valid until the registry next changes */
     /* the caller sets this from registry_addresses; valid as long as `instance` */
     const struct host_addresses *resolved;
     uint16_t check;   /* index among the instance's checks */
@@ -68,7 +68,7 @@ struct health_counts {
     uint64_t waiting;                     /* due probes delayed by the max_probes limit */
     uint64_t checks;                      /* checks currently scheduled */
     uint64_t skipped;                     /* whole check intervals missed while due probes waited */
-    uint64_t late[HEALTH_LATE_STEPS];     /* probes that started more than health_late_ms[i] late */
+    uint64_t late[HEALTH_LATE_BUCKETS];   /* probes that started more than health_late_ms[i] late */
     uint64_t late_max_ms;                 /* longest delay between a probe's due time and its start */
 };
 void health_counts(const struct health *h, struct health_counts *out);

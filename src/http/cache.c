@@ -9,26 +9,26 @@
 
 #include "base/hash.h"
 
-#define SLOTS        256
-#define QUESTION_MAX 256
-#define BYTES_MAX    (64 * 1024 * 1024) /* total size of cached bodies; entries are evicted to stay within it */
+#define SLOTS         256
+#define CACHE_KEY_MAX 256
+#define BYTES_MAX     (64 * 1024 * 1024) /* total size of cached bodies; entries are evicted to stay within it */
 
 struct http_cache_slot {
-    struct http_reply *reply; /* NULL if the slot is unused */
+    struct http_response *response; /* NULL if the slot is unused */
     const struct http_route *route;
     uint64_t version;
     size_t len;
-    char question[QUESTION_MAX];
+    char key[CACHE_KEY_MAX];
 };
 
 struct http_cache {
-    uint64_t key;
+    uint64_t seed;
     size_t bytes;
     struct http_cache_slot slots[SLOTS];
 };
 
 struct http_cache_key {
-    char text[QUESTION_MAX];
+    char text[CACHE_KEY_MAX];
     size_t len; /* 0 if the key is too long, which disables caching */
 };
 
@@ -36,22 +36,22 @@ struct http_cache *http_cache_new(uint64_t key)
 {
     struct http_cache *c = calloc(1, sizeof(*c));
     if (c != NULL)
-        c->key = key;
+        c->seed = key;
     return c;
 }
 
-static void empty(struct http_cache *c, struct http_cache_slot *s)
+static void evict(struct http_cache *c, struct http_cache_slot *s)
 {
-    if (s->reply != NULL)
-        c->bytes -= s->reply->body.len;
-    http_reply_unref(s->reply);
-    s->reply = NULL;
+    if (s->response != NULL)
+        c->bytes -= s->response->body.len;
+    http_response_unref(s->response);
+    s->response = NULL;
 }
 
 void http_cache_free(struct http_cache *c)
 {
     for (size_t i = 0; c != NULL && i < SLOTS; i++)
-        empty(c, &c->slots[i]);
+        evict(c, &c->slots[i]);
     free(c);
 }
 
@@ -60,7 +60,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     uint64_t version = hash_mix(index, HASH_C1);
     if (s == NULL)
         return version;
-    version = hash_mix(version ^ s->is_guarded, HASH_C2);
+    version = hash_mix(version ^ s->is_protected, HASH_C2);
     LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
         const struct instance_checks *checks = instance->checks;
         for (uint16_t k = 0; checks != NULL && k < checks->n; k++) {
@@ -75,7 +75,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
 
 /* ── cache keys ── */
 
-static bool changes_nothing(const char *name)
+static bool is_ignored_param(const char *name)
 {
     static const char *const names[] = {"index", "wait", "stale", "cached", "token", "dc", "near"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
@@ -84,10 +84,10 @@ static bool changes_nothing(const char *name)
     return false;
 }
 
-static void add(struct http_cache_key *q, const char *text)
+static void key_append(struct http_cache_key *q, const char *text)
 {
     size_t size = strlen(text) + 1;
-    if (q->len == 0 || q->len + size > QUESTION_MAX) {
+    if (q->len == 0 || q->len + size > CACHE_KEY_MAX) {
         q->len = 0;
         return;
     }
@@ -101,42 +101,42 @@ static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache
     struct http_cache *c = call->server->cache;
     q->len = 1;
     q->text[0] = (char)call->is_synced; /* affects the X-Consul-Effective-Consistency header */
-    add(q, call->args[0]);
+    key_append(q, call->args[0]);
     for (size_t i = 0; i < t->n_params; i++) {
-        if (changes_nothing(t->params[i].name))
+        if (is_ignored_param(t->params[i].name))
             continue;
-        add(q, t->params[i].name);
-        add(q, t->params[i].value);
+        key_append(q, t->params[i].name);
+        key_append(q, t->params[i].value);
     }
-    return q->len == 0 ? NULL : &c->slots[hash_bytes(q->text, q->len, c->key ^ (uintptr_t)call->route) % SLOTS];
+    return q->len == 0 ? NULL : &c->slots[hash_bytes(q->text, q->len, c->seed ^ (uintptr_t)call->route) % SLOTS];
 }
 
 bool http_cache_find(struct http_call *call, uint64_t version)
 {
     struct http_cache_key q;
     struct http_cache_slot *s = slot_of(call, &q);
-    if (s == NULL || s->reply == NULL || s->version != version || s->route != call->route || s->len != q.len ||
-        memcmp(s->question, q.text, q.len) != 0)
+    if (s == NULL || s->response == NULL || s->version != version || s->route != call->route || s->len != q.len ||
+        memcmp(s->key, q.text, q.len) != 0)
         return false;
-    http_reply_unref(call->reply);
-    call->reply = http_reply_ref(s->reply);
+    http_response_unref(call->response);
+    call->response = http_response_ref(s->response);
     return true;
 }
 
-void http_cache_keep(struct http_call *call, uint64_t version)
+void http_cache_put(struct http_call *call, uint64_t version)
 {
     struct http_cache *c = call->server->cache;
     struct http_cache_key q;
     struct http_cache_slot *s = slot_of(call, &q);
-    if (s == NULL || call->reply->body.failed || call->reply->body.len > BYTES_MAX / 2)
+    if (s == NULL || call->response->body.failed || call->response->body.len > BYTES_MAX / 2)
         return;
-    empty(c, s);
-    for (size_t i = 0; c->bytes + call->reply->body.len > BYTES_MAX && i < SLOTS; i++)
-        empty(c, &c->slots[i]);
-    s->reply = http_reply_ref(call->reply);
+    evict(c, s);
+    for (size_t i = 0; c->bytes + call->response->body.len > BYTES_MAX && i < SLOTS; i++)
+        evict(c, &c->slots[i]);
+    s->response = http_response_ref(call->response);
     s->route = call->route;
     s->version = version;
     s->len = q.len;
-    memcpy(s->question, q.text, q.len);
-    c->bytes += s->reply->body.len;
+    memcpy(s->key, q.text, q.len);
+    c->bytes += s->response->body.len;
 }

@@ -16,6 +16,6 @@ uint64_t http_cache_version(const struct service *s, uint64_t index);
 /* Looks for a response to an equivalent request at this version. On a hit, sets call->response and returns true. */
 bool http_cache_find(struct http_call *call, uint64_t version);
 /* Adds call->response, which must be complete, to the cache. */
-void http_cache_keep(struct http_call *call, uint64_t version);
+void http_cache_put(struct http_call *call, uint64_t version);
 
 #endif

@@ -31,7 +31,7 @@ struct http_cache;
 struct http_ids;
 struct http_tokens;
 struct http_token;
-struct notices;
+struct alert_tracker;
 
 enum http_method {
     HTTP_GET = 1 << 0, /* also used for HEAD */
@@ -69,25 +69,25 @@ struct http_header {
 };
 
 /* A reference-counted response. It is immutable once complete, so that many requests can share it. */
-struct http_reply {
+struct http_response {
     uint32_t refs;
     uint16_t status;
     const char *type; /* Content-Type as a static string, or NULL */
     struct http_header headers[HTTP_HEADERS_MAX];
     size_t n_headers;
     struct buf body;
-    const char *fixed; /* if not NULL, static_len bytes to send instead of `body` */
-    size_t fixed_len;
-    void *sent; /* the I/O layer's response object, created once and shared */
-    void (*free_sent)(void *sent);
-    size_t *held; /* the I/O layer's total of buffered body bytes, reduced on free; may be NULL */
+    const char *static_body; /* if not NULL, static_len bytes to send instead of `body` */
+    size_t static_len;
+    void *io_response; /* the I/O layer's response object, created once and shared */
+    void (*free_io_response)(void *io_response);
+    size_t *total_bytes; /* the I/O layer's total of buffered body bytes, reduced on free; may be NULL */
 };
 
 /* Add and drop a reference. Dropping the last one frees the response. */
-struct http_reply *http_reply_ref(struct http_reply *r);
-void http_reply_unref(struct http_reply *r); /* accepts NULL */
+struct http_response *http_response_ref(struct http_response *r);
+void http_response_unref(struct http_response *r); /* accepts NULL */
 /* Adds a header; `name` must be static. Long values are truncated, and headers beyond the limit are dropped. */
-void http_reply_header(struct http_reply *r, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void http_response_header(struct http_response *r, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* ── waiting ── */
 
@@ -106,9 +106,9 @@ struct http_wait {
 /* ── streams: incrementally generated bodies, such as server-sent events ── */
 
 enum http_pump {
-    HTTP_PUMP_CURRENT, /* up to date; call pump again when stream->wait ends */
-    HTTP_PUMP_MORE,    /* budget exhausted; call pump again when the output has been sent */
-    HTTP_PUMP_END,     /* the response is complete */
+    HTTP_PUMP_IDLE, /* up to date; call pump again when stream->wait ends */
+    HTTP_PUMP_MORE, /* budget exhausted; call pump again when the output has been sent */
+    HTTP_PUMP_END,  /* the response is complete */
 };
 
 struct http_server;
@@ -116,7 +116,7 @@ struct http_server;
 /* A streaming handler embeds this as the first member of its stream state. */
 struct http_stream {
     /* Appends about `budget` bytes to `out`. `is_timed_out` is true if the wait expired without a change. */
-    enum http_pump (*pump)(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
+    enum http_pump (*pump)(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget);
     void (*free)(struct http_stream *s);
     struct http_wait wait; /* the condition to wait for after HTTP_PUMP_IDLE; pump may update it */
@@ -127,27 +127,27 @@ struct http_stream {
 /* Callbacks into the daemon. Each may be NULL. */
 struct http_app {
     void *arg;
-    metrics_collect_fn *collect;          /* writes the body of /metrics */
-    const char *(*is_unready)(void *arg); /* returns NULL if the server is ready */
+    metrics_collect_fn *collect;                /* writes the body of /metrics */
+    const char *(*not_ready_reason)(void *arg); /* returns NULL if the server is ready */
 };
 
-#define HTTP_GUARDS_KEPT 64
+#define HTTP_PROTECTION_LOG_LEN 64
 
 /* Ring of services that entered or left protection mode. The mode is node-local, so these events have no revision. */
-struct http_guards {
+struct http_protection_log {
     uint64_t n; /* total events since startup; event i is at index i % HTTP_PROTECTION_LOG_LEN */
-    char services[HTTP_GUARDS_KEPT][SERVICE_NAME_MAX + 1];
+    char services[HTTP_PROTECTION_LOG_LEN][SERVICE_NAME_MAX + 1];
 };
 
 /* A borrowed list of domains. Each also matches its subdomains. */
 struct http_names {
-    const struct dns_name *at;
+    const struct dns_name *items;
     size_t n;
 };
 
 /* State shared by all requests. Pointers are borrowed unless noted otherwise. */
 struct http_server {
-    const struct core_parts *parts;         /* registry, publisher, change log, health scheduler and store */
+    const struct core_deps *deps;           /* registry, publisher, change log, health scheduler and store */
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
     const struct http_tokens *tokens;       /* NULL if access is unrestricted */
@@ -158,17 +158,17 @@ struct http_server {
     struct rng rng;           /* for timeout jitter */
     struct http_ids *ids;     /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
-    uint64_t catalog_revision, end_revision; /* last TOPIC_CATALOG change; last removal of a service */
-    struct http_guards guards;
-    const struct notices *notices; /* alert events for /v1/history */
-    struct answer_reader *reader;  /* answers DNS queries for /v1/query on this thread; may be NULL */
+    uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
+    struct http_protection_log protection_log;
+    const struct alert_tracker *alert_events; /* alert events for /v1/history */
+    struct answer_reader *reader;             /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
 };
 
 /* Call after every registry change. Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct effect *change);
 
-enum http_outcome { HTTP_REPLIED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
+enum http_outcome { HTTP_RESPONDED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
 
 struct http_call {
     struct http_server *server;
@@ -176,26 +176,26 @@ struct http_call {
     const struct http_route *route;
     const struct http_token *token;  /* the client's permissions; NULL if no token matched or none are configured */
     const char *args[HTTP_ARGS_MAX]; /* values of the :name placeholders in the route's pattern */
-    struct http_reply *reply;        /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
+    struct http_response *response;  /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
     struct http_stream *stream;      /* body generator for HTTP_STREAM; owned by the call */
     /* For HTTP_EVENT. The caller sets its `request`, submits it with core_event, then calls http_event_release. */
     struct event event;
     struct http_wait wait;       /* the condition to wait for after HTTP_WAIT */
     unsigned step;               /* number of event results received so far */
-    const struct effect *answer; /* result of the previous event; valid only while the handler runs */
+    const struct effect *result; /* result of the previous event; valid only while the handler runs */
     bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */
-    bool is_over;                /* the wait expired without a change */
+    bool is_timed_out;           /* the wait expired without a change */
     bool is_synced;              /* for ?consistent: this node has caught up with earlier cluster writes */
     void *state;                 /* handler data that persists between runs */
     void (*free_state)(void *state);
 };
 
 enum http_right {
-    RIGHT_NONE,  /* public; no token is needed */
-    RIGHT_ANY,   /* requires read or write permission for at least one service */
-    RIGHT_READ,  /* requires read permission for the service in the first path argument */
-    RIGHT_WRITE, /* requires write permission for the service in the first path argument */
-    RIGHT_OWN,   /* the handler calls http_is_allowed itself, because the path does not name the service */
+    RIGHT_NONE,   /* public; no token is needed */
+    RIGHT_ANY,    /* requires read or write permission for at least one service */
+    RIGHT_READ,   /* requires read permission for the service in the first path argument */
+    RIGHT_WRITE,  /* requires write permission for the service in the first path argument */
+    RIGHT_CUSTOM, /* the handler calls http_is_allowed itself, because the path does not name the service */
 };
 
 struct http_route {
@@ -216,10 +216,10 @@ extern const struct http_route *const http_routes[];
 /* Routes and authorizes a request. Returns true if http_call_run may follow, or false with an error response. */
 bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request) MUST_CHECK;
 /* Runs the handler once. `result` is the core's reply to the previous HTTP_EVENT, or NULL. */
-enum http_outcome http_call_run(struct http_call *call, const struct effect *answer, bool is_over);
+enum http_outcome http_call_run(struct http_call *call, const struct effect *result, bool is_timed_out);
 /* Checks the call against the current tokens, for example after a reload. If access is denied, returns false and sets a
  * 403 response, unless the call is already streaming. */
-bool http_call_renew(struct http_call *call) MUST_CHECK;
+bool http_call_authorize(struct http_call *call) MUST_CHECK;
 /* Releases the response, the stream and the handler's state. */
 void http_call_fini(struct http_call *call);
 void http_event_release(struct event *ev); /* drops the references that call->event holds */
@@ -229,15 +229,15 @@ void http_event_release(struct event *ev); /* drops the references that call->ev
 /* Sets a plain-text response, which is Consul's format for errors. Returns HTTP_RESPONDED. */
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...) PRINTF_LIKE(3, 4);
 /* Creates an empty call->response. Returns false if out of memory; the handler must then return HTTP_RESPONDED. */
-bool http_reply_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
+bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
 /* Returns true if the client has the given permission for the service. */
-bool http_may(const struct http_call *call, enum http_right right, const char *service);
+bool http_is_allowed(const struct http_call *call, enum http_right right, const char *service);
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
 /* Implements a blocking query. Returns true if the handler must return HTTP_WAIT because `revision`, the last change of
  * the requested data, is not newer than ?index. http_call_begin has already validated ?index and ?wait. */
 bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t revision);
 /* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. */
-bool http_may_wait(struct http_call *call, enum http_topic topic, const char *service);
+bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char *service);
 
 #endif

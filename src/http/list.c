@@ -9,7 +9,7 @@ struct list_stream {
     const struct http_list_kind *kind;
     struct registry_cursor walk;
     struct json json;
-    bool has_begun, is_over;
+    bool has_begun, is_done;
 };
 
 static void free_list(struct http_stream *s)
@@ -28,10 +28,10 @@ static void write_next(struct list_stream *l)
         return;
     }
     struct service *s = registry_walk_service(&l->walk);
-    l->is_over = s == NULL;
+    l->is_done = s == NULL;
     if (s == NULL)
         return;
-    if (s->n_registered == 0 || !http_may(l->call, RIGHT_READ, s->name))
+    if (s->n_registered == 0 || !http_is_allowed(l->call, RIGHT_READ, s->name))
         registry_walk_skip(&l->walk);
     else if (l->kind->service != NULL)
         l->kind->service(l->call, &l->json, s);
@@ -39,7 +39,7 @@ static void write_next(struct list_stream *l)
 
 #define STEPS_MAX 256 /* elements per pump call; even those that a filter discards cost about 10 us each */
 
-static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
+static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
 {
     struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
@@ -51,9 +51,9 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
         if (l->kind->first != NULL)
             l->kind->first(l->call, &l->json);
     }
-    for (unsigned steps = 0; !l->is_over && !out->failed && out->len < end && steps < STEPS_MAX; steps++)
+    for (unsigned steps = 0; !l->is_done && !out->failed && out->len < end && steps < STEPS_MAX; steps++)
         write_next(l);
-    if (!l->is_over)
+    if (!l->is_done)
         return HTTP_PUMP_MORE;
     if (l->kind->last != NULL)
         l->kind->last(&l->json);
@@ -65,15 +65,15 @@ enum http_outcome http_list(struct http_call *call, const struct http_list_kind 
 {
     struct list_stream *l = calloc(1, sizeof(*l));
     if (l == NULL) {
-        http_reply_unref(call->reply);
-        call->reply = NULL;
-        return HTTP_REPLIED;
+        http_response_unref(call->response);
+        call->response = NULL;
+        return HTTP_RESPONDED;
     }
     l->stream = (struct http_stream){.pump = pump, .free = free_list};
     l->call = call;
     l->kind = kind;
     l->json = json_begin(NULL, http_param(call, "pretty") != NULL);
-    registry_walk(call->server->parts->registry, NULL, &l->walk);
+    registry_walk(call->server->deps->registry, NULL, &l->walk);
     call->stream = &l->stream;
     return HTTP_STREAM;
 }

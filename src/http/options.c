@@ -5,25 +5,24 @@
 #define AT(field)      .offset = offsetof(struct config_http, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_http, n_##field)
 
-static int finish(const struct draft_section *s, struct config *c, struct err *e)
+static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_http *http = s->values;
     bool is_open = http->tokens == NULL && !http->insecure;
     for (size_t i = 0; is_open && i < http->n_listen; i++) {
         if (!config_listen_is_local(&http->listen[i]))
-            return draft_error(s, "listen", e,
-                               "%.120s can be reached from other machines: set tokens, or insecure = yes",
-                               http->listen[i].text);
+            return ini_error(s, "listen", e, "%.120s can be reached from other machines: set tokens, or insecure = yes",
+                             http->listen[i].text);
     }
     for (size_t i = 0; is_open && http->tls_client_ca == NULL && i < http->n_tls_listen; i++) {
         if (!config_listen_is_local(&http->tls_listen[i]))
-            return draft_error(
+            return ini_error(
                 s, "tls_listen", e,
                 "%.120s can be reached from other machines: set tokens or tls_client_ca, or insecure = yes",
                 http->tls_listen[i].text);
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
-        return draft_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");
+        return ini_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");
     return 0;
 }
 

@@ -10,9 +10,9 @@
 #include <strings.h>
 
 /* Returns true for the node name or a name in a configured domain. `text` has no trailing dot. */
-static bool is_ours(const struct http_server *s, const char *text)
+static bool is_server_name(const struct http_server *s, const char *text)
 {
-    struct dns_name name, one;
+    struct dns_name name, domain;
     struct err e;
     if (strcasecmp(text, s->node) == 0)
         return true;
@@ -21,9 +21,9 @@ static bool is_ours(const struct http_server *s, const char *text)
     dns_name_fold_exact(&name);
     for (size_t i = 0; i < sizeof(s->names) / sizeof(s->names[0]); i++) {
         for (size_t k = 0; k < s->names[i].n; k++) {
-            one = s->names[i].at[k];
-            dns_name_fold_exact(&one);
-            if (dns_name_is_under(&name, &one))
+            domain = s->names[i].items[k];
+            dns_name_fold_exact(&domain);
+            if (dns_name_is_under(&name, &domain))
                 return true;
         }
     }
@@ -31,7 +31,7 @@ static bool is_ours(const struct http_server *s, const char *text)
 }
 
 /* Returns true if an attacker could own the host name. IP addresses and single labels such as "localhost" are safe. */
-static bool is_strangers(const struct http_server *s, const char *host)
+static bool is_untrusted_host(const struct http_server *s, const char *host)
 {
     char name[DNS_NAME_MAX + 1];
     size_t len = strcspn(host, ":");
@@ -43,7 +43,7 @@ static bool is_strangers(const struct http_server *s, const char *host)
         return true;
     memcpy(name, host, len);
     name[len] = '\0';
-    return !is_ours(s, name);
+    return !is_server_name(s, name);
 }
 
 static bool has_token(const struct http_call *call)
@@ -54,7 +54,7 @@ static bool has_token(const struct http_call *call)
 
 /* Returns the reason for rejecting a browser's write, or NULL if allowed. Browsers may never write with GET: only
  * legacy clients need that, and a page can send a GET anywhere without revealing its origin. */
-static const char *refusal_of_change(const struct http_call *call)
+static const char *write_denial_reason(const struct http_call *call)
 {
     const struct http_request *r = call->request;
     if (r->method == HTTP_GET && !call->route->is_write)
@@ -63,22 +63,22 @@ static const char *refusal_of_change(const struct http_call *call)
         return "cross-origin write requests are not allowed";
     if (has_token(call) || r->origin == NULL)
         return NULL;
-    bool is_unknown = strncmp(r->origin, "http://", 7) == 0 ? is_strangers(call->server, r->origin + 7)
-                                                            /* the page hides its origin */
-                                                            : strcmp(r->origin, "null") == 0;
-    return is_unknown ? "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is "
-                        "listed in [http] allowed_hosts"
-                      : NULL;
+    bool is_untrusted = strncmp(r->origin, "http://", 7) == 0 ? is_untrusted_host(call->server, r->origin + 7)
+                                                              /* the page hides its origin */
+                                                              : strcmp(r->origin, "null") == 0;
+    return is_untrusted ? "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is "
+                          "listed in [http] allowed_hosts"
+                        : NULL;
 }
 
-bool http_origin_refuses(struct http_call *call)
+bool http_origin_reject(struct http_call *call)
 {
-    const char *host = call->request->host, *why = refusal_of_change(call);
-    if (why != NULL) {
-        (void)http_fail(call, 403, "%s", why);
+    const char *host = call->request->host, *reason = write_denial_reason(call);
+    if (reason != NULL) {
+        (void)http_fail(call, 403, "%s", reason);
         return true;
     }
-    if (call->route->right == RIGHT_NONE || host == NULL || has_token(call) || !is_strangers(call->server, host))
+    if (call->route->right == RIGHT_NONE || host == NULL || has_token(call) || !is_untrusted_host(call->server, host))
         return false;
     (void)http_fail(call, 421,
                     "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "

@@ -5,6 +5,6 @@
 #include "http/http.h"
 
 /* Sets an error response and returns true if a cross-origin page may have sent the request. Needs call->token. */
-bool http_origin_refuses(struct http_call *call) MUST_CHECK;
+bool http_origin_reject(struct http_call *call) MUST_CHECK;
 
 #endif

@@ -23,20 +23,20 @@ static const char *type_of(const char *name)
 
 static enum http_outcome send_file(struct http_call *call, const struct embedded_file *f)
 {
-    const char *known = call->request->if_none_match;
-    bool is_known = known != NULL && strstr(known, f->etag) != NULL;
-    if (!http_reply_begin(call, is_known ? 304 : 200, is_known ? NULL : type_of(f->name)))
-        return HTTP_REPLIED;
-    http_reply_header(call->reply, "ETag", "%s", f->etag);
-    http_reply_header(call->reply, "Cache-Control", "no-cache");
-    http_reply_header(call->reply, "Content-Security-Policy",
-                      "default-src 'self'; base-uri 'none'; form-action 'none'");
-    http_reply_header(call->reply, "X-Frame-Options", "DENY");
-    http_reply_header(call->reply, "X-Content-Type-Options", "nosniff");
-    http_reply_header(call->reply, "Referrer-Policy", "no-referrer");
-    call->reply->fixed = is_known ? "" : (const char *)f->data;
-    call->reply->fixed_len = is_known ? 0 : f->len;
-    return HTTP_REPLIED;
+    const char *etags = call->request->if_none_match;
+    bool is_cached = etags != NULL && strstr(etags, f->etag) != NULL;
+    if (!http_response_begin(call, is_cached ? 304 : 200, is_cached ? NULL : type_of(f->name)))
+        return HTTP_RESPONDED;
+    http_response_header(call->response, "ETag", "%s", f->etag);
+    http_response_header(call->response, "Cache-Control", "no-cache");
+    http_response_header(call->response, "Content-Security-Policy",
+                         "default-src 'self'; base-uri 'none'; form-action 'none'");
+    http_response_header(call->response, "X-Frame-Options", "DENY");
+    http_response_header(call->response, "X-Content-Type-Options", "nosniff");
+    http_response_header(call->response, "Referrer-Policy", "no-referrer");
+    call->response->static_body = is_cached ? "" : (const char *)f->data;
+    call->response->static_len = is_cached ? 0 : f->len;
+    return HTTP_RESPONDED;
 }
 
 static enum http_outcome page(struct http_call *call)

@@ -16,16 +16,16 @@
 
 #define WAIT_DEFAULT_MS (5 * 60 * 1000)
 #define WAIT_MAX_MS     (10 * 60 * 1000)
-#define JITTER_PART     16 /* extends each wait by up to 1/16, so that waits do not expire together */
+#define JITTER_DIVISOR  16 /* extends each wait by up to 1/16, so that waits do not expire together */
 
-const struct http_route *const http_routes[] = {http_consul_routes, http_own_routes, http_page_routes,
+const struct http_route *const http_routes[] = {http_consul_routes, http_api_routes, http_page_routes,
                                                 http_openapi_routes, NULL};
 
 /* ── responses ── */
 
-static struct http_reply *reply_new(uint16_t status, const char *type)
+static struct http_response *response_new(uint16_t status, const char *type)
 {
-    struct http_reply *r = calloc(1, sizeof(*r));
+    struct http_response *r = calloc(1, sizeof(*r));
     if (r != NULL) {
         r->refs = 1;
         r->status = status;
@@ -35,25 +35,25 @@ static struct http_reply *reply_new(uint16_t status, const char *type)
     return r;
 }
 
-struct http_reply *http_reply_ref(struct http_reply *r)
+struct http_response *http_response_ref(struct http_response *r)
 {
     r->refs++;
     return r;
 }
 
-void http_reply_unref(struct http_reply *r)
+void http_response_unref(struct http_response *r)
 {
     if (r == NULL || --r->refs > 0)
         return;
-    if (r->sent != NULL)
-        r->free_sent(r->sent);
-    if (r->held != NULL)
-        *r->held -= r->body.len;
+    if (r->io_response != NULL)
+        r->free_io_response(r->io_response);
+    if (r->total_bytes != NULL)
+        *r->total_bytes -= r->body.len;
     buf_fini(&r->body);
     free(r);
 }
 
-void http_reply_header(struct http_reply *r, const char *name, const char *fmt, ...)
+void http_response_header(struct http_response *r, const char *name, const char *fmt, ...)
 {
     va_list args;
     if (r->n_headers == HTTP_HEADERS_MAX)
@@ -65,35 +65,35 @@ void http_reply_header(struct http_reply *r, const char *name, const char *fmt, 
     va_end(args);
 }
 
-bool http_reply_begin(struct http_call *call, uint16_t status, const char *type)
+bool http_response_begin(struct http_call *call, uint16_t status, const char *type)
 {
-    http_reply_unref(call->reply);
-    call->reply = reply_new(status, type);
-    if (call->reply != NULL && call->is_consul) { /* Consul sends these headers even with errors */
-        http_reply_header(call->reply, "Vary", "Accept-Encoding");
-        http_reply_header(call->reply, "X-Consul-Default-Acl-Policy", "%s",
-                          call->server->tokens != NULL ? "deny" : "allow");
+    http_response_unref(call->response);
+    call->response = response_new(status, type);
+    if (call->response != NULL && call->is_consul) { /* Consul sends these headers even with errors */
+        http_response_header(call->response, "Vary", "Accept-Encoding");
+        http_response_header(call->response, "X-Consul-Default-Acl-Policy", "%s",
+                             call->server->tokens != NULL ? "deny" : "allow");
     }
-    return call->reply != NULL;
+    return call->response != NULL;
 }
 
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...)
 {
     char text[ERR_TEXT_MAX + 64];
     va_list args;
-    if (!http_reply_begin(call, status, "text/plain; charset=utf-8"))
-        return HTTP_REPLIED;
+    if (!http_response_begin(call, status, "text/plain; charset=utf-8"))
+        return HTTP_RESPONDED;
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
-    buf_puts(&call->reply->body, text);
-    return HTTP_REPLIED;
+    buf_puts(&call->response->body, text);
+    return HTTP_RESPONDED;
 }
 
-static enum http_outcome empty_reply(struct http_call *call)
+static enum http_outcome empty_response(struct http_call *call)
 {
-    (void)!http_reply_begin(call, 200, NULL);
-    return HTTP_REPLIED;
+    (void)!http_response_begin(call, 200, NULL);
+    return HTTP_RESPONDED;
 }
 
 /* ── parameters ── */
@@ -126,7 +126,7 @@ static bool read_wait(const struct http_call *call, uint64_t *ms)
     *ms = WAIT_DEFAULT_MS;
     if (text == NULL || text[0] == '\0')
         return true;
-    if (duration_parse_sum(text, ms) != 0)
+    if (duration_parse_compound(text, ms) != 0)
         return false;
     if (*ms == 0)
         *ms = WAIT_DEFAULT_MS;
@@ -134,14 +134,14 @@ static bool read_wait(const struct http_call *call, uint64_t *ms)
     return true;
 }
 
-bool http_may_wait(struct http_call *call, enum http_topic topic, const char *service)
+bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char *service)
 {
     uint64_t wait_ms;
-    if (call->is_over)
+    if (call->is_timed_out)
         return false;
     if (call->wait.until_ms == 0) {
         (void)read_wait(call, &wait_ms);
-        wait_ms += rng_below(&call->server->rng, (uint32_t)(wait_ms / JITTER_PART) + 1);
+        wait_ms += rng_below(&call->server->rng, (uint32_t)(wait_ms / JITTER_DIVISOR) + 1);
         call->wait.until_ms = call->server->time->now_ms + wait_ms;
     }
     call->wait.topic = topic;
@@ -154,21 +154,21 @@ bool http_must_wait(struct http_call *call, enum http_topic topic, const char *s
 {
     uint64_t index;
     (void)read_index(call, &index);
-    return index != 0 && revision <= index && index <= registry_revision(call->server->parts->registry) &&
-           http_may_wait(call, topic, service);
+    return index != 0 && revision <= index && index <= registry_revision(call->server->deps->registry) &&
+           http_prepare_wait(call, topic, service);
 }
 
 /* ── authorization ── */
 
-bool http_may(const struct http_call *call, enum http_right right, const char *service)
+bool http_is_allowed(const struct http_call *call, enum http_right right, const char *service)
 {
     if (call->server->tokens == NULL || right == RIGHT_NONE)
         return true;
-    return call->token != NULL && http_token_may(call->token, right, service);
+    return call->token != NULL && http_token_allows(call->token, right, service);
 }
 
 /* Looks up the request's token and sets call->token. Returns the reason for denying access, or NULL if allowed. */
-static const char *refusal(struct http_call *call)
+static const char *denial_reason(struct http_call *call)
 {
     const struct http_tokens *tokens = call->server->tokens;
     const struct http_route *route = call->route;
@@ -177,26 +177,26 @@ static const char *refusal(struct http_call *call)
         return NULL;
     if (call->token == NULL && call->request->token != NULL)
         return "ACL not found";
-    if (call->token == NULL || (route->right != RIGHT_OWN && !http_may(call, route->right, call->args[0])))
+    if (call->token == NULL || (route->right != RIGHT_CUSTOM && !http_is_allowed(call, route->right, call->args[0])))
         return "Permission denied";
     return NULL;
 }
 
-bool http_call_renew(struct http_call *call)
+bool http_call_authorize(struct http_call *call)
 {
-    const char *why = refusal(call);
-    if (why != NULL && call->stream == NULL)
-        (void)http_fail(call, 403, "%s", why);
-    return why == NULL;
+    const char *reason = denial_reason(call);
+    if (reason != NULL && call->stream == NULL)
+        (void)http_fail(call, 403, "%s", reason);
+    return reason == NULL;
 }
 
 /* ── routing ── */
 
-static void append_method(char *out, size_t room, unsigned methods, unsigned method, const char *name)
+static void append_method(char *out, size_t cap, unsigned methods, unsigned method, const char *name)
 {
     size_t len = strlen(out);
     if ((methods & method) != 0)
-        (void)snprintf(out + len, room - len, "%s%s", len > 0 ? "," : "", name);
+        (void)snprintf(out + len, cap - len, "%s%s", len > 0 ? "," : "", name);
 }
 
 /* Responds with the allowed methods when the path exists but does not support the request's method. */
@@ -209,11 +209,11 @@ static void refuse_method(struct http_call *call, unsigned methods)
     append_method(allow, sizeof(allow), methods, HTTP_POST, "POST");
     append_method(allow, sizeof(allow), methods, HTTP_PUT, "PUT");
     if (call->request->method == HTTP_OPTIONS)
-        (void)empty_reply(call);
+        (void)empty_response(call);
     else
         (void)http_fail(call, 405, "method %.16s not allowed", call->request->method_name);
-    if (call->reply != NULL)
-        http_reply_header(call->reply, "Allow", "%s", allow);
+    if (call->response != NULL)
+        http_response_header(call->response, "Allow", "%s", allow);
 }
 
 /* Responds with 404, as Consul does. For /v1/kv/ the body is empty, because scripts treat the output of `curl -s` as
@@ -222,7 +222,7 @@ static void refuse_path(struct http_call *call)
 {
     const char *path = call->request->target.path;
     if (strncmp(path, "/v1/kv/", 7) == 0)
-        (void)!http_reply_begin(call, 404, NULL);
+        (void)!http_response_begin(call, 404, NULL);
     else
         (void)http_fail(call, 404, "Invalid URL path: %s",
                         strncmp(path, "/v1/", 4) == 0 ? "not a recognized HTTP API endpoint"
@@ -235,7 +235,7 @@ static bool find_route(struct http_call *call)
     bool is_literal = false; /* a literal pattern has matched, so skip patterns with placeholders */
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
-            if (!http_target_fits(&call->request->target, r->pattern) ||
+            if (!http_target_matches(&call->request->target, r->pattern) ||
                 (is_literal && http_pattern_arg(r->pattern) != NULL))
                 continue;
             call->is_consul = *table == http_consul_routes;
@@ -267,7 +267,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     }
     if (request->token == NULL)
         request->token = http_param(call, "token");
-    if (!http_call_renew(call) || http_origin_refuses(call))
+    if (!http_call_authorize(call) || http_origin_reject(call))
         return false;
     if (http_filter_check(http_param(call, "filter"), &e) != 0) {
         (void)http_fail(call, 400, "%s", e.text);
@@ -290,27 +290,27 @@ static bool must_sync(const struct http_call *call)
     return call->route->can_wait && !call->is_synced && http_param(call, "consistent") != NULL;
 }
 
-enum http_outcome http_call_run(struct http_call *call, const struct effect *answer, bool is_over)
+enum http_outcome http_call_run(struct http_call *call, const struct effect *result, bool is_timed_out)
 {
-    if (answer != NULL && call->event.type == EVENT_SYNC) {
-        if (answer->u.reply.code != 0)
-            return http_fail(call, 500, "%s", answer->u.reply.text);
+    if (result != NULL && call->event.type == EVENT_SYNC) {
+        if (result->u.reply.code != 0)
+            return http_fail(call, 500, "%s", result->u.reply.text);
         call->is_synced = true;
-        answer = NULL;
+        result = NULL;
     }
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};
         return HTTP_EVENT;
     }
-    call->answer = answer;
-    call->step += answer != NULL;
-    call->is_over = is_over;
+    call->result = result;
+    call->step += result != NULL;
+    call->is_timed_out = is_timed_out;
     return call->route->run(call);
 }
 
 void http_call_fini(struct http_call *call)
 {
-    http_reply_unref(call->reply);
+    http_response_unref(call->response);
     if (call->stream != NULL)
         call->stream->free(call->stream);
     if (call->state != NULL)
@@ -320,5 +320,5 @@ void http_call_fini(struct http_call *call)
 void http_event_release(struct event *ev)
 {
     if (ev->type == EVENT_REGISTER)
-        description_unref(ev->u.reg.desc);
+        spec_unref(ev->u.reg.desc);
 }

@@ -10,22 +10,22 @@ static void raise_to(uint64_t *index, uint64_t revision)
     *index = revision > *index ? revision : *index;
 }
 
-static void remember_guard(struct http_guards *g, const struct service *s)
+static void record_protection(struct http_protection_log *g, const struct service *s)
 {
-    char *name = g->services[g->n++ % HTTP_GUARDS_KEPT];
+    char *name = g->services[g->n++ % HTTP_PROTECTION_LOG_LEN];
     memcpy(name, s->name, strlen(s->name) + 1);
 }
 
 bool http_server_changed(struct http_server *s, const struct effect *x)
 {
     enum change_kind kind = x->u.change.kind;
-    bool is_catalog = kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || x->u.change.gone;
-    if (kind == CHANGE_GUARD_BEGAN || kind == CHANGE_GUARD_ENDED)
-        remember_guard(&s->guards, x->u.change.service);
+    bool is_catalog = kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || x->u.change.is_removed;
+    if (kind == CHANGE_PROTECTION_STARTED || kind == CHANGE_PROTECTION_ENDED)
+        record_protection(&s->protection_log, x->u.change.service);
     if (is_catalog)
         raise_to(&s->catalog_revision, x->u.change.revision);
-    if (x->u.change.gone && x->u.change.service->n_registered == 0)
-        raise_to(&s->end_revision, x->u.change.revision);
+    if (x->u.change.is_removed && x->u.change.service->n_registered == 0)
+        raise_to(&s->removal_revision, x->u.change.revision);
     http_ids_change(s->ids, x);
     return is_catalog;
 }

@@ -66,7 +66,7 @@ const char *http_pattern_arg(const char *pattern)
 }
 
 /* Matches a path against a pattern. If `args` is not NULL, it receives the start of each argument. */
-static bool walk(char *path, const char *pattern, char *args[HTTP_ARGS_MAX])
+static bool match_pattern(char *path, const char *pattern, char *args[HTTP_ARGS_MAX])
 {
     const char *arg = http_pattern_arg(pattern);
     size_t n = 0;
@@ -88,15 +88,15 @@ static bool walk(char *path, const char *pattern, char *args[HTTP_ARGS_MAX])
     return *path == '\0';
 }
 
-bool http_target_fits(const struct http_target *t, const char *pattern)
+bool http_target_matches(const struct http_target *t, const char *pattern)
 {
-    return walk(t->path, pattern, NULL);
+    return match_pattern(t->path, pattern, NULL);
 }
 
 int http_target_args(struct http_target *t, const char *pattern, const char *args[HTTP_ARGS_MAX])
 {
     char *found[HTTP_ARGS_MAX] = {NULL};
-    (void)walk(t->path, pattern, found);
+    (void)match_pattern(t->path, pattern, found);
     for (size_t i = 0; i < HTTP_ARGS_MAX && found[i] != NULL; i++) {
         bool is_last = i + 1 == HTTP_ARGS_MAX || found[i + 1] == NULL;
         if (!is_last || strchr(strrchr(pattern, ':'), '/') != NULL) /* more path segments follow */

@@ -30,7 +30,7 @@ const char *http_pattern_arg(const char *pattern);
 
 /* Returns true if the path matches a route pattern such as "/v1/health/service/:service". A final placeholder matches
  * the rest of the path, including slashes. */
-bool http_target_fits(const struct http_target *t, const char *pattern);
+bool http_target_matches(const struct http_target *t, const char *pattern);
 /* Decodes the arguments of a matching path in place, clobbering it. Returns 0, or ERR_BADARG for an invalid escape. */
 int http_target_args(struct http_target *t, const char *pattern, const char *args[HTTP_ARGS_MAX]) MUST_CHECK;
 

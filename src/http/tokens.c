@@ -28,15 +28,15 @@ struct token_position {
     struct err *err;
 };
 
-static int refuse(const struct token_position *p, const char *why, const char *word)
+static int parse_error(const struct token_position *p, const char *reason, const char *word)
 {
-    return err_set(p->err, ERR_BADARG, "%.100s:%u: %s%s%.64s%s", p->label, p->line, why, word != NULL ? ": \"" : "",
+    return err_set(p->err, ERR_BADARG, "%.100s:%u: %s%s%.64s%s", p->label, p->line, reason, word != NULL ? ": \"" : "",
                    word != NULL ? word : "", word != NULL ? "\"" : "");
 }
 
 static int nomem(const struct token_position *p)
 {
-    return err_set(p->err, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    return err_set(p->err, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
 /* ── parsing a line ── */
@@ -44,16 +44,16 @@ static int nomem(const struct token_position *p)
 static int add_pattern(const struct token_position *p, struct http_token *t, char *word, bool can_write)
 {
     size_t len = strlen(word);
-    struct pattern *more = realloc(t->patterns, (t->n + 1) * sizeof(*more));
-    if (more == NULL)
+    struct pattern *patterns = realloc(t->patterns, (t->n + 1) * sizeof(*patterns));
+    if (patterns == NULL)
         return nomem(p);
-    t->patterns = more;
-    struct pattern *new = &more[t->n++];
+    t->patterns = patterns;
+    struct pattern *new = &patterns[t->n++];
     *new = (struct pattern){.is_prefix = len > 0 && word[len - 1] == '*', .can_write = can_write};
     len -= new->is_prefix;
     word[len] = '\0';
     if (len > SERVICE_NAME_MAX || strchr(word, '*') != NULL || (len == 0 && !new->is_prefix))
-        return refuse(p, "expected a service name, or a prefix followed by '*'", word);
+        return parse_error(p, "expected a service name, or a prefix followed by '*'", word);
     label_fold(word, new->text);
     return 0;
 }
@@ -62,7 +62,7 @@ static int add_rights(const struct token_position *p, struct http_token *t, char
 {
     bool can_write = strncmp(word, "write=", 6) == 0;
     if (!can_write && strncmp(word, "read=", 5) != 0)
-        return refuse(p, "expected read=SERVICES or write=SERVICES", word);
+        return parse_error(p, "expected read=SERVICES or write=SERVICES", word);
     char *at = word + (can_write ? 6 : 5);
     int rc = 0;
     while (rc == 0 && at != NULL) {
@@ -82,12 +82,12 @@ static int set_secret(const struct token_position *p, const struct http_tokens *
     if (strcmp(word, "-") == 0)
         len = 0;
     else if (len < HTTP_TOKEN_MIN || len > HTTP_TOKEN_MAX)
-        return refuse(p, "a token must have 8 to 255 characters (try `uuidgen`), or be '-' for anonymous requests",
-                      NULL);
+        return parse_error(p, "a token must have 8 to 255 characters (try `uuidgen`), or be '-' for anonymous requests",
+                           NULL);
     memcpy(t->secret, word, len);
     for (size_t i = 0; i + 1 < all->n; i++)
         if (strcmp(all->list[i].secret, t->secret) == 0)
-            return refuse(p, "duplicate token, already used by", all->list[i].name);
+            return parse_error(p, "duplicate token, already used by", all->list[i].name);
     return 0;
 }
 
@@ -107,7 +107,7 @@ static int add_line(const struct token_position *p, struct http_tokens *all, cha
     if (n == 0)
         return 0;
     if (n < 3 || n > WORDS_MAX)
-        return refuse(p, "expected NAME TOKEN [read=SERVICES] [write=SERVICES]", NULL);
+        return parse_error(p, "expected NAME TOKEN [read=SERVICES] [write=SERVICES]", NULL);
     struct http_token *list = realloc(all->list, (all->n + 1) * sizeof(*list));
     if (list == NULL)
         return nomem(p);
@@ -115,7 +115,7 @@ static int add_line(const struct token_position *p, struct http_tokens *all, cha
     struct http_token *t = &list[all->n++];
     memset(t, 0, sizeof(*t));
     if (strlen(words[0]) >= sizeof(t->name))
-        return refuse(p, "the token name is too long", words[0]);
+        return parse_error(p, "the token name is too long", words[0]);
     memcpy(t->name, words[0], strlen(words[0]) + 1);
     int rc = set_secret(p, all, t, words[1]);
     for (size_t i = 2; rc == 0 && i < n; i++)
@@ -169,13 +169,13 @@ void http_tokens_free(struct http_tokens *t)
 /* ── requests ── */
 
 /* Compares in constant time, so that timing does not reveal how many bytes matched. */
-static bool is_same(const char *secret, const char *given, size_t len)
+static bool secret_matches(const char *secret, const char *candidate, size_t len)
 {
     unsigned char differ = 0;
     if (strlen(secret) != len)
         return false;
     for (size_t i = 0; i < len; i++)
-        differ |= (unsigned char)(secret[i] ^ given[i]);
+        differ |= (unsigned char)(secret[i] ^ candidate[i]);
     return differ == 0;
 }
 
@@ -184,12 +184,12 @@ const struct http_token *http_tokens_find(const struct http_tokens *t, const cha
     const struct http_token *found = NULL;
     size_t len = token != NULL ? strlen(token) : 0;
     for (size_t i = 0; i < t->n; i++)
-        if (is_same(t->list[i].secret, token != NULL ? token : "", len))
+        if (secret_matches(t->list[i].secret, token != NULL ? token : "", len))
             found = &t->list[i];
     return found;
 }
 
-bool http_token_may(const struct http_token *t, enum http_right right, const char *service)
+bool http_token_allows(const struct http_token *t, enum http_right right, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
     if (right == RIGHT_NONE || right == RIGHT_ANY)
@@ -199,8 +199,8 @@ bool http_token_may(const struct http_token *t, enum http_right right, const cha
     label_fold(service, folded);
     for (size_t i = 0; i < t->n; i++) {
         const struct pattern *p = &t->patterns[i];
-        bool fits = p->is_prefix ? strncmp(p->text, folded, strlen(p->text)) == 0 : strcmp(p->text, folded) == 0;
-        if (fits && (p->can_write || right == RIGHT_READ))
+        bool matches = p->is_prefix ? strncmp(p->text, folded, strlen(p->text)) == 0 : strcmp(p->text, folded) == 0;
+        if (matches && (p->can_write || right == RIGHT_READ))
             return true;
     }
     return false;

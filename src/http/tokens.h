@@ -28,6 +28,6 @@ void http_tokens_free(struct http_tokens *t); /* accepts NULL */
  * for a given token length. */
 const struct http_token *http_tokens_find(const struct http_tokens *t, const char *token);
 /* Tests a permission; RIGHT_ANY ignores `service`. Names are case-insensitive, and '_' is equivalent to '-'. */
-bool http_token_may(const struct http_token *t, enum http_right right, const char *service);
+bool http_token_allows(const struct http_token *t, enum http_right right, const char *service);
 
 #endif

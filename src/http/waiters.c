@@ -40,7 +40,7 @@ static struct http_group *find(const struct http_waiters *w, const char *name, u
     return NULL;
 }
 
-static struct http_group *find_or_make(struct http_waiters *w, const char *name)
+static struct http_group *find_or_create(struct http_waiters *w, const char *name)
 {
     uint64_t hash = hash_bytes(name, strlen(name), w->key);
     struct http_group *g = find(w, name, hash);
@@ -52,44 +52,44 @@ static struct http_group *find_or_make(struct http_waiters *w, const char *name)
     return g;
 }
 
-void http_waiter_init(struct http_waiter *one)
+void http_waiter_init(struct http_waiter *waiter)
 {
-    list_init(&one->link);
-    wheel_entry_init(&one->timer);
-    one->group = NULL;
-    one->is_over = false;
+    list_init(&waiter->link);
+    wheel_entry_init(&waiter->timer);
+    waiter->group = NULL;
+    waiter->is_timed_out = false;
 }
 
-int http_waiters_add(struct http_waiters *w, struct http_waiter *one, const struct http_wait *wait)
+int http_waiters_add(struct http_waiters *w, struct http_waiter *waiter, const struct http_wait *wait)
 {
     struct list *list = wait->topic == TOPIC_CATALOG ? &w->catalog : &w->all;
-    http_waiters_remove(w, one);
-    one->is_over = false;
+    http_waiters_remove(w, waiter);
+    waiter->is_timed_out = false;
     if (wait->topic == TOPIC_SERVICE) {
-        one->group = find_or_make(w, wait->service);
-        if (one->group == NULL)
+        waiter->group = find_or_create(w, wait->service);
+        if (waiter->group == NULL)
             return ERR_NOMEM;
-        one->group->n++;
-        list = &one->group->waiters;
+        waiter->group->n++;
+        list = &waiter->group->waiters;
     }
-    list_push(list, &one->link);
-    wheel_arm(&w->wheel, &one->timer, wait->until_ms);
+    list_push(list, &waiter->link);
+    wheel_arm(&w->wheel, &waiter->timer, wait->until_ms);
     w->n++;
     return 0;
 }
 
-void http_waiters_remove(struct http_waiters *w, struct http_waiter *one)
+void http_waiters_remove(struct http_waiters *w, struct http_waiter *waiter)
 {
-    if (list_is_empty(&one->link))
+    if (list_is_empty(&waiter->link))
         return;
-    list_remove(&one->link);
-    wheel_disarm(&w->wheel, &one->timer);
+    list_remove(&waiter->link);
+    wheel_disarm(&w->wheel, &waiter->timer);
     w->n--;
-    if (one->group != NULL && --one->group->n == 0) {
-        map_remove(&w->groups, &one->group->node);
-        free(one->group);
+    if (waiter->group != NULL && --waiter->group->n == 0) {
+        map_remove(&w->groups, &waiter->group->node);
+        free(waiter->group);
     }
-    one->group = NULL;
+    waiter->group = NULL;
 }
 
 void http_waiters_changed(struct http_waiters *w, const char *folded, bool is_catalog)
@@ -106,18 +106,18 @@ void http_waiters_changed(struct http_waiters *w, const char *folded, bool is_ca
 
 struct http_waiter *http_waiters_next(struct http_waiters *w, uint64_t now_ms)
 {
-    struct http_waiter *one = NULL;
+    struct http_waiter *waiter = NULL;
     if (!list_is_empty(&w->woken)) {
-        one = CONTAINER_OF(w->woken.next, struct http_waiter, link);
+        waiter = CONTAINER_OF(w->woken.next, struct http_waiter, link);
     } else {
         struct wheel_entry *e = wheel_pop(&w->wheel, now_ms);
         if (e == NULL)
             return NULL;
-        one = CONTAINER_OF(e, struct http_waiter, timer);
-        one->is_over = true;
+        waiter = CONTAINER_OF(e, struct http_waiter, timer);
+        waiter->is_timed_out = true;
     }
-    http_waiters_remove(w, one);
-    return one;
+    http_waiters_remove(w, waiter);
+    return waiter;
 }
 
 uint64_t http_waiters_next_ms(const struct http_waiters *w)

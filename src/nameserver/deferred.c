@@ -19,16 +19,16 @@
 #include "net/acl.h"
 #include "net/sockopt.h"
 
-struct parked_query {
+struct deferred_query {
     int fd;
-    uint32_t wanted; /* Sequence number of the build request that this query waits for. */
-    uint16_t size;   /* Size of the whole ring entry in bytes. */
-    uint16_t len;    /* Length of the query in bytes. */
-    uint8_t round, control_len, peer_len, for_outside;
+    uint32_t request_seq; /* Sequence number of the build request that this query waits for. */
+    uint16_t size;        /* Size of the whole ring entry in bytes. */
+    uint16_t len;         /* Length of the query in bytes. */
+    uint8_t retries, control_len, peer_len, out_of_zone;
     _Alignas(struct cmsghdr) uint8_t data[]; /* Socket control data, then the peer address, then the query. */
 };
 
-struct parked {
+struct deferred_queue {
     struct answer_reader *reader;
     struct io_counters *counters;
     const struct cookies *cookies;
@@ -36,16 +36,16 @@ struct parked {
     uint32_t first, end, wrap, n;
     bool is_wrapped;
     uint8_t packet[DNS_UDP_MAX];
-    _Alignas(struct parked_query) uint8_t ring[PARKED_BYTES];
+    _Alignas(struct deferred_query) uint8_t ring[DEFERRED_BYTES];
 };
 
 _Static_assert(sizeof(struct sockaddr_storage) <= UINT8_MAX && PKTINFO_CONTROL_MAX <= UINT8_MAX, "lengths are bytes");
-_Static_assert(ANSWER_AGAIN_MAX <= DNS_UDP_MAX, "a query fits into the packet");
+_Static_assert(ANSWER_DEFERRED_MAX <= DNS_UDP_MAX, "a query fits into the packet");
 
-int parked_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
-               struct forwarder *forwarder, struct parked **out)
+int deferred_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
+                 struct forwarder *forwarder, struct deferred_queue **out)
 {
-    struct parked *p = calloc(1, sizeof(*p));
+    struct deferred_queue *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return ERR_NOMEM;
     p->reader = reader;
@@ -56,12 +56,12 @@ int parked_new(struct answer_reader *reader, struct io_counters *counters, const
     return 0;
 }
 
-bool parked_is_empty(const struct parked *p)
+bool deferred_is_empty(const struct deferred_queue *p)
 {
     return p->n == 0;
 }
 
-void parked_free(struct parked *p)
+void deferred_free(struct deferred_queue *p)
 {
     free(p);
 }
@@ -69,28 +69,28 @@ void parked_free(struct parked *p)
 /* ── ring buffer ── */
 
 /* Reserves an entry of `size` bytes. Returns NULL if the ring is full. */
-static struct parked_query *ring_push(struct parked *p, uint16_t size)
+static struct deferred_query *ring_push(struct deferred_queue *p, uint16_t size)
 {
-    if (!p->is_wrapped && size > PARKED_BYTES - p->end && size <= p->first) {
+    if (!p->is_wrapped && size > DEFERRED_BYTES - p->end && size <= p->first) {
         p->is_wrapped = true;
         p->wrap = p->end;
         p->end = 0;
     }
-    if (size > (p->is_wrapped ? p->first : PARKED_BYTES) - p->end)
+    if (size > (p->is_wrapped ? p->first : DEFERRED_BYTES) - p->end)
         return NULL;
-    struct parked_query *q = (void *)&p->ring[p->end];
+    struct deferred_query *q = (void *)&p->ring[p->end];
     q->size = size;
     p->end += size;
     p->n++;
     return q;
 }
 
-static struct parked_query *ring_first(struct parked *p)
+static struct deferred_query *ring_first(struct deferred_queue *p)
 {
     return (void *)&p->ring[p->first];
 }
 
-static void ring_pop(struct parked *p)
+static void ring_pop(struct deferred_queue *p)
 {
     p->first += ring_first(p)->size;
     p->n--;
@@ -105,39 +105,40 @@ static void ring_pop(struct parked *p)
 /* ── queries ── */
 
 /* Queues a query after a cache miss. Drops it if either the build queue or this ring was full. */
-static void park(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item, uint8_t round)
+static void enqueue(struct deferred_queue *p, int fd, const struct msghdr *h, const struct answer_item *item,
+                    uint8_t retries)
 {
-    must(h->msg_controllen <= PKTINFO_CONTROL_MAX && item->again <= ANSWER_AGAIN_MAX);
+    must(h->msg_controllen <= PKTINFO_CONTROL_MAX && item->deferred_len <= ANSWER_DEFERRED_MAX);
     size_t control_len = h->msg_control != NULL ? h->msg_controllen : 0;
-    size_t size = sizeof(struct parked_query) + control_len + h->msg_namelen + item->again;
-    size = (size + _Alignof(struct parked_query) - 1) & ~(_Alignof(struct parked_query) - 1);
-    struct parked_query *q = item->is_wanted ? ring_push(p, (uint16_t)size) : NULL;
-    counter_add(q != NULL ? &p->counters->udp_parked : &p->counters->udp_parked_dropped, 1);
+    size_t size = sizeof(struct deferred_query) + control_len + h->msg_namelen + item->deferred_len;
+    size = (size + _Alignof(struct deferred_query) - 1) & ~(_Alignof(struct deferred_query) - 1);
+    struct deferred_query *q = item->is_build_queued ? ring_push(p, (uint16_t)size) : NULL;
+    counter_add(q != NULL ? &p->counters->udp_deferred : &p->counters->udp_deferred_dropped, 1);
     if (q == NULL)
         return;
     q->fd = fd;
-    q->wanted = answer_reader_posted(p->reader);
-    q->len = (uint16_t)item->again;
-    q->round = round;
-    q->for_outside = item->for_outside;
+    q->request_seq = answer_reader_posted(p->reader);
+    q->len = (uint16_t)item->deferred_len;
+    q->retries = retries;
+    q->out_of_zone = item->out_of_zone;
     q->control_len = (uint8_t)control_len;
     q->peer_len = (uint8_t)h->msg_namelen;
     if (control_len > 0)
         memcpy(q->data, h->msg_control, control_len);
     memcpy(q->data + control_len, h->msg_name, h->msg_namelen);
-    memcpy(q->data + control_len + h->msg_namelen, item->packet, item->again);
+    memcpy(q->data + control_len + h->msg_namelen, item->packet, item->deferred_len);
 }
 
-void parked_add(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item)
+void deferred_add(struct deferred_queue *p, int fd, const struct msghdr *h, const struct answer_item *item)
 {
-    park(p, fd, h, item, 1);
+    enqueue(p, fd, h, item, 1);
 }
 
-static void ask_again(struct parked *p, struct parked_query *q)
+static void retry_query(struct deferred_queue *p, struct deferred_query *q)
 {
-    struct answer_request rq = {.now_ms = clock_mono_ms(), .round = q->round};
+    struct answer_request rq = {.now_ms = clock_mono_ms(), .retries = q->retries};
     struct answer_item item = {
-        .packet = p->packet, .len = q->len, .cap = sizeof(p->packet), .for_outside = q->for_outside};
+        .packet = p->packet, .len = q->len, .cap = sizeof(p->packet), .out_of_zone = q->out_of_zone};
     struct iovec iov = {.iov_base = p->packet};
     struct msghdr h = {.msg_name = q->data + q->control_len,
                        .msg_namelen = q->peer_len,
@@ -148,12 +149,12 @@ static void ask_again(struct parked *p, struct parked_query *q)
     memcpy(p->packet, q->data + q->control_len + q->peer_len, q->len);
     item.client = acl_client(h.msg_name, p->cookies);
     answer_batch(p->reader, &rq, &item, 1);
-    if (item.again > 0) {
-        park(p, q->fd, &h, &item, q->round + 1);
+    if (item.deferred_len > 0) {
+        enqueue(p, q->fd, &h, &item, q->retries + 1);
         return;
     }
-    if (item.outside > 0)
-        forwarder_ask(p->forwarder, q->fd, &h, &item, rq.now_ms);
+    if (item.forward_len > 0)
+        forwarder_submit_udp(p->forwarder, q->fd, &h, &item, rq.now_ms);
     if (item.len == 0)
         return; /* The forwarder sends the response later. */
     iov.iov_len = item.len;
@@ -161,13 +162,13 @@ static void ask_again(struct parked *p, struct parked_query *q)
     counter_add(is_sent ? &p->counters->udp_answered : &p->counters->udp_send_errors, 1);
 }
 
-bool parked_run(struct parked *p)
+bool deferred_run(struct deferred_queue *p)
 {
-    uint32_t served = answer_reader_served(p->reader);
-    for (int n = 0; p->n > 0 && answer_is_served(ring_first(p)->wanted, served); n++) {
-        if (n == PARKED_RUN)
+    uint32_t completed = answer_reader_completed(p->reader);
+    for (int n = 0; p->n > 0 && answer_is_built(ring_first(p)->request_seq, completed); n++) {
+        if (n == DEFERRED_BATCH)
             return true;
-        ask_again(p, ring_first(p));
+        retry_query(p, ring_first(p));
         ring_pop(p);
     }
     return false;

@@ -11,21 +11,21 @@
 #include "nameserver/counters.h"
 
 /* Queue size. A query and its addresses take 100 to 400 bytes. On overflow it is dropped and the client retries. */
-#define PARKED_BYTES (1U << 20)
-#define PARKED_RUN   128 /* Maximum queries per deferred_run (about 0.5 ms), so that other work is not starved. */
+#define DEFERRED_BYTES (1U << 20)
+#define DEFERRED_BATCH 128 /* Maximum queries per deferred_run (about 0.5 ms), so that other work is not starved. */
 
-struct parked;
+struct deferred_queue;
 
 /* Creates a queue that borrows all arguments, or returns ERR_NOMEM. `forwarder` takes out-of-zone retries. */
-int parked_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
-               struct forwarder *forwarder, struct parked **out) MUST_CHECK;
-void parked_free(struct parked *p); /* Accepts NULL. */
+int deferred_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
+                 struct forwarder *forwarder, struct deferred_queue **out) MUST_CHECK;
+void deferred_free(struct deferred_queue *p); /* Accepts NULL. */
 /* Copies a query for which answer_batch set item->deferred_len. The response will be sent on `fd` to the peer in `h`,
  * from the source address in its control data. */
-void parked_add(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item);
+void deferred_add(struct deferred_queue *p, int fd, const struct msghdr *h, const struct answer_item *item);
 /* Retries the queries whose builds have completed. Returns true if more are ready than one call handles. */
-bool parked_run(struct parked *p);
+bool deferred_run(struct deferred_queue *p);
 /* Returns true if no query is waiting. */
-bool parked_is_empty(const struct parked *p);
+bool deferred_is_empty(const struct deferred_queue *p);
 
 #endif

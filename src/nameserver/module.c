@@ -25,15 +25,15 @@ static void fill_options(const struct nameserver *n, struct worker_options *out)
     const struct config *c = n->env->config;
     memset(out, 0, sizeof(*out));
     acl_init(&out->acl);
-    out->acl.is_for_all = c->dns.n_allow == 0;
+    out->acl.allows_all = c->dns.n_allow == 0;
     for (size_t i = 0; i < c->dns.n_allow; i++)
         must(acl_add(&out->acl, &c->dns.allow[i])); /* An ACL has room for more networks than the option allows. */
     /* memcpy also copies the padding, because these options are compared with memcmp. */
     memcpy(&out->forward, &n->env->forwarding->options, sizeof(out->forward));
-    out->outside = n->env->forwarding->outside;
+    out->out_of_zone = n->env->forwarding->acl;
     out->rate = c->dns.rate_limit;
-    forwarding_clients(&c->dns.rate_limit_except, &out->unlimited);
-    out->unlimited.is_for_all = out->rate == 0;
+    forwarding_clients(&c->dns.rate_limit_except, &out->rrl_exempt);
+    out->rrl_exempt.allows_all = out->rate == 0;
     out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
     out->tcp.idle_ms = c->dns.tcp_idle_ms;
     out->tcp.clients = c->dns.tcp_clients;
@@ -69,8 +69,8 @@ static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int
 
 static void log_rate_limit(uint64_t network, bool is_limited)
 {
-    char text[LIMITED_TEXT_MAX];
-    limited_network_text(network, text);
+    char text[RRL_TEXT_MAX];
+    rrl_network_text(network, text);
     if (is_limited) {
         log_event(LOG_LEVEL_WARN, "rate_limited", "network", text, "reason",
                   "queries from this network exceed [dns] rate_limit; their source addresses may be spoofed", NULL);
@@ -81,17 +81,17 @@ static void log_rate_limit(uint64_t network, bool is_limited)
 
 static void on_rrl_review(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
-    limited_review(&((struct nameserver *)timer->data)->limited, clock_mono_ms(), log_rate_limit);
+    rrl_report(&((struct nameserver *)timer->data)->limited, clock_mono_ms(), log_rate_limit);
 }
 
 /* A stalled worker delays the RCU grace period, and with it new snapshots and the replies to writes. */
 static void log_stall(struct nameserver *n)
 {
-    uint64_t since_ms = publish_behind_since_ms(n->env->publisher), now_ms = n->env->time->mono_ms;
+    uint64_t since_ms = publish_stalled_since_ms(n->env->publisher), now_ms = n->env->time->mono_ms;
     if (since_ms != 0 && n->stalled_since_ms == 0 && now_ms - since_ms >= STALL_WARN_MS) {
         n->stalled_since_ms = since_ms;
         log_event(
-            LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answers_retired(n->env->answers)), "reason",
+            LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answer_db_retired(n->env->answer_db)), "reason",
             "a DNS worker thread is stalled; DNS updates and replies to writes are delayed until it resumes", NULL);
     } else if (since_ms == 0 && n->stalled_since_ms != 0) {
         log_event(LOG_LEVEL_INFO, "publish_resumed", "publish_stalled_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
@@ -104,7 +104,7 @@ static void log_stall(struct nameserver *n)
 static int check_processors(const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->server.n_cpus; i++) {
-        if (!worker_may_use(c->server.cpus[i])) {
+        if (!worker_cpu_is_allowed(c->server.cpus[i])) {
             return err_set(e, ERR_BADARG,
                            "server.cpu_affinity: CPU %u does not exist or is not available to this process",
                            c->server.cpus[i]);
@@ -117,12 +117,12 @@ static int load_cookie_secrets(const char *path, struct cookie_secrets *out, str
 {
     char *text;
     size_t len;
-    struct err why;
+    struct err reason;
     int rc = secret_load(path, "cookie_secret_file", COOKIE_SECRETS_FILE_MAX, true, &text, &len, e);
     if (rc == 0) {
-        rc = cookie_secrets_parse(text, out, &why);
+        rc = cookie_secrets_parse(text, out, &reason);
         secret_free(text);
-        rc = rc != 0 ? err_set(e, rc, "cookie_secret_file %s: %s", path, why.text) : 0;
+        rc = rc != 0 ? err_set(e, rc, "cookie_secret_file %s: %s", path, reason.text) : 0;
     }
     return rc;
 }
@@ -134,7 +134,7 @@ static int load(struct config *c, void **files, struct err *e)
         return rc;
     *files = calloc(1, sizeof(struct cookie_secrets));
     if (*files == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     return load_cookie_secrets(c->dns.cookie_secret_file, *files, e);
 }
 
@@ -153,14 +153,15 @@ static int start_workers(struct nameserver *n, struct err *e)
 {
     const struct module_env *env = n->env;
     const struct config *c = env->config;
-    struct worker_parts parts = {.wake = turn_wake, .wake_arg = env->turn, .key = random_u64(), .limited = &n->limited};
+    struct worker_deps deps = {
+        .wake = main_loop_wake, .wake_arg = env->main_loop, .key = random_u64(), .limited = &n->limited};
     struct worker_options o;
     int rc = 0;
     fill_options(n, &o);
     for (unsigned i = 0; rc == 0 && i < env->n_workers; i++) {
-        parts.reader = answers_reader(env->answers, i);
-        parts.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANYWHERE;
-        rc = worker_new(&parts, &o, &n->workers[i]);
+        deps.reader = answer_db_reader(env->answer_db, i);
+        deps.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANY_CPU;
+        rc = worker_new(&deps, &o, &n->workers[i]);
         if (rc != 0)
             break;
         env->forwarding->workers[i] = worker_forward(n->workers[i]);
@@ -200,7 +201,7 @@ static void on_event(void *self, enum module_event event)
     if (event == MODULE_AFTER_CORE) {
         log_stall(n);
         for (unsigned i = 0; i < n->n_workers; i++)
-            if (answers_take_news(n->env->answers, i))
+            if (answer_db_take_wakeup(n->env->answer_db, i))
                 worker_wake(n->workers[i]);
     } else if (event == MODULE_UPSTREAMS_CHANGED) {
         configure_workers(n);
@@ -210,14 +211,14 @@ static void on_event(void *self, enum module_event event)
 static void status(const void *self, struct module_status *out)
 {
     const struct nameserver *n = self;
-    if (out->not_ready == NULL && publish_behind_since_ms(n->env->publisher) != 0)
+    if (out->not_ready == NULL && publish_stalled_since_ms(n->env->publisher) != 0)
         out->not_ready = "cannot publish DNS changes: a worker thread is stalled";
 }
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
     const struct nameserver *n = self;
-    answers_collect(env->answers, env->n_workers, sink);
+    answer_db_collect(env->answer_db, env->n_workers, sink);
     workers_collect(n->workers, n->n_workers, sink);
 }
 

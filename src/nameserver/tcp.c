@@ -21,9 +21,9 @@
 #include "base/must.h"
 #include "nameserver/tcp_private.h"
 
-#define ACCEPT_TURN    64 /* Maximum accepts per listener and event loop iteration. */
-#define PAUSE_S        0.1
-#define FINISH_IDLE_MS 1000 /* Idle timeout during shutdown; lets a newly connected client send its query. */
+#define ACCEPT_BATCH  64 /* Maximum accepts per listener and event loop iteration. */
+#define PAUSE_S       0.1
+#define DRAIN_IDLE_MS 1000 /* Idle timeout during shutdown; lets a newly connected client send its query. */
 /* Socket buffer sizes, which the kernel doubles. Autotuning would give megabytes to a client that does not read. */
 #define RECEIVE_BUFFER (64 * 1024)
 #define SEND_BUFFER    (128 * 1024)
@@ -41,18 +41,19 @@ static void address_of(const struct sockaddr_storage *peer, struct config_networ
 /* Finds or creates the entry for a client's IPv4 address or IPv6 /64. Returns NULL if out of memory. */
 static struct tcp_client *client_get(struct tcp *t, const struct config_network *address)
 {
-    struct config_network who = *address;
-    if (who.is_v6)
-        memset(&who.address[8], 0, 8);
-    uint64_t hash = hash_bytes(who.address, sizeof(who.address), t->key);
+    struct config_network network = *address;
+    if (network.is_v6)
+        memset(&network.address[8], 0, 8);
+    uint64_t hash = hash_bytes(network.address, sizeof(network.address), t->key);
     for (struct map_node *n = map_first(&t->clients, hash); n != NULL; n = map_next(n)) {
         struct tcp_client *client = CONTAINER_OF(n, struct tcp_client, node);
-        if (client->who.is_v6 == who.is_v6 && memcmp(client->who.address, who.address, sizeof(who.address)) == 0)
+        if (client->network.is_v6 == network.is_v6 &&
+            memcmp(client->network.address, network.address, sizeof(network.address)) == 0)
             return client;
     }
     struct tcp_client *client = calloc(1, sizeof(*client));
     if (client != NULL) {
-        client->who = who;
+        client->network = network;
         map_insert(&t->clients, &client->node, hash);
     }
     return client;
@@ -71,14 +72,14 @@ static void client_put(struct tcp *t, struct tcp_client *client)
 static void arm_idle_timer(struct tcp *t)
 {
     if (list_is_empty(&t->idle)) {
-        ev_timer_stop(t->parts.loop, &t->idle_timer);
+        ev_timer_stop(t->deps.loop, &t->idle_timer);
         return;
     }
     const struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
     uint64_t now = clock_mono_ms(), end = oldest->active_ms + t->o.idle_ms;
-    ev_timer_stop(t->parts.loop, &t->idle_timer);
+    ev_timer_stop(t->deps.loop, &t->idle_timer);
     ev_timer_set(&t->idle_timer, end > now ? (double)(end - now) / 1e3 : 0, 0);
-    ev_timer_start(t->parts.loop, &t->idle_timer);
+    ev_timer_start(t->deps.loop, &t->idle_timer);
 }
 
 static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
@@ -89,11 +90,11 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
         struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
         if (oldest->active_ms + t->o.idle_ms > now)
             break;
-        if (tcp_conn_is_owed(oldest)) {
+        if (tcp_conn_has_pending(oldest)) {
             tcp_conn_touch(oldest); /* Not idle: the client is waiting for a response. */
             continue;
         }
-        counter_add(&t->parts.counters->tcp_closed_idle, 1);
+        counter_add(&t->deps.counters->tcp_closed_idle, 1);
         tcp_conn_close(oldest);
     }
     arm_idle_timer(t);
@@ -111,7 +112,7 @@ static bool close_oldest(struct tcp *t)
 {
     if (list_is_empty(&t->idle))
         return false;
-    counter_add(&t->parts.counters->tcp_closed_for_new, 1);
+    counter_add(&t->deps.counters->tcp_closed_for_new, 1);
     tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
     return true;
 }
@@ -120,11 +121,11 @@ static bool close_oldest(struct tcp *t)
 
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
-    struct config_network who;
-    address_of(peer, &who);
-    struct tcp_client *client = client_get(t, &who);
+    struct config_network remote;
+    address_of(peer, &remote);
+    struct tcp_client *client = client_get(t, &remote);
     if (client == NULL || client->n >= t->o.clients_per_address) {
-        counter_add(client == NULL ? &t->parts.counters->tcp_accept_errors : &t->parts.counters->tcp_limited, 1);
+        counter_add(client == NULL ? &t->deps.counters->tcp_accept_errors : &t->deps.counters->tcp_limited, 1);
         close(fd);
         if (client != NULL)
             client_put(t, client);
@@ -137,7 +138,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     }
     struct tcp_conn *c = calloc(1, sizeof(*c));
     if (c == NULL) {
-        counter_add(&t->parts.counters->tcp_accept_errors, 1);
+        counter_add(&t->deps.counters->tcp_accept_errors, 1);
         close(fd);
         client_put(t, client);
         return;
@@ -145,18 +146,18 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     c->tcp = t;
     c->client = client;
-    c->who = who;
+    c->remote = remote;
     c->io.fd = fd;
-    c->is_refused = !acl_permits(t->parts.acl, peer);
-    c->for_outside = (uint8_t)acl_for_outside(t->parts.outside, peer);
-    forwarder_client_init(t->parts.forwarder, &c->asker, who.address, who.is_v6);
+    c->is_refused = !acl_permits(t->deps.acl, peer);
+    c->out_of_zone = (uint8_t)forward_acl_check(t->deps.out_of_zone, peer);
+    forwarder_client_init(t->deps.forwarder, &c->forward_client, remote.address, remote.is_v6);
     c->active_ms = clock_mono_ms();
     client->n++;
     t->n_conns++;
     list_push(&t->idle, &c->link);
     list_init(&c->waiting);
-    counter_add(&t->parts.counters->tcp_accepted, 1);
-    atomic_store_explicit(&t->parts.counters->tcp_open, t->n_conns, memory_order_relaxed);
+    counter_add(&t->deps.counters->tcp_accepted, 1);
+    atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     if (!ev_is_active(&t->idle_timer))
         arm_idle_timer(t);
     tcp_conn_start(c);
@@ -165,15 +166,15 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 static void stop_accepting(struct tcp *t)
 {
     for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
-        ev_io_stop(t->parts.loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
-    ev_timer_stop(t->parts.loop, &t->pause_timer);
+        ev_io_stop(t->deps.loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
+    ev_timer_stop(t->deps.loop, &t->pause_timer);
 }
 
 static void pause_accepting(struct tcp *t)
 {
     stop_accepting(t);
     ev_timer_set(&t->pause_timer, PAUSE_S, 0);
-    ev_timer_start(t->parts.loop, &t->pause_timer);
+    ev_timer_start(t->deps.loop, &t->pause_timer);
 }
 
 static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int events)
@@ -186,7 +187,7 @@ static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int event
 static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp *t = CONTAINER_OF(io, struct tcp_listener, io)->tcp;
-    for (int i = 0; i < ACCEPT_TURN; i++) {
+    for (int i = 0; i < ACCEPT_BATCH; i++) {
         struct sockaddr_storage peer;
         socklen_t len = sizeof(peer);
         int fd = accept4(io->fd, (struct sockaddr *)&peer, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -197,7 +198,7 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
         if (errno == EAGAIN)
             return;
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-            counter_add(&t->parts.counters->tcp_accept_errors, 1);
+            counter_add(&t->deps.counters->tcp_accept_errors, 1);
             if (!close_oldest(t)) {
                 pause_accepting(t);
                 return;
@@ -208,14 +209,14 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 
 /* ── lifecycle ── */
 
-int tcp_new(const struct tcp_parts *parts, const struct tcp_options *o, uint64_t key, struct tcp **out)
+int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key, struct tcp **out)
 {
     struct tcp *t = calloc(1, sizeof(*t));
     if (t == NULL || map_init(&t->clients) != 0) {
         free(t);
         return ERR_NOMEM;
     }
-    t->parts = *parts;
+    t->deps = *deps;
     t->o = *o;
     t->key = key;
     list_init(&t->listeners);
@@ -238,7 +239,7 @@ int tcp_listen(struct tcp *t, int fd)
     l->tcp = t;
     list_push(&t->listeners, &l->link);
     ev_io_init(&l->io, on_acceptable, fd, EV_READ);
-    ev_io_start(t->parts.loop, &l->io);
+    ev_io_start(t->deps.loop, &l->io);
     return 0;
 }
 
@@ -248,15 +249,15 @@ void tcp_configure(struct tcp *t, const struct tcp_options *o)
     arm_idle_timer(t);
 }
 
-void tcp_finish(struct tcp *t)
+void tcp_drain(struct tcp *t)
 {
     stop_accepting(t);
-    t->is_finishing = true;
-    t->o.idle_ms = FINISH_IDLE_MS;
+    t->is_draining = true;
+    t->o.idle_ms = DRAIN_IDLE_MS;
     arm_idle_timer(t);
 }
 
-bool tcp_is_quiet(const struct tcp *t)
+bool tcp_is_drained(const struct tcp *t)
 {
     return t->n_conns == 0;
 }
@@ -264,8 +265,8 @@ bool tcp_is_quiet(const struct tcp *t)
 void tcp_conn_close(struct tcp_conn *c)
 {
     struct tcp *t = c->tcp;
-    forwarder_client_leave(t->parts.forwarder, &c->asker);
-    ev_io_stop(t->parts.loop, &c->io);
+    forwarder_client_cancel(t->deps.forwarder, &c->forward_client);
+    ev_io_stop(t->deps.loop, &c->io);
     close(c->io.fd);
     list_remove(&c->link);
     list_remove(&c->waiting);
@@ -273,7 +274,7 @@ void tcp_conn_close(struct tcp_conn *c)
     t->n_conns--;
     c->client->n--;
     client_put(t, c->client);
-    atomic_store_explicit(&t->parts.counters->tcp_open, t->n_conns, memory_order_relaxed);
+    atomic_store_explicit(&t->deps.counters->tcp_open, t->n_conns, memory_order_relaxed);
     free(c->in);
     free(c->out);
     free(c);
@@ -288,11 +289,11 @@ void tcp_free(struct tcp *t)
     while (!list_is_empty(&t->listeners)) {
         struct tcp_listener *l = CONTAINER_OF(t->listeners.next, struct tcp_listener, link);
         list_remove(&l->link);
-        ev_io_stop(t->parts.loop, &l->io);
+        ev_io_stop(t->deps.loop, &l->io);
         free(l);
     }
-    ev_timer_stop(t->parts.loop, &t->idle_timer);
-    ev_timer_stop(t->parts.loop, &t->pause_timer);
+    ev_timer_stop(t->deps.loop, &t->idle_timer);
+    ev_timer_stop(t->deps.loop, &t->pause_timer);
     map_fini(&t->clients);
     free(t);
 }

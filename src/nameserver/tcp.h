@@ -23,18 +23,18 @@ struct tcp_options {
     uint32_t clients, clients_per_address;
 };
 
-struct tcp_parts { /* All members are borrowed from the worker. */
+struct tcp_deps { /* All members are borrowed from the worker. */
     struct ev_loop *loop;
     struct answer_reader *reader;
     const struct acl *acl;
-    const struct acl_outside *outside;
+    const struct forward_acl *out_of_zone;
     struct forwarder *forwarder;
     struct io_counters *counters;
     const struct cookies *cookies;
 };
 
 /* Creates the TCP server. `key` is a random per-process key for hashing client addresses. Returns 0 or ERR_NOMEM. */
-int tcp_new(const struct tcp_parts *parts, const struct tcp_options *o, uint64_t key, struct tcp **out) MUST_CHECK;
+int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key, struct tcp **out) MUST_CHECK;
 /* Accepts on the non-blocking listening socket `fd`, which the caller closes after tcp_free. May return ERR_NOMEM. */
 int tcp_listen(struct tcp *t, int fd) MUST_CHECK;
 /* Applies new options immediately. Connections above a lowered limit stay open until they are idle. */
@@ -43,8 +43,8 @@ void tcp_configure(struct tcp *t, const struct tcp_options *o);
 void tcp_resume(struct tcp *t);
 /* Starts a graceful shutdown: stops accepting, and closes each connection after answering its next queries or after one
  * idle second. */
-void tcp_finish(struct tcp *t);
-bool tcp_is_quiet(const struct tcp *t); /* Returns true if no connection is open. */
+void tcp_drain(struct tcp *t);
+bool tcp_is_drained(const struct tcp *t); /* Returns true if no connection is open. */
 /* Closes all connections and frees the server. Call before freeing the forwarder. Accepts NULL. */
 void tcp_free(struct tcp *t);
 

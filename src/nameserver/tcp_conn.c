@@ -28,7 +28,7 @@ enum conn_state { CONN_OPEN, CONN_BLOCKED, CONN_WAITING, CONN_CLOSED };
 
 static void watch(struct tcp_conn *c, int events)
 {
-    struct ev_loop *loop = c->tcp->parts.loop;
+    struct ev_loop *loop = c->tcp->deps.loop;
     if (!ev_is_active(&c->io) || (c->io.events & (EV_READ | EV_WRITE)) != events) {
         ev_io_stop(loop, &c->io);
         ev_io_set(&c->io, c->io.fd, events);
@@ -37,7 +37,7 @@ static void watch(struct tcp_conn *c, int events)
 }
 
 /* Replaces the buffer `*saved` by a copy of `data`, which must not point into it. Returns 0 or ERR_NOMEM. */
-static int keep(uint8_t **kept, size_t *kept_len, const uint8_t *data, size_t len)
+static int save_bytes(uint8_t **saved, size_t *saved_len, const uint8_t *data, size_t len)
 {
     uint8_t *copy = NULL;
     if (len > 0) {
@@ -46,14 +46,14 @@ static int keep(uint8_t **kept, size_t *kept_len, const uint8_t *data, size_t le
             return ERR_NOMEM;
         memcpy(copy, data, len);
     }
-    free(*kept);
-    *kept = copy;
-    *kept_len = len;
+    free(*saved);
+    *saved = copy;
+    *saved_len = len;
     return 0;
 }
 
 /* Sends the responses, and saves any bytes that the socket does not accept. */
-static enum conn_state send_answers(struct tcp_conn *c, const uint8_t *data, size_t len)
+static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, size_t len)
 {
     size_t at = 0;
     while (at < len) {
@@ -62,7 +62,7 @@ static enum conn_state send_answers(struct tcp_conn *c, const uint8_t *data, siz
             at += (size_t)n;
         } else if (errno == EAGAIN) {
             c->out_at = 0;
-            return keep(&c->out, &c->out_len, data + at, len - at) == 0 ? CONN_BLOCKED : CONN_CLOSED;
+            return save_bytes(&c->out, &c->out_len, data + at, len - at) == 0 ? CONN_BLOCKED : CONN_CLOSED;
         } else if (errno != EINTR) {
             return CONN_CLOSED;
         }
@@ -78,31 +78,31 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
     struct answer_request rq = {
         .now_ms = clock_mono_ms(),
         .is_tcp = true,
-        .round = c->round,
+        .retries = c->retries,
         .tcp_keepalive = (uint16_t)(keepalive < UINT16_MAX ? keepalive : UINT16_MAX),
     };
-    const struct config_network *who = &c->who;
+    const struct config_network *remote = &c->remote;
     *item = (struct answer_item){.packet = out + 2,
                                  .len = len,
                                  .cap = DNS_TCP_MAX,
                                  .is_refused = c->is_refused,
-                                 .for_outside = c->for_outside,
-                                 .client = {c->tcp->parts.cookies, who->address, who->is_v6 ? 16 : 4}};
+                                 .out_of_zone = c->out_of_zone,
+                                 .client = {c->tcp->deps.cookies, remote->address, remote->is_v6 ? 16 : 4}};
     memcpy(out + 2, query, len);
-    answer_batch(c->tcp->parts.reader, &rq, item, 1);
-    if (item->outside > 0)
-        forwarder_ask_for(c->tcp->parts.forwarder, &c->asker, item, rq.now_ms);
+    answer_batch(c->tcp->deps.reader, &rq, item, 1);
+    if (item->forward_len > 0)
+        forwarder_submit_tcp(c->tcp->deps.forwarder, &c->forward_client, item, rq.now_ms);
     wire_put16(out, (uint16_t)item->len);
     return item->len > 0 ? item->len + 2 : 0;
 }
 
 /* Queues the connection until the template for its next query has been built. */
-static void wait_for(struct tcp_conn *c, const struct answer_item *item)
+static void wait_for_build(struct tcp_conn *c, const struct answer_item *item)
 {
-    c->wanted = answer_reader_posted(c->tcp->parts.reader);
-    c->round += item->is_wanted;
+    c->request_seq = answer_reader_posted(c->tcp->deps.reader);
+    c->retries += item->is_build_queued;
     list_push(&c->tcp->waiting, &c->waiting);
-    counter_add(&c->tcp->parts.counters->tcp_parked, 1);
+    counter_add(&c->tcp->deps.counters->tcp_deferred, 1);
 }
 
 /* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. */
@@ -118,41 +118,41 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
         if (len - at - 2 < query_len)
             break;
         size_t n = answer_query(c, &t->in[at + 2], query_len, &t->out[out_len], &item);
-        if (item.again > 0)
+        if (item.deferred_len > 0)
             break;
-        if (n == 0 && item.outside == 0) {
-            counter_add(&t->parts.counters->tcp_malformed, 1);
-            (void)send_answers(c, t->out, out_len);
+        if (n == 0 && item.forward_len == 0) {
+            counter_add(&t->deps.counters->tcp_malformed, 1);
+            (void)send_responses(c, t->out, out_len);
             return CONN_CLOSED;
         }
-        c->round = 0;
+        c->retries = 0;
         at += 2 + query_len;
         out_len += n;
         queries++;
-        if (out_len >= TCP_TURN) {
-            state = send_answers(c, t->out, out_len);
+        if (out_len >= TCP_CHUNK) {
+            state = send_responses(c, t->out, out_len);
             out_len = 0;
         }
     }
     if (state == CONN_OPEN)
-        state = send_answers(c, t->out, out_len);
+        state = send_responses(c, t->out, out_len);
     /* A blocked connection need not wait for the build: it retries the query when its output has been sent. */
-    if (state == CONN_OPEN && item.again > 0) {
+    if (state == CONN_OPEN && item.deferred_len > 0) {
         state = CONN_WAITING;
-        wait_for(c, &item);
+        wait_for_build(c, &item);
     }
     if (queries > 0) {
-        counter_add(&t->parts.counters->tcp_queries, queries);
+        counter_add(&t->deps.counters->tcp_queries, queries);
         tcp_conn_touch(c);
-        c->is_ending |= t->is_finishing;
+        c->is_closing |= t->is_draining;
     }
-    if (state != CONN_CLOSED && keep(&c->in, &c->in_len, &t->in[at], len - at) != 0)
+    if (state != CONN_CLOSED && save_bytes(&c->in, &c->in_len, &t->in[at], len - at) != 0)
         return CONN_CLOSED;
     return state;
 }
 
 /* Processes the input that the connection saved earlier. */
-static enum conn_state process_kept(struct tcp_conn *c)
+static enum conn_state process_saved(struct tcp_conn *c)
 {
     memcpy(c->tcp->in, c->in != NULL ? c->in : c->tcp->in, c->in_len);
     return process(c, c->in_len);
@@ -164,16 +164,16 @@ static enum conn_state read_queries(struct tcp_conn *c)
     struct tcp *t = c->tcp;
     size_t len = c->in_len;
     memcpy(t->in, c->in != NULL ? c->in : t->in, len);
-    ssize_t n = recv(c->io.fd, t->in + len, TCP_TURN, MSG_DONTWAIT);
+    ssize_t n = recv(c->io.fd, t->in + len, TCP_CHUNK, MSG_DONTWAIT);
     if (n < 0)
         return errno == EAGAIN || errno == EINTR ? CONN_OPEN : CONN_CLOSED;
-    c->is_ending = n == 0;
+    c->is_closing = n == 0;
     /* No output is buffered at EOF, because the socket is read only after all output has been sent. */
     return n == 0 ? CONN_OPEN : process(c, len + (size_t)n);
 }
 
 /* Sends the buffered output. Once all of it is sent, processes the saved input. */
-static enum conn_state write_answers(struct tcp_conn *c)
+static enum conn_state write_responses(struct tcp_conn *c)
 {
     ssize_t n = send(c->io.fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (n < 0)
@@ -182,15 +182,15 @@ static enum conn_state write_answers(struct tcp_conn *c)
     c->out_at += (size_t)n;
     if (c->out_at < c->out_len)
         return CONN_BLOCKED;
-    (void)keep(&c->out, &c->out_len, NULL, 0);
+    (void)save_bytes(&c->out, &c->out_len, NULL, 0);
     c->out_at = 0;
-    return process_kept(c);
+    return process_saved(c);
 }
 
-static void go_on(struct tcp_conn *c, enum conn_state state)
+static void apply_state(struct tcp_conn *c, enum conn_state state)
 {
-    if (state == CONN_OPEN && c->is_ending) /* No more queries will be read. */
-        state = tcp_conn_is_owed(c) ? CONN_WAITING : CONN_CLOSED;
+    if (state == CONN_OPEN && c->is_closing) /* No more queries will be read. */
+        state = tcp_conn_has_pending(c) ? CONN_WAITING : CONN_CLOSED;
     switch (state) {
     case CONN_OPEN:
         watch(c, EV_READ);
@@ -199,7 +199,7 @@ static void go_on(struct tcp_conn *c, enum conn_state state)
         watch(c, EV_WRITE);
         break;
     case CONN_WAITING:
-        ev_io_stop(c->tcp->parts.loop, &c->io);
+        ev_io_stop(c->tcp->deps.loop, &c->io);
         break;
     case CONN_CLOSED:
         tcp_conn_close(c);
@@ -210,7 +210,7 @@ static void go_on(struct tcp_conn *c, enum conn_state state)
 static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct tcp_conn *c = CONTAINER_OF(io, struct tcp_conn, io);
-    go_on(c, c->out != NULL ? write_answers(c) : read_queries(c));
+    apply_state(c, c->out != NULL ? write_responses(c) : read_queries(c));
 }
 
 /* Appends a response to the unsent output. Returns CONN_CLOSED if the backlog would exceed TCP_OUTPUT_MAX. */
@@ -230,39 +230,39 @@ static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t l
 }
 
 /* Callback that delivers the response to a forwarded query. */
-static void on_forwarded(struct forwarder_client *asker, uint8_t *packet, size_t len)
+static void on_forwarded(struct forwarder_client *client, uint8_t *packet, size_t len)
 {
-    struct tcp_conn *c = CONTAINER_OF(asker, struct tcp_conn, asker);
+    struct tcp_conn *c = CONTAINER_OF(client, struct tcp_conn, forward_client);
     uint8_t *frame = c->tcp->out;
     wire_put16(frame, (uint16_t)len);
     memcpy(frame + 2, packet, len);
     tcp_conn_touch(c);
-    enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_answers(c, frame, len + 2);
+    enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_responses(c, frame, len + 2);
     if (state == CONN_BLOCKED) {
         /* A deferred query is retried as soon as the output is sent, possibly before its build, so reset its retry
          * count. */
         list_remove(&c->waiting);
-        c->round = 0;
+        c->retries = 0;
     }
-    if (state != CONN_OPEN || c->is_ending)
-        go_on(c, state);
+    if (state != CONN_OPEN || c->is_closing)
+        apply_state(c, state);
 }
 
 void tcp_resume(struct tcp *t)
 {
-    uint32_t served = answer_reader_served(t->parts.reader);
+    uint32_t completed = answer_reader_completed(t->deps.reader);
     while (!list_is_empty(&t->waiting)) {
         struct tcp_conn *c = CONTAINER_OF(t->waiting.next, struct tcp_conn, waiting);
-        if (!answer_is_served(c->wanted, served))
+        if (!answer_is_built(c->request_seq, completed))
             return;
         list_remove(&c->waiting);
-        go_on(c, process_kept(c));
+        apply_state(c, process_saved(c));
     }
 }
 
 void tcp_conn_start(struct tcp_conn *c)
 {
-    c->asker.answer = on_forwarded;
+    c->forward_client.on_response = on_forwarded;
     ev_io_init(&c->io, on_ready, c->io.fd, EV_READ);
-    ev_io_start(c->tcp->parts.loop, &c->io);
+    ev_io_start(c->tcp->deps.loop, &c->io);
 }

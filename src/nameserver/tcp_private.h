@@ -7,15 +7,15 @@
 #include "dns/proto.h"
 #include "nameserver/tcp.h"
 
-#define TCP_FRAME      (2 + DNS_TCP_MAX)      /* Size of the length prefix plus the largest message. */
-#define TCP_TURN       (16 * 1024)            /* Bytes per read, and the output size that triggers a send. */
-#define TCP_INPUT_MAX  (TCP_FRAME + TCP_TURN) /* Maximum unprocessed input per connection, in bytes. */
-#define TCP_OUTPUT_MAX (2 * TCP_FRAME)        /* Maximum unsent output per connection, in bytes. */
+#define TCP_FRAME      (2 + DNS_TCP_MAX)       /* Size of the length prefix plus the largest message. */
+#define TCP_CHUNK      (16 * 1024)             /* Bytes per read, and the output size that triggers a send. */
+#define TCP_INPUT_MAX  (TCP_FRAME + TCP_CHUNK) /* Maximum unprocessed input per connection, in bytes. */
+#define TCP_OUTPUT_MAX (2 * TCP_FRAME)         /* Maximum unsent output per connection, in bytes. */
 
 /* Counts the connections of one client for the per-address limit. */
 struct tcp_client {
-    struct map_node node;      /* Entry in tcp->clients. */
-    struct config_network who; /* An IPv4 address or an IPv6 /64, since one host can use its whole /64. */
+    struct map_node node;          /* Entry in tcp->clients. */
+    struct config_network network; /* An IPv4 address or an IPv6 /64, since one host can use its whole /64. */
     uint32_t n;
 };
 
@@ -24,16 +24,16 @@ struct tcp_conn {
     struct ev_io io;
     struct tcp *tcp;
     struct tcp_client *client;
-    struct config_network who; /* The client's full IP address. */
-    uint64_t active_ms;        /* Time of the last complete query or progress in sending. */
-    bool is_refused;           /* [dns] allow denies this client, so its queries get REFUSED. */
-    bool is_ending;            /* Reading has stopped; the connection closes after its pending responses. */
-    uint8_t for_outside;       /* The enum answer_out_of_zone that applies to this client. */
-    struct forwarder_client asker;
-    struct list waiting; /* In tcp->waiting while the template for the next query is being built. */
-    uint32_t wanted;     /* Sequence number of the build request that the connection waits for. */
-    uint8_t round;       /* Number of cache misses of the deferred query so far. */
-    uint8_t *in, *out;   /* Unprocessed input and unsent output; NULL when empty. */
+    struct config_network remote; /* The client's full IP address. */
+    uint64_t active_ms;           /* Time of the last complete query or progress in sending. */
+    bool is_refused;              /* [dns] allow denies this client, so its queries get REFUSED. */
+    bool is_closing;              /* Reading has stopped; the connection closes after its pending responses. */
+    uint8_t out_of_zone;          /* The enum answer_out_of_zone that applies to this client. */
+    struct forwarder_client forward_client;
+    struct list waiting;  /* In tcp->waiting while the template for the next query is being built. */
+    uint32_t request_seq; /* Sequence number of the build request that the connection waits for. */
+    uint8_t retries;      /* Number of cache misses of the deferred query so far. */
+    uint8_t *in, *out;    /* Unprocessed input and unsent output; NULL when empty. */
     size_t in_len, out_at, out_len;
 };
 
@@ -44,13 +44,13 @@ struct tcp_listener {
 };
 
 struct tcp {
-    struct tcp_parts parts;
+    struct tcp_deps deps;
     struct tcp_options o;
     uint64_t key;
     struct list listeners, idle;
     struct list waiting; /* Connections that wait for a template build, ordered by request_seq. */
     uint32_t n_conns;
-    bool is_finishing;
+    bool is_draining;
     struct map clients;
     struct ev_timer idle_timer;  /* Fires when the first connection in `idle` times out. */
     struct ev_timer pause_timer; /* Resumes accepting after the process ran out of file descriptors. */
@@ -60,9 +60,9 @@ struct tcp {
 };
 
 /* Returns true if a forwarded or deferred query of this connection still awaits its response. */
-static inline bool tcp_conn_is_owed(const struct tcp_conn *c)
+static inline bool tcp_conn_has_pending(const struct tcp_conn *c)
 {
-    return !list_is_empty(&c->asker.waiting) || !list_is_empty(&c->waiting);
+    return !list_is_empty(&c->forward_client.waiting) || !list_is_empty(&c->waiting);
 }
 
 /* Starts reading from a new connection. */

@@ -35,7 +35,7 @@
 
 #define BATCH    ANSWER_BATCH
 #define ROUNDS   4    /* Batches (128 queries in total, about 0.5 ms) before yielding to other sockets. */
-#define FEW      8    /* A batch with fewer datagrams than this ends busy polling. */
+#define BUSY_MIN 8    /* A batch with fewer datagrams than this ends busy polling. */
 #define SLOT_LEN 2048 /* Largest datagram received in full; also holds a response of DNS_UDP_MAX bytes. */
 /* An odd number of cache lines, so that the slots map to different CPU cache sets. */
 #define SLOT_STRIDE (SLOT_LEN + 64)
@@ -70,7 +70,7 @@ static void reset_headers(struct udp *u, int n)
 
 /* The received control data is reused so that the response comes from the queried address. The interface index is
  * cleared because the return route may differ, except for link-local addresses, which require it. */
-static void forget_interface(struct msghdr *h)
+static void clear_interface(struct msghdr *h)
 {
     for (struct cmsghdr *c = CMSG_FIRSTHDR(h); c != NULL; c = CMSG_NXTHDR(h, c)) {
         if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
@@ -98,11 +98,11 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
     if (!has_port(&u->peers[i]))
         item->len = 0;
     item->is_refused = !acl_permits(u->o.acl, &u->peers[i]);
-    item->for_outside = acl_for_outside(u->o.outside, &u->peers[i]);
-    item->is_stranger = item->for_outside != OUTSIDE_IS_FORWARDED && !acl_permits(u->o.unlimited, &u->peers[i]);
+    item->out_of_zone = forward_acl_check(u->o.out_of_zone, &u->peers[i]);
+    item->is_unverified = item->out_of_zone != OUT_OF_ZONE_FORWARDED && !acl_permits(u->o.rrl_exempt, &u->peers[i]);
     item->client = acl_client(&u->peers[i], u->o.cookies);
     if (u->o.is_wildcard)
-        forget_interface(h);
+        clear_interface(h);
 }
 
 /* Sends slots [at, end). Returns the number of datagrams that the kernel accepted. */
@@ -127,9 +127,9 @@ static uint64_t send_run(struct udp *u, int at, int end)
 
 static void answer_all(struct udp *u, int n)
 {
-    struct answer_request rq = {.now_ms = clock_mono_ms(), .limiter = u->o.limiter};
+    struct answer_request rq = {.now_ms = clock_mono_ms(), .rrl = u->o.rrl};
     struct answer_item items[BATCH];
-    uint64_t refused = 0, sent = 0, answers = 0, waiting = 0;
+    uint64_t refused = 0, sent = 0, responses = 0, waiting = 0;
     for (int i = 0; i < n; i++) {
         prepare_slot(u, i, &items[i]);
         refused += items[i].is_refused;
@@ -137,17 +137,17 @@ static void answer_all(struct udp *u, int n)
     answer_batch(u->o.reader, &rq, items, (size_t)n);
     int run = 0; /* First slot of the current run of consecutive responses to send. */
     for (int i = 0; i < n; i++) {
-        if (items[i].outside > 0) {
-            forwarder_ask(u->o.forwarder, u->io.fd, &u->msgs[i].msg_hdr, &items[i], rq.now_ms);
+        if (items[i].forward_len > 0) {
+            forwarder_submit_udp(u->o.forwarder, u->io.fd, &u->msgs[i].msg_hdr, &items[i], rq.now_ms);
             waiting += items[i].len == 0;
         }
         u->iov[i].iov_len = items[i].len;
         if (items[i].len > 0) {
-            answers++;
+            responses++;
             continue;
         }
-        if (items[i].again > 0) {
-            parked_add(u->o.parked, u->io.fd, &u->msgs[i].msg_hdr, &items[i]);
+        if (items[i].deferred_len > 0) {
+            deferred_add(u->o.deferred, u->io.fd, &u->msgs[i].msg_hdr, &items[i]);
             waiting++;
         }
         sent += send_run(u, run, i);
@@ -157,13 +157,13 @@ static void answer_all(struct udp *u, int n)
     struct io_counters *c = u->o.counters;
     counter_add(&c->udp_received, (uint64_t)n);
     counter_add(&c->udp_answered, sent);
-    counter_add(&c->udp_dropped, (uint64_t)n - answers - waiting);
+    counter_add(&c->udp_dropped, (uint64_t)n - responses - waiting);
     counter_add(&c->udp_refused, refused);
-    counter_add(&c->udp_send_errors, answers - sent);
+    counter_add(&c->udp_send_errors, responses - sent);
 }
 
 /* Processes up to ROUNDS batches. Stops and returns false after a batch of fewer than `min_batch` datagrams. */
-static bool drain(struct udp *u, int enough)
+static bool drain(struct udp *u, int min_batch)
 {
     for (int round = 0; round < ROUNDS; round++) {
         int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
@@ -171,7 +171,7 @@ static bool drain(struct udp *u, int enough)
             return false; /* The socket is empty, or a transient error affected one datagram. */
         answer_all(u, n);
         reset_headers(u, n);
-        if (n < enough)
+        if (n < min_batch)
             return false;
     }
     return true;
@@ -180,7 +180,7 @@ static bool drain(struct udp *u, int enough)
 static void on_busy(struct ev_loop *loop, struct ev_idle *idle, int events)
 {
     struct udp *u = CONTAINER_OF(idle, struct udp, busy);
-    if (!drain(u, FEW)) {
+    if (!drain(u, BUSY_MIN)) {
         ev_idle_stop(loop, idle);
         ev_io_start(loop, &u->io);
     }
@@ -221,7 +221,7 @@ int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
     return 0;
 }
 
-void udp_finish(struct udp *u)
+void udp_stop(struct udp *u)
 {
     ev_io_stop(u->loop, &u->io);
     ev_idle_stop(u->loop, &u->busy);
@@ -230,7 +230,7 @@ void udp_finish(struct udp *u)
 void udp_free(struct udp *u)
 {
     if (u != NULL) {
-        udp_finish(u);
+        udp_stop(u);
         free(u);
     }
 }

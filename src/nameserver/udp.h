@@ -20,18 +20,18 @@ struct udp_options {
     struct answer_reader *reader; /* This and the following pointers are borrowed from the worker. */
     const struct acl *acl;
     struct io_counters *counters;
-    struct parked *parked;
+    struct deferred_queue *deferred;
     struct forwarder *forwarder;
-    const struct acl_outside *outside;
-    const struct acl *unlimited; /* Clients exempt from rate limiting, besides those allowed to use forwarding. */
-    struct limiter *limiter;
+    const struct forward_acl *out_of_zone;
+    const struct acl *rrl_exempt; /* Clients exempt from rate limiting, besides those allowed to use forwarding. */
+    struct rrl *rrl;
     const struct cookies *cookies;
 };
 
 /* Starts serving the socket on `loop` until udp_free, which accepts NULL. Returns 0 or ERR_NOMEM. */
 int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out) MUST_CHECK;
 /* Stops reading from the socket. Queries that were already received are still answered. */
-void udp_finish(struct udp *u);
+void udp_stop(struct udp *u);
 void udp_free(struct udp *u);
 
 #endif

@@ -35,16 +35,16 @@ struct worker {
     void (*wake)(void *arg);
     void *wake_arg;
     struct ev_prepare prepare;
-    uint32_t told; /* Number of build requests posted when the control thread was last woken. */
-    struct parked *parked;
+    uint32_t notified_seq; /* Number of build requests posted when the control thread was last woken. */
+    struct deferred_queue *deferred;
     struct forwarder *forwarder;
-    struct limiter *limiter;
+    struct rrl *rrl;
     struct cookies cookies;
     struct udp **udp; /* Array of n_udp sockets. */
     size_t n_udp;
     struct tcp *tcp;
     pthread_mutex_t mutex; /* Protects the three flags below and `next`. */
-    bool is_stopping, has_next, is_told_to_finish;
+    bool is_stopping, has_next, is_drain_requested;
     struct worker_options next;
     _Atomic(enum worker_stage) stage;
     _Alignas(64) struct io_counters counters; /* Aligned to avoid false sharing. */
@@ -55,7 +55,7 @@ static void apply_options(struct worker *w)
 {
     forwarder_configure(w->forwarder, &w->o.forward);
     if (w->o.rate > 0)
-        limiter_set_rate(w->limiter, w->o.rate);
+        rrl_set_rate(w->rrl, w->o.rate);
     w->cookies.secrets = w->o.cookie_secrets;
 }
 
@@ -78,12 +78,12 @@ static void enter_stage(struct worker *w, enum worker_stage stage)
     w->wake(w->wake_arg);
 }
 
-static void begin_to_finish(struct worker *w)
+static void start_draining(struct worker *w)
 {
     for (size_t i = 0; i < w->n_udp; i++)
-        udp_finish(w->udp[i]);
-    tcp_finish(w->tcp);
-    enter_stage(w, WORKER_FINISHES);
+        udp_stop(w->udp[i]);
+    tcp_drain(w->tcp);
+    enter_stage(w, WORKER_DRAINING);
 }
 
 static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
@@ -91,7 +91,7 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
     struct worker *w = async->data;
     pthread_mutex_lock(&w->mutex);
     bool has_next = w->has_next, is_stopping = w->is_stopping;
-    bool is_to_finish = w->is_told_to_finish && worker_stage(w) == WORKER_SERVES;
+    bool should_drain = w->is_drain_requested && worker_stage(w) == WORKER_SERVING;
     if (has_next) {
         w->o = w->next;
         w->has_next = false;
@@ -101,11 +101,11 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         tcp_configure(w->tcp, &w->o.tcp);
         apply_options(w);
     }
-    if (is_to_finish)
-        begin_to_finish(w);
+    if (should_drain)
+        start_draining(w);
     if (is_stopping)
         ev_break(loop, EVBREAK_ALL);
-    if (parked_run(w->parked))
+    if (deferred_run(w->deferred))
         ev_async_send(loop, async);
     tcp_resume(w->tcp);
 }
@@ -114,13 +114,13 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
 {
     struct worker *w = prepare->data;
     uint32_t posted = answer_reader_posted(w->reader);
-    if (posted != w->told) {
-        w->told = posted;
+    if (posted != w->notified_seq) {
+        w->notified_seq = posted;
         w->wake(w->wake_arg);
     }
-    if (worker_stage(w) == WORKER_FINISHES && parked_is_empty(w->parked) && tcp_is_quiet(w->tcp) &&
-        forward_is_idle(forwarder_step(w->forwarder)))
-        enter_stage(w, WORKER_IS_DONE);
+    if (worker_stage(w) == WORKER_DRAINING && deferred_is_empty(w->deferred) && tcp_is_drained(w->tcp) &&
+        forward_is_idle(forwarder_state(w->forwarder)))
+        enter_stage(w, WORKER_DONE);
 }
 
 static void *run(void *arg)
@@ -133,23 +133,23 @@ static void *run(void *arg)
     return NULL;
 }
 
-bool worker_may_use(unsigned cpu)
+bool worker_cpu_is_allowed(unsigned cpu)
 {
     cpu_set_t set;
     return cpu < CPU_SETSIZE && sched_getaffinity(0, sizeof(set), &set) == 0 && CPU_ISSET(cpu, &set);
 }
 
-int worker_new(const struct worker_parts *parts, const struct worker_options *o, struct worker **out)
+int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out)
 {
     struct worker *w = aligned_alloc(64, (sizeof(*w) + 63) / 64 * 64);
     if (w == NULL)
         return ERR_NOMEM;
     memset(w, 0, sizeof(*w));
-    w->reader = parts->reader;
-    w->cpu = parts->cpu;
+    w->reader = deps->reader;
+    w->cpu = deps->cpu;
     w->o = *o;
-    w->wake = parts->wake;
-    w->wake_arg = parts->wake_arg;
+    w->wake = deps->wake;
+    w->wake_arg = deps->wake_arg;
     pthread_mutex_init(&w->mutex, NULL);
     w->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (w->loop == NULL) {
@@ -164,21 +164,21 @@ int worker_new(const struct worker_parts *parts, const struct worker_options *o,
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
     ev_prepare_start(w->loop, &w->prepare);
-    int rc = forwarder_new(w->loop, w->reader, FORWARDED_MAX, parts->key, &w->forwarder);
+    int rc = forwarder_new(w->loop, w->reader, FORWARDED_MAX, deps->key, &w->forwarder);
     if (rc == 0)
-        rc = parked_new(w->reader, &w->counters, &w->cookies, w->forwarder, &w->parked);
+        rc = deferred_new(w->reader, &w->counters, &w->cookies, w->forwarder, &w->deferred);
     if (rc == 0)
-        rc = limiter_new(parts->key, parts->limited, &w->limiter);
+        rc = rrl_new(deps->key, deps->limited, &w->rrl);
     if (rc == 0) {
         apply_options(w);
-        struct tcp_parts tcp = {.loop = w->loop,
-                                .reader = w->reader,
-                                .acl = &w->o.acl,
-                                .outside = &w->o.outside,
-                                .forwarder = w->forwarder,
-                                .counters = &w->counters,
-                                .cookies = &w->cookies};
-        rc = tcp_new(&tcp, &o->tcp, parts->key, &w->tcp);
+        struct tcp_deps tcp = {.loop = w->loop,
+                               .reader = w->reader,
+                               .acl = &w->o.acl,
+                               .out_of_zone = &w->o.out_of_zone,
+                               .forwarder = w->forwarder,
+                               .counters = &w->counters,
+                               .cookies = &w->cookies};
+        rc = tcp_new(&tcp, &o->tcp, deps->key, &w->tcp);
     }
     if (rc != 0) {
         worker_free(w);
@@ -192,7 +192,7 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
 {
     /* Make the kernel prefer this socket for datagrams that arrive on the worker's CPU, so that they stay in its cache.
      * Kernels without support for this distribute datagrams by source address as usual. */
-    if (w->cpu != WORKER_ANYWHERE)
+    if (w->cpu != WORKER_ANY_CPU)
         (void)setsockopt(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, &w->cpu, sizeof(w->cpu));
     struct udp_options o = {
         .fd = pair->udp,
@@ -200,11 +200,11 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
         .reader = w->reader,
         .acl = &w->o.acl,
         .counters = &w->counters,
-        .parked = w->parked,
-        .outside = &w->o.outside,
+        .deferred = w->deferred,
+        .out_of_zone = &w->o.out_of_zone,
         .forwarder = w->forwarder,
-        .unlimited = &w->o.unlimited,
-        .limiter = w->limiter,
+        .rrl_exempt = &w->o.rrl_exempt,
+        .rrl = w->rrl,
         .cookies = &w->cookies,
     };
     struct udp **more = reallocarray(w->udp, w->n_udp + 1, sizeof(struct udp *));
@@ -220,10 +220,10 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
 }
 
 /* Sets the affinity before the thread starts, so that its data never enters another CPU's caches. */
-static int place(const struct worker *w, pthread_attr_t *attributes)
+static int set_affinity(const struct worker *w, pthread_attr_t *attributes)
 {
     cpu_set_t set;
-    if (w->cpu == WORKER_ANYWHERE)
+    if (w->cpu == WORKER_ANY_CPU)
         return 0;
     CPU_ZERO(&set);
     CPU_SET((unsigned)w->cpu, &set);
@@ -239,7 +239,7 @@ int worker_start(struct worker *w, struct err *e)
     sigdelset(&all, SIGSYS); /* SIGSYS reports seccomp violations (sys/sandbox.c) and must stay unblocked. */
     int rc = pthread_attr_init(&attributes);
     if (rc == 0) {
-        rc = place(w, &attributes);
+        rc = set_affinity(w, &attributes);
         pthread_sigmask(SIG_SETMASK, &all, &before);
         rc = rc == 0 ? pthread_create(&w->thread, &attributes, run, w) : rc;
         pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -260,10 +260,10 @@ void worker_configure(struct worker *w, const struct worker_options *o)
     ev_async_send(w->loop, &w->message);
 }
 
-void worker_finish(struct worker *w)
+void worker_drain(struct worker *w)
 {
     pthread_mutex_lock(&w->mutex);
-    w->is_told_to_finish = true;
+    w->is_drain_requested = true;
     pthread_mutex_unlock(&w->mutex);
     ev_async_send(w->loop, &w->message);
 }
@@ -289,8 +289,8 @@ void worker_free(struct worker *w)
     free(w->udp);
     tcp_free(w->tcp);
     forwarder_free(w->forwarder);
-    limiter_free(w->limiter);
-    parked_free(w->parked);
+    rrl_free(w->rrl);
+    deferred_free(w->deferred);
     if (w->loop != NULL) {
         ev_async_stop(w->loop, &w->message);
         ev_prepare_stop(w->loop, &w->prepare);
@@ -312,7 +312,7 @@ const struct io_counters *worker_counters(const struct worker *w)
 
 const struct forward *worker_forward(const struct worker *w)
 {
-    return forwarder_step(w->forwarder);
+    return forwarder_state(w->forwarder);
 }
 
 int worker_cpu(const struct worker *w)

@@ -16,29 +16,29 @@ struct worker;
 
 struct worker_options { /* Settings that worker_configure can change at run time. */
     struct acl acl;
-    struct acl_outside outside;
+    struct forward_acl out_of_zone;
     struct forward_options forward;
     struct tcp_options tcp;
-    struct acl unlimited; /* Clients that are exempt from response rate limiting. */
-    uint32_t rate;        /* Responses per second and client network. If 0, rrl_exempt must match all clients. */
+    struct acl rrl_exempt; /* Clients that are exempt from response rate limiting. */
+    uint32_t rate;         /* Responses per second and client network. If 0, rrl_exempt must match all clients. */
     struct cookie_secrets cookie_secrets;
 };
 
-#define WORKER_ANYWHERE (-1)
+#define WORKER_ANY_CPU (-1)
 
-struct worker_parts {
+struct worker_deps {
     struct answer_reader *reader; /* Borrowed until worker_free. */
     void (*wake)(void *arg);      /* Called on the worker thread to wake the control thread for build requests. */
     void *wake_arg;
-    uint64_t key;                     /* Random key for hashing client addresses. */
-    struct limited_networks *limited; /* Table of rate-limited networks, shared by all workers. */
-    int cpu;                          /* The CPU to pin the thread to, or WORKER_ANY_CPU. */
+    uint64_t key;                 /* Random key for hashing client addresses. */
+    struct rrl_networks *limited; /* Table of rate-limited networks, shared by all workers. */
+    int cpu;                      /* The CPU to pin the thread to, or WORKER_ANY_CPU. */
 };
 
 /* Returns true if the CPU is in the process's affinity mask. Control thread only. */
-bool worker_may_use(unsigned cpu);
+bool worker_cpu_is_allowed(unsigned cpu);
 /* Creates a worker without starting its thread. Returns 0, ERR_NOMEM or ERR_IO. Control thread only. */
-int worker_new(const struct worker_parts *parts, const struct worker_options *o, struct worker **out) MUST_CHECK;
+int worker_new(const struct worker_deps *deps, const struct worker_options *o, struct worker **out) MUST_CHECK;
 /* Adds a UDP/TCP socket pair before worker_start, or returns ERR_NOMEM. The caller closes both after worker_free. */
 int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard) MUST_CHECK;
 /* Starts the thread. Returns 0 or ERR_IO. */
@@ -48,8 +48,8 @@ void worker_configure(struct worker *w, const struct worker_options *o);
 /* Notifies the worker that build requests have completed, so that it retries deferred queries. Thread-safe. */
 void worker_wake(struct worker *w);
 /* Makes the worker stop taking queries and finish pending ones. It calls `wake` at each new stage. Thread-safe. */
-void worker_finish(struct worker *w);
-enum worker_stage { WORKER_SERVES, WORKER_FINISHES, WORKER_IS_DONE };
+void worker_drain(struct worker *w);
+enum worker_stage { WORKER_SERVING, WORKER_DRAINING, WORKER_DONE };
 enum worker_stage worker_stage(const struct worker *w); /* Returns the shutdown progress. Thread-safe. */
 /* Stops the thread, if running, and frees the worker. The caller must not be in an RCU read section. */
 void worker_free(struct worker *w);

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define ACCEPTS_PER_TURN 64
-#define REST_S           0.1
+#define ACCEPT_BATCH 64
+#define RETRY_S      0.1
 
 struct listener {
     ev_io io;
@@ -18,29 +18,29 @@ struct listener {
     int kind;
 };
 
-static void listen_or_not(struct listeners *l, bool listens)
+static void set_accepting(struct listeners *l, bool is_accepting)
 {
-    LIST_FOR_EACH (struct listener, one, &l->all, link)
-        if (listens)
-            ev_io_start(l->loop, &one->io);
+    LIST_FOR_EACH (struct listener, listener, &l->all, link)
+        if (is_accepting)
+            ev_io_start(l->loop, &listener->io);
         else
-            ev_io_stop(l->loop, &one->io);
+            ev_io_stop(l->loop, &listener->io);
 }
 
-static void keep_spare(struct listeners *l)
+static void reserve_spare(struct listeners *l)
 {
     if (l->spare_fd < 0)
         l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    listen_or_not(l, l->spare_fd >= 0 && !l->is_paused);
+    set_accepting(l, l->spare_fd >= 0 && !l->is_paused);
     if (l->spare_fd < 0) {
-        ev_timer_set(&l->rest, REST_S, 0.);
-        ev_timer_start(l->loop, &l->rest);
+        ev_timer_set(&l->retry_timer, RETRY_S, 0.);
+        ev_timer_start(l->loop, &l->retry_timer);
     }
 }
 
-static void on_rested(struct ev_loop *loop, ev_timer *timer, int events)
+static void on_retry(struct ev_loop *loop, ev_timer *timer, int events)
 {
-    keep_spare(CONTAINER_OF(timer, struct listeners, rest));
+    reserve_spare(CONTAINER_OF(timer, struct listeners, retry_timer));
 }
 
 static void refuse(struct listeners *l, const struct listener *at)
@@ -50,15 +50,15 @@ static void refuse(struct listeners *l, const struct listener *at)
     l->spare_fd = -1;
     int fd = accept4(at->io.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0)
-        l->hooks.refused(l->hooks.arg, fd, at->kind);
-    keep_spare(l);
+        l->callbacks.refused(l->callbacks.arg, fd, at->kind);
+    reserve_spare(l);
 }
 
 static void on_client(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct listener *at = CONTAINER_OF(io, struct listener, io);
     struct listeners *l = at->owner;
-    for (int n = 0; n < ACCEPTS_PER_TURN; n++) {
+    for (int n = 0; n < ACCEPT_BATCH; n++) {
         struct sockaddr_storage from = {.ss_family = AF_UNIX};
         socklen_t len = sizeof(from);
         int fd = accept4(io->fd, (struct sockaddr *)&from, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -70,46 +70,46 @@ static void on_client(struct ev_loop *loop, ev_io *io, int events)
             continue;
         if (fd < 0)
             return;
-        l->hooks.accepted(l->hooks.arg, fd, &from, len, at->kind);
+        l->callbacks.accepted(l->callbacks.arg, fd, &from, len, at->kind);
     }
 }
 
 int listeners_add(struct listeners *l, int fd, int kind)
 {
-    struct listener *one = malloc(sizeof(*one));
-    if (one == NULL)
+    struct listener *listener = malloc(sizeof(*listener));
+    if (listener == NULL)
         return ERR_NOMEM;
-    one->owner = l;
-    one->kind = kind;
-    ev_io_init(&one->io, on_client, fd, EV_READ);
-    ev_io_start(l->loop, &one->io);
-    list_init(&one->link);
-    list_push(&l->all, &one->link);
+    listener->owner = l;
+    listener->kind = kind;
+    ev_io_init(&listener->io, on_client, fd, EV_READ);
+    ev_io_start(l->loop, &listener->io);
+    list_init(&listener->link);
+    list_push(&l->all, &listener->link);
     return 0;
 }
 
 void listeners_pause(struct listeners *l, bool is_paused)
 {
     l->is_paused = is_paused;
-    listen_or_not(l, !is_paused);
+    set_accepting(l, !is_paused);
 }
 
-void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_hooks *hooks)
+void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_callbacks *callbacks)
 {
-    *l = (struct listeners){.loop = loop, .hooks = *hooks, .spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC)};
+    *l = (struct listeners){.loop = loop, .callbacks = *callbacks, .spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC)};
     list_init(&l->all);
-    ev_timer_init(&l->rest, on_rested, 0., 0.);
+    ev_timer_init(&l->retry_timer, on_retry, 0., 0.);
 }
 
 void listeners_fini(struct listeners *l)
 {
     while (!list_is_empty(&l->all)) {
-        struct listener *one = CONTAINER_OF(l->all.next, struct listener, link);
-        ev_io_stop(l->loop, &one->io);
-        list_remove(&one->link);
-        free(one);
+        struct listener *listener = CONTAINER_OF(l->all.next, struct listener, link);
+        ev_io_stop(l->loop, &listener->io);
+        list_remove(&listener->link);
+        free(listener);
     }
-    ev_timer_stop(l->loop, &l->rest);
+    ev_timer_stop(l->loop, &l->retry_timer);
     if (l->spare_fd >= 0)
         close(l->spare_fd);
 }

@@ -11,7 +11,7 @@
 #include "base/err.h"
 #include "base/list.h"
 
-struct listeners_hooks {
+struct listeners_callbacks {
     /* Called for a new connection. The callback owns `fd`. `kind` is the value passed to listeners_add. */
     void (*accepted)(void *arg, int fd, const struct sockaddr_storage *from, socklen_t len, int kind);
     /* Called for a connection that is rejected for lack of descriptors. Must close `fd` before returning. */
@@ -21,15 +21,15 @@ struct listeners_hooks {
 
 struct listeners {
     struct ev_loop *loop;
-    struct listeners_hooks hooks;
+    struct listeners_callbacks callbacks;
     struct list all;
-    ev_timer rest; /* runs while spare_fd cannot be reopened */
+    ev_timer retry_timer; /* runs while spare_fd cannot be reopened */
     int spare_fd;
     bool is_paused;
 };
 
 /* Initializes an empty group and reserves its spare descriptor. */
-void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_hooks *hooks);
+void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_callbacks *callbacks);
 /* Stops accepting connections. Does not close the listening sockets, which the caller owns. */
 void listeners_fini(struct listeners *l);
 /* Starts accepting connections on `fd`. Returns 0 or ERR_NOMEM. */

@@ -28,7 +28,7 @@ bool acl_add(struct acl *a, const struct config_network *network)
     return true;
 }
 
-static bool has(const struct acl_network *list, size_t n, const uint64_t address[2])
+static bool matches_any(const struct acl_network *list, size_t n, const uint64_t address[2])
 {
     for (size_t i = 0; i < n; i++)
         if ((((address[0] & list[i].mask[0]) ^ list[i].address[0]) |
@@ -50,13 +50,13 @@ struct cookie_client acl_client(const struct sockaddr_storage *peer, const struc
 bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
 {
     uint64_t address[2] = {0};
-    if (a->is_for_all)
+    if (a->allows_all)
         return true;
     struct cookie_client client = acl_client(peer, NULL);
     if (client.len == 4) {
         memcpy(address, client.address, 4);
-        return has(a->v4, a->n_v4, address);
+        return matches_any(a->v4, a->n_v4, address);
     }
     memcpy(address, client.address, 16);
-    return has(a->v6, a->n_v6, address);
+    return matches_any(a->v6, a->n_v6, address);
 }

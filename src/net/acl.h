@@ -15,7 +15,7 @@ struct acl_network {
 };
 
 struct acl {
-    bool is_for_all;
+    bool allows_all;
     size_t n_v4, n_v6;
     struct acl_network v4[ACL_MAX], v6[ACL_MAX];
 };

@@ -25,7 +25,7 @@ struct socket_watcher { /* watches one curl socket; attached to it with curl_mul
     struct curl_loop *owner;
 };
 
-static void report(struct curl_loop *c)
+static void report_finished(struct curl_loop *c)
 {
     CURLMsg *msg;
     int left;
@@ -45,7 +45,7 @@ static void step(struct curl_loop *c, curl_socket_t fd, int events)
     int running;
     /* This fails only when out of memory. The affected transfers then end with an error or time out. */
     (void)curl_multi_socket_action(c->multi, fd, events, &running);
-    report(c);
+    report_finished(c);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int revents)
@@ -96,7 +96,7 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
     return 0;
 }
 
-int curl_loop_new(struct ev_loop *loop, long max_kept, curl_done_fn *done, void *arg, struct curl_loop **out)
+int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void *arg, struct curl_loop **out)
 {
     if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
         return ERR_NOMEM;
@@ -115,7 +115,7 @@ int curl_loop_new(struct ev_loop *loop, long max_kept, curl_done_fn *done, void 
     curl_multi_setopt(multi, CURLMOPT_SOCKETDATA, c);
     curl_multi_setopt(multi, CURLMOPT_TIMERFUNCTION, set_timer);
     curl_multi_setopt(multi, CURLMOPT_TIMERDATA, c);
-    curl_multi_setopt(multi, CURLMOPT_MAXCONNECTS, max_kept);
+    curl_multi_setopt(multi, CURLMOPT_MAXCONNECTS, max_idle);
     *out = c;
     return 0;
 }

@@ -15,7 +15,7 @@ struct curl_loop;
 typedef void curl_done_fn(void *arg, CURL *easy, CURLcode code);
 
 /* Creates a multi handle that caches at most `max_idle` idle connections. Returns 0 or ERR_NOMEM. */
-int curl_loop_new(struct ev_loop *loop, long max_kept, curl_done_fn *done, void *arg,
+int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void *arg,
                   struct curl_loop **out) MUST_CHECK;
 /* For CURLOPT_CONNECT_ONLY: keeps finished handles attached, and their connections open, until curl_loop_remove. */
 void curl_loop_stay_connected(struct curl_loop *c);

@@ -22,10 +22,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-struct dial_lookup {     /* shared by the event loop and the lookup thread */
-    atomic_bool is_left; /* One of the two owners has released the lookup, so the other frees it. */
-    int done_fd;         /* the thread's end of the pipe */
-    int code;            /* return value of getaddrinfo */
+struct dial_lookup {         /* shared by the event loop and the lookup thread */
+    atomic_bool is_released; /* One of the two owners has released the lookup, so the other frees it. */
+    int done_fd;             /* the thread's end of the pipe */
+    int code;                /* return value of getaddrinfo */
     struct addrinfo *found;
     char port[8], host[];
 };
@@ -36,14 +36,14 @@ struct dial {
     void *arg;
     struct dial_lookup *lookup; /* NULL once the host is resolved */
     struct addrinfo *found, *next;
-    ev_io io;       /* watches the lookup's pipe, and later the socket */
-    ev_timer timer; /* timeout of the lookup, and later of each connection attempt */
-    ev_tstamp end;  /* deadline for the whole operation */
-    int code;       /* ERR_* code of the last failed attempt */
-    char why[ERR_TEXT_MAX];
+    ev_io io;           /* watches the lookup's pipe, and later the socket */
+    ev_timer timer;     /* timeout of the lookup, and later of each connection attempt */
+    ev_tstamp deadline; /* deadline for the whole operation */
+    int code;           /* ERR_* code of the last failed attempt */
+    char reason[ERR_TEXT_MAX];
 };
 
-const char *dial_reason(int os_errno)
+const char *dial_strerror(int os_errno)
 {
     switch (os_errno) { /* Common errors have their own lower-case messages. */
     case ECONNREFUSED:
@@ -65,9 +65,9 @@ const char *dial_reason(int os_errno)
 
 /* ── name resolution ── */
 
-static void lookup_leave(struct dial_lookup *l)
+static void lookup_release(struct dial_lookup *l)
 {
-    if (!atomic_exchange(&l->is_left, true))
+    if (!atomic_exchange(&l->is_released, true))
         return;
     if (l->found != NULL)
         freeaddrinfo(l->found);
@@ -85,7 +85,7 @@ static void *lookup_run(void *arg)
     struct dial_lookup *l = arg;
     int done_fd = l->done_fd;
     l->code = resolve(l, 0);
-    lookup_leave(l);
+    lookup_release(l);
     close(done_fd);
     return NULL;
 }
@@ -119,22 +119,22 @@ static void stop(struct dial *d)
     d->io.fd = -1;
 }
 
-static void fail_with(struct dial *d, int os_errno)
+static void set_error(struct dial *d, int os_errno)
 {
-    bool is_ours = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                   os_errno == EADDRNOTAVAIL; /* EADDRNOTAVAIL means that no local port is free. */
-    d->code = is_ours ? ERR_LIMIT : ERR_UNAVAILABLE;
-    snprintf(d->why, sizeof(d->why), "%s", dial_reason(os_errno));
+    bool is_local = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
+                    os_errno == EADDRNOTAVAIL; /* EADDRNOTAVAIL means that no local port is free. */
+    d->code = is_local ? ERR_LIMIT : ERR_UNAVAILABLE;
+    snprintf(d->reason, sizeof(d->reason), "%s", dial_strerror(os_errno));
 }
 
 static void finish(struct dial *d, int fd)
 {
     dial_done_fn *done = d->done;
     void *arg = d->arg;
-    char why[ERR_TEXT_MAX];
-    memcpy(why, d->why, sizeof(why));
+    char reason[ERR_TEXT_MAX];
+    memcpy(reason, d->reason, sizeof(reason));
     dial_cancel(d);
-    done(arg, fd, fd < 0 ? why : "");
+    done(arg, fd, fd < 0 ? reason : "");
 }
 
 static void wait_for(struct dial *d, int events, double s)
@@ -158,10 +158,10 @@ static bool try_next(struct dial *d)
                 left++;
             d->next = d->next->ai_next;
             d->io.fd = fd;
-            wait_for(d, EV_WRITE, (d->end - ev_now(d->loop)) / left);
+            wait_for(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / left);
             return true;
         }
-        fail_with(d, errno);
+        set_error(d, errno);
         if (fd >= 0)
             close(fd);
     }
@@ -171,11 +171,11 @@ static bool try_next(struct dial *d)
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct dial *d = timer->data;
-    bool is_looking = d->lookup != NULL;
+    bool is_resolving = d->lookup != NULL;
     stop(d);
-    snprintf(d->why, sizeof(d->why), "%s",
-             is_looking ? "timeout while resolving the host name" : dial_reason(ETIMEDOUT));
-    if (is_looking || !try_next(d))
+    snprintf(d->reason, sizeof(d->reason), "%s",
+             is_resolving ? "timeout while resolving the host name" : dial_strerror(ETIMEDOUT));
+    if (is_resolving || !try_next(d))
         finish(d, d->code);
 }
 
@@ -193,7 +193,7 @@ static void on_connected(struct dial *d)
         return;
     }
     stop(d);
-    fail_with(d, code);
+    set_error(d, code);
     if (!try_next(d))
         finish(d, d->code);
 }
@@ -204,10 +204,10 @@ static void on_resolved(struct dial *d)
     stop(d);
     d->lookup = NULL;
     if (l->code != 0)
-        snprintf(d->why, sizeof(d->why), "cannot resolve %s: %s", l->host, gai_strerror(l->code));
+        snprintf(d->reason, sizeof(d->reason), "cannot resolve %s: %s", l->host, gai_strerror(l->code));
     d->found = d->next = l->found;
     l->found = NULL;
-    lookup_leave(l);
+    lookup_release(l);
     if (!try_next(d))
         finish(d, d->code);
 }
@@ -225,12 +225,12 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 
 /* Starts resolving the host. A numeric address needs no thread, but the first attempt is still deferred to the event
  * loop, so that `done` is never called from within dial_start. */
-static int begin(struct dial *d, struct dial_lookup *l, double timeout_s)
+static int start_resolving(struct dial *d, struct dial_lookup *l, double timeout_s)
 {
     int ends[2];
     l->code = resolve(l, AI_NUMERICHOST);
     if (l->code != EAI_NONAME) {
-        atomic_store(&l->is_left, true);
+        atomic_store(&l->is_released, true);
         ev_feed_event(d->loop, &d->io, EV_CUSTOM);
         return 0;
     }
@@ -258,13 +258,16 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
     if (rc == 0) {
         memcpy(l->host, host, host_size);
         snprintf(l->port, sizeof(l->port), "%u", port);
-        *d = (struct dial){
-            .loop = loop, .done = done, .arg = arg, .end = ev_now(loop) + timeout_ms / 1e3, .code = ERR_UNAVAILABLE};
+        *d = (struct dial){.loop = loop,
+                           .done = done,
+                           .arg = arg,
+                           .deadline = ev_now(loop) + timeout_ms / 1e3,
+                           .code = ERR_UNAVAILABLE};
         ev_io_init(&d->io, on_io, -1, 0);
         ev_timer_init(&d->timer, on_timer, 0., 0.);
         d->io.data = d->timer.data = d;
         d->lookup = l;
-        rc = begin(d, l, timeout_ms / 1e3);
+        rc = start_resolving(d, l, timeout_ms / 1e3);
     }
     if (rc != 0) {
         if (l != NULL && l->found != NULL)
@@ -288,7 +291,7 @@ void dial_cancel(struct dial *d)
         return;
     stop(d);
     if (d->lookup != NULL)
-        lookup_leave(d->lookup);
+        lookup_release(d->lookup);
     if (d->found != NULL)
         freeaddrinfo(d->found);
     free(d);

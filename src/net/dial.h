@@ -14,7 +14,7 @@ struct dial;
 /* Called once from the event loop, after the dial has been freed. On success the callback owns `fd`, a connected
  * non-blocking socket with TCP_NODELAY. Otherwise `reason` describes the last failure, and `fd` is ERR_LIMIT if this
  * host ran out of descriptors, ports or memory, or else ERR_UNAVAILABLE. */
-typedef void dial_done_fn(void *arg, int fd, const char *why);
+typedef void dial_done_fn(void *arg, int fd, const char *reason);
 
 /* Starts connecting to `host` (copied), a name or an IP address without brackets. `timeout_ms` covers the lookup and
  * all attempts. Returns 0, ERR_NOMEM, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */
@@ -27,6 +27,6 @@ void dial_cancel(struct dial *d);
 bool dial_is_resolving(const struct dial *d);
 
 /* Returns a static description of an errno value for use inside a message, such as "connection refused". */
-const char *dial_reason(int os_errno);
+const char *dial_strerror(int os_errno);
 
 #endif

@@ -27,8 +27,8 @@
 #define STATUS_NONE  (-1)
 
 struct grpc_call {
-    struct list link; /* in grpc.calls */
-    struct list news; /* in grpc.ready */
+    struct list link;       /* in grpc.calls */
+    struct list ready_link; /* in grpc.ready */
     struct grpc *grpc;
     struct grpc_handler handler;
     ev_timer deadline;
@@ -36,10 +36,10 @@ struct grpc_call {
     size_t len, n_sent; /* message length; bytes sent so far, including the prefix */
     int32_t stream;
     bool is_stream, is_sent; /* is_sent: the headers were sent, so the server may have seen the call */
-    bool is_over, is_cancelled;
+    bool is_finished, is_cancelled;
     bool is_unprocessed;
     int http_status, status;
-    char why[ERR_TEXT_MAX];
+    char reason[ERR_TEXT_MAX];
     struct buf in;
 };
 
@@ -49,20 +49,20 @@ static void call_free(struct grpc_call *c)
 {
     ev_timer_stop(c->grpc->loop, &c->deadline);
     list_remove(&c->link);
-    list_remove(&c->news);
-    c->grpc->held -= c->in.len;
+    list_remove(&c->ready_link);
+    c->grpc->buffered -= c->in.len;
     buf_fini(&c->in);
     free(c);
 }
 
-static void call_news(struct grpc_call *c)
+static void call_mark_ready(struct grpc_call *c)
 {
-    list_remove(&c->news);
-    list_push(&c->grpc->news, &c->news);
+    list_remove(&c->ready_link);
+    list_push(&c->grpc->ready, &c->ready_link);
 }
 
 /* Sends RST_STREAM and detaches the call from its stream, so that further frames from the server are ignored. */
-static void let_go(struct grpc_call *c, uint32_t code)
+static void reset_stream(struct grpc_call *c, uint32_t code)
 {
     nghttp2_session *h2 = c->grpc->h2;
     if (c->stream == 0 || h2 == NULL)
@@ -73,15 +73,15 @@ static void let_go(struct grpc_call *c, uint32_t code)
 }
 
 /* Marks the call as finished and queues it for dispatch. A NULL `reason` keeps the server's message, if any. */
-static void call_over(struct grpc_call *c, int status, const char *why)
+static void call_finish(struct grpc_call *c, int status, const char *reason)
 {
-    c->is_over = true;
+    c->is_finished = true;
     c->status = status;
-    if (why != NULL)
-        snprintf(c->why, sizeof(c->why), "%s", why);
+    if (reason != NULL)
+        snprintf(c->reason, sizeof(c->reason), "%s", reason);
     ev_timer_stop(c->grpc->loop, &c->deadline);
     list_remove(&c->link);
-    call_news(c);
+    call_mark_ready(c);
 }
 
 static void on_deadline(struct ev_loop *loop, ev_timer *timer, int events)
@@ -89,15 +89,15 @@ static void on_deadline(struct ev_loop *loop, ev_timer *timer, int events)
     struct grpc_call *c = timer->data;
     struct grpc *g = c->grpc;
     c->is_unprocessed = !c->is_sent;
-    let_go(c, NGHTTP2_CANCEL);
-    call_over(c, GRPC_DEADLINE_EXCEEDED, "request timed out");
-    grpc_tell(g);
+    reset_stream(c, NGHTTP2_CANCEL);
+    call_finish(c, GRPC_DEADLINE_EXCEEDED, "request timed out");
+    grpc_dispatch(g);
 }
 
 void grpc_cancel(struct grpc_call *c)
 {
-    let_go(c, NGHTTP2_CANCEL);
-    if (c->grpc->telling == c)
+    reset_stream(c, NGHTTP2_CANCEL);
+    if (c->grpc->current_call == c)
         c->is_cancelled = true;
     else
         call_free(c);
@@ -109,7 +109,7 @@ void grpc_end_all(struct grpc *g)
         struct grpc_call *c = CONTAINER_OF(g->calls.next, struct grpc_call, link);
         c->stream = 0;
         c->is_unprocessed = !c->is_sent;
-        call_over(c, GRPC_UNAVAILABLE, g->why);
+        call_finish(c, GRPC_UNAVAILABLE, g->reason);
     }
 }
 
@@ -134,49 +134,49 @@ static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len
     return p + PREFIX;
 }
 
-static void tell_messages(struct grpc_call *c)
+static void dispatch_messages(struct grpc_call *c)
 {
     size_t at = 0, len;
     const uint8_t *message;
-    int wrong = GRPC_OK;
-    while (!c->is_cancelled && !c->grpc->is_freed && (message = next_message(&c->in, &at, &len, &wrong)) != NULL)
+    int parse_status = GRPC_OK;
+    while (!c->is_cancelled && !c->grpc->is_freed && (message = next_message(&c->in, &at, &len, &parse_status)) != NULL)
         c->handler.message(c->handler.arg, message, len);
-    c->grpc->held -= at;
+    c->grpc->buffered -= at;
     buf_consume(&c->in, at);
-    if (wrong != GRPC_OK && !c->is_over && !c->is_cancelled) {
-        let_go(c, NGHTTP2_CANCEL);
-        call_over(c, wrong, "compressed gRPC messages are not supported");
+    if (parse_status != GRPC_OK && !c->is_finished && !c->is_cancelled) {
+        reset_stream(c, NGHTTP2_CANCEL);
+        call_finish(c, parse_status, "compressed gRPC messages are not supported");
     }
 }
 
-static void tell_end(struct grpc_call *c)
+static void dispatch_end(struct grpc_call *c)
 {
     struct grpc_end end = {.status = c->status, .is_unprocessed = c->is_unprocessed};
     size_t at = 0;
-    int wrong = GRPC_OK;
+    int parse_status = GRPC_OK;
     if (c->status == GRPC_OK && !c->is_stream) {
-        end.answer = next_message(&c->in, &at, &end.len, &wrong);
-        if (end.answer == NULL || at != c->in.len) {
+        end.response = next_message(&c->in, &at, &end.len, &parse_status);
+        if (end.response == NULL || at != c->in.len) {
             end = (struct grpc_end){.status = GRPC_INTERNAL};
-            snprintf(c->why, sizeof(c->why), "expected exactly one gRPC response message");
+            snprintf(c->reason, sizeof(c->reason), "expected exactly one gRPC response message");
         }
     }
-    end.why = end.status == GRPC_OK ? "" : c->why[0] != '\0' ? c->why : "gRPC error without a message";
+    end.reason = end.status == GRPC_OK ? "" : c->reason[0] != '\0' ? c->reason : "gRPC error without a message";
     c->handler.ended(c->handler.arg, &end);
 }
 
-static void call_tell(struct grpc_call *c)
+static void call_dispatch(struct grpc_call *c)
 {
     struct grpc *g = c->grpc;
-    list_remove(&c->news);
-    g->telling = c;
+    list_remove(&c->ready_link);
+    g->current_call = c;
     if (c->is_stream)
-        tell_messages(c);
-    if (c->is_over && !c->is_cancelled && !g->is_freed) {
-        tell_end(c);
+        dispatch_messages(c);
+    if (c->is_finished && !c->is_cancelled && !g->is_freed) {
+        dispatch_end(c);
         c->is_cancelled = true;
     }
-    g->telling = NULL;
+    g->current_call = NULL;
     if (c->is_cancelled || g->is_freed)
         call_free(c);
 }
@@ -185,28 +185,28 @@ static void destroy(struct grpc *g)
 {
     while (!list_is_empty(&g->calls))
         call_free(CONTAINER_OF(g->calls.next, struct grpc_call, link));
-    while (!list_is_empty(&g->news))
-        call_free(CONTAINER_OF(g->news.next, struct grpc_call, news));
+    while (!list_is_empty(&g->ready))
+        call_free(CONTAINER_OF(g->ready.next, struct grpc_call, ready_link));
     grpc_wire_stop(g);
     nghttp2_session_del(g->h2);
     free(g);
 }
 
-void grpc_tell(struct grpc *g)
+void grpc_dispatch(struct grpc *g)
 {
-    must(!g->is_telling);
-    g->is_telling = true;
-    if (g->state == GRPC_OPEN && g->told == GRPC_OPENING) {
-        g->told = GRPC_OPEN;
-        g->hooks.opened(g->hooks.arg);
+    must(!g->is_dispatching);
+    g->is_dispatching = true;
+    if (g->state == GRPC_OPEN && g->reported == GRPC_OPENING) {
+        g->reported = GRPC_OPEN;
+        g->callbacks.opened(g->callbacks.arg);
     }
-    while (!g->is_freed && !list_is_empty(&g->news))
-        call_tell(CONTAINER_OF(g->news.next, struct grpc_call, news));
-    if (!g->is_freed && g->state == GRPC_CLOSED && g->told != GRPC_CLOSED) {
-        g->told = GRPC_CLOSED;
-        g->hooks.closed(g->hooks.arg, g->code, g->why);
+    while (!g->is_freed && !list_is_empty(&g->ready))
+        call_dispatch(CONTAINER_OF(g->ready.next, struct grpc_call, ready_link));
+    if (!g->is_freed && g->state == GRPC_CLOSED && g->reported != GRPC_CLOSED) {
+        g->reported = GRPC_CLOSED;
+        g->callbacks.closed(g->callbacks.arg, g->code, g->reason);
     }
-    g->is_telling = false;
+    g->is_dispatching = false;
     if (g->is_freed)
         destroy(g);
 }
@@ -219,7 +219,7 @@ static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
 }
 
 /* Percent-decodes a grpc-message header and replaces control characters with spaces. */
-static void take_text(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
+static void decode_message(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
 {
     size_t n = 0;
     for (size_t i = 0; i < len && n + 1 < ERR_TEXT_MAX; i++) {
@@ -233,7 +233,7 @@ static void take_text(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
     out[n] = '\0';
 }
 
-static int take_number(const uint8_t *text, size_t len)
+static int parse_code(const uint8_t *text, size_t len)
 {
     int n = 0;
     for (size_t i = 0; i < len; i++) {
@@ -251,11 +251,11 @@ static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint
     if (c == NULL)
         return 0;
     if (name_len == 7 && memcmp(name, ":status", 7) == 0)
-        c->http_status = take_number(value, len);
+        c->http_status = parse_code(value, len);
     else if (name_len == 11 && memcmp(name, "grpc-status", 11) == 0)
-        c->status = take_number(value, len);
+        c->status = parse_code(value, len);
     else if (name_len == 12 && memcmp(name, "grpc-message", 12) == 0)
-        take_text(c->why, value, len);
+        decode_message(c->reason, value, len);
     return 0;
 }
 
@@ -266,32 +266,32 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     if (c == NULL)
         return 0;
     size_t before = c->in.len;
-    if (len <= g->hold_max - g->held)
+    if (len <= g->buffer_max - g->buffered)
         buf_append(&c->in, data, len);
-    g->held += c->in.len - before;
+    g->buffered += c->in.len - before;
     if (c->in.len != before + len) {
-        let_go(c, NGHTTP2_CANCEL);
-        call_over(c, GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
+        reset_stream(c, NGHTTP2_CANCEL);
+        call_finish(c, GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
     } else if (c->is_stream) {
-        call_news(c);
+        call_mark_ready(c);
     }
     return 0;
 }
 
 /* Completes a call after the server has ended its stream normally. */
-static void answered(struct grpc_call *c)
+static void on_end_stream(struct grpc_call *c)
 {
     char text[32];
     if (c->status != STATUS_NONE) {
-        call_over(c, c->status, NULL);
+        call_finish(c, c->status, NULL);
     } else if (c->http_status != 200) {
         snprintf(text, sizeof(text), "HTTP %d", c->http_status);
-        call_over(c, GRPC_UNAVAILABLE, text);
+        call_finish(c, GRPC_UNAVAILABLE, text);
     } else {
-        call_over(c, GRPC_INTERNAL, "missing grpc-status: not a gRPC server");
+        call_finish(c, GRPC_INTERNAL, "missing grpc-status: not a gRPC server");
     }
     if (nghttp2_session_get_stream_local_close(c->grpc->h2, c->stream) == 0)
-        let_go(c, NGHTTP2_NO_ERROR);
+        reset_stream(c, NGHTTP2_NO_ERROR);
     else
         nghttp2_session_set_stream_user_data(c->grpc->h2, c->stream, NULL);
     c->stream = 0;
@@ -306,10 +306,10 @@ static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
     }
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
-    g->has_answered = true;
+    g->has_responded = true;
     struct grpc_call *c = call_of(h2, frame->hd.stream_id);
     if (c != NULL && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0)
-        answered(c);
+        on_end_stream(c);
     return 0;
 }
 
@@ -324,7 +324,7 @@ static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *ar
     nghttp2_session_set_stream_user_data(h2, stream, NULL);
     c->stream = 0;
     c->is_unprocessed = code == NGHTTP2_REFUSED_STREAM || !c->is_sent; /* RFC 9113 section 8.7 */
-    call_over(c, GRPC_UNAVAILABLE, text);
+    call_finish(c, GRPC_UNAVAILABLE, text);
     return 0;
 }
 
@@ -369,7 +369,7 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
     {                                                                                                                  \
         (uint8_t *)(uintptr_t)(name), (uint8_t *)(uintptr_t)(value), strlen(name), strlen(value), flags                \
     }
-#define KEPT (NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE)
+#define NO_COPY (NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE)
 
 static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request *r)
 {
@@ -377,9 +377,9 @@ static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request
     /* The grpc-timeout header allows at most eight digits. */
     snprintf(timeout, sizeof(timeout), "%um", r->timeout_ms < 99999999 ? r->timeout_ms : 99999999);
     nghttp2_nv headers[8 + GRPC_HEADERS_MAX] = {
-        NV(":method", "POST", KEPT), NV(":scheme", g->scheme, KEPT),
-        NV(":path", r->path, KEPT),  NV(":authority", g->authority, KEPT),
-        NV("te", "trailers", KEPT),  NV("content-type", "application/grpc", KEPT),
+        NV(":method", "POST", NO_COPY), NV(":scheme", g->scheme, NO_COPY),
+        NV(":path", r->path, NO_COPY),  NV(":authority", g->authority, NO_COPY),
+        NV("te", "trailers", NO_COPY),  NV("content-type", "application/grpc", NO_COPY),
     };
     size_t n = 6;
     must(r->n_headers <= GRPC_HEADERS_MAX);
@@ -407,7 +407,7 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
                             .is_stream = r->is_stream,
                             .status = STATUS_NONE};
     list_init(&c->link);
-    list_init(&c->news);
+    list_init(&c->ready_link);
     buf_init(&c->in, 0);
     ev_timer_init(&c->deadline, on_deadline, r->timeout_ms / 1e3, 0.);
     c->deadline.data = c;
@@ -436,16 +436,16 @@ static int session_new(struct grpc *g)
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, STREAM_BYTES},
     };
-    nghttp2_session_callbacks *calls;
-    if (nghttp2_session_callbacks_new(&calls) != 0)
+    nghttp2_session_callbacks *callbacks;
+    if (nghttp2_session_callbacks_new(&callbacks) != 0)
         return ERR_NOMEM;
-    nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
-    nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
-    nghttp2_session_callbacks_set_on_frame_send_callback(calls, on_sent);
-    nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_close);
-    int rc = nghttp2_session_client_new(&g->h2, calls, g);
-    nghttp2_session_callbacks_del(calls);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_sent);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
+    int rc = nghttp2_session_client_new(&g->h2, callbacks, g);
+    nghttp2_session_callbacks_del(callbacks);
     if (rc != 0 ||
         nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, sizeof(settings) / sizeof(settings[0])) != 0 ||
         nghttp2_session_set_local_window_size(g->h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES) != 0)
@@ -458,17 +458,17 @@ bool grpc_is_ready(const struct grpc *g)
     return g->state == GRPC_OPEN && nghttp2_session_check_request_allowed(g->h2) != 0;
 }
 
-int grpc_new(const struct grpc_options *o, const struct grpc_hooks *hooks, struct grpc **out)
+int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callbacks, struct grpc **out)
 {
     struct grpc *g = calloc(1, sizeof(*g));
     if (g == NULL)
         return ERR_NOMEM;
     g->loop = o->loop;
-    g->hooks = *hooks;
-    g->hold_max = o->hold_max;
+    g->callbacks = *callbacks;
+    g->buffer_max = o->buffer_max;
     g->scheme = o->tls != NULL ? "https" : "http";
     list_init(&g->calls);
-    list_init(&g->news);
+    list_init(&g->ready);
     snprintf(g->authority, sizeof(g->authority), strchr(o->host, ':') != NULL ? "[%s]:%u" : "%s:%u", o->host, o->port);
     int rc = grpc_wire_start(g, o);
     if (rc == 0)
@@ -485,7 +485,7 @@ void grpc_free(struct grpc *g)
 {
     if (g == NULL)
         return;
-    if (g->is_telling)
+    if (g->is_dispatching)
         g->is_freed = true;
     else
         destroy(g);

@@ -49,20 +49,20 @@ struct grpc_options {
     struct tls *tls;         /* NULL for plaintext; must outlive the connection */
     const char *server_name; /* name expected in the server's certificate, or NULL to use `host` */
     uint32_t open_ms;        /* timeout for connecting and receiving the server's SETTINGS frame */
-    size_t hold_max;         /* limit on the bytes of incomplete responses, summed over all calls */
+    size_t buffer_max;       /* limit on the bytes of incomplete responses, summed over all calls */
     bool pings; /* Send keepalive pings. The server must allow one every 5 s, as etcd does, or it will disconnect. */
 };
 
-struct grpc_hooks {
+struct grpc_callbacks {
     void *arg;
     void (*opened)(void *arg);
     /* The final callback: the connection has closed or could not be opened, and the owner must call grpc_free. `code`
      * is ERR_LIMIT if this host ran out of resources, otherwise ERR_UNAVAILABLE. */
-    void (*closed)(void *arg, int code, const char *why);
+    void (*closed)(void *arg, int code, const char *reason);
 };
 
 /* Starts connecting. Returns 0, ERR_NOMEM, or ERR_IO if no descriptor is available. */
-int grpc_new(const struct grpc_options *o, const struct grpc_hooks *hooks, struct grpc **out) MUST_CHECK;
+int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callbacks, struct grpc **out) MUST_CHECK;
 /* Closes the connection and frees pending calls without invoking their handlers. Accepts NULL. */
 void grpc_free(struct grpc *g);
 /* Returns true while the host name is being resolved. The lookup thread keeps running after grpc_free. */
@@ -86,10 +86,10 @@ struct grpc_request {
 #define GRPC_HEADERS_MAX 2
 
 struct grpc_end {
-    int status;      /* gRPC status code, not necessarily one listed in enum grpc_status */
-    const char *why; /* one-line error message; empty if status is GRPC_OK */
+    int status;         /* gRPC status code, not necessarily one listed in enum grpc_status */
+    const char *reason; /* one-line error message; empty if status is GRPC_OK */
     bool is_unprocessed;
-    const uint8_t *answer; /* response message of a unary call; NULL unless status is GRPC_OK */
+    const uint8_t *response; /* response message of a unary call; NULL unless status is GRPC_OK */
     size_t len;
 };
 

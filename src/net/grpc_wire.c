@@ -21,40 +21,40 @@
 
 #include "base/io/clock.h"
 
-#define READ_BYTES  65536     /* larger than a TLS record */
-#define READS       4         /* maximum reads per event loop iteration */
-#define WRITE_BYTES (1 << 18) /* output collected for one write */
-#define LOOK_S      0.5       /* interval between keepalive checks */
-#define SILENT_MS   1000      /* time without input before a ping is sent */
-#define ANSWER_MS   2000      /* time to wait for a ping reply before closing the connection */
-#define APART_MS    5500      /* minimum interval between pings unless a response arrives in between */
-#define IO_PRIORITY 1         /* Read responses before firing timeouts; both are due after a process stall. */
+#define READ_BYTES        65536     /* larger than a TLS record */
+#define READS             4         /* maximum reads per event loop iteration */
+#define WRITE_BYTES       (1 << 18) /* output collected for one write */
+#define KEEPALIVE_CHECK_S 0.5       /* interval between keepalive checks */
+#define PING_IDLE_MS      1000      /* time without input before a ping is sent */
+#define PING_TIMEOUT_MS   2000      /* time to wait for a ping reply before closing the connection */
+#define PING_INTERVAL_MS  5500      /* minimum interval between pings unless a response arrives in between */
+#define IO_PRIORITY       1         /* Read responses before firing timeouts; both are due after a process stall. */
 
 /* ── closing ── */
 
-static void hang_up(struct grpc *g)
+static void disconnect(struct grpc *g)
 {
     ev_io_stop(g->loop, &g->io);
     ev_prepare_stop(g->loop, &g->flush);
     ev_timer_stop(g->loop, &g->timer);
     dial_cancel(g->dial);
-    tls_close(g->secure);
+    tls_close(g->tls_conn);
     if (g->io.fd >= 0)
         close(g->io.fd);
     g->dial = NULL;
-    g->secure = NULL;
+    g->tls_conn = NULL;
     g->io.fd = -1;
 }
 
 /* Closes the connection and schedules the callbacks on the event loop. Only the first failure is recorded. */
-static void fail(struct grpc *g, int code, const char *why)
+static void fail(struct grpc *g, int code, const char *reason)
 {
     if (g->state == GRPC_CLOSED)
         return;
     g->state = GRPC_CLOSED;
     g->code = code;
-    snprintf(g->why, sizeof(g->why), "%s", why);
-    hang_up(g);
+    snprintf(g->reason, sizeof(g->reason), "%s", reason);
+    disconnect(g);
     grpc_end_all(g);
     ev_timer_set(&g->timer, 0., 0.);
     ev_timer_start(g->loop, &g->timer);
@@ -62,32 +62,32 @@ static void fail(struct grpc *g, int code, const char *why)
 
 /* ── socket I/O ── */
 
-static ssize_t get(struct grpc *g, uint8_t *to, size_t cap, struct err *e)
+static ssize_t read_bytes(struct grpc *g, uint8_t *to, size_t cap, struct err *e)
 {
-    if (g->secure != NULL)
-        return tls_read(g->secure, to, cap, e);
+    if (g->tls_conn != NULL)
+        return tls_read(g->tls_conn, to, cap, e);
     ssize_t n = recv(g->io.fd, to, cap, 0);
     if (n > 0)
         return n;
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return 0;
-    return err_set(e, ERR_IO, "%s", n == 0 ? "connection closed by peer" : dial_reason(errno));
+    return err_set(e, ERR_IO, "%s", n == 0 ? "connection closed by peer" : dial_strerror(errno));
 }
 
-static ssize_t put(struct grpc *g, const uint8_t *from, size_t len, struct err *e)
+static ssize_t write_bytes(struct grpc *g, const uint8_t *from, size_t len, struct err *e)
 {
-    if (g->secure != NULL)
-        return tls_write(g->secure, from, len, e);
+    if (g->tls_conn != NULL)
+        return tls_write(g->tls_conn, from, len, e);
     ssize_t n = send(g->io.fd, from, len, MSG_NOSIGNAL);
     if (n >= 0)
         return n;
-    return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_reason(errno));
+    return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_strerror(errno));
 }
 
 /* Always watches the socket for reading, and also for writing while the send buffer is full. */
 static void set_interest(struct grpc *g)
 {
-    bool wants_write = g->secure != NULL ? tls_wants_write(g->secure) : g->is_blocked;
+    bool wants_write = g->tls_conn != NULL ? tls_wants_write(g->tls_conn) : g->is_blocked;
     int events = EV_READ | (wants_write ? EV_WRITE : 0);
     if ((g->io.events & (EV_READ | EV_WRITE)) == events && ev_is_active(&g->io))
         return;
@@ -104,23 +104,23 @@ static void receive(struct grpc *g)
     uint8_t bytes[READ_BYTES];
     struct err e;
     for (int i = 0; i < READS && g->state != GRPC_CLOSED; i++) {
-        ssize_t n = get(g, bytes, sizeof(bytes), &e);
+        ssize_t n = read_bytes(g, bytes, sizeof(bytes), &e);
         if (n == 0)
             break;
         if (n < 0) {
             fail(g, ERR_UNAVAILABLE, e.text);
             break;
         }
-        g->heard_ms = clock_mono_ms();
+        g->received_ms = clock_mono_ms();
         if (grpc_receive(g, bytes, (size_t)n) != 0)
             fail(g, ERR_UNAVAILABLE, "the server does not support HTTP/2");
-        if (g->secure == NULL && (size_t)n < sizeof(bytes))
+        if (g->tls_conn == NULL && (size_t)n < sizeof(bytes))
             break; /* A short read has drained the socket, so skip the recv that would return EAGAIN. */
     }
 }
 
 /* Collects pending output from nghttp2, up to about WRITE_BYTES. Returns false on error. */
-static bool gather(struct grpc *g)
+static bool collect_output(struct grpc *g)
 {
     const uint8_t *bytes;
     ssize_t n = 0;
@@ -137,13 +137,13 @@ static void flush(struct grpc *g)
             buf_reset(&g->out);
             g->out_at = 0;
         }
-        if (!gather(g)) {
+        if (!collect_output(g)) {
             fail(g, ERR_LIMIT, "out of memory");
             return;
         }
         if (g->out.len == 0)
             break;
-        ssize_t n = put(g, g->out.data + g->out_at, g->out.len - g->out_at, &e);
+        ssize_t n = write_bytes(g, g->out.data + g->out_at, g->out.len - g->out_at, &e);
         if (n < 0) {
             fail(g, ERR_UNAVAILABLE, e.text);
             return;
@@ -165,7 +165,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     struct grpc *g = io->data;
     g->is_blocked = false; /* A blocked TLS write may be waiting for either readability or writability. */
     receive(g);
-    grpc_tell(g);
+    grpc_dispatch(g);
 }
 
 static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
@@ -176,18 +176,19 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 }
 
 /* Pings the server if calls are pending and nothing arrives, and fails the connection if the ping times out. */
-static void look_at_silence(struct grpc *g)
+static void check_keepalive(struct grpc *g)
 {
     uint64_t now_ms = clock_mono_ms();
-    bool is_asked = g->pinged_ms > g->heard_ms;
+    bool is_ping_pending = g->pinged_ms > g->received_ms;
     if (list_is_empty(&g->calls))
-        g->heard_ms = now_ms; /* Idle time does not count while no call is pending. */
-    else if (is_asked && now_ms - g->pinged_ms >= ANSWER_MS)
+        g->received_ms = now_ms; /* Idle time does not count while no call is pending. */
+    else if (is_ping_pending && now_ms - g->pinged_ms >= PING_TIMEOUT_MS)
         fail(g, ERR_UNAVAILABLE, "silent");
-    else if (!is_asked && now_ms - g->heard_ms >= SILENT_MS && (g->has_answered || now_ms - g->pinged_ms >= APART_MS) &&
+    else if (!is_ping_pending && now_ms - g->received_ms >= PING_IDLE_MS &&
+             (g->has_responded || now_ms - g->pinged_ms >= PING_INTERVAL_MS) &&
              nghttp2_submit_ping(g->h2, NGHTTP2_FLAG_NONE, NULL) == 0) {
         g->pinged_ms = now_ms;
-        g->has_answered = false;
+        g->has_responded = false;
     }
 }
 
@@ -197,24 +198,24 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     if (g->state == GRPC_OPENING)
         fail(g, ERR_UNAVAILABLE, "request timed out");
     else if (g->state == GRPC_OPEN)
-        look_at_silence(g);
-    grpc_tell(g);
+        check_keepalive(g);
+    grpc_dispatch(g);
 }
 
-static void on_dialled(void *arg, int fd, const char *why)
+static void on_dialled(void *arg, int fd, const char *reason)
 {
     struct grpc *g = arg;
     g->dial = NULL;
     if (fd >= 0) {
         g->io.fd = fd;
-        if (g->tls != NULL && tls_open(g->tls, fd, g->server_name, &g->secure) != 0) {
+        if (g->tls != NULL && tls_open(g->tls, fd, g->server_name, &g->tls_conn) != 0) {
             fail(g, ERR_LIMIT, "cannot start TLS: out of memory");
         } else {
             set_interest(g);
             ev_prepare_start(g->loop, &g->flush);
         }
     } else {
-        fail(g, fd, why);
+        fail(g, fd, reason);
     }
 }
 
@@ -224,7 +225,7 @@ int grpc_wire_start(struct grpc *g, const struct grpc_options *o)
     ev_set_priority(&g->io, IO_PRIORITY);
     ev_prepare_init(&g->flush, on_prepare);
     ev_set_priority(&g->flush, EV_MINPRI);
-    ev_timer_init(&g->timer, on_timer, o->open_ms / 1e3, o->pings ? LOOK_S : 0.);
+    ev_timer_init(&g->timer, on_timer, o->open_ms / 1e3, o->pings ? KEEPALIVE_CHECK_S : 0.);
     g->io.data = g->flush.data = g->timer.data = g;
     buf_init(&g->out, 0);
     g->tls = o->tls;
@@ -243,7 +244,7 @@ bool grpc_is_resolving(const struct grpc *g)
 
 void grpc_wire_stop(struct grpc *g)
 {
-    hang_up(g);
+    disconnect(g);
     buf_fini(&g->out);
     free(g->server_name);
 }

@@ -17,24 +17,24 @@
 
 #define FIRST_FD 3
 
-int given_add(struct given *g, int fd, enum socket_owner owner)
+int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
 {
-    struct given_socket *more = reallocarray(g->sockets, g->n + 1, sizeof(*more));
-    if (more == NULL) {
+    struct inherited_socket *grown = reallocarray(set->sockets, set->n + 1, sizeof(*grown));
+    if (grown == NULL) {
         close(fd);
         return ERR_NOMEM;
     }
-    g->sockets = more;
-    g->sockets[g->n++] = (struct given_socket){.fd = fd, .owner = owner};
+    set->sockets = grown;
+    set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .owner = owner};
     return 0;
 }
 
-int given_by_manager(struct given *g)
+int inherited_from_systemd(struct inherited *set)
 {
     const char *pid = getenv("LISTEN_PID"), *count = getenv("LISTEN_FDS");
     int rc = 0, n = pid != NULL && count != NULL && strtol(pid, NULL, 10) == getpid() ? atoi(count) : 0;
     for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
-        rc = given_add(g, fd, SOCKET_IS_LENT);
+        rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
     unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */
     unsetenv("LISTEN_FDS");
     unsetenv("LISTEN_FDNAMES");
@@ -42,7 +42,7 @@ int given_by_manager(struct given *g)
 }
 
 /* Gets the address that `fd` is bound to. Returns false unless it is an IPv4, IPv6 or Unix socket. */
-static bool find_address(int fd, struct config_listen *out)
+static bool bound_address(int fd, struct config_listen *out)
 {
     struct sockaddr_storage addr;
     socklen_t len = sizeof(addr);
@@ -80,35 +80,35 @@ static bool is_same(const struct config_listen *a, const struct config_listen *b
                        : a->port == b->port && memcmp(a->address, b->address, a->is_v6 ? 16 : 4) == 0);
 }
 
-int given_take(struct given *g, const struct config_listen *at, int socktype, enum socket_owner *owner)
+int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner)
 {
-    for (size_t i = 0; i < g->n; i++) {
-        struct config_listen where;
-        int fd = g->sockets[i].fd;
-        if (fd >= 0 && type_of(fd) == socktype && find_address(fd, &where) && is_same(&where, at)) {
-            g->sockets[i].fd = -1;
+    for (size_t i = 0; i < set->n; i++) {
+        struct config_listen bound;
+        int fd = set->sockets[i].fd;
+        if (fd >= 0 && type_of(fd) == socktype && bound_address(fd, &bound) && is_same(&bound, at)) {
+            set->sockets[i].fd = -1;
             if (owner != NULL)
-                *owner = g->sockets[i].owner;
+                *owner = set->sockets[i].owner;
             return fd;
         }
     }
     return -1;
 }
 
-void given_close(struct given *g)
+void inherited_close(struct inherited *set)
 {
-    for (size_t i = 0; i < g->n; i++) {
-        struct config_listen where;
+    for (size_t i = 0; i < set->n; i++) {
+        struct config_listen bound;
         char text[LISTEN_TEXT_MAX];
-        int fd = g->sockets[i].fd;
+        int fd = set->sockets[i].fd;
         if (fd < 0)
             continue;
-        bool is_known = find_address(fd, &where);
-        log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&where, text) : "unknown",
+        bool is_known = bound_address(fd, &bound);
+        log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&bound, text) : "unknown",
                   "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "reason",
                   "closing an inherited socket that matches no listen address in the configuration", NULL);
         close(fd);
     }
-    free(g->sockets);
-    *g = (struct given){.n = 0};
+    free(set->sockets);
+    *set = (struct inherited){.n = 0};
 }

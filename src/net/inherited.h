@@ -12,26 +12,26 @@
 enum socket_owner {
     SOCKET_IS_OURS,
     SOCKET_IS_INHERITED, /* owned by the other process of an upgrade; becomes ours when we take over */
-    SOCKET_IS_LENT,      /* owned by the service manager */
+    SOCKET_IS_SYSTEMD,   /* owned by the service manager */
 };
 
-struct given_socket {
+struct inherited_socket {
     int fd; /* -1 after inherited_take has returned it */
     enum socket_owner owner;
 };
 
-struct given { /* A zeroed struct is an empty set. */
-    struct given_socket *sockets;
+struct inherited { /* A zeroed struct is an empty set. */
+    struct inherited_socket *sockets;
     size_t n;
 };
 
 /* Adds a socket. Takes ownership of `fd`, even on failure. Returns 0 or ERR_NOMEM. */
-int given_add(struct given *g, int fd, enum socket_owner owner) MUST_CHECK;
+int inherited_add(struct inherited *set, int fd, enum socket_owner owner) MUST_CHECK;
 /* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. */
-int given_by_manager(struct given *g) MUST_CHECK;
+int inherited_from_systemd(struct inherited *set) MUST_CHECK;
 /* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `owner` may be NULL. */
-int given_take(struct given *g, const struct config_listen *at, int socktype, enum socket_owner *owner);
+int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner);
 /* Closes the unclaimed sockets, logs a warning for each, and frees the set. */
-void given_close(struct given *g);
+void inherited_close(struct inherited *set);
 
 #endif

@@ -21,11 +21,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define BACKLOG    1024
-#define UDP_BUFFER (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
-#define PORT_TRIES 32            /* attempts to get an ephemeral port that is free for UDP and TCP */
+#define BACKLOG       1024
+#define UDP_BUFFER    (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
+#define PORT_ATTEMPTS 32            /* attempts to get an ephemeral port that is free for UDP and TCP */
 
-enum sharing { ALONE, SHARED };
+enum sharing { EXCLUSIVE, SHARED };
 
 void listen_address(const struct config_listen *at, struct listen_address *out)
 {
@@ -114,7 +114,7 @@ static int set_udp_options(int fd, const struct config_listen *at)
     return at->is_v6 ? set_int(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1) : set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 
-static int learn_port(struct config_listen *at, int fd)
+static int read_bound_port(struct config_listen *at, int fd)
 {
     struct sockaddr_storage addr;
     socklen_t len = sizeof(addr);
@@ -127,46 +127,46 @@ static int learn_port(struct config_listen *at, int fd)
 /* Opens and binds a socket without listening. Returns 0, or -1 with errno set; the caller then closes *fd if >= 0. */
 static int open_inet(struct config_listen *at, int socktype, enum sharing sharing, int *fd)
 {
-    struct listen_address where;
-    listen_address(at, &where);
-    *fd = socket(where.addr.ss_family, socktype | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    struct listen_address address;
+    listen_address(at, &address);
+    *fd = socket(address.addr.ss_family, socktype | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (*fd < 0 || (at->is_v6 && set_int(*fd, IPPROTO_IPV6, IPV6_V6ONLY, 1) != 0) ||
         (socktype == SOCK_STREAM && set_int(*fd, SOL_SOCKET, SO_REUSEADDR, 1) != 0) ||
         (socktype == SOCK_DGRAM && set_udp_options(*fd, at) != 0) ||
         (sharing == SHARED && set_int(*fd, SOL_SOCKET, SO_REUSEPORT, 1) != 0) ||
-        bind(*fd, (struct sockaddr *)&where.addr, where.len) != 0)
+        bind(*fd, (struct sockaddr *)&address.addr, address.len) != 0)
         return -1;
-    return at->port == 0 ? learn_port(at, *fd) : 0;
+    return at->port == 0 ? read_bound_port(at, *fd) : 0;
 }
 
 /* Returns true if a process is listening on the Unix socket. */
-static bool is_answered(const struct listen_address *where)
+static bool has_listener(const struct listen_address *address)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return true; /* The check is impossible, so assume that the socket is in use. */
-    bool is = connect(fd, (const struct sockaddr *)&where->addr, where->len) == 0 || errno != ECONNREFUSED;
+    bool is_in_use = connect(fd, (const struct sockaddr *)&address->addr, address->len) == 0 || errno != ECONNREFUSED;
     close(fd);
-    return is;
+    return is_in_use;
 }
 
 /* Binds a Unix socket that all users can connect to. Uses the umask instead of a later chmod, because the directory's
  * owner could swap the file before root changes its mode. */
-static int bind_unix(int fd, const struct listen_address *where)
+static int bind_unix(int fd, const struct listen_address *address)
 {
     mode_t mask = umask(0111);
-    int rc = bind(fd, (const struct sockaddr *)&where->addr, where->len);
+    int rc = bind(fd, (const struct sockaddr *)&address->addr, address->len);
     umask(mask);
     return rc;
 }
 
 static int open_unix(const struct config_listen *at, int *fd)
 {
-    struct listen_address where;
+    struct listen_address address;
     struct stat st;
-    listen_address(at, &where);
+    listen_address(at, &address);
     if (lstat(at->path, &st) == 0) {
-        if (!S_ISSOCK(st.st_mode) || is_answered(&where)) {
+        if (!S_ISSOCK(st.st_mode) || has_listener(&address)) {
             errno = EADDRINUSE;
             return -1;
         }
@@ -174,13 +174,13 @@ static int open_unix(const struct config_listen *at, int *fd)
             return -1;
     }
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    return *fd >= 0 ? bind_unix(*fd, &where) : -1;
+    return *fd >= 0 ? bind_unix(*fd, &address) : -1;
 }
 
 int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e)
 {
     *fd = -1;
-    int rc = at->is_unix ? open_unix(at, fd) : open_inet(at, socktype, ALONE, fd);
+    int rc = at->is_unix ? open_unix(at, fd) : open_inet(at, socktype, EXCLUSIVE, fd);
     if (rc != 0 || (socktype == SOCK_STREAM && listen(*fd, BACKLOG) != 0)) {
         rc = fail(at, socktype, *fd, errno, e);
         *fd = -1;
@@ -189,7 +189,7 @@ int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e)
     return 0;
 }
 
-static int make_plain(int fd)
+static int set_nonblock_cloexec(int fd)
 {
     int flags = fcntl(fd, F_GETFL);
     return flags < 0 || fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 ? -1 : 0;
@@ -197,7 +197,7 @@ static int make_plain(int fd)
 
 /* Returns true for a [::] socket that also accepts IPv4. Its IPv4-mapped clients would not match configured
  * networks. */
-static bool is_dual(const struct config_listen *at, int fd)
+static bool is_dual_stack(const struct config_listen *at, int fd)
 {
     int is_v6_only = 1;
     socklen_t len = sizeof(is_v6_only);
@@ -207,12 +207,12 @@ static bool is_dual(const struct config_listen *at, int fd)
 
 int listen_adopt(const struct config_listen *at, int socktype, int fd, struct err *e)
 {
-    if (is_dual(at, fd)) {
+    if (is_dual_stack(at, fd)) {
         return err_set(e, ERR_IO,
                        "the inherited socket for %s also accepts IPv4; set BindIPv6Only=ipv6-only in its socket unit",
                        at->text);
     }
-    if (make_plain(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0)
+    if (set_nonblock_cloexec(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0)
         return fail(at, socktype, -1, errno, e);
     return 0;
 }
@@ -242,14 +242,14 @@ void listen_close_pairs(struct listen_pair *pairs, unsigned n)
 /* Binds the first pair exclusively. Returns ERR_MORE (retry) if the port assigned for UDP is in use for TCP. */
 static int open_first(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
-    bool is_chosen = at->port == 0;
-    if (open_inet(at, SOCK_DGRAM, ALONE, &pair->udp) != 0) {
+    bool is_ephemeral = at->port == 0;
+    if (open_inet(at, SOCK_DGRAM, EXCLUSIVE, &pair->udp) != 0) {
         int error = errno;
         return fail(at, SOCK_DGRAM, -1, error, e);
     }
-    if (open_inet(at, SOCK_STREAM, ALONE, &pair->tcp) != 0) {
+    if (open_inet(at, SOCK_STREAM, EXCLUSIVE, &pair->tcp) != 0) {
         int error = errno;
-        if (is_chosen && error == EADDRINUSE) {
+        if (is_ephemeral && error == EADDRINUSE) {
             listen_close_pairs(pair, 1);
             at->port = 0;
             return ERR_MORE;
@@ -265,7 +265,7 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
 static int open_new(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     int rc = ERR_MORE;
-    for (unsigned tries = 0; tries < PORT_TRIES && rc == ERR_MORE; tries++)
+    for (unsigned tries = 0; tries < PORT_ATTEMPTS && rc == ERR_MORE; tries++)
         rc = open_first(at, pair, e);
     return rc == ERR_MORE ? fail(at, SOCK_STREAM, -1, EADDRINUSE, e) : rc;
 }
@@ -278,11 +278,11 @@ static int adopt(const struct config_listen *at, int socktype, int fd, struct er
 }
 
 /* Opens *fd if it is missing: in the SO_REUSEPORT group of `first`, or exclusively if `first` is -1. */
-static int open_another(struct config_listen *at, int socktype, int first, int *fd, struct err *e)
+static int open_if_missing(struct config_listen *at, int socktype, int first, int *fd, struct err *e)
 {
     if (*fd >= 0)
         return 0;
-    if (open_inet(at, socktype, first >= 0 ? SHARED : ALONE, fd) == 0)
+    if (open_inet(at, socktype, first >= 0 ? SHARED : EXCLUSIVE, fd) == 0)
         return adopt(at, socktype, *fd, e);
     int error = errno;
     if (*fd >= 0)
@@ -295,9 +295,9 @@ int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
 {
     int rc = 0;
     for (unsigned i = 1; rc == 0 && i < n; i++) {
-        rc = open_another(at, SOCK_DGRAM, pairs[0].udp, &pairs[i].udp, e);
+        rc = open_if_missing(at, SOCK_DGRAM, pairs[0].udp, &pairs[i].udp, e);
         if (rc == 0)
-            rc = open_another(at, SOCK_STREAM, pairs[0].tcp, &pairs[i].tcp, e);
+            rc = open_if_missing(at, SOCK_STREAM, pairs[0].tcp, &pairs[i].tcp, e);
     }
     return rc;
 }
@@ -317,6 +317,6 @@ int listen_open_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
             rc = adopt(at, SOCK_STREAM, pairs[i].tcp, e);
     }
     if (rc == 0)
-        rc = open_another(at, SOCK_DGRAM, -1, &pairs[0].udp, e);
-    return rc == 0 ? open_another(at, SOCK_STREAM, -1, &pairs[0].tcp, e) : rc;
+        rc = open_if_missing(at, SOCK_DGRAM, -1, &pairs[0].udp, e);
+    return rc == 0 ? open_if_missing(at, SOCK_STREAM, -1, &pairs[0].tcp, e) : rc;
 }

@@ -17,7 +17,7 @@
 #define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* lists the upstreams of systemd-resolved */
 
 /* Returns the bytes of an IPv4 or IPv6 address, or NULL for any other family. */
-static const uint8_t *bytes_of(const struct sockaddr *a)
+static const uint8_t *address_bytes(const struct sockaddr *a)
 {
     if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6))
         return NULL;
@@ -25,13 +25,13 @@ static const uint8_t *bytes_of(const struct sockaddr *a)
                                     : (const uint8_t *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
 }
 
-int host_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address), void *arg)
+int netconf_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address), void *arg)
 {
     struct ifaddrs *all;
     if (getifaddrs(&all) != 0)
         return ERR_IO;
     for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
-        const uint8_t *address = bytes_of(i->ifa_addr), *mask = bytes_of(i->ifa_netmask);
+        const uint8_t *address = address_bytes(i->ifa_addr), *mask = address_bytes(i->ifa_netmask);
         if (address == NULL || mask == NULL || (i->ifa_flags & IFF_UP) == 0)
             continue;
         struct config_network network = {.is_v6 = i->ifa_addr->sa_family == AF_INET6};
@@ -54,10 +54,10 @@ static void add_to_digest(void *digest, const struct config_network *network, co
         *(uint64_t *)digest += hash_bytes(address, network->is_v6 ? 16 : 4, network->prefix_len);
 }
 
-uint64_t host_networks_digest(void)
+uint64_t netconf_networks_digest(void)
 {
     uint64_t digest = 0;
-    return host_networks(add_to_digest, &digest) == 0 ? digest : 0;
+    return netconf_networks(add_to_digest, &digest) == 0 ? digest : 0;
 }
 
 /* The default server of glibc, 127.0.0.1, is not applied, because it is usually this server. */
@@ -83,33 +83,33 @@ static int read_name_servers(const char *path, struct forward_server *out, size_
 }
 
 /* Returns true for 127.0.0.53, the stub listener of systemd-resolved. */
-static bool is_resolved(const struct forward_server *s)
+static bool is_systemd_resolved(const struct forward_server *s)
 {
     return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
 }
 
 /* systemd-resolved is bypassed because it sends us queries for many names besides our domains. Using it as an upstream
  * would create a forwarding loop. */
-int host_name_servers(const char *path, struct forward_server *out, size_t cap)
+int netconf_name_servers(const char *path, struct forward_server *out, size_t cap)
 {
     int n = read_name_servers(path, out, cap);
-    if (n != 1 || !is_resolved(&out[0]))
+    if (n != 1 || !is_systemd_resolved(&out[0]))
         return n;
-    int behind = read_name_servers(RESOLVED_FILE, out, cap);
-    return behind >= 0 ? behind : read_name_servers(path, out, cap);
+    int n_upstreams = read_name_servers(RESOLVED_FILE, out, cap);
+    return n_upstreams >= 0 ? n_upstreams : read_name_servers(path, out, cap);
 }
 
-uint64_t host_name_servers_digest(const char *path)
+uint64_t netconf_name_servers_digest(const char *path)
 {
-    return host_file_digest(path) + host_file_digest(RESOLVED_FILE);
+    return netconf_file_digest(path) + netconf_file_digest(RESOLVED_FILE);
 }
 
-uint64_t host_file_digest(const char *path)
+uint64_t netconf_file_digest(const char *path)
 {
     struct stat st;
     if (stat(path, &st) != 0)
         return 0;
-    const uint64_t what[] = {st.st_dev, st.st_ino, (uint64_t)st.st_size, (uint64_t)st.st_mtim.tv_sec,
-                             (uint64_t)st.st_mtim.tv_nsec};
-    return hash_bytes(what, sizeof(what), 0);
+    const uint64_t fields[] = {st.st_dev, st.st_ino, (uint64_t)st.st_size, (uint64_t)st.st_mtim.tv_sec,
+                               (uint64_t)st.st_mtim.tv_nsec};
+    return hash_bytes(fields, sizeof(fields), 0);
 }

@@ -9,21 +9,21 @@
 #include "dns/upstream.h"
 
 /* Calls `each` with every address of an interface that is up, and its directly connected network. May return ERR_IO. */
-int host_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address),
-                  void *arg) MUST_CHECK;
+int netconf_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address),
+                     void *arg) MUST_CHECK;
 
 /* Returns a hash that changes when an address is added to or removed from the interfaces that are up. */
-uint64_t host_networks_digest(void);
+uint64_t netconf_networks_digest(void);
 
 /* Reads up to `cap` name servers from a resolv.conf(5) file, in order, and skips invalid lines as libc does. If the
  * only server is systemd-resolved, reads its upstreams instead. Returns the count, or ERR_IO if the file is
  * unreadable. */
-int host_name_servers(const char *path, struct forward_server *out, size_t cap) MUST_CHECK;
+int netconf_name_servers(const char *path, struct forward_server *out, size_t cap) MUST_CHECK;
 
 /* Returns a hash that changes whenever the result of netconf_name_servers may have changed. */
-uint64_t host_name_servers_digest(const char *path);
+uint64_t netconf_name_servers_digest(const char *path);
 
 /* Returns a hash that changes when the file is modified or replaced, or 0 if it does not exist. Follows symlinks. */
-uint64_t host_file_digest(const char *path);
+uint64_t netconf_file_digest(const char *path);
 
 #endif

@@ -12,20 +12,20 @@
 /* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
 static int add_pair(struct sockets *s, size_t i)
 {
-    struct listen_pair *more = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*more));
-    if (more == NULL)
+    struct listen_pair *grown = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*grown));
+    if (grown == NULL)
         return ERR_NOMEM;
-    s->pairs[i] = more;
-    more[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
+    s->pairs[i] = grown;
+    grown[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
     return 0;
 }
 
 /* Allocates at least one pair per worker for DNS address `i`, and claims all inherited sockets bound to it. */
-static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct given *given)
+static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct inherited *inherited)
 {
     for (unsigned k = 0;; k++) {
-        struct listen_pair pair = {.udp = given_take(given, &s->dns[i], SOCK_DGRAM, NULL),
-                                   .tcp = given_take(given, &s->dns[i], SOCK_STREAM, NULL)};
+        struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, NULL),
+                                   .tcp = inherited_take(inherited, &s->dns[i], SOCK_STREAM, NULL)};
         if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
             return 0;
         if (add_pair(s, i) != 0) {
@@ -36,15 +36,16 @@ static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct gi
     }
 }
 
-static int open_dns(const struct config *c, unsigned n_workers, struct given *given, struct sockets *s, struct err *e)
+static int open_dns(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *s,
+                    struct err *e)
 {
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < c->dns.n_listen; i++) {
         s->dns[i] = c->dns.listen[i];
         s->n_dns++;
-        rc = make_pairs(s, i, n_workers, given);
+        rc = make_pairs(s, i, n_workers, inherited);
         rc = rc == 0 ? listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e)
-                     : err_set(e, rc, "%s", err_meaning(rc));
+                     : err_set(e, rc, "%s", err_string(rc));
     }
     return rc;
 }
@@ -57,22 +58,22 @@ int sockets_fill(struct sockets *s, struct err *e)
     return rc;
 }
 
-static int open_one(struct socket_list *s, size_t i, const char *user, struct given *given, struct err *e)
+static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
 {
-    s->fds[i] = given_take(given, &s->at[i], SOCK_STREAM, &s->owner[i]);
+    s->fds[i] = inherited_take(inherited, &s->at[i], SOCK_STREAM, &s->owner[i]);
     if (s->fds[i] >= 0)
         return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
-    s->has_made_folder[i] = s->at[i].is_unix && folder_make(s->at[i].path, user);
+    s->has_created_dir[i] = s->at[i].is_unix && parent_dir_create(s->at[i].path, user);
     return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
 }
 
-int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
+int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,
                       struct socket_list *s, struct err *e)
 {
     for (size_t i = 0; i < n; i++) {
         s->at[i] = at[i];
         s->n++;
-        int rc = open_one(s, i, user, given, e);
+        int rc = open_one(s, i, user, inherited, e);
         if (rc != 0)
             return rc;
     }
@@ -87,16 +88,17 @@ static void close_list(struct socket_list *s)
         else if (s->fds[i] >= 0)
             close(s->fds[i]);
     for (size_t i = 0; i < s->n; i++) /* Remove directories last, because several sockets may share one. */
-        if (s->has_made_folder[i])
-            folder_remove(s->at[i].path);
+        if (s->has_created_dir[i])
+            parent_dir_remove(s->at[i].path);
 }
 
-int sockets_open(const struct config *c, unsigned n_workers, struct given *given, struct sockets *out, struct err *e)
+int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
+                 struct err *e)
 {
     memset(out, 0, sizeof(*out));
-    int rc = open_dns(c, n_workers, given, out, e);
+    int rc = open_dns(c, n_workers, inherited, out, e);
     if (rc == 0)
-        rc = sockets_open_list(c->registry.listen, c->registry.n_listen, c->server.user, given, &out->registry, e);
+        rc = sockets_open_list(c->registry.listen, c->registry.n_listen, c->server.user, inherited, &out->registry, e);
     if (rc != 0)
         sockets_close(out);
     return rc;
@@ -108,7 +110,7 @@ static void change_owner(struct sockets *s, enum socket_owner from, enum socket_
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             lists[i]->owner[k] = lists[i]->owner[k] == from ? to : lists[i]->owner[k];
-            lists[i]->has_made_folder[k] &= to == SOCKET_IS_OURS;
+            lists[i]->has_created_dir[k] &= to == SOCKET_IS_OURS;
         }
     }
 }
@@ -118,7 +120,7 @@ void sockets_own(struct sockets *s)
     change_owner(s, SOCKET_IS_INHERITED, SOCKET_IS_OURS);
 }
 
-void sockets_leave(struct sockets *s)
+void sockets_disown(struct sockets *s)
 {
     change_owner(s, SOCKET_IS_OURS, SOCKET_IS_INHERITED);
 }

@@ -12,7 +12,7 @@
 struct socket_list {
     struct config_listen at[CONFIG_LIST_MAX]; /* bound addresses, with port 0 replaced by the assigned port */
     int fds[CONFIG_LIST_MAX];
-    bool has_made_folder[CONFIG_LIST_MAX]; /* This process created the Unix socket's directory. */
+    bool has_created_dir[CONFIG_LIST_MAX]; /* This process created the Unix socket's directory. */
     enum socket_owner owner[CONFIG_LIST_MAX];
     size_t n;
 };
@@ -28,10 +28,10 @@ struct sockets {
 
 /* Opens the DNS and registry listeners, reusing inherited sockets and creating missing Unix socket directories. Returns
  * 0, ERR_IO or ERR_NOMEM. On error nothing is left open. */
-int sockets_open(const struct config *c, unsigned n_workers, struct given *given, struct sockets *out,
+int sockets_open(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *out,
                  struct err *e) MUST_CHECK;
 /* Adds the listeners of another protocol after sockets_open(). On error the caller calls sockets_close(). */
-int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
+int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,
                       struct socket_list *out, struct err *e) MUST_CHECK;
 /* Opens the DNS sockets needed in addition to the inherited ones. They receive traffic immediately, so call this just
  * before the workers start. Returns 0 or ERR_IO. */
@@ -41,7 +41,7 @@ void sockets_close(struct sockets *s);
 /* Takes ownership of the inherited Unix socket files after the old process has stopped serving. */
 void sockets_own(struct sockets *s);
 /* Gives up ownership of the Unix socket files and directories, because the new process continues to use them. */
-void sockets_leave(struct sockets *s);
+void sockets_disown(struct sockets *s);
 /* Calls `each` for every socket. Stops at the first error and returns it. */
 int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_owner owner),
                  void *arg) MUST_CHECK;

@@ -27,7 +27,7 @@ struct tls {
     bool is_insecure;
     struct {
         char *path; /* NULL if this file is not configured */
-        struct timespec changed;
+        struct timespec mtime;
         off_t size;
     } files[FILES];
 };
@@ -39,30 +39,30 @@ struct tls_conn {
 
 /* ── files ── */
 
-static bool look(struct tls *t)
+static bool files_changed(struct tls *t)
 {
     bool has_changed = false;
     for (int i = 0; i < FILES; i++) {
         struct stat st;
         if (t->files[i].path == NULL || stat(t->files[i].path, &st) != 0)
             continue;
-        has_changed |= st.st_size != t->files[i].size || st.st_mtim.tv_sec != t->files[i].changed.tv_sec ||
-                       st.st_mtim.tv_nsec != t->files[i].changed.tv_nsec;
+        has_changed |= st.st_size != t->files[i].size || st.st_mtim.tv_sec != t->files[i].mtime.tv_sec ||
+                       st.st_mtim.tv_nsec != t->files[i].mtime.tv_nsec;
         t->files[i].size = st.st_size;
-        t->files[i].changed = st.st_mtim;
+        t->files[i].mtime = st.st_mtim;
     }
     return has_changed;
 }
 
-static const char *reason(void)
+static const char *last_error(void)
 {
     unsigned long code = ERR_peek_error();
-    const char *text = ERR_SYSTEM_ERROR(code) ? dial_reason(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
+    const char *text = ERR_SYSTEM_ERROR(code) ? dial_strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
     return text != NULL ? text : "unknown TLS error";
 }
 
 /* Loads the files into `ctx`. Returns the index of the first invalid file, or FILES on success. */
-static int fill(SSL_CTX *ctx, const struct tls *t)
+static int load_files(SSL_CTX *ctx, const struct tls *t)
 {
     const char *ca = t->files[FILE_CA].path, *cert = t->files[FILE_CERT].path, *key = t->files[FILE_KEY].path;
     if (ca == NULL ? SSL_CTX_set_default_verify_paths(ctx) != 1 : SSL_CTX_load_verify_locations(ctx, ca, NULL) != 1)
@@ -85,10 +85,10 @@ static int load(struct tls *t, struct err *e)
         SSL_CTX_free(ctx);
         return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     }
-    int wrong = fill(ctx, t);
-    if (wrong != FILES) {
-        const char *path = t->files[wrong].path;
-        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", reason());
+    int bad_file = load_files(ctx, t);
+    if (bad_file != FILES) {
+        const char *path = t->files[bad_file].path;
+        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", last_error());
         SSL_CTX_free(ctx);
         return rc;
     }
@@ -114,7 +114,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     if (rc == 0) {
         t->is_insecure = files->is_insecure;
-        look(t);
+        files_changed(t);
         rc = load(t, e);
     }
     if (rc != 0) {
@@ -135,7 +135,7 @@ void tls_free(struct tls *t)
     free(t);
 }
 
-uint64_t tls_certificate_ends_us(const char *pem)
+uint64_t tls_certificate_expiry_us(const char *pem)
 {
     BIO *in = BIO_new_mem_buf(pem, -1);
     X509 *certificate = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
@@ -149,7 +149,7 @@ uint64_t tls_certificate_ends_us(const char *pem)
 
 /* ── connections ── */
 
-static bool expect(SSL *ssl, const char *name)
+static bool set_peer_name(SSL *ssl, const char *name)
 {
     unsigned char address[16];
     if (inet_pton(AF_INET, name, address) == 1 || inet_pton(AF_INET6, name, address) == 1)
@@ -159,21 +159,21 @@ static bool expect(SSL *ssl, const char *name)
            SSL_set1_host(ssl, name) == 1;
 }
 
-void tls_lend_trust(struct tls *t, void *ssl_ctx)
+void tls_share_ca_store(struct tls *t, void *ssl_ctx)
 {
-    if (look(t))
+    if (files_changed(t))
         (void)load(t, NULL);
     SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
 }
 
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
-    if (look(t))
+    if (files_changed(t))
         (void)load(t, NULL);
     struct tls_conn *c = calloc(1, sizeof(*c));
     if (c != NULL)
         c->ssl = SSL_new(t->ctx);
-    if (c == NULL || c->ssl == NULL || !expect(c->ssl, name) || SSL_set_fd(c->ssl, fd) != 1) {
+    if (c == NULL || c->ssl == NULL || !set_peer_name(c->ssl, name) || SSL_set_fd(c->ssl, fd) != 1) {
         tls_close(c);
         return ERR_NOMEM;
     }
@@ -194,7 +194,7 @@ void tls_close(struct tls_conn *c)
 }
 
 /* Converts an unsuccessful SSL read or write to 0 (retry later) or an error code. */
-static ssize_t explain(struct tls_conn *c, int rc, int os_errno, struct err *e)
+static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct err *e)
 {
     switch (SSL_get_error(c->ssl, rc)) {
     case SSL_ERROR_WANT_READ:
@@ -206,12 +206,12 @@ static ssize_t explain(struct tls_conn *c, int rc, int os_errno, struct err *e)
     case SSL_ERROR_ZERO_RETURN:
         return err_set(e, ERR_MORE, "connection closed by peer");
     case SSL_ERROR_SYSCALL:
-        return err_set(e, ERR_IO, "%s", os_errno != 0 ? dial_reason(os_errno) : "connection closed by peer");
+        return err_set(e, ERR_IO, "%s", os_errno != 0 ? dial_strerror(os_errno) : "connection closed by peer");
     }
     long verified = SSL_get_verify_result(c->ssl);
     if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))
         return err_set(e, ERR_IO, "invalid peer certificate: %s", X509_verify_cert_error_string(verified));
-    return err_set(e, ERR_IO, "TLS: %s", reason());
+    return err_set(e, ERR_IO, "TLS: %s", last_error());
 }
 
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
@@ -220,7 +220,7 @@ ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
     ERR_clear_error();
     errno = 0;
     int rc = SSL_read_ex(c->ssl, to, cap, &n);
-    return rc == 1 ? (ssize_t)n : explain(c, rc, errno, e);
+    return rc == 1 ? (ssize_t)n : translate_error(c, rc, errno, e);
 }
 
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
@@ -229,7 +229,7 @@ ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *
     ERR_clear_error();
     errno = 0;
     int rc = SSL_write_ex(c->ssl, from, len, &n);
-    return rc == 1 ? (ssize_t)n : explain(c, rc, errno, e);
+    return rc == 1 ? (ssize_t)n : translate_error(c, rc, errno, e);
 }
 
 bool tls_wants_write(const struct tls_conn *c)

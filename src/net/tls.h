@@ -24,10 +24,10 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e) MUST
 void tls_free(struct tls *t); /* accepts NULL */
 
 /* Makes another SSL_CTX, such as libcurl's, use the trusted CAs of `t`. Reloads changed files, as tls_open does. */
-void tls_lend_trust(struct tls *t, void *ssl_ctx);
+void tls_share_ca_store(struct tls *t, void *ssl_ctx);
 
 /* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
-uint64_t tls_certificate_ends_us(const char *pem);
+uint64_t tls_certificate_expiry_us(const char *pem);
 
 struct tls_conn;
 

@@ -15,87 +15,87 @@
 #include "notify/alerts.h"
 #include "notify/options.h"
 
-struct notices {
+struct alert_tracker {
     const struct registry *registry;
-    struct problems problems;
+    struct alert_table alerts;
     struct alert_record **ring; /* event history: a ring of `cap` counted references */
     uint32_t cap, first, n;
-    uint64_t last; /* number of the newest event */
-    bool has_own;  /* this process has generated an event, in addition to any restored ones */
+    uint64_t last;       /* number of the newest event */
+    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
 };
 
-const char *notice_kind_name(enum notice_kind k)
+const char *alert_kind_name(enum alert_kind k)
 {
     return config_event_words[k];
 }
 
-const char *notice_severity_name(enum notice_severity s)
+const char *alert_severity_name(enum alert_severity s)
 {
     return config_severity_words[s];
 }
 
-bool notice_is_problem(enum notice_kind k)
+bool alert_kind_is_failure(enum alert_kind k)
 {
-    return k == NOTICE_CRITICAL || k == NOTICE_EXPIRED || k == NOTICE_FLAPPING || k == NOTICE_EMPTY ||
-           k == NOTICE_DEGRADED;
+    return k == ALERT_CRITICAL || k == ALERT_EXPIRED || k == ALERT_FLAPPING || k == ALERT_SERVICE_DOWN ||
+           k == ALERT_DEGRADED;
 }
 
-int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct notices **out)
+int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out)
 {
-    struct notices *n = calloc(1, sizeof(*n));
+    struct alert_tracker *n = calloc(1, sizeof(*n));
     if (n == NULL)
         return ERR_NOMEM;
     n->registry = r;
     n->cap = cap > 0 ? cap : 1;
     n->ring = calloc(n->cap, sizeof(struct alert_record *));
-    if (problems_init(&n->problems, hash_key) != 0 || n->ring == NULL) {
-        notices_free(n);
+    if (alerts_init(&n->alerts, hash_key) != 0 || n->ring == NULL) {
+        alert_tracker_free(n);
         return ERR_NOMEM;
     }
     *out = n;
     return 0;
 }
 
-void notices_free(struct notices *n)
+void alert_tracker_free(struct alert_tracker *n)
 {
     if (n == NULL)
         return;
     for (uint32_t i = 0; i < n->n; i++)
-        record_unref(n->ring[(n->first + i) % n->cap]);
+        alert_record_unref(n->ring[(n->first + i) % n->cap]);
     free(n->ring);
-    problems_fini(&n->problems);
+    alerts_fini(&n->alerts);
     free(n);
 }
 
-const struct service *notices_service(const struct notices *n, const struct notice *x)
+const struct service *alert_tracker_service(const struct alert_tracker *n, const struct alert_event *x)
 {
     return x->service != NULL ? registry_service(n->registry, x->service) : NULL;
 }
 
-struct problems *notices_problems(struct notices *n)
+struct alert_table *alert_tracker_table(struct alert_tracker *n)
 {
-    return &n->problems;
+    return &n->alerts;
 }
 
 /* ── history ── */
 
-static const struct notice *entry(const struct notices *n, uint32_t i)
+static const struct alert_event *entry(const struct alert_tracker *n, uint32_t i)
 {
-    return &n->ring[((uint64_t)n->first + i) % n->cap]->notice;
+    return &n->ring[((uint64_t)n->first + i) % n->cap]->event;
 }
 
-static void remember(struct notices *n, struct alert_record *r)
+static void append_history(struct alert_tracker *n, struct alert_record *r)
 {
     if (n->n == n->cap) {
-        record_unref(n->ring[n->first]);
+        alert_record_unref(n->ring[n->first]);
         n->first = (n->first + 1) % n->cap;
         n->n--;
     }
-    n->ring[((uint64_t)n->first + n->n++) % n->cap] = record_ref(r);
-    n->last = r->notice.number;
+    n->ring[((uint64_t)n->first + n->n++) % n->cap] = alert_record_ref(r);
+    n->last = r->event.number;
 }
 
-const struct notice *notices_after(const struct notices *n, uint64_t after)
+const struct alert_event *alert_history_next(const struct alert_tracker *n, uint64_t after)
 {
     uint32_t low = 0, high = n->n; /* entries before `low` are <= after; entries from `high` on are > after */
     while (low < high) {
@@ -108,285 +108,290 @@ const struct notice *notices_after(const struct notices *n, uint64_t after)
     return low < n->n ? entry(n, low) : NULL;
 }
 
-bool notice_is_of(const struct notice *n, const char *service)
+bool alert_event_matches(const struct alert_event *n, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
     return service[0] == '\0' || (n->service != NULL && strcmp(label_fold(n->service, folded), service) == 0);
 }
 
-void notices_restore(struct notices *n, const struct notice *was)
+void alert_history_restore(struct alert_tracker *n, const struct alert_event *saved)
 {
     struct alert_record *r;
-    if (n->has_own || was->number <= n->last || record_new(was, NULL, &r) != 0)
+    if (n->has_new_events || saved->number <= n->last || alert_record_new(saved, NULL, &r) != 0)
         return;
-    remember(n, r);
-    record_unref(r);
+    append_history(n, r);
+    alert_record_unref(r);
 }
 
-uint64_t notices_before(const struct notices *n, uint32_t count)
+uint64_t alert_history_tail(const struct alert_tracker *n, uint32_t count)
 {
     return count < n->n ? entry(n, n->n - count - 1)->number : 0;
 }
 
 /* ── raising and resolving alerts ── */
 
-struct news {
-    struct notice notice;
-    struct description *desc; /* becomes alert_record.desc */
-    bool is_quiet;            /* update the alert without adding the event to the history */
-    bool has_lapsed;          /* the instance or service is no longer registered */
-    bool is_common;
+struct alert_update {
+    struct alert_event event;
+    struct instance_spec *desc; /* becomes alert_record.desc */
+    bool is_quiet;              /* update the alert without adding the event to the history */
+    bool is_unregistered;       /* the instance or service is no longer registered */
+    bool is_cluster_wide;
 };
 
 /* Records the event and updates its alert, which is created if *p is NULL. Returns 0, ERR_NOMEM or ERR_LIMIT. */
-static int put(struct notices *n, struct news *x, struct problem **p)
+static int record_event(struct alert_tracker *n, struct alert_update *x, struct alert **p)
 {
-    struct notice *notice = &x->notice;
+    struct alert_event *event = &x->event;
     struct alert_record *r;
-    if (!x->is_quiet && notice->number <= n->last)
-        notice->number = n->last + 1;
-    if (!notice_is_problem(notice->kind))
-        notice->since_us = (*p)->began_us;
-    int rc = record_new(notice, x->desc, &r);
+    if (!x->is_quiet && event->number <= n->last)
+        event->number = n->last + 1;
+    if (!alert_kind_is_failure(event->kind))
+        event->since_us = (*p)->began_us;
+    int rc = alert_record_new(event, x->desc, &r);
     if (rc != 0)
         return rc;
     if (!x->is_quiet) {
-        remember(n, r);
-        n->has_own = true;
+        append_history(n, r);
+        n->has_new_events = true;
     }
     if (*p == NULL) {
-        rc = problems_add(&n->problems, r, p);
+        rc = alerts_add(&n->alerts, r, p);
         if (rc != 0)
-            record_unref(r);
+            alert_record_unref(r);
         return rc;
     }
-    if (notice_is_problem(notice->kind) && !problem_lasts(*p)) {
-        (*p)->began_us = notice->wall_us;
-        (*p)->severity = notice->severity;
+    if (alert_kind_is_failure(event->kind) && !alert_is_active(*p)) {
+        (*p)->began_us = event->wall_us;
+        (*p)->severity = event->severity;
     }
-    problems_renew(&n->problems, *p, r);
+    alerts_update(&n->alerts, *p, r);
     return 0;
 }
 
 /* Attaches the instance spec to an alert that was restored before its instance was registered again. The alert is then
  * re-evaluated, because the spec's tags may match a notifier's filter. */
-static void recognise(struct notices *n, struct problem *p, struct description *desc)
+static void attach_spec(struct alert_tracker *n, struct alert *p, struct instance_spec *desc)
 {
     struct alert_record *r = p->newest;
     if (r->desc == NULL && desc != NULL)
-        r->desc = description_ref(desc);
-    r->notice.desc = r->notice.subject != NULL ? r->desc : NULL;
-    problems_renew(&n->problems, p, record_ref(r));
+        r->desc = spec_ref(desc);
+    r->event.desc = r->event.subject != NULL ? r->desc : NULL;
+    alerts_update(&n->alerts, p, alert_record_ref(r));
 }
 
-static void follow(struct notices *n, struct news *x)
+static void update_alert(struct alert_tracker *n, struct alert_update *x)
 {
-    bool is_problem = notice_is_problem(x->notice.kind);
-    struct problem *p = problems_find(&n->problems, x->notice.service, x->notice.subject);
-    bool lasts = p != NULL && problem_lasts(p);
-    if (is_problem ? !lasts || p->newest->notice.kind != x->notice.kind : lasts) {
-        int rc = put(n, x, &p);
-        if (rc != 0 && !lasts) {
-            n->problems.missed[x->notice.kind]++;
+    bool is_failure = alert_kind_is_failure(x->event.kind);
+    struct alert *p = alerts_find(&n->alerts, x->event.service, x->event.subject);
+    bool is_active = p != NULL && alert_is_active(p);
+    if (is_failure ? !is_active || p->newest->event.kind != x->event.kind : is_active) {
+        int rc = record_event(n, x, &p);
+        if (rc != 0 && !is_active) {
+            n->alerts.dropped[x->event.kind]++;
             return;
         }
-        problems_doubt(&n->problems, p, rc != 0);
+        alerts_set_unverified(&n->alerts, p, rc != 0);
     } else if (p != NULL) {
-        if (p->is_unsure)
-            recognise(n, p, x->desc);
-        problems_doubt(&n->problems, p, false);
+        if (p->is_unverified)
+            attach_spec(n, p, x->desc);
+        alerts_set_unverified(&n->alerts, p, false);
     }
     if (p != NULL) {
-        if (p->is_common && !x->is_common)
-            problems_renew(&n->problems, p, record_ref(p->newest)); /* re-evaluate: this node must now notify */
-        p->is_common = x->is_common;
-        problems_lapse(&n->problems, p, x->has_lapsed || !is_problem);
+        if (p->is_cluster_wide && !x->is_cluster_wide)
+            alerts_update(&n->alerts, p, alert_record_ref(p->newest)); /* re-evaluate: this node must now notify */
+        p->is_cluster_wide = x->is_cluster_wide;
+        alerts_set_evictable(&n->alerts, p, x->is_unregistered || !is_failure);
     }
 }
 
 /* ── instances ── */
 
 /* Maps an instance state to an event kind. Returns false if the state is neither a failure nor a recovery. */
-static bool judge_state(enum instance_state s, enum notice_kind *out)
+static bool classify_state(enum instance_state s, enum alert_kind *out)
 {
     static const struct {
-        bool says_something;
-        enum notice_kind kind;
-    } judgements[] = {
-        [STATE_PASSING] = {true, NOTICE_PASSING},   [STATE_WARNING] = {true, NOTICE_PASSING},
-        [STATE_CRITICAL] = {true, NOTICE_CRITICAL}, [STATE_HELD] = {true, NOTICE_FLAPPING},
-        [STATE_LOST] = {true, NOTICE_EXPIRED},      [STATE_DRAINING] = {true, NOTICE_GONE},
-        [STATE_MAINTENANCE] = {true, NOTICE_GONE},
+        bool has_event;
+        enum alert_kind kind;
+    } by_state[] = {
+        [STATE_PASSING] = {true, ALERT_PASSING},     [STATE_WARNING] = {true, ALERT_PASSING},
+        [STATE_CRITICAL] = {true, ALERT_CRITICAL},   [STATE_HELD] = {true, ALERT_FLAPPING},
+        [STATE_LOST] = {true, ALERT_EXPIRED},        [STATE_DRAINING] = {true, ALERT_REMOVED},
+        [STATE_MAINTENANCE] = {true, ALERT_REMOVED},
     };
-    *out = judgements[s].kind;
-    return judgements[s].says_something;
+    *out = by_state[s].kind;
+    return by_state[s].has_event;
 }
 
-static bool judge(const struct effect *x, enum notice_kind *out)
+static bool classify_change(const struct effect *x, enum alert_kind *out)
 {
     enum instance_state old = x->u.change.old_state;
-    if (!x->u.change.gone)
-        return judge_state(x->u.change.new_state, out);
+    if (!x->u.change.is_removed)
+        return classify_state(x->u.change.new_state, out);
     bool has_failed = x->u.change.kind == CHANGE_EXPIRED && old != STATE_DRAINING && old != STATE_MAINTENANCE;
-    *out = has_failed ? NOTICE_EXPIRED : NOTICE_GONE;
+    *out = has_failed ? ALERT_EXPIRED : ALERT_REMOVED;
     return true;
 }
 
-static void count_served(struct notice *n, const struct service *s)
+static void count_served(struct alert_event *n, const struct service *s)
 {
     n->service = s->name;
-    n->n_served = service_in_answers(s);
+    n->n_served = service_served_count(s);
     n->n_registered = s->n_registered;
 }
 
-static void follow_instance(struct notices *n, const struct effect *x, enum notice_kind kind, uint64_t wall_us)
+static void update_instance_alert(struct alert_tracker *n, const struct effect *x, enum alert_kind kind,
+                                  uint64_t wall_us)
 {
-    char why[CHECKS_WHY_MAX] = "";
-    struct description *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    struct news news = {
-        .desc = desc, .is_quiet = x->u.change.is_quiet, .has_lapsed = x->u.change.gone, .is_common = true};
-    if (kind == NOTICE_CRITICAL || kind == NOTICE_FLAPPING)
-        effect_health_reason(x, why);
-    news.notice = (struct notice){
+    char reason[CHECKS_REASON_MAX] = "";
+    struct instance_spec *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    struct alert_update update = {.desc = desc,
+                                  .is_quiet = x->u.change.is_quiet,
+                                  .is_unregistered = x->u.change.is_removed,
+                                  .is_cluster_wide = true};
+    if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING)
+        effect_health_reason(x, reason);
+    update.event = (struct alert_event){
         .number = 2 * x->u.change.revision,
         .wall_us = wall_us,
         .kind = kind,
-        .severity = notice_is_problem(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
+        .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
         .subject = desc->id,
-        .why = why,
+        .reason = reason,
     };
-    count_served(&news.notice, x->u.change.service);
-    follow(n, &news);
+    count_served(&update.event, x->u.change.service);
+    update_alert(n, &update);
 }
 
 /* ── services ── */
 
 /* Chooses the event for a service, if any. A service is down only if its instances failed, not if they were removed. */
-static bool judge_service(const struct effect *x, bool has_expired, enum notice_kind *out)
+static bool classify_service(const struct effect *x, bool has_expired, enum alert_kind *out)
 {
     const struct service *s = x->u.change.service;
     bool was_last = s->n_registered == 0 || instance_state_is_served(x->u.change.old_state);
-    if (service_in_answers(s) > 0)
-        *out = NOTICE_BACK;
+    if (service_served_count(s) > 0)
+        *out = ALERT_SERVICE_UP;
     else if (s->n_failed > 0 || (has_expired && was_last))
-        *out = NOTICE_EMPTY;
+        *out = ALERT_SERVICE_DOWN;
     else if (s->n_registered == 0 && !has_expired)
-        *out = NOTICE_GONE;
+        *out = ALERT_REMOVED;
     else
         return false;
     return true;
 }
 
-void notices_change(struct notices *n, const struct effect *x, uint64_t wall_us)
+void alert_tracker_change(struct alert_tracker *n, const struct effect *x, uint64_t wall_us)
 {
-    enum notice_kind kind = NOTICE_GONE;
-    bool is_judged = x->u.change.instance != NULL && judge(x, &kind);
-    struct description *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    if (is_judged)
-        follow_instance(n, x, kind, wall_us);
-    if (!judge_service(x, is_judged && kind == NOTICE_EXPIRED, &kind))
+    enum alert_kind kind = ALERT_REMOVED;
+    bool has_event = x->u.change.instance != NULL && classify_change(x, &kind);
+    struct instance_spec *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    if (has_event)
+        update_instance_alert(n, x, kind, wall_us);
+    if (!classify_service(x, has_event && kind == ALERT_EXPIRED, &kind))
         return;
-    struct news news = {.desc = desc,
-                        .is_quiet = x->u.change.is_quiet,
-                        .has_lapsed = x->u.change.service->n_registered == 0,
-                        .is_common = true,
-                        .notice = {.number = 2 * x->u.change.revision + 1,
-                                   .wall_us = wall_us,
-                                   .kind = kind,
-                                   .severity = kind == NOTICE_EMPTY ? SEVERITY_CRITICAL : SEVERITY_INFO}};
-    count_served(&news.notice, x->u.change.service);
-    follow(n, &news);
+    struct alert_update update = {
+        .desc = desc,
+        .is_quiet = x->u.change.is_quiet,
+        .is_unregistered = x->u.change.service->n_registered == 0,
+        .is_cluster_wide = true,
+        .event = {.number = 2 * x->u.change.revision + 1,
+                  .wall_us = wall_us,
+                  .kind = kind,
+                  .severity = kind == ALERT_SERVICE_DOWN ? SEVERITY_CRITICAL : SEVERITY_INFO}};
+    count_served(&update.event, x->u.change.service);
+    update_alert(n, &update);
 }
 
 /* ── server self-checks ── */
 
-void notices_condition(struct notices *n, const struct condition *c, uint64_t wall_us)
+void alert_tracker_condition(struct alert_tracker *n, const struct condition *c, uint64_t wall_us)
 {
-    struct news news = {.has_lapsed = c->is_common,
-                        .is_common = c->is_common,
-                        .notice = {.number = 2 * registry_revision(n->registry),
-                                   .wall_us = wall_us,
-                                   .kind = c->why != NULL ? NOTICE_DEGRADED : NOTICE_RESTORED,
-                                   .severity = c->why != NULL ? c->severity : SEVERITY_INFO,
-                                   .subject = c->subject,
-                                   .why = c->why}};
-    follow(n, &news);
+    struct alert_update update = {.is_unregistered = c->is_cluster_wide,
+                                  .is_cluster_wide = c->is_cluster_wide,
+                                  .event = {.number = 2 * registry_revision(n->registry),
+                                            .wall_us = wall_us,
+                                            .kind = c->reason != NULL ? ALERT_DEGRADED : ALERT_RESTORED,
+                                            .severity = c->reason != NULL ? c->severity : SEVERITY_INFO,
+                                            .subject = c->subject,
+                                            .reason = c->reason}};
+    update_alert(n, &update);
 }
 
 /* ── alerts saved by a previous process or leader ── */
 
-struct problem *notices_recall(struct notices *n, const struct notice *was, uint64_t began_us, enum notice_severity s)
+struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_event *saved, uint64_t began_us,
+                                    enum alert_severity s)
 {
-    struct problem *p = problems_find(&n->problems, was->service, was->subject);
+    struct alert *p = alerts_find(&n->alerts, saved->service, saved->subject);
     struct alert_record *r;
     if (p == NULL) {
-        bool is_of_instance = was->service != NULL && was->subject != NULL;
-        const struct instance *i = is_of_instance ? registry_find(n->registry, was->service, was->subject) : NULL;
-        if (record_new(was, i != NULL ? i->desc : NULL, &r) != 0)
+        bool is_instance = saved->service != NULL && saved->subject != NULL;
+        const struct instance *i = is_instance ? registry_find(n->registry, saved->service, saved->subject) : NULL;
+        if (alert_record_new(saved, i != NULL ? i->desc : NULL, &r) != 0)
             return NULL;
-        if (problems_add(&n->problems, r, &p) != 0) {
-            record_unref(r);
+        if (alerts_add(&n->alerts, r, &p) != 0) {
+            alert_record_unref(r);
             return NULL;
         }
         p->severity = s;
-        p->is_common = was->service != NULL;
-        problems_doubt(&n->problems, p, problem_lasts(p));
-    } else if (was->service != NULL && was->number > p->newest->notice.number &&
-               record_new(was, p->newest->desc, &r) == 0) {
-        problems_renew(&n->problems, p, r); /* another notifier's saved copy was older; use the newer event */
-        problems_doubt(&n->problems, p, problem_lasts(p));
+        p->is_cluster_wide = saved->service != NULL;
+        alerts_set_unverified(&n->alerts, p, alert_is_active(p));
+    } else if (saved->service != NULL && saved->number > p->newest->event.number &&
+               alert_record_new(saved, p->newest->desc, &r) == 0) {
+        alerts_update(&n->alerts, p, r); /* another notifier's saved copy was older; use the newer event */
+        alerts_set_unverified(&n->alerts, p, alert_is_active(p));
     }
     p->began_us = began_us;
     return p;
 }
 
-static void settle(struct notices *n, struct problem *p, uint64_t wall_us)
+static void verify_alert(struct alert_tracker *n, struct alert *p, uint64_t wall_us)
 {
-    struct notice *was = &p->newest->notice;
-    struct news news = {.is_common = true,
-                        .notice = {.wall_us = wall_us, .kind = NOTICE_GONE, .subject = was->subject}};
-    const struct service *s = was->service != NULL ? registry_service(n->registry, was->service) : NULL;
-    const struct instance *i = s != NULL && was->subject != NULL ? registry_instance(s, was->subject) : NULL;
-    if (was->service == NULL) {
-        problems_drop(&n->problems, p); /* a self-check would have reported the fault again if it persisted */
+    struct alert_event *saved = &p->newest->event;
+    struct alert_update update = {.is_cluster_wide = true,
+                                  .event = {.wall_us = wall_us, .kind = ALERT_REMOVED, .subject = saved->subject}};
+    const struct service *s = saved->service != NULL ? registry_service(n->registry, saved->service) : NULL;
+    const struct instance *i = s != NULL && saved->subject != NULL ? registry_instance(s, saved->subject) : NULL;
+    if (saved->service == NULL) {
+        alerts_remove(&n->alerts, p); /* a self-check would have reported the fault again if it persisted */
         return;
     }
-    news.notice.service = was->service;
+    update.event.service = saved->service;
     if (s != NULL)
-        count_served(&news.notice, s);
+        count_served(&update.event, s);
     if (i != NULL) {
-        news.desc = i->desc;
-        news.notice.number = 2 * i->revision;
+        update.desc = i->desc;
+        update.event.number = 2 * i->revision;
     }
-    if (was->subject == NULL)
-        news.notice.kind = s != NULL && service_in_answers(s) > 0 ? NOTICE_BACK : NOTICE_EMPTY;
-    else if (i == NULL && was->kind == NOTICE_EXPIRED)
-        news.notice.kind = NOTICE_EXPIRED;
-    else if (i != NULL && !judge_state(i->state, &news.notice.kind))
-        news.notice.kind = was->kind;
-    news.has_lapsed = was->subject != NULL ? i == NULL : s == NULL || s->n_registered == 0;
-    follow(n, &news);
+    if (saved->subject == NULL)
+        update.event.kind = s != NULL && service_served_count(s) > 0 ? ALERT_SERVICE_UP : ALERT_SERVICE_DOWN;
+    else if (i == NULL && saved->kind == ALERT_EXPIRED)
+        update.event.kind = ALERT_EXPIRED;
+    else if (i != NULL && !classify_state(i->state, &update.event.kind))
+        update.event.kind = saved->kind;
+    update.is_unregistered = saved->subject != NULL ? i == NULL : s == NULL || s->n_registered == 0;
+    update_alert(n, &update);
 }
 
 /* Returns true if the event's instance or service is registered and its health is known, so that the alert can be
  * verified before the registry is fully loaded. */
-static bool is_clear(const struct notices *n, const struct notice *x)
+static bool is_health_known(const struct alert_tracker *n, const struct alert_event *x)
 {
-    enum notice_kind kind;
-    const struct service *s = notices_service(n, x);
+    enum alert_kind kind;
+    const struct service *s = alert_tracker_service(n, x);
     if (s == NULL || x->subject == NULL)
-        return s != NULL && (service_in_answers(s) > 0 || s->n_registered > s->by_state[STATE_STARTING]);
+        return s != NULL && (service_served_count(s) > 0 || s->n_registered > s->by_state[STATE_STARTING]);
     const struct instance *i = registry_instance(s, x->subject);
-    return i != NULL && judge_state(i->state, &kind);
+    return i != NULL && classify_state(i->state, &kind);
 }
 
-void notices_settle(struct notices *n, bool is_complete, uint64_t wall_us)
+void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wall_us)
 {
     struct list *next;
-    for (struct list *at = n->problems.all.next; n->problems.n_unsure > 0 && at != &n->problems.all; at = next) {
-        struct problem *p = CONTAINER_OF(at, struct problem, link);
+    for (struct list *at = n->alerts.all.next; n->alerts.n_unverified > 0 && at != &n->alerts.all; at = next) {
+        struct alert *p = CONTAINER_OF(at, struct alert, link);
         next = at->next;
-        if (p->is_unsure && (is_complete || is_clear(n, &p->newest->notice)))
-            settle(n, p, wall_us);
+        if (p->is_unverified && (is_complete || is_health_known(n, &p->newest->event)))
+            verify_alert(n, p, wall_us);
     }
 }

@@ -12,75 +12,75 @@
 
 #include "registry/registry.h"
 
-enum notice_kind {
-    NOTICE_CRITICAL, /* an instance failed its health checks */
-    NOTICE_EXPIRED,  /* an instance's lease expired */
-    NOTICE_FLAPPING, /* an instance is suppressed because its health changes too often */
-    NOTICE_PASSING,  /* an instance recovered and is served again */
-    NOTICE_GONE,     /* an instance or service with an active alert was removed */
-    NOTICE_EMPTY,    /* a service has no instance left to serve */
-    NOTICE_BACK,     /* a service that was down is served again */
-    NOTICE_DEGRADED, /* a server component has a fault: the store, etcd, a node or a certificate */
-    NOTICE_RESTORED, /* a degraded server component recovered */
+enum alert_kind {
+    ALERT_CRITICAL,     /* an instance failed its health checks */
+    ALERT_EXPIRED,      /* an instance's lease expired */
+    ALERT_FLAPPING,     /* an instance is suppressed because its health changes too often */
+    ALERT_PASSING,      /* an instance recovered and is served again */
+    ALERT_REMOVED,      /* an instance or service with an active alert was removed */
+    ALERT_SERVICE_DOWN, /* a service has no instance left to serve */
+    ALERT_SERVICE_UP,   /* a service that was down is served again */
+    ALERT_DEGRADED,     /* a server component has a fault: the store, etcd, a node or a certificate */
+    ALERT_RESTORED,     /* a degraded server component recovered */
 };
-#define NOTICE_KINDS (NOTICE_RESTORED + 1)
-const char *notice_kind_name(enum notice_kind k); /* returns the user-visible name, such as "critical" */
-bool notice_is_problem(enum notice_kind k);       /* true if the event raises an alert, false if it resolves one */
+#define ALERT_KINDS (ALERT_RESTORED + 1)
+const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
+bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
 
-enum notice_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
-const char *notice_severity_name(enum notice_severity s); /* returns "info", "warning" or "critical" */
+enum alert_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
+const char *alert_severity_name(enum alert_severity s); /* returns "info", "warning" or "critical" */
 
-struct notice {
+struct alert_event {
     /* Increasing event number, below 2^53. All cluster nodes derive the same number from a registry change. */
     uint64_t number;
     uint64_t wall_us;
     uint64_t since_us; /* start time of the alert that this event resolves; 0 if none or unknown */
-    enum notice_kind kind;
-    enum notice_severity severity; /* SEVERITY_INFO for a recovery */
-    const char *service;           /* display name, or NULL for an event about the server itself */
+    enum alert_kind kind;
+    enum alert_severity severity; /* SEVERITY_INFO for a recovery */
+    const char *service;          /* display name, or NULL for an event about the server itself */
     /* Instance ID or server component ("store", "etcd", "node b"). NULL for an event about a whole service. */
     const char *subject;
-    const char *why;                 /* one line, such as check output or a store error; may be "" */
-    const struct description *desc;  /* the instance's spec, or NULL if not applicable or no longer known */
-    uint32_t n_served, n_registered; /* the service's instance counts after the event */
+    const char *reason;               /* one line, such as check output or a store error; may be "" */
+    const struct instance_spec *desc; /* the instance's spec, or NULL if not applicable or no longer known */
+    uint32_t n_served, n_registered;  /* the service's instance counts after the event */
 };
 
 /* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
-static inline bool notice_lasted(const struct notice *n, uint64_t *ms)
+static inline bool alert_event_duration(const struct alert_event *n, uint64_t *ms)
 {
     bool is_known = n->since_us > 0 && n->since_us <= n->wall_us; /* the wall clock can step backwards */
     *ms = is_known ? (n->wall_us - n->since_us) / 1000 : 0;
     return is_known;
 }
 
-struct notices;
+struct alert_tracker;
 
 /* Creates a tracker with a history of `cap` events (at least one). `hash_key` seeds name hashing. Borrows the registry.
  * Returns 0 or ERR_NOMEM. */
-int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct notices **out) MUST_CHECK;
-void notices_free(struct notices *n); /* accepts NULL */
+int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out) MUST_CHECK;
+void alert_tracker_free(struct alert_tracker *n); /* accepts NULL */
 /* Call for every EFFECT_CHANGE. Changes marked is_quiet update the alerts but are not added to the history. */
-void notices_change(struct notices *n, const struct effect *change, uint64_t wall_us);
+void alert_tracker_change(struct alert_tracker *n, const struct effect *change, uint64_t wall_us);
 
 /* The result of a self-check of one server component. */
 struct condition {
     const char *subject; /* component name, such as "store" */
-    enum notice_severity severity;
-    bool is_common;  /* all cluster nodes observe the condition, so only one sends notifications */
-    const char *why; /* description of the fault, or NULL if the component is healthy */
+    enum alert_severity severity;
+    bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
+    const char *reason;   /* description of the fault, or NULL if the component is healthy */
 };
 /* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */
-void notices_condition(struct notices *n, const struct condition *c, uint64_t wall_us);
+void alert_tracker_condition(struct alert_tracker *n, const struct condition *c, uint64_t wall_us);
 
 /* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next
  * change or condition is reported. */
-const struct notice *notices_after(const struct notices *n, uint64_t after);
+const struct alert_event *alert_history_next(const struct alert_tracker *n, uint64_t after);
 /* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
-bool notice_is_of(const struct notice *n, const char *service);
+bool alert_event_matches(const struct alert_event *n, const char *service);
 /* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
  * generated an event, or if memory runs out. */
-void notices_restore(struct notices *n, const struct notice *was);
+void alert_history_restore(struct alert_tracker *n, const struct alert_event *saved);
 /* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
-uint64_t notices_before(const struct notices *n, uint32_t count);
+uint64_t alert_history_tail(const struct alert_tracker *n, uint32_t count);
 
 #endif

@@ -7,6 +7,6 @@
 #include "notify/alert_event.h"
 
 /* Writes the event's fields into an open JSON object. Inapplicable and unknown values are null. */
-void notice_json(struct json *j, const struct notice *n);
+void alert_event_json(struct json *j, const struct alert_event *n);
 
 #endif

@@ -10,14 +10,14 @@
 #include "base/buf.h"
 #include "notify/alert_event.h"
 
-#define NOTICE_LINE_MAX 1024
+#define ALERT_LINE_MAX 1024
 
 /* Appends the event as one line, including the newline. */
-void notice_line_write(const struct notice *n, struct buf *out);
+void alert_line_write(const struct alert_event *n, struct buf *out);
 /* Copies the first line of [at, end) to `out`; an overlong line yields "". Returns the start of the next line, or NULL
  * if there is no complete line. */
-const char *notice_line_next(const char *at, const char *end, char out[NOTICE_LINE_MAX]) MUST_CHECK;
+const char *alert_line_next(const char *at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
 /* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
-bool notice_line_read(char *line, struct notice *out);
+bool alert_line_parse(char *line, struct alert_event *out);
 
 #endif

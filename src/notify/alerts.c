@@ -33,31 +33,32 @@ static size_t text_size(const char *text)
     return text != NULL ? strlen(text) + 1 : 0;
 }
 
-int record_new(const struct notice *n, struct description *desc, struct alert_record **out)
+int alert_record_new(const struct alert_event *n, struct instance_spec *desc, struct alert_record **out)
 {
-    struct alert_record *r = malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->why) + 1);
+    struct alert_record *r =
+        malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->reason) + 1);
     if (r == NULL)
         return ERR_NOMEM;
-    *r = (struct alert_record){.refs = 1, .notice = *n, .desc = desc != NULL ? description_ref(desc) : NULL};
-    char *at = r->texts;
-    r->notice.service = put_text(&at, n->service);
-    r->notice.subject = put_text(&at, n->subject);
-    r->notice.why = put_text(&at, n->why != NULL ? n->why : "");
-    r->notice.desc = n->subject != NULL ? r->desc : NULL;
+    *r = (struct alert_record){.refs = 1, .event = *n, .desc = desc != NULL ? spec_ref(desc) : NULL};
+    char *at = r->strings;
+    r->event.service = put_text(&at, n->service);
+    r->event.subject = put_text(&at, n->subject);
+    r->event.reason = put_text(&at, n->reason != NULL ? n->reason : "");
+    r->event.desc = n->subject != NULL ? r->desc : NULL;
     *out = r;
     return 0;
 }
 
-struct alert_record *record_ref(struct alert_record *r)
+struct alert_record *alert_record_ref(struct alert_record *r)
 {
     r->refs++;
     return r;
 }
 
-void record_unref(struct alert_record *r)
+void alert_record_unref(struct alert_record *r)
 {
     if (r != NULL && --r->refs == 0) {
-        description_unref(r->desc);
+        spec_unref(r->desc);
         free(r);
     }
 }
@@ -74,42 +75,42 @@ static size_t make_key(const char *service, const char *subject, char out[KEY_MA
     return (size_t)snprintf(out, KEY_MAX, "%s/%s", label_fold(service, folded), id);
 }
 
-int problems_init(struct problems *ps, uint64_t hash_key)
+int alerts_init(struct alert_table *table, uint64_t hash_key)
 {
-    *ps = (struct problems){.hash_key = hash_key};
-    list_init(&ps->all);
-    list_init(&ps->lapsed);
-    return map_init(&ps->by_key);
+    *table = (struct alert_table){.hash_key = hash_key};
+    list_init(&table->all);
+    list_init(&table->evictable);
+    return map_init(&table->by_key);
 }
 
-void problems_fini(struct problems *ps)
+void alerts_fini(struct alert_table *table)
 {
-    while (!list_is_empty(&ps->all))
-        problems_drop(ps, CONTAINER_OF(ps->all.next, struct problem, link));
-    map_fini(&ps->by_key);
+    while (!list_is_empty(&table->all))
+        alerts_remove(table, CONTAINER_OF(table->all.next, struct alert, link));
+    map_fini(&table->by_key);
 }
 
-struct problem *problems_find(const struct problems *ps, const char *service, const char *subject)
+struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject)
 {
     char key[KEY_MAX];
     size_t len = make_key(service, subject, key);
-    MAP_FOR_EACH_HASH (struct problem, p, &ps->by_key, by_key, hash_bytes(key, len, ps->hash_key))
+    MAP_FOR_EACH_HASH (struct alert, p, &table->by_key, by_key, hash_bytes(key, len, table->hash_key))
         if (strcmp(p->key, key) == 0)
             return p;
     return NULL;
 }
 
-struct problem *problems_next(const struct problems *ps, const struct problem *after)
+struct alert *alerts_next(const struct alert_table *table, const struct alert *after)
 {
-    struct list *next = after != NULL ? after->link.next : ps->all.next;
-    return next != &ps->all ? CONTAINER_OF(next, struct problem, link) : NULL;
+    struct list *next = after != NULL ? after->link.next : table->all.next;
+    return next != &table->all ? CONTAINER_OF(next, struct alert, link) : NULL;
 }
 
-struct problem *problems_since(const struct problems *ps, uint64_t change)
+struct alert *alerts_since(const struct alert_table *table, uint64_t change)
 {
-    struct problem *first = NULL, *p;
-    for (struct list *at = ps->all.prev; at != &ps->all; at = at->prev) {
-        p = CONTAINER_OF(at, struct problem, link);
+    struct alert *first = NULL, *p;
+    for (struct list *at = table->all.prev; at != &table->all; at = at->prev) {
+        p = CONTAINER_OF(at, struct alert, link);
         if (p->change <= change)
             break;
         first = p;
@@ -118,95 +119,95 @@ struct problem *problems_since(const struct problems *ps, uint64_t change)
 }
 
 /* Returns true if a notifier has yet to receive the alert or its recovery. */
-static bool is_awaited(const struct problem *p)
+static bool has_pending_notification(const struct alert *p)
 {
-    return p->due != 0 || (p->told != 0 && !problem_lasts(p));
+    return p->due != 0 || (p->notified != 0 && !alert_is_active(p));
 }
 
-static void drop_lapsed(struct problems *ps)
+static void evict_oldest(struct alert_table *table)
 {
-    struct problem *p = CONTAINER_OF(ps->lapsed.next, struct problem, lapsed);
-    ps->missed[p->newest->notice.kind] += is_awaited(p);
-    problems_drop(ps, p);
+    struct alert *p = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+    table->dropped[p->newest->event.kind] += has_pending_notification(p);
+    alerts_remove(table, p);
 }
 
-int problems_add(struct problems *ps, struct alert_record *r, struct problem **out)
+int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out)
 {
     char key[KEY_MAX];
-    size_t len = make_key(r->notice.service, r->notice.subject, key);
-    if (ps->by_key.len >= PROBLEMS_MAX && list_is_empty(&ps->lapsed))
+    size_t len = make_key(r->event.service, r->event.subject, key);
+    if (table->by_key.len >= ALERTS_MAX && list_is_empty(&table->evictable))
         return ERR_LIMIT;
-    struct problem *p = malloc(sizeof(*p) + len + 1);
+    struct alert *p = malloc(sizeof(*p) + len + 1);
     if (p == NULL)
         return ERR_NOMEM;
-    if (ps->by_key.len >= PROBLEMS_MAX)
-        drop_lapsed(ps);
-    *p = (struct problem){.began_us = r->notice.wall_us,
-                          .severity = r->notice.severity,
-                          .service = key[0] != '/' ? hash_bytes(key, strcspn(key, "/"), ps->hash_key) : 0};
+    if (table->by_key.len >= ALERTS_MAX)
+        evict_oldest(table);
+    *p = (struct alert){.began_us = r->event.wall_us,
+                        .severity = r->event.severity,
+                        .service = key[0] != '/' ? hash_bytes(key, strcspn(key, "/"), table->hash_key) : 0};
     memcpy(p->key, key, len + 1);
     list_init(&p->link);
-    list_init(&p->lapsed);
-    map_insert(&ps->by_key, &p->by_key, hash_bytes(key, len, ps->hash_key));
-    problems_renew(ps, p, r);
+    list_init(&p->evictable);
+    map_insert(&table->by_key, &p->by_key, hash_bytes(key, len, table->hash_key));
+    alerts_update(table, p, r);
     *out = p;
     return 0;
 }
 
-void problems_renew(struct problems *ps, struct problem *p, struct alert_record *r)
+void alerts_update(struct alert_table *table, struct alert *p, struct alert_record *r)
 {
-    record_unref(p->newest);
+    alert_record_unref(p->newest);
     p->newest = r;
-    p->change = ++ps->n_changes;
+    p->change = ++table->n_changes;
     list_remove(&p->link);
-    list_push(&ps->all, &p->link);
+    list_push(&table->all, &p->link);
 }
 
-void problems_lapse(struct problems *ps, struct problem *p, bool has_lapsed)
+void alerts_set_evictable(struct alert_table *table, struct alert *p, bool is_evictable)
 {
-    if (has_lapsed != list_is_empty(&p->lapsed))
+    if (is_evictable != list_is_empty(&p->evictable))
         return;
-    list_remove(&p->lapsed);
-    p->lapsed_ms = 0;
-    if (has_lapsed)
-        list_push(&ps->lapsed, &p->lapsed);
+    list_remove(&p->evictable);
+    p->evictable_ms = 0;
+    if (is_evictable)
+        list_push(&table->evictable, &p->evictable);
 }
 
-void problems_doubt(struct problems *ps, struct problem *p, bool is_unsure)
+void alerts_set_unverified(struct alert_table *table, struct alert *p, bool is_unverified)
 {
-    ps->n_unsure += (uint32_t)is_unsure - (uint32_t)p->is_unsure;
-    p->is_unsure = is_unsure;
+    table->n_unverified += (uint32_t)is_unverified - (uint32_t)p->is_unverified;
+    p->is_unverified = is_unverified;
 }
 
-void problems_drop(struct problems *ps, struct problem *p)
+void alerts_remove(struct alert_table *table, struct alert *p)
 {
-    problems_doubt(ps, p, false);
-    map_remove(&ps->by_key, &p->by_key);
+    alerts_set_unverified(table, p, false);
+    map_remove(&table->by_key, &p->by_key);
     list_remove(&p->link);
-    list_remove(&p->lapsed);
-    record_unref(p->newest);
+    list_remove(&p->evictable);
+    alert_record_unref(p->newest);
     free(p);
 }
 
-void problems_forget(struct problems *ps, uint64_t now_ms, uint64_t after_ms)
+void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms)
 {
-    struct problem *p;
-    for (struct list *at = ps->lapsed.prev; at != &ps->lapsed; at = at->prev) {
-        p = CONTAINER_OF(at, struct problem, lapsed);
-        if (p->lapsed_ms != 0)
+    struct alert *p;
+    for (struct list *at = table->evictable.prev; at != &table->evictable; at = at->prev) {
+        p = CONTAINER_OF(at, struct alert, evictable);
+        if (p->evictable_ms != 0)
             break;
-        p->lapsed_ms = now_ms;
+        p->evictable_ms = now_ms;
     }
-    while (!list_is_empty(&ps->lapsed)) {
-        p = CONTAINER_OF(ps->lapsed.next, struct problem, lapsed);
-        if (now_ms - p->lapsed_ms < after_ms)
+    while (!list_is_empty(&table->evictable)) {
+        p = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+        if (now_ms - p->evictable_ms < after_ms)
             return;
-        if (!is_awaited(p)) {
-            problems_drop(ps, p);
+        if (!has_pending_notification(p)) {
+            alerts_remove(table, p);
             continue;
         }
-        p->lapsed_ms = now_ms;
-        list_remove(&p->lapsed);
-        list_push(&ps->lapsed, &p->lapsed);
+        p->evictable_ms = now_ms;
+        list_remove(&p->evictable);
+        list_push(&table->evictable, &p->evictable);
     }
 }

@@ -7,83 +7,84 @@
 #include "base/map.h"
 #include "notify/alert_event.h"
 
-#define PROBLEMS_MAX 10000 /* capacity of the alert table */
+#define ALERTS_MAX 10000 /* capacity of the alert table */
 
 /* A reference-counted alert event that owns its strings. */
 struct alert_record {
     uint32_t refs;
-    struct notice notice;
-    struct description *desc; /* reference to the spec of the instance that caused the event, or NULL */
-    char texts[];
+    struct alert_event event;
+    struct instance_spec *desc; /* reference to the spec of the instance that caused the event, or NULL */
+    char strings[];
 };
 
 /* Copies the event and its strings, and takes a reference to `desc` unless it is NULL. Returns 0 or ERR_NOMEM. */
-int record_new(const struct notice *n, struct description *desc, struct alert_record **out) MUST_CHECK;
-struct alert_record *record_ref(struct alert_record *r);
-void record_unref(struct alert_record *r); /* accepts NULL */
+int alert_record_new(const struct alert_event *n, struct instance_spec *desc, struct alert_record **out) MUST_CHECK;
+struct alert_record *alert_record_ref(struct alert_record *r);
+void alert_record_unref(struct alert_record *r); /* accepts NULL */
 
-struct problem {
+struct alert {
     struct map_node by_key;
-    struct list link;              /* in alert_table.all, least recently updated first */
-    struct list lapsed;            /* in alert_table.evictable once resolved, or once its subject is unregistered */
-    uint64_t lapsed_ms;            /* approximate monotonic time at which it became evictable; 0 until stamped */
-    struct alert_record *newest;   /* the latest event: a failure or its recovery */
-    uint64_t began_us;             /* wall time at which the alert was raised, or 0 if unknown */
-    uint64_t change;               /* value of alert_table.n_changes at the last update */
-    enum notice_severity severity; /* severity of the failure, retained after recovery */
-    bool is_common;                /* all cluster nodes see this alert, so only the leader sends it */
-    bool is_unsure;                /* possibly resolved already; must be compared with the registry */
+    struct list link;             /* in alert_table.all, least recently updated first */
+    struct list evictable;        /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    uint64_t evictable_ms;        /* approximate monotonic time at which it became evictable; 0 until stamped */
+    struct alert_record *newest;  /* the latest event: a failure or its recovery */
+    uint64_t began_us;            /* wall time at which the alert was raised, or 0 if unknown */
+    uint64_t change;              /* value of alert_table.n_changes at the last update */
+    enum alert_severity severity; /* severity of the failure, retained after recovery */
+    bool is_cluster_wide;         /* all cluster nodes see this alert, so only the leader sends it */
+    bool is_unverified;           /* possibly resolved already; must be compared with the registry */
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
-    uint64_t told, due;
+    uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
-    uint64_t sent, sent_lasts;
-    uint64_t wanted;  /* bitmask of the notifiers whose filters match the alert */
-    bool is_silent;   /* a silence covers the alert */
+    uint64_t sent, sent_active;
+    uint64_t matched; /* bitmask of the notifiers whose filters match the alert */
+    bool is_silenced; /* a silence covers the alert */
     uint64_t service; /* hash of the service name, or 0 for an alert about the server */
     char key[];       /* normalised "service/id", "service/" or "/component" */
 };
 
-struct problems {
+struct alert_table {
     struct map by_key;
-    struct list all, lapsed;
+    struct list all, evictable;
     uint64_t hash_key, n_changes;
-    uint32_t n_unsure;
-    uint32_t missed[NOTICE_KINDS]; /* alerts dropped since startup for lack of memory or table space */
+    uint32_t n_unverified;
+    uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
 };
 
-static inline bool problem_lasts(const struct problem *p)
+static inline bool alert_is_active(const struct alert *p)
 {
-    return notice_is_problem(p->newest->notice.kind);
+    return alert_kind_is_failure(p->newest->event.kind);
 }
 
-int problems_init(struct problems *ps, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
-void problems_fini(struct problems *ps);
+int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
+void alerts_fini(struct alert_table *table);
 /* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
-struct problem *problems_find(const struct problems *ps, const char *service, const char *subject);
+struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);
 /* Adds an alert, taking ownership of `r` on success. A full table evicts its oldest evictable alert. Returns 0,
  * ERR_NOMEM, or ERR_LIMIT if no alert can be evicted. */
-int problems_add(struct problems *ps, struct alert_record *r, struct problem **out) MUST_CHECK;
+int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out) MUST_CHECK;
 /* Iterates over the alerts, least recently updated first. Pass NULL to start; returns NULL at the end. */
-struct problem *problems_next(const struct problems *ps, const struct problem *after);
+struct alert *alerts_next(const struct alert_table *table, const struct alert *after);
 /* Returns the first alert updated after change number `change`, or NULL. */
-struct problem *problems_since(const struct problems *ps, uint64_t change);
+struct alert *alerts_since(const struct alert_table *table, uint64_t change);
 /* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
-void problems_renew(struct problems *ps, struct problem *p, struct alert_record *r);
-void problems_lapse(struct problems *ps, struct problem *p, bool has_lapsed);
-void problems_doubt(struct problems *ps, struct problem *p, bool is_unsure);
-void problems_drop(struct problems *ps, struct problem *p);
+void alerts_update(struct alert_table *table, struct alert *p, struct alert_record *r);
+void alerts_set_evictable(struct alert_table *table, struct alert *p, bool is_evictable);
+void alerts_set_unverified(struct alert_table *table, struct alert *p, bool is_unverified);
+void alerts_remove(struct alert_table *table, struct alert *p);
 /* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
-void problems_forget(struct problems *ps, uint64_t now_ms, uint64_t after_ms);
+void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
 
 /* Returns the alert table, which the tracker owns. */
-struct problems *notices_problems(struct notices *n);
+struct alert_table *alert_tracker_table(struct alert_tracker *n);
 /* Returns the event's service, or NULL if it is not in the registry. */
-const struct service *notices_service(const struct notices *n, const struct notice *x);
+const struct service *alert_tracker_service(const struct alert_tracker *n, const struct alert_event *x);
 /* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
  * unverified. Returns NULL if memory runs out or the table is full. */
-struct problem *notices_recall(struct notices *n, const struct notice *was, uint64_t began_us, enum notice_severity s);
+struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_event *saved, uint64_t began_us,
+                                    enum alert_severity s);
 /* Compares unverified alerts with the registry. Until the registry is fully loaded (`is_complete`), only registered
  * instances and services whose health is known are verified. */
-void notices_settle(struct notices *n, bool is_complete, uint64_t wall_us);
+void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wall_us);
 
 #endif

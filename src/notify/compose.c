@@ -11,39 +11,40 @@
 
 /* ── selecting alerts ── */
 
-static bool is_repeated(const struct notify *n, const struct notify_receiver *to, struct problem *p)
+static bool should_repeat(const struct notify *n, const struct notify_receiver *to, struct alert *p)
 {
-    const struct notice *what = &p->newest->notice;
+    const struct alert_event *event = &p->newest->event;
     /* The alert of an expired instance is not repeated, because the operator cannot resolve it. */
-    bool is_gone = what->service != NULL && what->subject != NULL && p->lapsed.next != &p->lapsed;
-    return p->change > to->repeated && (p->told & to->bit) != 0 && problem_lasts(p) && !is_gone &&
-           notify_is_ours(n, p) && !notify_is_held(to, p);
+    bool is_unregistered = event->service != NULL && event->subject != NULL && p->evictable.next != &p->evictable;
+    return p->change > to->repeat_cursor && (p->notified & to->bit) != 0 && alert_is_active(p) && !is_unregistered &&
+           notify_is_responsible(n, p) && !notify_is_muted(to, p);
 }
 
 /* Returns true if the alert must still be sent. Clears its due bit if the notifier already knows that it is active, or
  * if the notifier's `events` filter excludes its recovery. */
-static bool is_still_due(const struct notify_receiver *to, struct problem *p)
+static bool is_still_due(const struct notify_receiver *to, struct alert *p)
 {
-    bool lasts = problem_lasts(p), is_told = (p->told & to->bit) != 0;
+    bool is_active = alert_is_active(p), is_notified = (p->notified & to->bit) != 0;
     if ((p->due & to->bit) == 0)
         return false;
-    if ((lasts && !is_told) || (!lasts && (to->config->events & (UINT32_C(1) << p->newest->notice.kind)) != 0))
+    if ((is_active && !is_notified) ||
+        (!is_active && (to->config->events & (UINT32_C(1) << p->newest->event.kind)) != 0))
         return true;
     p->due &= ~to->bit;
-    if (!lasts)
-        p->told &= ~to->bit;
+    if (!is_active)
+        p->notified &= ~to->bit;
     return false;
 }
 
-static bool belongs(const struct notify *n, const struct notify_receiver *to, struct problem *p)
+static bool should_include(const struct notify *n, const struct notify_receiver *to, struct alert *p)
 {
-    return to->repeats ? is_repeated(n, to, p) : is_still_due(to, p);
+    return to->is_repeat ? should_repeat(n, to, p) : is_still_due(to, p);
 }
 
 /* ── building the message ── */
 
 /* Counts distinct services. `names` is a zeroed scratch hash table whose size `cap` exceeds the number of services. */
-static uint32_t count_services(const struct problem *const *all, size_t n, uint64_t *names, size_t cap)
+static uint32_t count_services(const struct alert *const *all, size_t n, uint64_t *names, size_t cap)
 {
     uint32_t distinct = 0;
     for (size_t i = 0; i < n; i++) {
@@ -56,7 +57,7 @@ static uint32_t count_services(const struct problem *const *all, size_t n, uint6
     return distinct;
 }
 
-static void count(struct notify_message *m, const struct notice *x)
+static void count(struct notify_message *m, const struct alert_event *x)
 {
     m->n_by_kind[x->kind]++;
     m->id = x->number > m->id ? x->number : m->id;
@@ -64,11 +65,11 @@ static void count(struct notify_message *m, const struct notice *x)
 }
 
 /* Adds dropped alerts to the counts. Their services are unknown, so notifiers with service or tag filters omit them. */
-static void count_missed(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
+static void count_dropped(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
-    memcpy(to->missed_on_way, n->problems->missed, sizeof(to->missed_on_way));
-    for (size_t k = 0; k < NOTICE_KINDS && to->config->n_services + to->config->n_tags == 0; k++)
-        m->n_by_kind[k] += to->missed_on_way[k] - to->missed[k];
+    memcpy(to->dropped_in_flight, n->alerts->dropped, sizeof(to->dropped_in_flight));
+    for (size_t k = 0; k < ALERT_KINDS && to->config->n_services + to->config->n_tags == 0; k++)
+        m->n_by_kind[k] += to->dropped_in_flight[k] - to->dropped[k];
 }
 
 /* Alertmanager tracks and resolves each alert separately, so its messages cannot reduce alerts to a count. */
@@ -78,8 +79,8 @@ static bool lists_all(const struct config_notify *c)
 }
 
 /* Fills the message's event list, most severe first. Returns 0 or ERR_NOMEM. */
-static int list(struct notify *n, const struct notify_receiver *to, const struct problem *const *all, size_t n_all,
-                struct notify_message *m)
+static int list_events(struct notify *n, const struct notify_receiver *to, const struct alert *const *all, size_t n_all,
+                       struct notify_message *m)
 {
     size_t n_listed = lists_all(to->config) || n_all < NOTIFY_LISTED ? n_all : NOTIFY_LISTED;
     free(n->listed);
@@ -87,37 +88,38 @@ static int list(struct notify *n, const struct notify_receiver *to, const struct
     if (n->listed == NULL)
         return ERR_NOMEM;
     for (int s = SEVERITY_CRITICAL; s >= SEVERITY_INFO; s--) {
-        for (size_t i = 0; i < n_all && m->n_notices < n_listed; i++)
-            if (all[i]->newest->notice.severity == (enum notice_severity)s)
-                n->listed[m->n_notices++] = all[i]->newest->notice;
+        for (size_t i = 0; i < n_all && m->n_events < n_listed; i++)
+            if (all[i]->newest->event.severity == (enum alert_severity)s)
+                n->listed[m->n_events++] = all[i]->newest->event;
     }
     /* After the receiver rejected a message, omit all client-supplied text except names. */
-    for (size_t i = 0; to->is_plain && i < m->n_notices; i++) {
-        n->listed[i].why = "";
+    for (size_t i = 0; to->is_minimal && i < m->n_events; i++) {
+        n->listed[i].reason = "";
         n->listed[i].desc = NULL;
     }
-    m->notices = n->listed;
+    m->events = n->listed;
     return 0;
 }
 
-static size_t choose(struct notify *n, struct notify_receiver *to, const struct problem **out, struct notify_message *m)
+static size_t select_alerts(struct notify *n, struct notify_receiver *to, const struct alert **out,
+                            struct notify_message *m)
 {
     size_t n_all = 0, max = lists_all(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
-    bool has_own = false;
-    for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p)) {
+    bool has_local = false;
+    for (struct alert *p = alerts_next(n->alerts, NULL); p != NULL; p = alerts_next(n->alerts, p)) {
         p->sent &= ~to->bit;
-        if (n_all == max || !belongs(n, to, p))
+        if (n_all == max || !should_include(n, to, p))
             continue;
-        count(m, &p->newest->notice);
+        count(m, &p->newest->event);
         p->sent |= to->bit;
-        p->sent_lasts = problem_lasts(p) ? p->sent_lasts | to->bit : p->sent_lasts & ~to->bit;
-        has_own = has_own || !p->is_common;
+        p->sent_active = alert_is_active(p) ? p->sent_active | to->bit : p->sent_active & ~to->bit;
+        has_local = has_local || !p->is_cluster_wide;
         out[n_all++] = p;
     }
-    to->repeated_on_way = n_all == max ? out[n_all - 1]->change : 0;
-    if (to->repeats)
+    to->cursor_in_flight = n_all == max ? out[n_all - 1]->change : 0;
+    if (to->is_repeat)
         m->id = to->repeat_id;
-    if (has_own)
+    if (has_local)
         m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
     return n_all;
 }
@@ -125,18 +127,18 @@ static size_t choose(struct notify *n, struct notify_receiver *to, const struct 
 bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
                     int *code)
 {
-    size_t cap = 2 * n->problems->by_key.len + 1;
-    const struct problem **all = malloc(cap * sizeof(*all));
+    size_t cap = 2 * n->alerts->by_key.len + 1;
+    const struct alert **all = malloc(cap * sizeof(*all));
     uint64_t *names = calloc(cap, sizeof(*names));
     *m = (struct notify_message){
-        .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->repeats};
+        .notifier = to->name, .sender = n->sender, .wall_us = t->wall_us, .is_repeat = to->is_repeat};
     *code = all != NULL && names != NULL ? 0 : ERR_NOMEM;
-    size_t n_all = *code == 0 ? choose(n, to, all, m) : 0;
+    size_t n_all = *code == 0 ? select_alerts(n, to, all, m) : 0;
     if (n_all > 0)
-        *code = list(n, to, all, n_all, m);
+        *code = list_events(n, to, all, n_all, m);
     if (n_all > 0 && *code == 0) {
         m->n_services = count_services(all, n_all, names, cap);
-        count_missed(n, to, m);
+        count_dropped(n, to, m);
     }
     free(all);
     free(names);

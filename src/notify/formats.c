@@ -12,13 +12,13 @@
 #include "base/json.h"
 #include "notify/text.h"
 
-#define QUOTED_LINE_MAX 76                                  /* line length limit, excluding CRLF */
-#define NO_WIDTH        "\xe2\x80\x8b"                      /* zero-width space, U+200B */
-#define CHAT_MAX        2000                                /* bytes; Discord rejects longer messages */
-#define ALERT_LASTS_US  (UINT64_C(7) * 24 * 3600 * 1000000) /* alert lifetime if repeat_interval is 0 */
-#define REPEATS         4 /* an alert expires after this many repeat intervals, as in Prometheus */
-#define TEST_LASTS_US   (60 * 1000000)
-#define US_PER_MS       1000
+#define QUOTED_LINE_MAX  76                                  /* line length limit, excluding CRLF */
+#define ZERO_WIDTH_SPACE "\xe2\x80\x8b"                      /* zero-width space, U+200B */
+#define CHAT_MAX         2000                                /* bytes; Discord rejects longer messages */
+#define LIFETIME_US      (UINT64_C(7) * 24 * 3600 * 1000000) /* alert lifetime if repeat_interval is 0 */
+#define REPEATS          4 /* an alert expires after this many repeat intervals, as in Prometheus */
+#define TEST_LIFETIME_US (60 * 1000000)
+#define US_PER_MS        1000
 
 /* ── mail ── */
 
@@ -73,7 +73,7 @@ static const char *escape(char c, bool is_slack)
 {
     switch (c) {
     case '@':
-        return "@" NO_WIDTH;
+        return "@" ZERO_WIDTH_SPACE;
     case '<':
         return is_slack ? "&lt;" : NULL;
     case '>':
@@ -95,7 +95,7 @@ static void write_chat(const struct notify_message *m, size_t max, bool is_slack
     for (size_t i = 0; i < plain.len; i++) {
         const char one[] = {(char)plain.data[i], '\0'}, *other = escape(one[0], is_slack);
         if (one[0] == '(' && i > 0 && plain.data[i - 1] == ']')
-            buf_puts(out, NO_WIDTH); /* break up "](" to prevent Markdown links and remote images */
+            buf_puts(out, ZERO_WIDTH_SPACE); /* break up "](" to prevent Markdown links and remote images */
         buf_puts(out, other != NULL ? other : one);
     }
     out->failed |= plain.failed;
@@ -120,7 +120,7 @@ static void put_chat(const struct notify_message *m, const char *key, bool is_sl
 
 /* ── Alertmanager ── */
 
-static void put_known(struct json *j, const char *key, const char *text)
+static void put_optional(struct json *j, const char *key, const char *text)
 {
     if (text != NULL && text[0] != '\0')
         json_text(j, key, text);
@@ -133,36 +133,36 @@ static void put_time(struct json *j, const char *key, uint64_t wall_us)
 }
 
 /* Each alert name has a fixed severity: the recovery needs the same labels, but lacks the original severity. */
-static const struct alert {
+static const struct alert_labels {
     const char *name, *severity;
-} instance_failed = {"RollcallInstanceFailed", "warning"}, service_empty = {"RollcallServiceDown", "critical"},
+} instance_failed = {"RollcallInstanceFailed", "warning"}, service_down = {"RollcallServiceDown", "critical"},
   registry_degraded = {"RollcallDegraded", "warning"};
 
-static void put_alert(const struct notify_message *m, const struct notice *n, uint64_t end_us, struct json *j)
+static void put_alert(const struct notify_message *m, const struct alert_event *n, uint64_t end_us, struct json *j)
 {
-    const struct alert *alert = n->service == NULL   ? &registry_degraded
-                                : n->subject == NULL ? &service_empty
-                                                     : &instance_failed;
-    bool is_over = n->severity == SEVERITY_INFO;
+    const struct alert_labels *alert = n->service == NULL   ? &registry_degraded
+                                       : n->subject == NULL ? &service_down
+                                                            : &instance_failed;
+    bool is_resolved = n->severity == SEVERITY_INFO;
     char summary[NOTIFY_SUMMARY_MAX];
-    struct notify_message one = {.notices = n, .n_notices = 1, .n_services = n->service != NULL};
+    struct notify_message one = {.events = n, .n_events = 1, .n_services = n->service != NULL};
     one.n_by_kind[n->kind] = 1;
     json_open(j, NULL, '{');
     json_open(j, "labels", '{');
     json_text(j, "alertname", alert->name);
     json_text(j, "severity", alert->severity);
-    put_known(j, "service", n->service);
-    put_known(j, "instance", n->subject);
+    put_optional(j, "service", n->service);
+    put_optional(j, "instance", n->subject);
     json_close(j, '}');
     json_open(j, "annotations", '{');
-    put_known(j, "summary", notify_summary(&one, summary));
-    put_known(j, "description", n->why);
-    put_known(j, "sender", m->sender);
+    put_optional(j, "summary", notify_summary(&one, summary));
+    put_optional(j, "description", n->reason);
+    put_optional(j, "sender", m->sender);
     json_close(j, '}');
-    if (!is_over || n->since_us != 0)
+    if (!is_resolved || n->since_us != 0)
         /* The wall clock can step backwards, and startsAt must not be later than endsAt. */
-        put_time(j, "startsAt", is_over && n->since_us < n->wall_us ? n->since_us : n->wall_us);
-    put_time(j, "endsAt", is_over ? n->wall_us : end_us);
+        put_time(j, "startsAt", is_resolved && n->since_us < n->wall_us ? n->since_us : n->wall_us);
+    put_time(j, "endsAt", is_resolved ? n->wall_us : end_us);
     json_close(j, '}');
 }
 
@@ -174,21 +174,21 @@ static void put_test_alert(const struct notify_message *m, struct json *j)
     json_text(j, "severity", "info");
     json_close(j, '}');
     json_open(j, "annotations", '{');
-    put_known(j, "sender", m->sender);
+    put_optional(j, "sender", m->sender);
     json_close(j, '}');
     put_time(j, "startsAt", m->wall_us);
-    put_time(j, "endsAt", m->wall_us + TEST_LASTS_US);
+    put_time(j, "endsAt", m->wall_us + TEST_LIFETIME_US);
     json_close(j, '}');
 }
 
 static void put_alerts(const struct notify_message *m, const struct config_notify *to, struct json *j)
 {
-    uint64_t lasts_us = to->repeat_ms > 0 ? REPEATS * to->repeat_ms * US_PER_MS : ALERT_LASTS_US;
+    uint64_t lifetime_us = to->repeat_ms > 0 ? REPEATS * to->repeat_ms * US_PER_MS : LIFETIME_US;
     json_open(j, NULL, '[');
     if (m->is_test)
         put_test_alert(m, j);
-    for (size_t i = 0; !m->is_test && i < m->n_notices; i++)
-        put_alert(m, &m->notices[i], m->wall_us + lasts_us, j);
+    for (size_t i = 0; !m->is_test && i < m->n_events; i++)
+        put_alert(m, &m->events[i], m->wall_us + lifetime_us, j);
     json_close(j, ']');
 }
 

@@ -10,72 +10,72 @@
 #define WRITE_MS 1000
 #define PREFIX   "history/"
 
-void history_init(struct history *h, struct notices *n, const struct history_hooks *hooks)
+void history_init(struct history *h, struct alert_tracker *n, const struct history_callbacks *callbacks)
 {
-    *h = (struct history){.hooks = *hooks, .notices = n};
+    *h = (struct history){.callbacks = *callbacks, .tracker = n};
 }
 
-void history_kept(struct history *h, const char *key, const void *value, size_t len)
+void history_load(struct history *h, const char *key, const void *value, size_t len)
 {
     uint32_t chunk;
     bool is_first = true;
     int end = 0;
-    char line[NOTICE_LINE_MAX];
+    char line[ALERT_LINE_MAX];
     if (sscanf(key, PREFIX "%" SCNu32 "%n", &chunk, &end) != 1 || key[end] != '\0' || chunk < h->chunk || len == 0)
         return;
     h->chunk = chunk;
     h->from = h->saved;
-    for (const char *at = value, *last = at + len; (at = notice_line_next(at, last, line)) != NULL;) {
-        struct notice x;
-        if (!notice_line_read(line, &x) || x.number == 0)
+    for (const char *at = value, *last = at + len; (at = alert_line_next(at, last, line)) != NULL;) {
+        struct alert_event x;
+        if (!alert_line_parse(line, &x) || x.number == 0)
             continue;
-        notices_restore(h->notices, &x);
+        alert_history_restore(h->tracker, &x);
         h->from = is_first ? x.number - 1 : h->from;
         is_first = false;
         h->saved = x.number;
     }
 }
 
-static void keep(struct history *h, uint32_t chunk, const struct buf *value)
+static void save_chunk(struct history *h, uint32_t chunk, const struct buf *value)
 {
     char key[sizeof(PREFIX) + 10];
     (void)snprintf(key, sizeof(key), PREFIX "%010" PRIu32, chunk);
-    h->hooks.keep(h->hooks.arg, key, value != NULL ? value->data : NULL, value != NULL ? value->len : 0);
+    h->callbacks.save(h->callbacks.arg, key, value != NULL ? value->data : NULL, value != NULL ? value->len : 0);
 }
 
 /* Rewrites the current chunk with as many events as fit. If it is full, starts a new one and deletes the oldest. */
 static void write_chunk(struct history *h)
 {
-    const struct notice *x;
+    const struct alert_event *x;
     struct buf value;
     buf_init(&value, 0);
     uint64_t number = h->from;
-    while (value.len + NOTICE_LINE_MAX <= HISTORY_CHUNK && (x = notices_after(h->notices, number)) != NULL) {
-        notice_line_write(x, &value);
+    while (value.len + ALERT_LINE_MAX <= HISTORY_CHUNK && (x = alert_history_next(h->tracker, number)) != NULL) {
+        alert_line_write(x, &value);
         number = x->number;
     }
     if (!value.failed) {
-        keep(h, h->chunk, &value);
+        save_chunk(h, h->chunk, &value);
         h->saved = number;
     }
-    if (value.len + NOTICE_LINE_MAX > HISTORY_CHUNK) {
+    if (value.len + ALERT_LINE_MAX > HISTORY_CHUNK) {
         h->from = number;
         h->chunk++;
         if (h->chunk >= HISTORY_CHUNKS)
-            keep(h, h->chunk - HISTORY_CHUNKS, NULL);
+            save_chunk(h, h->chunk - HISTORY_CHUNKS, NULL);
     }
     buf_fini(&value);
 }
 
-uint64_t history_turn(struct history *h, const struct loop_time *t)
+uint64_t history_tick(struct history *h, const struct loop_time *t)
 {
-    if (notices_after(h->notices, h->saved) == NULL)
+    if (alert_history_next(h->tracker, h->saved) == NULL)
         return UINT64_MAX;
     if (t->mono_ms < h->next_ms)
         return h->next_ms;
     h->next_ms = t->mono_ms + WRITE_MS;
     write_chunk(h);
-    return notices_after(h->notices, h->saved) != NULL ? h->next_ms : UINT64_MAX;
+    return alert_history_next(h->tracker, h->saved) != NULL ? h->next_ms : UINT64_MAX;
 }
 
 void history_flush(struct history *h)
@@ -83,7 +83,7 @@ void history_flush(struct history *h)
     uint64_t before;
     do {
         before = h->saved;
-        if (notices_after(h->notices, before) != NULL)
+        if (alert_history_next(h->tracker, before) != NULL)
             write_chunk(h);
     } while (h->saved > before);
 }

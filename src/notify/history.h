@@ -14,26 +14,26 @@
 #define HISTORY_CHUNK  16384
 #define HISTORY_CHUNKS 32
 
-struct history_hooks {
+struct history_callbacks {
     void *arg;
-    void (*keep)(void *arg, const char *key, const void *value, size_t len); /* stores a value; len 0 deletes it */
+    void (*save)(void *arg, const char *key, const void *value, size_t len); /* stores a value; len 0 deletes it */
 };
 
 struct history {
-    struct history_hooks hooks;
-    struct notices *notices;
+    struct history_callbacks callbacks;
+    struct alert_tracker *tracker;
     uint32_t chunk;       /* index of the chunk being appended to */
     uint64_t from, saved; /* the current chunk holds the event numbers in (from, saved] */
     uint64_t next_ms;     /* earliest monotonic time of the next write */
 };
 
 /* Borrows the tracker and copies the callbacks. */
-void history_init(struct history *h, struct notices *n, const struct history_hooks *hooks);
+void history_init(struct history *h, struct alert_tracker *n, const struct history_callbacks *callbacks);
 /* Loads a saved chunk. Call at startup, in key order. Keys outside history/ are ignored. */
-void history_kept(struct history *h, const char *key, const void *value, size_t len);
+void history_load(struct history *h, const char *key, const void *value, size_t len);
 /* Saves new events; the leader calls this after each event loop iteration. Returns the monotonic time at which to call
  * it again, or UINT64_MAX if all events are saved. */
-uint64_t history_turn(struct history *h, const struct loop_time *t);
+uint64_t history_tick(struct history *h, const struct loop_time *t);
 /* Saves all unsaved events immediately, for shutdown. */
 void history_flush(struct history *h);
 

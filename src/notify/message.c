@@ -6,7 +6,7 @@
 
 #include "notify/alert_json.h"
 #include "notify/text.h"
-#include "registry/description_text.h"
+#include "registry/spec_text.h"
 
 char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1])
 {
@@ -14,21 +14,21 @@ char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN +
     return out;
 }
 
-static void write_description(struct json *j, const struct description *d)
+static void write_spec(struct json *j, const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX];
-    json_text(j, "address", description_address(d, address));
+    json_text(j, "address", spec_address(d, address));
     json_uint(j, "port", d->port);
     attribute_json(j, d, ATTRIBUTE_TAG);
     attribute_json(j, d, ATTRIBUTE_META);
 }
 
-static void write_notice(struct json *j, const struct notice *n)
+static void write_event(struct json *j, const struct alert_event *n)
 {
     json_open(j, NULL, '{');
-    notice_json(j, n);
+    alert_event_json(j, n);
     if (n->desc != NULL)
-        write_description(j, n->desc);
+        write_spec(j, n->desc);
     json_close(j, '}');
 }
 
@@ -42,18 +42,18 @@ void notify_message_write(const struct notify_message *m, struct buf *out)
     json_text(&j, "sender", m->sender);
     json_text(&j, "summary", notify_summary(m, summary));
     json_uint(&j, "time_us", m->wall_us);
-    json_text(&j, "severity", notice_severity_name(m->severity));
+    json_text(&j, "severity", alert_severity_name(m->severity));
     json_bool(&j, "repeat", m->is_repeat);
     json_bool(&j, "test", m->is_test);
     json_uint(&j, "services", m->n_services);
     json_open(&j, "counts", '{');
-    for (enum notice_kind k = 0; k < NOTICE_KINDS; k++)
+    for (enum alert_kind k = 0; k < ALERT_KINDS; k++)
         if (m->n_by_kind[k] > 0)
-            json_uint(&j, notice_kind_name(k), m->n_by_kind[k]);
+            json_uint(&j, alert_kind_name(k), m->n_by_kind[k]);
     json_close(&j, '}');
     json_open(&j, "events", '[');
-    for (size_t i = 0; i < m->n_notices; i++)
-        write_notice(&j, &m->notices[i]);
+    for (size_t i = 0; i < m->n_events; i++)
+        write_event(&j, &m->events[i]);
     json_close(&j, ']');
     json_close(&j, '}');
 }

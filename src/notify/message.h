@@ -8,18 +8,18 @@
 
 #define NOTIFY_LISTED 50  /* maximum events listed in a message; the rest are only counted */
 #define NOTIFY_ALERTS 200 /* maximum events in an Alertmanager message; the rest go in the next one */
-#define NOTIFY_KINDS  (NOTICE_RESTORED + 1)
+#define NOTIFY_KINDS  (ALERT_RESTORED + 1)
 
 struct notify_message {
     uint64_t id;          /* the same on retries and on all nodes, so that receivers can detect duplicates */
     const char *notifier; /* NAME of the [notify NAME] section */
     const char *sender;   /* name of the sending node or host */
     uint64_t wall_us;
-    enum notice_severity severity; /* highest severity of the events; info if all are recoveries */
-    bool is_repeat;                /* the message is a reminder of alerts that are still active */
+    enum alert_severity severity; /* highest severity of the events; info if all are recoveries */
+    bool is_repeat;               /* the message is a reminder of alerts that are still active */
     bool is_test;
-    const struct notice *notices; /* ordered by descending severity, then oldest first */
-    size_t n_notices;
+    const struct alert_event *events; /* ordered by descending severity, then oldest first */
+    size_t n_events;
     uint32_t n_by_kind[NOTIFY_KINDS]; /* event counts, including events that are not listed */
     uint32_t n_services;              /* distinct services, including those of unlisted events */
 };

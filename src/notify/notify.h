@@ -23,34 +23,35 @@
 
 struct notify;
 
-struct notify_hooks {
+struct notify_callbacks {
     void *arg;
     /* Starts delivering `m`, which is valid only during the call. The result must be reported to notify_sent later, not
      * from within this callback. Each notifier has at most one message in flight. */
     void (*send)(void *arg, const struct config_notify *to, const struct notify_message *m);
     /* Saves a value of at most NOTIFY_VALUE_MAX bytes for the next process or leader. A `len` of 0 deletes the key. */
-    void (*keep)(void *arg, const char *key, const void *value, size_t len);
+    void (*save)(void *arg, const char *key, const void *value, size_t len);
     unsigned (*minute)(void *arg, uint64_t wall_us); /* returns minutes since local midnight, for quiet hours */
 };
 
 /* Borrows the tracker and `sender`, the node or host name shown in messages. Returns 0 or ERR_NOMEM. */
-int notify_new(const struct notify_hooks *h, struct notices *n, const char *sender, struct notify **out) MUST_CHECK;
+int notify_new(const struct notify_callbacks *h, struct alert_tracker *n, const char *sender,
+               struct notify **out) MUST_CHECK;
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
  * any message in flight. A new notifier receives the currently active alerts. */
 void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t);
 /* Loads a saved value, ignoring unrelated keys. Call for all values just before this node becomes the leader, and for a
  * silence whenever it changes. */
-void notify_kept(struct notify *n, const char *key, const void *value, size_t len);
+void notify_load(struct notify *n, const char *key, const void *value, size_t len);
 /* Saves all unsaved delivery state immediately, for shutdown. */
 void notify_flush(struct notify *n, const struct loop_time *t);
 /* Sets whether this node sends cluster-wide alerts (initially false). A standalone server acts as the leader. Every
  * node sends its node-local alerts regardless. */
-void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t);
+void notify_set_leader(struct notify *n, bool is_leader, const struct loop_time *t);
 
 struct notify_outcome {
     int code;               /* 0 if delivered, ERR_BADARG if permanently rejected; other errors are temporary */
-    const char *why;        /* error message, if `code` is not 0 */
+    const char *reason;     /* error message, if `code` is not 0 */
     uint32_t retry_after_s; /* minimum delay before the next attempt */
 };
 /* Reports the result of a delivery. Returns true if it should be logged: a success, or the first failure in a row. */
@@ -58,7 +59,7 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
                  const struct loop_time *t);
 /* Call notify_tick after each event loop iteration, and by the monotonic time that notify_next_ms returns (UINT64_MAX
  * if no work is scheduled). */
-void notify_turn(struct notify *n, const struct loop_time *t);
+void notify_tick(struct notify *n, const struct loop_time *t);
 uint64_t notify_next_ms(const struct notify *n);
 
 #define SILENCE_NOTE_MAX 100
@@ -84,13 +85,13 @@ struct notify_counts {
 /* Gets the counters of the notifier at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts *out);
 /* Totals over all notifiers. */
-struct notify_sums {
+struct notify_totals {
     uint64_t sent, failed, waiting;
-    uint64_t failing;  /* notifiers whose latest delivery attempt failed */
-    uint64_t problems; /* active alerts */
-    uint64_t missed;   /* alerts that could not be stored; messages only count them */
+    uint64_t failing; /* notifiers whose latest delivery attempt failed */
+    uint64_t active;  /* active alerts */
+    uint64_t dropped; /* alerts that could not be stored; messages only count them */
 };
-void notify_sums(const struct notify *n, struct notify_sums *out);
+void notify_totals(const struct notify *n, struct notify_totals *out);
 
 extern const struct metric_table notify_metrics;
 void notify_collect(const struct notify *n, bool is_leader, struct metric_sink *sink);

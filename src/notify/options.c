@@ -100,12 +100,12 @@ static int server_set(const struct option *row, const char *value, void *base, s
  * sendmail option. */
 static int address_check(const char *text, struct err *e)
 {
-    bool is_good = text[0] != '-';
+    bool is_valid = text[0] != '-';
     for (const char *c = text; *c != '\0'; c++)
-        is_good = is_good && *c > ' ' && *c <= '~' && strchr("<>()[]\\,;:\"", *c) == NULL;
-    return is_good ? 0
-                   : err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected a mail address, such as ops@example.com",
-                             text);
+        is_valid = is_valid && *c > ' ' && *c <= '~' && strchr("<>()[]\\,;:\"", *c) == NULL;
+    return is_valid ? 0
+                    : err_set(e, ERR_BADARG,
+                              "invalid value \"%.60s\": expected a mail address, such as ops@example.com", text);
 }
 
 static int mail_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -133,7 +133,7 @@ static const struct option_type option_mails = {"addresses", mails_set, NULL, op
 /* ── section validation ── */
 
 /* Rejects keys that have no effect with this type, because they usually mean that the type is wrong. */
-static int verify_keys(const struct draft_section *s, enum config_notify_type type, struct err *e)
+static int verify_keys(const struct ini_section *s, enum config_notify_type type, struct err *e)
 {
     enum {
         MAIL = 1 << CONFIG_NOTIFY_MAIL,
@@ -161,34 +161,34 @@ static int verify_keys(const struct draft_section *s, enum config_notify_type ty
         {"ca_file", MAIL | HOOK, "mail or webhook"},
     };
     for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++)
-        if ((uses[i].types & 1 << type) == 0 && draft_value(s, uses[i].key) != NULL)
-            return draft_error(s, uses[i].key, e, "only valid with type = %s", uses[i].names);
+        if ((uses[i].types & 1 << type) == 0 && ini_value(s, uses[i].key) != NULL)
+            return ini_error(s, uses[i].key, e, "only valid with type = %s", uses[i].names);
     return 0;
 }
 
-static int finish(const struct draft_section *s, struct config *c, struct err *e)
+static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_notify *n = s->values;
-    if (draft_value(s, "type") == NULL)
-        return draft_error(s, "type", e, "missing notifier type: expected mail, webhook, exec or syslog");
+    if (ini_value(s, "type") == NULL)
+        return ini_error(s, "type", e, "missing notifier type: expected mail, webhook, exec or syslog");
     if (n->type == CONFIG_NOTIFY_MAIL && n->n_to == 0)
-        return draft_error(s, "to", e, "type = mail requires a recipient, such as ops@example.com");
+        return ini_error(s, "to", e, "type = mail requires a recipient, such as ops@example.com");
     if (n->type == CONFIG_NOTIFY_WEBHOOK && n->url == NULL)
-        return draft_error(s, "url", e, "type = webhook requires a URL, such as https://hooks.example.com/rollcall");
+        return ini_error(s, "url", e, "type = webhook requires a URL, such as https://hooks.example.com/rollcall");
     if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
-        return draft_error(s, "command", e, "type = exec requires a program, such as /usr/local/bin/page-oncall");
+        return ini_error(s, "command", e, "type = exec requires a program, such as /usr/local/bin/page-oncall");
     if (n->server != NULL && (n->server[0] == '/') != (n->type == CONFIG_NOTIFY_SYSLOG))
-        return draft_error(
+        return ini_error(
             s, "server", e,
             "expected a host for type = mail (smtp.example.com:587) or a socket for type = syslog (/dev/log)");
     if (n->type == CONFIG_NOTIFY_MAIL && n->server != NULL && n->command != NULL)
-        return draft_error(s, "command", e, "cannot be combined with the server option; remove one of them");
+        return ini_error(s, "command", e, "cannot be combined with the server option; remove one of them");
     if (n->user != NULL && n->password == NULL && n->password_file == NULL)
-        return draft_error(s, "user", e, "requires password or password_file");
+        return ini_error(s, "user", e, "requires password or password_file");
     if (n->password != NULL && n->password_file != NULL)
-        return draft_error(s, "password_file", e, "cannot be combined with the password option");
+        return ini_error(s, "password_file", e, "cannot be combined with the password option");
     if (n->secret != NULL && n->secret_file != NULL)
-        return draft_error(s, "secret_file", e, "cannot be combined with the secret option");
+        return ini_error(s, "secret_file", e, "cannot be combined with the secret option");
     return verify_keys(s, n->type, e);
 }
 
@@ -197,12 +197,12 @@ static int check_name(const char *name, struct err *e)
     return option_name_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier", e);
 }
 
-static int init(const struct draft_section *s, struct config *c, struct err *e)
+static int init(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_notify *n = s->values;
     strcpy(n->name, s->name);
     if (notify_config_count(c) > CONFIG_NOTIFY_MAX)
-        return draft_error(s, NULL, e, "too many notifiers: at most %d", CONFIG_NOTIFY_MAX);
+        return ini_error(s, NULL, e, "too many notifiers: at most %d", CONFIG_NOTIFY_MAX);
     return 0;
 }
 

@@ -18,7 +18,7 @@ struct silence {
 
 /* Progress of saving a notifier's delivery state, which is split over several store values (state.c). */
 struct notifier_values {
-    bool is_old;                 /* the saved state is out of date */
+    bool is_dirty;               /* the saved state is out of date */
     bool is_writing;             /* a save is in progress */
     uint64_t next_ms;            /* earliest monotonic time of the next save */
     uint64_t after;              /* during a save, the change number of the last alert processed */
@@ -30,65 +30,65 @@ struct notifier_values {
 struct notify_receiver {
     const struct config_notify *config; /* NULL if the slot is unused */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
-    uint64_t bit;             /* this notifier's bit in the masks of struct alert */
-    uint64_t look_ms;         /* end of the grouping window, or NEVER_MS if none is open */
-    bool has_due;             /* some alerts may be due for delivery */
-    uint64_t repeat_ms;       /* time of the next reminder of active alerts */
-    uint64_t repeat_id;       /* message ID of the pending reminder, or 0 if none is due */
-    uint64_t repeated;        /* in a multi-message reminder, change number of the last alert delivered, or 0 */
-    uint64_t repeated_on_way; /* next repeat_cursor, or 0 if the message in flight ends the reminder */
-    uint64_t try_ms;          /* earliest time of the next delivery attempt */
-    uint32_t wait_ms;         /* current retry delay, or 0 if the last attempt did not fail */
-    uint64_t on_way;          /* ID of the message being delivered, or 0 if none */
-    bool repeats;             /* the current message is a reminder */
-    bool is_plain;            /* omit check output and metadata, because the receiver rejected a message */
-    bool is_quiet;            /* quiet hours are in effect */
+    uint64_t bit;              /* this notifier's bit in the masks of struct alert */
+    uint64_t window_end_ms;    /* end of the grouping window, or NEVER_MS if none is open */
+    bool has_due;              /* some alerts may be due for delivery */
+    uint64_t repeat_ms;        /* time of the next reminder of active alerts */
+    uint64_t repeat_id;        /* message ID of the pending reminder, or 0 if none is due */
+    uint64_t repeat_cursor;    /* in a multi-message reminder, change number of the last alert delivered, or 0 */
+    uint64_t cursor_in_flight; /* next repeat_cursor, or 0 if the message in flight ends the reminder */
+    uint64_t retry_ms;         /* earliest time of the next delivery attempt */
+    uint32_t backoff_ms;       /* current retry delay, or 0 if the last attempt did not fail */
+    uint64_t in_flight;        /* ID of the message being delivered, or 0 if none */
+    bool is_repeat;            /* the current message is a reminder */
+    bool is_minimal;           /* omit check output and metadata, because the receiver rejected a message */
+    bool is_quiet;             /* quiet hours are in effect */
     struct notifier_values values;
     /* alert_table.dropped as of the last delivered message, and as of the message in flight. */
-    uint32_t missed[NOTICE_KINDS];
-    uint32_t missed_on_way[NOTICE_KINDS];
+    uint32_t dropped[ALERT_KINDS];
+    uint32_t dropped_in_flight[ALERT_KINDS];
     uint64_t sent, failed;
     char failing[ERR_TEXT_MAX]; /* error of the latest delivery attempt, or "" if it did not fail */
 };
 
 struct notify {
-    struct notify_hooks hooks;
-    struct notices *notices;
-    struct problems *problems; /* owned by the tracker */
+    struct notify_callbacks callbacks;
+    struct alert_tracker *tracker;
+    struct alert_table *alerts; /* owned by the tracker */
     const char *sender;
     bool is_leader;
     uint64_t settle_ms; /* until this time the registry may be incomplete, and unverified alerts block sending */
     /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
-    uint64_t judged;
+    uint64_t evaluated;
     struct notify_receiver notifiers[CONFIG_NOTIFY_MAX];
     struct list silences;
     size_t n_silences;
-    struct notice *listed; /* storage for the events of the most recently composed message */
+    struct alert_event *listed; /* storage for the events of the most recently composed message */
 };
 
 /* The leader sends cluster-wide alerts, and every node sends its own local alerts. */
-static inline bool notify_is_ours(const struct notify *n, const struct problem *p)
+static inline bool notify_is_responsible(const struct notify *n, const struct alert *p)
 {
-    return n->is_leader || !p->is_common;
+    return n->is_leader || !p->is_cluster_wide;
 }
 
 /* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due. */
-static inline uint64_t notify_news(const struct notify *n, const struct problem *p)
+static inline uint64_t notify_unreported(const struct notify *n, const struct alert *p)
 {
-    return notify_is_ours(n, p) ? (problem_lasts(p) ? p->wanted & ~p->told : p->told) & ~p->due : 0;
+    return notify_is_responsible(n, p) ? (alert_is_active(p) ? p->matched & ~p->notified : p->notified) & ~p->due : 0;
 }
 
 /* Returns true if a silence or quiet hours delay the alert. */
-static inline bool notify_is_held(const struct notify_receiver *to, const struct problem *p)
+static inline bool notify_is_muted(const struct notify_receiver *to, const struct alert *p)
 {
-    return p->is_silent || (to->is_quiet && p->severity < SEVERITY_CRITICAL);
+    return p->is_silenced || (to->is_quiet && p->severity < SEVERITY_CRITICAL);
 }
 
 /* notify.c */
 struct notify_receiver *notify_find(struct notify *n, const char *name); /* returns NULL for an unknown name */
 /* Matches changed alerts against the notifiers' filters and opens grouping windows. The work per call is bounded;
  * returns true once all alerts are evaluated. */
-bool notify_judge(struct notify *n, const struct loop_time *t);
+bool notify_evaluate(struct notify *n, const struct loop_time *t);
 
 /* Composes a message of the due alerts, or of the active alerts for a reminder. The message is valid until the next
  * call or notify_free. Returns false if there is nothing to send, or if memory runs out (*code is then ERR_NOMEM). */
@@ -96,20 +96,20 @@ bool notify_compose(struct notify *n, struct notify_receiver *to, const struct l
                     int *code);
 
 /* Saves the next piece of delivery state to the store. Returns false if no save is due. */
-bool notify_keep(struct notify *n, const struct loop_time *t);
-uint64_t notify_keep_ms(const struct notify_receiver *from); /* time of the next save, or NEVER_MS */
+bool notify_save(struct notify *n, const struct loop_time *t);
+uint64_t notify_save_ms(const struct notify_receiver *from); /* time of the next save, or NEVER_MS */
 /* Deletes a removed notifier's delivery state from the store. */
-void notify_forget(struct notify *n, struct notify_receiver *from);
+void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
 #define SILENCE_KEY "all/silence/"
-bool silence_covers(const struct notify *n, const struct problem *p);
+bool silence_covers(const struct notify *n, const struct alert *p);
 /* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
 bool notify_matches(const char *pattern, const char *name);
 /* Removes expired silences. */
-void silences_turn(struct notify *n, const struct loop_time *t);
+void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
-void silence_recall(struct notify *n, const char *service, const char *value, size_t len);
+void silence_restore(struct notify *n, const char *service, const char *value, size_t len);
 void silences_free(struct notify *n);
 
 #endif

@@ -42,7 +42,7 @@ void silences_free(struct notify *n)
 static int set(struct notify *n, const struct notify_silence *x, struct err *e)
 {
     struct silence *s = find(n, x->service);
-    n->judged = 0;
+    n->evaluated = 0;
     if (x->until_us == 0) {
         if (s != NULL)
             drop(n, s);
@@ -53,7 +53,7 @@ static int set(struct notify *n, const struct notify_silence *x, struct err *e)
             return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
         s = calloc(1, sizeof(*s));
         if (s == NULL)
-            return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+            return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
         strcpy(s->service, x->service);
         s->is_pattern = strchr(x->service, '*') != NULL;
         list_push(&n->silences, &s->link);
@@ -64,12 +64,12 @@ static int set(struct notify *n, const struct notify_silence *x, struct err *e)
     return 0;
 }
 
-static void keep(struct notify *n, const struct notify_silence *x)
+static void save(struct notify *n, const struct notify_silence *x)
 {
     char key[sizeof(SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX];
     snprintf(key, sizeof(key), SILENCE_KEY "%s", x->service);
     int len = x->until_us != 0 ? snprintf(value, sizeof(value), "%" PRIu64 " %s", x->until_us, x->note) : 0;
-    n->hooks.keep(n->hooks.arg, key, value, (size_t)len);
+    n->callbacks.save(n->callbacks.arg, key, value, (size_t)len);
 }
 
 static int check(const char *service, struct err *e)
@@ -96,11 +96,11 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
                                      .note = s->note};
     rc = set(n, &x, e);
     if (rc == 0)
-        keep(n, &x);
+        save(n, &x);
     return rc;
 }
 
-void silence_recall(struct notify *n, const char *service, const char *value, size_t len)
+void silence_restore(struct notify *n, const char *service, const char *value, size_t len)
 {
     char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1], *end;
     if (check(service, NULL) != 0 || len >= sizeof(text))
@@ -112,19 +112,19 @@ void silence_recall(struct notify *n, const char *service, const char *value, si
         (void)!set(n, &x, NULL); /* on failure, the service's alerts are merely not silenced */
 }
 
-void silences_turn(struct notify *n, const struct loop_time *t)
+void silences_tick(struct notify *n, const struct loop_time *t)
 {
     LIST_FOR_EACH_SAFE (struct silence, s, &n->silences, link) {
         if (s->until_us > t->wall_us)
             continue;
         if (n->is_leader)
-            keep(n, &(struct notify_silence){.service = s->service});
+            save(n, &(struct notify_silence){.service = s->service});
         drop(n, s);
-        n->judged = 0;
+        n->evaluated = 0;
     }
 }
 
-bool silence_covers(const struct notify *n, const struct problem *p)
+bool silence_covers(const struct notify *n, const struct alert *p)
 {
     char service[SERVICE_NAME_MAX + 1];
     snprintf(service, sizeof(service), "%.*s", (int)strcspn(p->key, "/"), p->key);

@@ -20,24 +20,24 @@
 #include "notify/private.h"
 
 #define WRITE_MS 1000 /* minimum interval between saves, except when a window closes or a message is delivered */
-enum { FLAG_TOLD = 1, FLAG_DUE = 2 };
+enum { FLAG_NOTIFIED = 1, FLAG_DUE = 2 };
 
-static void keep_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
+static void save_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
                        size_t len)
 {
     char key[sizeof("notify//") + CONFIG_NOTIFY_NAME_MAX + 10];
     snprintf(key, sizeof(key), "notify/%s/%02" PRIu32, from->name, index);
-    n->hooks.keep(n->hooks.arg, key, value, len);
+    n->callbacks.save(n->callbacks.arg, key, value, len);
 }
 
-static void write_line(const struct problem *p, int flags, struct buf *out)
+static void write_line(const struct alert *p, int flags, struct buf *out)
 {
-    struct notice x = p->newest->notice;
+    struct alert_event x = p->newest->event;
     x.severity = p->severity;
     x.since_us = p->began_us;
-    x.why = flags != FLAG_TOLD ? x.why : "";
+    x.reason = flags != FLAG_NOTIFIED ? x.reason : "";
     buf_printf(out, "%d ", flags);
-    notice_line_write(&x, out);
+    alert_line_write(&x, out);
 }
 
 /* Writes the next store value of the notifier's state. After the last one, deletes values that are no longer used. */
@@ -46,40 +46,40 @@ static void write_value(struct notify *n, struct notify_receiver *from)
     struct notifier_values *v = &from->values;
     struct buf value;
     buf_init(&value, 0);
-    struct problem *p = problems_since(n->problems, v->after);
-    for (; p != NULL && value.len + NOTICE_LINE_MAX <= NOTIFY_VALUE_MAX; p = problems_next(n->problems, p)) {
-        int flags = (p->told & from->bit ? FLAG_TOLD : 0) | (p->due & from->bit ? FLAG_DUE : 0);
+    struct alert *p = alerts_since(n->alerts, v->after);
+    for (; p != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX; p = alerts_next(n->alerts, p)) {
+        int flags = (p->notified & from->bit ? FLAG_NOTIFIED : 0) | (p->due & from->bit ? FLAG_DUE : 0);
         v->after = p->change;
-        if (notify_is_ours(n, p) && (flags != 0 || (notify_news(n, p) & from->bit) != 0))
+        if (notify_is_responsible(n, p) && (flags != 0 || (notify_unreported(n, p) & from->bit) != 0))
             write_line(p, flags, &value);
     }
-    uint64_t hash = value.len > 0 ? hash_bytes(value.data, value.len, n->problems->hash_key) : 0;
+    uint64_t hash = value.len > 0 ? hash_bytes(value.data, value.len, n->alerts->hash_key) : 0;
     if (value.len > 0 && !value.failed && hash != v->hashes[v->next])
-        keep_value(n, from, v->next, buf_cstr(&value), value.len);
+        save_value(n, from, v->next, buf_cstr(&value), value.len);
     v->hashes[v->next] = hash;
     v->next += value.len > 0;
     buf_fini(&value);
     v->is_writing = p != NULL && v->next < VALUES_MAX;
     for (uint32_t i = v->next; !v->is_writing && i < v->n; i++)
-        keep_value(n, from, i, NULL, 0);
+        save_value(n, from, i, NULL, 0);
     v->n = v->is_writing && v->n > v->next ? v->n : v->next;
 }
 
-uint64_t notify_keep_ms(const struct notify_receiver *from)
+uint64_t notify_save_ms(const struct notify_receiver *from)
 {
-    return from->values.is_writing ? 0 : from->values.is_old ? from->values.next_ms : NEVER_MS;
+    return from->values.is_writing ? 0 : from->values.is_dirty ? from->values.next_ms : NEVER_MS;
 }
 
-bool notify_keep(struct notify *n, const struct loop_time *t)
+bool notify_save(struct notify *n, const struct loop_time *t)
 {
     size_t i = 0;
-    while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || notify_keep_ms(&n->notifiers[i]) > t->mono_ms))
+    while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || notify_save_ms(&n->notifiers[i]) > t->mono_ms))
         i++;
     if (i == CONFIG_NOTIFY_MAX)
         return false;
     struct notifier_values *v = &n->notifiers[i].values;
     if (!v->is_writing) {
-        v->is_old = false;
+        v->is_dirty = false;
         v->next_ms = t->mono_ms + WRITE_MS;
         v->after = v->next = 0;
     }
@@ -89,63 +89,63 @@ bool notify_keep(struct notify *n, const struct loop_time *t)
 
 void notify_flush(struct notify *n, const struct loop_time *t)
 {
-    while (!notify_judge(n, t)) {
+    while (!notify_evaluate(n, t)) {
     }
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
         n->notifiers[i].values.next_ms = 0;
-    while (notify_keep(n, t)) {
+    while (notify_save(n, t)) {
     }
 }
 
-void notify_forget(struct notify *n, struct notify_receiver *from)
+void notify_delete_state(struct notify *n, struct notify_receiver *from)
 {
     for (uint32_t i = 0; i < from->values.n; i++)
-        keep_value(n, from, i, NULL, 0);
+        save_value(n, from, i, NULL, 0);
     from->values = (struct notifier_values){.n = 0};
 }
 
 /* ── loading ── */
 
-static void recall_line(struct notify *n, struct notify_receiver *to, char *line)
+static void restore_line(struct notify *n, struct notify_receiver *to, char *line)
 {
     int flags, at = 0;
-    struct notice x;
-    if (sscanf(line, "%d %n", &flags, &at) != 1 || !notice_line_read(line + at, &x))
+    struct alert_event x;
+    if (sscanf(line, "%d %n", &flags, &at) != 1 || !alert_line_parse(line + at, &x))
         return;
-    enum notice_severity severity = x.severity;
+    enum alert_severity severity = x.severity;
     uint64_t began_us = x.since_us;
-    if (notice_is_problem(x.kind))
+    if (alert_kind_is_failure(x.kind))
         x.since_us = 0;
     else
         x.severity = SEVERITY_INFO;
-    struct problem *p = notices_recall(n->notices, &x, began_us, severity);
+    struct alert *p = alert_tracker_restore(n->tracker, &x, began_us, severity);
     if (p == NULL)
         return;
-    p->told = flags & FLAG_TOLD ? p->told | to->bit : p->told & ~to->bit;
+    p->notified = flags & FLAG_NOTIFIED ? p->notified | to->bit : p->notified & ~to->bit;
     p->due = flags & FLAG_DUE ? p->due | to->bit : p->due & ~to->bit;
     to->has_due = to->has_due || (flags & FLAG_DUE) != 0;
 }
 
-static void recall(struct notify *n, struct notify_receiver *to, unsigned index, const char *value, size_t len)
+static void restore_value(struct notify *n, struct notify_receiver *to, unsigned index, const char *value, size_t len)
 {
-    char line[NOTICE_LINE_MAX];
+    char line[ALERT_LINE_MAX];
     to->values.n = index + 1 > to->values.n ? index + 1 : to->values.n;
-    for (const char *at = value, *end = value + len; (at = notice_line_next(at, end, line)) != NULL;)
-        recall_line(n, to, line);
+    for (const char *at = value, *end = value + len; (at = alert_line_next(at, end, line)) != NULL;)
+        restore_line(n, to, line);
 }
 
-void notify_kept(struct notify *n, const char *key, const void *value, size_t len)
+void notify_load(struct notify *n, const char *key, const void *value, size_t len)
 {
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
     unsigned index;
     int end = 0;
     if (strncmp(key, SILENCE_KEY, strlen(SILENCE_KEY)) == 0) {
-        silence_recall(n, key + strlen(SILENCE_KEY), value, len);
+        silence_restore(n, key + strlen(SILENCE_KEY), value, len);
         return;
     }
     if (sscanf(key, "notify/%63[^/]/%u%n", name, &index, &end) != 2 || key[end] != '\0' || index >= VALUES_MAX)
         return;
     struct notify_receiver *to = notify_find(n, name);
     if (to != NULL && !n->is_leader)
-        recall(n, to, index, value, len);
+        restore_value(n, to, index, value, len);
 }

@@ -16,7 +16,7 @@
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-#define WORD_SHOWN 40 /* maximum bytes of an invalid argument quoted in an error */
+#define QUOTED_MAX 40 /* maximum bytes of an invalid argument quoted in an error */
 #define ANY_NUMBER 0
 
 #define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
@@ -26,7 +26,7 @@
 static const struct command table[] = {
     {"RENEW", 3, 3, 0, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 7, COMMAND_OPEN | COMMAND_QUIET, "<number> RENEW|REPORT ...",
+    {"PASS", 5, 7, COMMAND_NO_AUTH | COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
      "runs a request proxied by another cluster node (internal)", command_pass},
     {"REGISTER", 4, ANY_NUMBER, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
@@ -36,18 +36,18 @@ static const struct command table[] = {
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
     {"REPORT", 4, 5, 0, "<service> <id> PASSING|WARNING|CRITICAL [note]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
-    {"PICK", 2, 6, COMMAND_READS | COMMAND_COPY, "<service> [TAG t] [PORT name]",
+    {"PICK", 2, 6, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
-    {"LIST", 1, 3, COMMAND_READS | COMMAND_COPY, "[<service>] [CONSISTENT]",
+    {"LIST", 1, 3, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>] [CONSISTENT]",
      "lists all services, or the instances of one service", command_list},
-    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_COPY, "<service>", "shows which regions serve the clients of each region",
-     command_regions},
-    {"WATCH", 1, 5, COMMAND_READS | COMMAND_COPY, "[<service>|*] [EVENTS] [FROM revision]",
+    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
+     "shows which regions serve the clients of each region", command_regions},
+    {"WATCH", 1, 5, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS] [FROM revision]",
      "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
-    {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<service>|* ...",
+    {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>|* ...",
      "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
     {"UNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions", command_unsubscribe},
-    {"PSUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<pattern> ...",
+    {"PSUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_NEEDS_SYNC, "<pattern> ...",
      "subscribes to changes of services whose name matches a pattern", command_psubscribe},
     {"PUNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
      command_punsubscribe},
@@ -59,24 +59,23 @@ static const struct command table[] = {
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},
     {"PING", 1, 2, 0, "[message]", "returns PONG or the message", command_ping},
-    {"AUTH", 2, 3, COMMAND_OPEN, "[default] <password>", "authenticates the connection", command_auth},
-    {"HELLO", 1, ANY_NUMBER, COMMAND_OPEN, "[2|3 [AUTH default password] [SETNAME name]]",
+    {"AUTH", 2, 3, COMMAND_NO_AUTH, "[default] <password>", "authenticates the connection", command_auth},
+    {"HELLO", 1, ANY_NUMBER, COMMAND_NO_AUTH, "[2|3 [AUTH default password] [SETNAME name]]",
      "selects RESP2 or RESP3 and returns server information", command_hello},
-    {"INFO", 1, 2, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines",
-     command_info_verb},
+    {"INFO", 1, 2, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines", command_info},
     {"HELP", 1, 2, 0, "[command]", "lists the commands, or shows the usage of one", command_help},
-    {"QUIT", 1, 1, COMMAND_OPEN, "", "closes the connection", command_quit},
-    {"ECHO", 2, 2, COMMAND_QUIET | COMMAND_BINARY, "message", "returns the message; required by redis-cli --pipe",
+    {"QUIT", 1, 1, COMMAND_NO_AUTH, "", "closes the connection", command_quit},
+    {"ECHO", 2, 2, COMMAND_HIDDEN | COMMAND_BINARY, "message", "returns the message; required by redis-cli --pipe",
      command_echo},
-    {"RESET", 1, 1, COMMAND_OPEN | COMMAND_QUIET, "", "resets the connection to its initial state", command_reset},
-    {"CLIENT", 2, ANY_NUMBER, COMMAND_QUIET, "ID|GETNAME|SETNAME name|SETINFO key value",
-     "gets or sets the connection's name, or returns its ID", command_client_verb},
-    {"SELECT", 2, 2, COMMAND_QUIET, "0", "selects database 0, the only one (for Redis clients)", command_select},
-    {"CONFIG", 2, ANY_NUMBER, COMMAND_QUIET, "GET pattern", "returns the settings that Redis tools query at startup",
+    {"RESET", 1, 1, COMMAND_NO_AUTH | COMMAND_HIDDEN, "", "resets the connection to its initial state", command_reset},
+    {"CLIENT", 2, ANY_NUMBER, COMMAND_HIDDEN, "ID|GETNAME|SETNAME name|SETINFO key value",
+     "gets or sets the connection's name, or returns its ID", command_client},
+    {"SELECT", 2, 2, COMMAND_HIDDEN, "0", "selects database 0, the only one (for Redis clients)", command_select},
+    {"CONFIG", 2, ANY_NUMBER, COMMAND_HIDDEN, "GET pattern", "returns the settings that Redis tools query at startup",
      command_config},
-    {"NODE", 3, 3, COMMAND_OPEN | COMMAND_QUIET | COMMAND_READS, "<name> <token>",
+    {"NODE", 3, 3, COMMAND_NO_AUTH | COMMAND_HIDDEN | COMMAND_READS, "<name> <token>",
      "authenticates another cluster node (internal)", command_node},
-    {"COMMAND", 1, ANY_NUMBER, COMMAND_QUIET, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
+    {"COMMAND", 1, ANY_NUMBER, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
      "describes the commands in the format that Redis clients expect", command_command},
 };
 #define TABLE_LEN (sizeof(table) / sizeof(table[0]))
@@ -93,10 +92,10 @@ bool command_is(const struct resp_arg *a, const char *keyword)
     return a->len == len && strncasecmp(a->text, keyword, len) == 0;
 }
 
-const struct command *command_find(const struct resp_arg *verb)
+const struct command *command_find(const struct resp_arg *name)
 {
     for (size_t i = 0; i < TABLE_LEN; i++)
-        if ((verb->text[0] & 0xdf) == table[i].name[0] && command_is(verb, table[i].name))
+        if ((name->text[0] & 0xdf) == table[i].name[0] && command_is(name, table[i].name))
             return &table[i];
     return NULL;
 }
@@ -123,7 +122,7 @@ bool command_number(const struct resp_arg *a, uint64_t *out)
 
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e)
 {
-    resp_error(&call->reply, err_word(e->code), e->text);
+    resp_error(&call->reply, err_prefix(e->code), e->text);
     return COMMAND_REPLIED;
 }
 
@@ -135,14 +134,14 @@ enum command_outcome command_fail(struct command_call *call, int code, const cha
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
-    resp_error(&call->reply, err_word(code), text);
+    resp_error(&call->reply, err_prefix(code), text);
     return COMMAND_REPLIED;
 }
 
-enum command_outcome command_bad_word(struct command_call *call, size_t at, const char *wanted)
+enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected)
 {
-    return command_fail(call, ERR_BADARG, "argument %zu (\"%.*s\") must be %s", at, WORD_SHOWN, call->argv[at].text,
-                        wanted);
+    return command_fail(call, ERR_BADARG, "argument %zu (\"%.*s\") must be %s", at, QUOTED_MAX, call->argv[at].text,
+                        expected);
 }
 
 enum command_outcome command_ok(struct command_call *call)
@@ -158,9 +157,9 @@ static bool is_http(const struct command_call *call)
            command_is(&call->argv[0], "host:");
 }
 
-static enum command_outcome unknown(struct command_call *call)
+static enum command_outcome reply_unknown(struct command_call *call)
 {
-    const struct resp_arg *verb = &call->argv[0];
+    const struct resp_arg *arg = &call->argv[0];
     struct nearest near;
     const char *name;
 
@@ -168,21 +167,21 @@ static enum command_outcome unknown(struct command_call *call)
         (void)command_fail(call, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
         return COMMAND_CLOSE;
     }
-    nearest_init(&near, verb->text);
+    nearest_init(&near, arg->text);
     for (size_t i = 0; i < TABLE_LEN; i++)
         nearest_offer(&near, table[i].name);
     name = nearest_best(&near);
     if (name != NULL)
-        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; did you mean %s?", WORD_SHOWN, verb->text,
+        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; did you mean %s?", QUOTED_MAX, arg->text,
                             name);
-    return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", WORD_SHOWN, verb->text);
+    return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", QUOTED_MAX, arg->text);
 }
 
-static enum command_outcome wrong_number(const struct command *cmd, struct command_call *call)
+static enum command_outcome reply_wrong_arity(const struct command *cmd, struct command_call *call)
 {
-    size_t given = call->argc - 1;
-    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s; usage: %s %s", cmd->name, given,
-                        given == 1 ? "" : "s", cmd->name, cmd->usage);
+    size_t n_args = call->argc - 1;
+    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s; usage: %s %s", cmd->name, n_args,
+                        n_args == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
 /* Checks that the client may run the command now. If not, writes an error reply and returns false. */
@@ -190,11 +189,11 @@ static bool may_run(const struct command *cmd, struct command_call *call)
 {
     const struct command_client *client = call->client;
 
-    if ((cmd->flags & COMMAND_OPEN) == 0 && client->is_node)
+    if ((cmd->flags & COMMAND_NO_AUTH) == 0 && client->is_node)
         (void)command_fail(call, ERR_NOAUTH, "only PASS is allowed on a connection between cluster nodes");
-    else if ((cmd->flags & COMMAND_OPEN) == 0 && !client->is_authenticated && call->server->password != NULL)
+    else if ((cmd->flags & COMMAND_NO_AUTH) == 0 && !client->is_authenticated && call->server->password != NULL)
         (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <password>");
-    else if ((cmd->flags & COMMAND_COPY) != 0 && call->server->is_starting)
+    else if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting)
         (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
     else
         return true;
@@ -204,11 +203,11 @@ static bool may_run(const struct command *cmd, struct command_call *call)
 enum command_outcome command_run(const struct command *cmd, struct command_call *call)
 {
     if (cmd == NULL)
-        return unknown(call);
+        return reply_unknown(call);
     if (!may_run(cmd, call))
         return COMMAND_REPLIED;
     if (call->argc < cmd->min || (cmd->max != ANY_NUMBER && call->argc > cmd->max))
-        return wrong_number(cmd, call);
+        return reply_wrong_arity(cmd, call);
     return cmd->run(call);
 }
 

@@ -23,8 +23,8 @@
 #define CLIENT_NAME_MAX 64 /* maximum size of a connection name, including the NUL */
 
 struct listing;
-struct notice;
-struct notices;
+struct alert_event;
+struct alert_tracker;
 struct notify;
 struct watch;
 
@@ -47,9 +47,9 @@ struct command_notifiers {
 struct command_server {
     struct registry *registry;
     struct publisher *publisher;
-    const struct residents *residents; /* NULL if host names are not resolved */
-    const struct changes *changes;
-    const struct notices *notices;
+    const struct host_instances *host_instances; /* NULL if host names are not resolved */
+    const struct changelog *changelog;
+    const struct alert_tracker *alerts;
     struct notify *notify;
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
@@ -80,11 +80,11 @@ void command_client_init(struct command_client *c, uint64_t id);
 void command_client_fini(struct command_client *c);
 
 enum command_flag {
-    COMMAND_READS = 1 << 0,  /* runs only after the connection's earlier writes have been answered */
-    COMMAND_OPEN = 1 << 1,   /* allowed before AUTH */
-    COMMAND_QUIET = 1 << 2,  /* omitted from HELP's list: for Redis compatibility or internal use */
-    COMMAND_BINARY = 1 << 3, /* arguments may contain NUL bytes */
-    COMMAND_COPY = 1 << 4,   /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
+    COMMAND_READS = 1 << 0,      /* runs only after the connection's earlier writes have been answered */
+    COMMAND_NO_AUTH = 1 << 1,    /* allowed before AUTH */
+    COMMAND_HIDDEN = 1 << 2,     /* omitted from HELP's list: for Redis compatibility or internal use */
+    COMMAND_BINARY = 1 << 3,     /* arguments may contain NUL bytes */
+    COMMAND_NEEDS_SYNC = 1 << 4, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
 };
 
 struct command_call {
@@ -117,7 +117,7 @@ struct command {
 /* Returns all commands and stores their number in *n. Used by HELP, COMMAND and the tests of the manual. */
 const struct command *command_table(size_t *n);
 /* Looks up a command by name, ignoring case. Returns NULL if it is unknown. */
-const struct command *command_find(const struct resp_arg *verb);
+const struct command *command_find(const struct resp_arg *name);
 
 /* Returns true if the command's arguments must not contain NUL bytes. `cmd` is NULL for an unknown command. */
 bool command_takes_text(const struct command *cmd);
@@ -131,17 +131,17 @@ bool command_is_consistent(const struct command *cmd, const struct command_call 
 struct command_test {
     const char *name; /* the notifier's name */
     bool is_delivered;
-    uint32_t took_ms;
-    const char *why, *remedy, *exchange; /* see struct notifier_result */
+    uint32_t duration_ms;
+    const char *reason, *remedy, *transcript; /* see struct notifier_result */
 };
 void command_write_test(struct resp_writer *w, const struct command_test *t);
 /* Writes an alert event as a RESP map, for EVENTS and WATCH ... EVENTS. */
-void command_write_notice(struct resp_writer *w, const struct notice *n);
+void command_write_alert(struct resp_writer *w, const struct alert_event *n);
 /* Releases the references held by the event that a command returned with COMMAND_EVENT. */
 void command_event_release(struct event *ev);
 /* Encodes the registry's reply to an event of the given type as RESP. */
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w);
 /* Encodes the reply to a proxied request (PASS). It carries the request number, so replies may be sent in any order. */
-void command_pass_reply(uint32_t number, const struct effect *reply, struct resp_writer *w);
+void command_proxy_reply(uint32_t number, const struct effect *reply, struct resp_writer *w);
 
 #endif

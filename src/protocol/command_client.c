@@ -10,18 +10,18 @@
 #include "protocol/watch.h"
 
 /* Compares `input` with the password. The time taken does not depend on how many bytes match. */
-static bool is_password(const char *password, const struct resp_arg *given)
+static bool is_password(const char *password, const struct resp_arg *input)
 {
     size_t len = strlen(password);
-    unsigned char differs = given->len != len;
+    unsigned char differs = input->len != len;
 
-    for (size_t i = 0; i < given->len; i++)
-        differs |= (unsigned char)(given->text[i] ^ password[len == 0 ? 0 : i % len]);
+    for (size_t i = 0; i < input->len; i++)
+        differs |= (unsigned char)(input->text[i] ^ password[len == 0 ? 0 : i % len]);
     return differs == 0;
 }
 
 /* The only user is "default", as Redis clients expect. On failure, writes an error reply and returns false. */
-static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *given)
+static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *input)
 {
     const char *password = call->server->password;
 
@@ -29,7 +29,7 @@ static bool authenticate(struct command_call *call, const struct resp_arg *user,
         (void)command_fail(call, ERR_BADARG, "this server has no password; omit AUTH");
         return false;
     }
-    if ((user != NULL && !command_is(user, "default")) || !is_password(password, given)) {
+    if ((user != NULL && !command_is(user, "default")) || !is_password(password, input)) {
         call->client->auth_failures++;
         (void)command_fail(call, ERR_NOAUTH, "invalid password or user (the only user is \"default\")");
         return false;
@@ -47,7 +47,7 @@ enum command_outcome command_auth(struct command_call *call)
     return command_ok(call);
 }
 
-static bool name_is_good(const struct resp_arg *name)
+static bool name_is_valid(const struct resp_arg *name)
 {
     for (size_t i = 0; i < name->len; i++)
         if (!isgraph((unsigned char)name->text[i]))
@@ -57,7 +57,7 @@ static bool name_is_good(const struct resp_arg *name)
 
 static bool set_name(struct command_call *call, const struct resp_arg *name)
 {
-    if (!name_is_good(name)) {
+    if (!name_is_valid(name)) {
         (void)command_fail(call, ERR_BADARG,
                            "invalid connection name: expected at most %d printable bytes without spaces",
                            CLIENT_NAME_MAX - 1);
@@ -102,7 +102,7 @@ enum command_outcome command_hello(struct command_call *call)
             name = &call->argv[i + 1];
             i += 2;
         } else {
-            return command_bad_word(call, i, "AUTH default <password> or SETNAME <name>");
+            return command_bad_arg(call, i, "AUTH default <password> or SETNAME <name>");
         }
     }
     if (auth != NULL && !authenticate(call, &auth[0], &auth[1]))
@@ -116,21 +116,22 @@ enum command_outcome command_hello(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-enum command_outcome command_client_verb(struct command_call *call)
+enum command_outcome command_client(struct command_call *call)
 {
-    const struct resp_arg *what = &call->argv[1];
+    const struct resp_arg *subcommand = &call->argv[1];
 
-    if (command_is(what, "ID") && call->argc == 2)
+    if (command_is(subcommand, "ID") && call->argc == 2)
         resp_int(&call->reply, call->client->id);
-    else if (command_is(what, "GETNAME") && call->argc == 2)
+    else if (command_is(subcommand, "GETNAME") && call->argc == 2)
         resp_text(&call->reply, call->client->name[0] != '\0' ? call->client->name : NULL);
-    else if (command_is(what, "SETNAME") && call->argc == 3)
+    else if (command_is(subcommand, "SETNAME") && call->argc == 3)
         return set_name(call, &call->argv[2]) ? command_ok(call) : COMMAND_REPLIED;
-    else if ((command_is(what, "SETINFO") && call->argc == 4) || (command_is(what, "NO-EVICT") && call->argc == 3) ||
-             (command_is(what, "NO-TOUCH") && call->argc == 3))
+    else if ((command_is(subcommand, "SETINFO") && call->argc == 4) ||
+             (command_is(subcommand, "NO-EVICT") && call->argc == 3) ||
+             (command_is(subcommand, "NO-TOUCH") && call->argc == 3))
         return command_ok(call);
     else
-        return command_bad_word(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
+        return command_bad_arg(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
     return COMMAND_REPLIED;
 }
 
@@ -159,7 +160,7 @@ enum command_outcome command_echo(struct command_call *call)
 
 enum command_outcome command_select(struct command_call *call)
 {
-    return command_is(&call->argv[1], "0") ? command_ok(call) : command_bad_word(call, 1, "0, the only database");
+    return command_is(&call->argv[1], "0") ? command_ok(call) : command_bad_arg(call, 1, "0, the only database");
 }
 
 enum command_outcome command_reset(struct command_call *call)

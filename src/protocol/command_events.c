@@ -5,28 +5,28 @@
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 
-#define EVENTS_SHOWN   100 /* number of events returned if COUNT is omitted */
+#define DEFAULT_COUNT  100 /* number of events returned if COUNT is omitted */
 #define US_PER_S       1000000
 #define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
 
 /* ── EVENTS ── */
 
-void command_write_notice(struct resp_writer *w, const struct notice *n)
+void command_write_alert(struct resp_writer *w, const struct alert_event *n)
 {
-    uint64_t lasted_ms;
+    uint64_t duration_ms;
     resp_map(w, 10);
-    resp_field_text(w, "severity", notice_severity_name(n->severity));
-    resp_field_text(w, "event", notice_kind_name(n->kind));
+    resp_field_text(w, "severity", alert_severity_name(n->severity));
+    resp_field_text(w, "event", alert_kind_name(n->kind));
     resp_field_text(w, "service", n->service);
     resp_field_text(w, "id", n->subject);
-    resp_field_text(w, "reason", n->why);
+    resp_field_text(w, "reason", n->reason);
     resp_field_int(w, "number", n->number);
     resp_field_int(w, "time_us", n->wall_us);
     resp_field_int(w, "served", n->n_served);
     resp_field_int(w, "registered", n->n_registered);
     resp_text(w, "duration_ms");
-    if (notice_lasted(n, &lasted_ms))
-        resp_int(w, lasted_ms);
+    if (alert_event_duration(n, &duration_ms))
+        resp_int(w, duration_ms);
     else
         resp_null(w);
 }
@@ -38,24 +38,24 @@ enum command_outcome command_events(struct command_call *call)
     size_t count_at = call->argc >= 3 ? call->argc - 2 : 0; /* argv index of COUNT, or 0 if absent */
     const char *service = call->argc == 2 || call->argc == 4 ? call->argv[1].text : NULL;
     char folded[SERVICE_NAME_MAX + 1] = "";
-    uint64_t count = EVENTS_SHOWN, n = 0;
-    const struct notice *x;
+    uint64_t count = DEFAULT_COUNT, n = 0;
+    const struct alert_event *x;
     struct err e;
 
     if (count_at != 0 && !command_is(&call->argv[count_at], "COUNT"))
-        return command_bad_word(call, count_at, "COUNT, followed by a number");
+        return command_bad_arg(call, count_at, "COUNT, followed by a number");
     if (count_at != 0 && !command_number(&call->argv[count_at + 1], &count))
-        return command_bad_word(call, count_at + 1, "a number");
+        return command_bad_arg(call, count_at + 1, "a number");
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
     if (service != NULL)
         (void)label_fold(service, folded);
-    for (x = notices_after(s->notices, 0); x != NULL; x = notices_after(s->notices, x->number))
-        n += notice_is_of(x, folded);
+    for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
+        n += alert_event_matches(x, folded);
     resp_array(&call->reply, n < count ? n : count);
-    for (x = notices_after(s->notices, 0); x != NULL; x = notices_after(s->notices, x->number))
-        if (notice_is_of(x, folded) && n-- <= count)
-            command_write_notice(&call->reply, x);
+    for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
+        if (alert_event_matches(x, folded) && n-- <= count)
+            command_write_alert(&call->reply, x);
     return COMMAND_REPLIED;
 }
 
@@ -71,10 +71,10 @@ static enum command_outcome list_silences(struct command_call *call)
         n++;
     resp_array(&call->reply, n);
     for (size_t i = 0; notify_silence_at(s->notify, i, &x); i++) {
-        uint64_t left_us = x.until_us > s->time->wall_us ? x.until_us - s->time->wall_us : 0;
+        uint64_t remaining_us = x.until_us > s->time->wall_us ? x.until_us - s->time->wall_us : 0;
         resp_map(&call->reply, 3);
         resp_field_text(&call->reply, "service", x.service);
-        resp_field_int(&call->reply, "remaining", (left_us + US_PER_S - 1) / US_PER_S);
+        resp_field_int(&call->reply, "remaining", (remaining_us + US_PER_S - 1) / US_PER_S);
         resp_field_text(&call->reply, "note", x.note);
     }
     return COMMAND_REPLIED;
@@ -93,7 +93,7 @@ enum command_outcome command_silence(struct command_call *call)
         return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
                             call->argv[1].text);
     if (duration_parse(call->argv[2].text, &ms) != 0 || ms > SILENCE_MS_MAX)
-        return command_bad_word(call, 2, "a duration of at most a year, such as 2h; 0 ends a silence");
+        return command_bad_arg(call, 2, "a duration of at most a year, such as 2h; 0 ends a silence");
     const struct notify_silence x = {.service = call->argv[1].text,
                                      .until_us = ms > 0 ? s->time->wall_us + ms * 1000 : 0,
                                      .note = call->argc > 3 ? call->argv[3].text : ""};

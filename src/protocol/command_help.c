@@ -7,7 +7,7 @@
 
 #include "protocol/command_private.h"
 
-#define SHOWN 40
+#define QUOTED_MAX 40
 
 /* ── INFO ── */
 
@@ -20,7 +20,7 @@ static void no_section(struct command_call *call, const struct buf *sections)
     for (size_t i = 0, len = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
         if (sections[i].len > 0)
             len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len > 0 ? ", " : "", info_section_names[i]);
-    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", SHOWN,
+    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", QUOTED_MAX,
                        call->argc > 1 ? call->argv[1].text : "all", list);
 }
 
@@ -31,7 +31,7 @@ static bool is_requested(const struct command_call *call, const char *section)
            command_is(arg, "everything");
 }
 
-enum command_outcome command_info_verb(struct command_call *call)
+enum command_outcome command_info(struct command_call *call)
 {
     struct buf text, sections[INFO_SECTIONS];
 
@@ -47,7 +47,7 @@ enum command_outcome command_info_verb(struct command_call *call)
         text.failed |= sections[i].failed;
     }
     if (text.failed)
-        (void)command_fail(call, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        (void)command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     else if (text.len == 0)
         no_section(call, sections);
     else
@@ -73,10 +73,10 @@ static void write_line(struct resp_writer *w, const char *fmt, ...)
     resp_text(w, line);
 }
 
-static enum command_outcome help_verb(struct command_call *call, const struct command *cmd)
+static enum command_outcome help_command(struct command_call *call, const struct command *cmd)
 {
     if (cmd == NULL)
-        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", SHOWN,
+        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", QUOTED_MAX,
                             call->argv[1].text);
     resp_array(&call->reply, 2);
     write_line(&call->reply, "%s %s", cmd->name, cmd->usage);
@@ -90,12 +90,12 @@ enum command_outcome command_help(struct command_call *call)
     const struct command *all = command_table(&n);
 
     if (call->argc > 1)
-        return help_verb(call, command_find(&call->argv[1]));
+        return help_command(call, command_find(&call->argv[1]));
     for (size_t i = 0; i < n; i++)
-        shown += (all[i].flags & COMMAND_QUIET) == 0;
+        shown += (all[i].flags & COMMAND_HIDDEN) == 0;
     resp_array(&call->reply, shown);
     for (size_t i = 0; i < n; i++)
-        if ((all[i].flags & COMMAND_QUIET) == 0)
+        if ((all[i].flags & COMMAND_HIDDEN) == 0)
             write_line(&call->reply, "%-12s %s", all[i].name, all[i].help);
     return COMMAND_REPLIED;
 }
@@ -189,7 +189,7 @@ enum command_outcome command_command(struct command_call *call)
         for (size_t i = 0; i < n; i++)
             write_lower(&call->reply, all[i].name);
     } else {
-        return command_bad_word(call, 1, "COUNT, LIST, INFO or DOCS");
+        return command_bad_arg(call, 1, "COUNT, LIST, INFO or DOCS");
     }
     return COMMAND_REPLIED;
 }

@@ -29,7 +29,7 @@ enum command_outcome command_node(struct command_call *call)
 }
 
 /* Returns the command wrapped in PASS, or NULL unless it is RENEW or REPORT with a valid argument count. */
-static const struct command *passed_verb(const struct command_call *call)
+static const struct command *proxied_command(const struct command_call *call)
 {
     const struct command *cmd = command_find(&call->argv[2]);
     size_t n = call->argc - 2;
@@ -42,15 +42,15 @@ static const struct command *passed_verb(const struct command_call *call)
 /* PASS <number> RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
 enum command_outcome command_pass(struct command_call *call)
 {
-    const struct command *cmd = passed_verb(call);
+    const struct command *cmd = proxied_command(call);
     size_t mark = call->reply.out->len;
     uint64_t number;
 
     if (!call->client->is_node)
         return command_fail(call, ERR_NOAUTH,
                             "PASS is reserved for cluster nodes authenticated with NODE <name> <token>");
-    if (!command_number(&call->argv[1], &number) || number > PASSED_NUMBER_MAX)
-        return command_bad_word(call, 1, "a number of at most 24 bits");
+    if (!command_number(&call->argv[1], &number) || number > PROXY_NUMBER_MAX)
+        return command_bad_arg(call, 1, "a number of at most 24 bits");
     resp_array(&call->reply, 2);
     resp_int(&call->reply, number);
     if (cmd == NULL)
@@ -60,12 +60,12 @@ enum command_outcome command_pass(struct command_call *call)
     if (cmd->run(call) != COMMAND_EVENT)
         return COMMAND_REPLIED;
     call->reply.out->len = mark;
-    call->event.is_passed = true;
+    call->event.is_proxied = true;
     call->event.request = number;
     return COMMAND_EVENT;
 }
 
-void command_pass_reply(uint32_t number, const struct effect *reply, struct resp_writer *w)
+void command_proxy_reply(uint32_t number, const struct effect *reply, struct resp_writer *w)
 {
     resp_array(w, 2);
     resp_int(w, number);

@@ -27,7 +27,7 @@ enum command_outcome command_notify(struct command_call *call)
     if (call->server->notifiers == NULL)
         return command_fail(call, ERR_UNAVAILABLE, "notifications are not available on this server");
     if (call->argc > 1 && !command_is(&call->argv[1], "TEST"))
-        return command_bad_word(call, 1, "TEST");
+        return command_bad_arg(call, 1, "TEST");
     if (call->argc == 2)
         return command_fail(call, ERR_BADARG, "NOTIFY TEST requires the name of a [notify NAME] section");
     if (call->argc > 1)
@@ -41,8 +41,8 @@ void command_write_test(struct resp_writer *w, const struct command_test *t)
     resp_map(w, 6);
     resp_field_text(w, "name", t->name);
     resp_field_int(w, "delivered", t->is_delivered);
-    resp_field_int(w, "duration_ms", t->took_ms);
-    resp_field_text(w, "reason", t->why);
+    resp_field_int(w, "duration_ms", t->duration_ms);
+    resp_field_text(w, "reason", t->reason);
     resp_field_text(w, "remedy", t->remedy);
-    resp_field_text(w, "transcript", t->exchange);
+    resp_field_text(w, "transcript", t->transcript);
 }

@@ -15,21 +15,21 @@ command_handler command_watch, command_subscribe, command_unsubscribe, command_p
 /* command_events.c */
 command_handler command_events, command_silence;
 /* command_client.c: connection management */
-command_handler command_ping, command_echo, command_auth, command_hello, command_client_verb, command_select,
-    command_reset, command_quit;
+command_handler command_ping, command_echo, command_auth, command_hello, command_client, command_select, command_reset,
+    command_quit;
 /* command_node.c: commands between cluster nodes */
 command_handler command_node, command_pass;
 /* command_notify.c */
 command_handler command_notify;
 /* command_help.c */
-command_handler command_info_verb, command_help, command_command, command_config;
+command_handler command_info, command_help, command_command, command_config;
 
 /* These write an error reply ("-PREFIX message", for a code from base/err.h) or "+OK", and return COMMAND_REPLIED. */
 enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e);
 enum command_outcome command_ok(struct command_call *call);
 /* Replies with an error saying that argv[at] is invalid and what was expected instead. */
-enum command_outcome command_bad_word(struct command_call *call, size_t at, const char *wanted);
+enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected);
 
 /* Returns true if the argument equals the keyword, ignoring case. */
 bool command_is(const struct resp_arg *a, const char *keyword);

@@ -12,7 +12,7 @@ static bool pick_options(struct command_call *call, const char **tag, const char
     for (size_t i = 2; i < call->argc; i += 2) {
         const char **to = command_is(&call->argv[i], "TAG") ? tag : command_is(&call->argv[i], "PORT") ? port : NULL;
         if (to == NULL) {
-            (void)command_bad_word(call, i, "TAG t or PORT name");
+            (void)command_bad_arg(call, i, "TAG t or PORT name");
             return false;
         }
         if (*to != NULL || i + 1 == call->argc) {
@@ -27,18 +27,18 @@ static bool pick_options(struct command_call *call, const char **tag, const char
 
 enum command_outcome command_pick(struct command_call *call)
 {
-    struct publish_wanted wanted = {
+    struct pick_request request = {
         .service = call->argv[1].text, .client = call->client->address, .client_len = call->client->address_len};
     char address[ADDRESS_TEXT_MAX];
     struct publish_pick pick;
     struct err e;
     int r;
 
-    if (!pick_options(call, &wanted.tag, &wanted.port))
+    if (!pick_options(call, &request.tag, &request.port))
         return COMMAND_REPLIED;
-    r = publish_pick(call->server->publisher, &wanted, &pick, &e);
+    r = publish_pick(call->server->publisher, &request, &pick, &e);
     if (r == ERR_NOTFOUND) { /* no instance is available, which is not a client error */
-        resp_error(&call->reply, err_word(ERR_UNAVAILABLE), e.text);
+        resp_error(&call->reply, err_prefix(ERR_UNAVAILABLE), e.text);
         return COMMAND_REPLIED;
     }
     if (r != 0)
@@ -46,7 +46,7 @@ enum command_outcome command_pick(struct command_call *call)
     resp_array(&call->reply, 3);
     const struct host_addresses *resolved = registry_addresses(call->server->registry, pick.instance);
     resp_text(&call->reply, pick.address != NULL ? region_address_text(pick.address, address)
-                                                 : description_target(pick.instance->desc, resolved, address));
+                                                 : spec_target(pick.instance->desc, resolved, address));
     resp_int(&call->reply, pick.port);
     resp_text(&call->reply, pick.instance->desc->id);
     return COMMAND_REPLIED;
@@ -54,7 +54,7 @@ enum command_outcome command_pick(struct command_call *call)
 
 /* ── LIST ── */
 
-#define LISTING_AT_ONCE 16384 /* bytes written immediately; the rest of a longer list is streamed */
+#define LISTING_FIRST_CHUNK 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
 bool command_is_consistent(const struct command *cmd, const struct command_call *call)
 {
@@ -70,14 +70,14 @@ enum command_outcome command_list(struct command_call *call)
     struct err e;
 
     if (n == 3 && !command_is(&call->argv[2], "CONSISTENT"))
-        return command_bad_word(call, 2, "CONSISTENT");
+        return command_bad_arg(call, 2, "CONSISTENT");
     if (n == 3 || (n == 2 && command_is(&call->argv[1], "CONSISTENT")))
         n--;
     if (n == 2 && service_name_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
     if (listing_new(call->server, n == 2 ? call->argv[1].text : NULL, &listing) != 0)
-        return command_fail(call, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    if (listing_pump(listing, call->server, &call->reply, LISTING_AT_ONCE))
+        return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
         listing_free(listing);
     else
         call->client->listing = listing;
@@ -87,45 +87,45 @@ enum command_outcome command_list(struct command_call *call)
 /* ── REGIONS ── */
 
 /* Writes the percentage of this region's traffic that each region serves, starting with the region itself. */
-static void write_shares(struct command_call *call, const struct publish_shares *now, size_t region)
+static void write_shares(struct command_call *call, const struct publish_shares *current, size_t region)
 {
-    const uint8_t *shares = &now->shares[region * now->n];
+    const uint8_t *shares = &current->shares[region * current->n];
     size_t n_shares = 0;
-    for (size_t k = 0; k < now->n; k++)
+    for (size_t k = 0; k < current->n; k++)
         n_shares += shares[k] > 0;
-    resp_map(&call->reply, now->is_regional ? n_shares : 0);
-    for (size_t i = 0; now->is_regional && i < now->n; i++) {
-        size_t k = (region + i) % now->n;
+    resp_map(&call->reply, current->is_regional ? n_shares : 0);
+    for (size_t i = 0; current->is_regional && i < current->n; i++) {
+        size_t k = (region + i) % current->n;
         if (shares[k] == 0)
             continue;
         resp_text(&call->reply, publish_region_name(call->server->publisher, k));
-        resp_int(&call->reply, spill_percent(shares[k]));
+        resp_int(&call->reply, spillover_percent(shares[k]));
     }
 }
 
 enum command_outcome command_regions(struct command_call *call)
 {
     const struct service *s = registry_service(call->server->registry, call->argv[1].text);
-    struct publish_shares now = {.n = 0};
+    struct publish_shares current = {.n = 0};
     struct err e;
 
     if (service_name_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
     if (s != NULL)
-        publish_shares(call->server->publisher, s, &now);
-    resp_array(&call->reply, now.n);
-    for (size_t i = 0; i < now.n; i++) {
+        publish_shares(call->server->publisher, s, &current);
+    resp_array(&call->reply, current.n);
+    for (size_t i = 0; i < current.n; i++) {
         resp_map(&call->reply, 5);
         resp_text(&call->reply, "region");
         resp_text(&call->reply, publish_region_name(call->server->publisher, i));
         resp_text(&call->reply, "served");
-        resp_int(&call->reply, now.served[i]);
+        resp_int(&call->reply, current.served[i]);
         resp_text(&call->reply, "registered");
-        resp_int(&call->reply, now.present[i]);
+        resp_int(&call->reply, current.present[i]);
         resp_text(&call->reply, "expected");
-        resp_int(&call->reply, now.expected[i]);
+        resp_int(&call->reply, current.expected[i]);
         resp_text(&call->reply, "answered_by");
-        write_shares(call, &now, i);
+        write_shares(call, &current, i);
     }
     return COMMAND_REPLIED;
 }

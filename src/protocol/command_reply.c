@@ -13,7 +13,7 @@ static uint64_t seconds(uint32_t ms)
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w)
 {
     if (reply->u.reply.code != 0) {
-        resp_error(w, err_word(reply->u.reply.code), reply->u.reply.text);
+        resp_error(w, err_prefix(reply->u.reply.code), reply->u.reply.text);
         return;
     }
     switch (type) {

@@ -7,14 +7,14 @@
 
 static enum command_outcome no_memory(struct command_call *call)
 {
-    return command_fail(call, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
 /* WATCH [<service>|*] [EVENTS] [FROM revision]; a second WATCH replaces the first. */
 enum command_outcome command_watch(struct command_call *call)
 {
-    bool of_events = call->argc % 2 == 1 && call->argc > 1 && command_is(&call->argv[2], "EVENTS");
-    size_t n = call->argc - of_events;            /* argument count without the EVENTS keyword */
+    bool has_events = call->argc % 2 == 1 && call->argc > 1 && command_is(&call->argv[2], "EVENTS");
+    size_t n = call->argc - has_events;           /* argument count without the EVENTS keyword */
     size_t from_at = n >= 3 ? call->argc - 2 : 0; /* argv index of FROM, or 0 if absent */
     const char *service = n % 2 == 0 && !command_is(&call->argv[1], "*") ? call->argv[1].text : NULL;
     uint64_t from = 0;
@@ -22,19 +22,19 @@ enum command_outcome command_watch(struct command_call *call)
     struct err e;
 
     if (n == 5)
-        return command_bad_word(call, 2, "EVENTS");
+        return command_bad_arg(call, 2, "EVENTS");
     if (from_at != 0 && !command_is(&call->argv[from_at], "FROM"))
-        return command_bad_word(call, from_at, "FROM, followed by a revision");
+        return command_bad_arg(call, from_at, "FROM, followed by a revision");
     if (from_at != 0 && !command_number(&call->argv[from_at + 1], &from))
-        return command_bad_word(call, from_at + 1, "the revision number of the last change received");
+        return command_bad_arg(call, from_at + 1, "the revision number of the last change received");
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
     if (watch_is_subscription(call->client->watch))
         return command_fail(
             call, ERR_BADARG,
             "cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first");
-    if ((of_events ? watch_new_events(call->server, service, from, &watch)
-                   : watch_new(call->server, service, from_at != 0 ? &from : NULL, &watch)) != 0)
+    if ((has_events ? watch_new_events(call->server, service, from, &watch)
+                    : watch_new(call->server, service, from_at != 0 ? &from : NULL, &watch)) != 0)
         return no_memory(call);
     watch_free(call->client->watch);
     call->client->watch = watch;
@@ -55,12 +55,12 @@ static bool channel_check(const struct resp_arg *a, struct err *e)
     return strcmp(a->text, "*") == 0 || service_name_check(a->text, e) == 0;
 }
 
-static void confirm(struct command_call *call, const char *what, const char *channel)
+static void confirm(struct command_call *call, const char *kind, const char *channel)
 {
     const struct watch *w = call->client->watch;
 
     resp_push(&call->reply, 3);
-    resp_text(&call->reply, what);
+    resp_text(&call->reply, kind);
     resp_text(&call->reply, channel);
     resp_int(&call->reply, w == NULL ? 0 : watch_n_channels(w));
 }
@@ -92,7 +92,7 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
 /* Like Redis, confirms each channel separately, or once with a null channel if there were no subscriptions. */
 static enum command_outcome unsubscribe(struct command_call *call, bool is_pattern)
 {
-    const char *what = is_pattern ? "punsubscribe" : "unsubscribe";
+    const char *kind = is_pattern ? "punsubscribe" : "unsubscribe";
     struct command_client *c = call->client;
     struct watch *w = watch_is_subscription(c->watch) ? c->watch : NULL;
     bool any = false;
@@ -100,18 +100,18 @@ static enum command_outcome unsubscribe(struct command_call *call, bool is_patte
     for (size_t i = 1; i < call->argc; i++, any = true) {
         if (w != NULL)
             watch_unsubscribe(w, call->argv[i].text, is_pattern);
-        confirm(call, what, call->argv[i].text);
+        confirm(call, kind, call->argv[i].text);
     }
     while (call->argc == 1 && w != NULL && watch_any_channel(w, is_pattern) != NULL) {
         char name[SERVICE_NAME_MAX + 1];
         const char *channel = watch_any_channel(w, is_pattern);
         memcpy(name, channel, strlen(channel) + 1);
         watch_unsubscribe(w, name, is_pattern);
-        confirm(call, what, name);
+        confirm(call, kind, name);
         any = true;
     }
     if (!any)
-        confirm(call, what, NULL);
+        confirm(call, kind, NULL);
     if (w != NULL && watch_n_channels(w) == 0) {
         watch_free(w);
         c->watch = NULL;

@@ -6,13 +6,13 @@
 #include "base/nearest.h"
 #include "protocol/command_private.h"
 
-#define SHOWN 40 /* maximum bytes of an invalid argument quoted in an error */
+#define QUOTED_MAX 40 /* maximum bytes of an invalid argument quoted in an error */
 
 /* ── REGISTER ── */
 
 /* The parsed arguments of REGISTER. The strings point into argv. */
-struct register_words {
-    struct description_input in;
+struct register_args {
+    struct spec_input in;
     const char *tags[RESP_ARGS_MAX], *checks[RESP_ARGS_MAX];
     struct meta meta[RESP_ARGS_MAX / 2];
     struct port_input ports[RESP_ARGS_MAX / 2];
@@ -27,20 +27,20 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
 
     nearest_init(&near, call->argv[at].text);
     for (size_t i = 0; i < N_REGISTER_OPTIONS; i++) {
-        const char *between = i == 0 ? "" : i + 1 < N_REGISTER_OPTIONS ? ", " : " or ";
+        const char *separator = i == 0 ? "" : i + 1 < N_REGISTER_OPTIONS ? ", " : " or ";
         if (len < sizeof(names))
-            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[i].keyword);
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", separator, attribute_table[i].keyword);
         nearest_offer(&near, attribute_table[i].keyword);
     }
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
-                            SHOWN, call->argv[at].text, nearest_best(&near));
-    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, SHOWN,
+                            QUOTED_MAX, call->argv[at].text, nearest_best(&near));
+    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, QUOTED_MAX,
                         call->argv[at].text, names);
 }
 
 /* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
-static bool register_parse(struct command_call *call, struct register_words *w)
+static bool register_parse(struct command_call *call, struct register_args *w)
 {
     const struct attribute_lists lists = {w->tags, w->checks, w->meta, w->ports, w->region_addresses};
 
@@ -70,14 +70,14 @@ static bool register_parse(struct command_call *call, struct register_words *w)
     return true;
 }
 
-static bool register_lease(struct command_call *call, struct register_words *w)
+static bool register_lease(struct command_call *call, struct register_args *w)
 {
     const struct registry_options *o = call->server->options;
     char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
     uint64_t ms = o->lease_default_ms;
 
     if (w->in.ttl != NULL && duration_parse(w->in.ttl, &ms) != 0) {
-        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", SHOWN,
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", QUOTED_MAX,
                            w->in.ttl);
         return false;
     }
@@ -86,8 +86,9 @@ static bool register_lease(struct command_call *call, struct register_words *w)
         return false;
     }
     if (ms != 0 && (ms < o->lease_min_ms || ms > o->lease_max_ms)) {
-        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", SHOWN, w->in.ttl == NULL ? "" : w->in.ttl,
-                           duration_format(o->lease_min_ms, low), duration_format(o->lease_max_ms, high));
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", QUOTED_MAX,
+                           w->in.ttl == NULL ? "" : w->in.ttl, duration_format(o->lease_min_ms, low),
+                           duration_format(o->lease_max_ms, high));
         return false;
     }
     w->in.lease_ms = (uint32_t)ms;
@@ -96,14 +97,14 @@ static bool register_lease(struct command_call *call, struct register_words *w)
 
 enum command_outcome command_register(struct command_call *call)
 {
-    struct register_words w;
-    struct description *desc;
+    struct register_args w;
+    struct instance_spec *desc;
     struct err e;
 
-    w.in = (struct description_input){.address = call->argv[2].text, .port = call->argv[3].text};
+    w.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
     if (!register_parse(call, &w) || !register_lease(call, &w))
         return COMMAND_REPLIED;
-    if (publish_describe(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
+    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
                          &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = desc->id};
@@ -115,14 +116,14 @@ enum command_outcome command_register(struct command_call *call)
 
 /* ── RENEW, DEREGISTER, DRAIN, REPORT ── */
 
-static void begin(struct command_call *call, enum event_type type)
+static void init_event(struct command_call *call, enum event_type type)
 {
     call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
 }
 
 enum command_outcome command_renew(struct command_call *call)
 {
-    begin(call, EVENT_RENEW);
+    init_event(call, EVENT_RENEW);
     return COMMAND_EVENT;
 }
 
@@ -133,13 +134,13 @@ enum command_outcome command_deregister(struct command_call *call)
     uint64_t hold_ms = 0;
 
     if (call->argc > 3 && !command_is(&call->argv[3], "HOLD"))
-        return command_bad_word(call, 3, "HOLD");
+        return command_bad_arg(call, 3, "HOLD");
     if (call->argc == 4)
         return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
     if (call->argc > 4 && (duration_parse(call->argv[4].text, &hold_ms) != 0 || hold_ms > o->lease_max_ms))
-        return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", SHOWN,
+        return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
                             call->argv[4].text, duration_format(o->lease_max_ms, high));
-    begin(call, EVENT_DEREGISTER);
+    init_event(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
     return COMMAND_EVENT;
 }
@@ -147,8 +148,8 @@ enum command_outcome command_deregister(struct command_call *call)
 enum command_outcome command_drain(struct command_call *call)
 {
     if (call->argc > 3 && !command_is(&call->argv[3], "OFF"))
-        return command_bad_word(call, 3, "OFF");
-    begin(call, EVENT_DRAIN);
+        return command_bad_arg(call, 3, "OFF");
+    init_event(call, EVENT_DRAIN);
     call->event.u.drain.off = call->argc > 3;
     return COMMAND_EVENT;
 }
@@ -163,16 +164,16 @@ enum command_outcome command_report(struct command_call *call)
     for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
         if (!command_is(&call->argv[3], statuses[i].name))
             continue;
-        begin(call, EVENT_REPORT);
+        init_event(call, EVENT_REPORT);
         call->event.u.report.status = statuses[i].status;
         call->event.u.report.note = call->argc > 4 ? call->argv[4].text : NULL;
         return COMMAND_EVENT;
     }
-    return command_bad_word(call, 3, "PASSING, WARNING or CRITICAL");
+    return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");
 }
 
 void command_event_release(struct event *ev)
 {
     if (ev->type == EVENT_REGISTER)
-        description_unref(ev->u.reg.desc);
+        spec_unref(ev->u.reg.desc);
 }

@@ -12,8 +12,8 @@
 
 struct listing {
     struct registry_cursor cursor;
-    uint64_t left; /* array items still to be written */
-    bool has_begun, is_of_services;
+    uint64_t remaining; /* array items still to be written */
+    bool has_begun, lists_services;
 };
 
 /* Returns the seconds until `then_ms`, rounded up, or 0 if that time has passed or is UINT64_MAX (never). */
@@ -23,7 +23,7 @@ static uint64_t until_s(uint64_t now_ms, uint64_t then_ms)
 }
 
 /* Lists the `n` regions whose traffic spills over to other regions. The field is omitted if there are none. */
-static void write_spilling(struct resp_writer *w, const struct publisher *p, const struct service *s, size_t n)
+static void write_spillover(struct resp_writer *w, const struct publisher *p, const struct service *s, size_t n)
 {
     const char *name;
     if (n == 0)
@@ -31,7 +31,7 @@ static void write_spilling(struct resp_writer *w, const struct publisher *p, con
     resp_text(w, "spillover");
     resp_array(w, n);
     for (size_t i = 0; (name = publish_region_name(p, i)) != NULL; i++)
-        if (publish_is_spilling(s, i))
+        if (publish_has_spillover(s, i))
             resp_text(w, name);
 }
 
@@ -39,18 +39,18 @@ static void write_spilling(struct resp_writer *w, const struct publisher *p, con
 
 static void write_service(struct resp_writer *w, const struct publisher *p, const struct service *s, uint64_t now_ms)
 {
-    size_t n_spilling = 0;
+    size_t n_spillover = 0;
     for (size_t i = 0; publish_region_name(p, i) != NULL; i++)
-        n_spilling += publish_is_spilling(s, i);
-    resp_map(w, SERVICE_FIELDS + STATE_LOST - STATE_STARTING + 1 + (n_spilling > 0));
+        n_spillover += publish_has_spillover(s, i);
+    resp_map(w, SERVICE_FIELDS + STATE_LOST - STATE_STARTING + 1 + (n_spillover > 0));
     resp_field_text(w, "name", s->name);
     resp_field_int(w, "registered", s->n_registered);
-    resp_field_int(w, "served", service_in_answers(s));
+    resp_field_int(w, "served", service_served_count(s));
     for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
         resp_field_int(w, instance_state_name(state), s->by_state[state]);
     resp_field_int(w, "revision", s->revision);
-    resp_field_int(w, "protection", until_s(now_ms, service_guard_end_ms(s)));
-    write_spilling(w, p, s, n_spilling);
+    resp_field_int(w, "protection", until_s(now_ms, service_protection_end_ms(s)));
+    write_spillover(w, p, s, n_spillover);
 }
 
 static uint64_t since_s(uint64_t now_ms, uint64_t then_ms)
@@ -72,7 +72,7 @@ static void write_checks(struct resp_writer *w, const struct instance *i, uint64
     }
 }
 
-static void write_ports(struct resp_writer *w, const struct description *d)
+static void write_ports(struct resp_writer *w, const struct instance_spec *d)
 {
     resp_array(w, d->n_ports);
     for (size_t i = 0; i < d->n_ports; i++) {
@@ -83,7 +83,7 @@ static void write_ports(struct resp_writer *w, const struct description *d)
     }
 }
 
-static void write_items(struct resp_writer *w, const struct description *d, enum attribute_id id)
+static void write_items(struct resp_writer *w, const struct instance_spec *d, enum attribute_id id)
 {
     size_t n = attribute_count(d, id);
     if (attribute_table[id].type == ATTR_MAP)
@@ -100,12 +100,12 @@ static void write_items(struct resp_writer *w, const struct description *d, enum
 }
 
 /* Checks are listed separately, with their state. */
-static bool is_listed(const struct description *d, enum attribute_id id)
+static bool is_listed(const struct instance_spec *d, enum attribute_id id)
 {
     return id != ATTRIBUTE_CHECK && (attribute_table[id].is_listed_empty || attribute_count(d, id) > 0);
 }
 
-static void write_attribute(struct resp_writer *w, const struct description *d, enum attribute_id id)
+static void write_attribute(struct resp_writer *w, const struct instance_spec *d, enum attribute_id id)
 {
     resp_text(w, attribute_table[id].name);
     if (id == ATTRIBUTE_PORT)
@@ -124,33 +124,33 @@ static void write_lease_end(struct resp_writer *w, const struct instance *i, uin
         resp_field_text(w, "owner", i->owner->name);
         return;
     }
-    uint64_t left_s = until_s(now_ms, i->deadline_ms), lease_s = (i->desc->lease_ms + MS_PER_S - 1) / MS_PER_S;
+    uint64_t remaining_s = until_s(now_ms, i->deadline_ms), lease_s = (i->desc->lease_ms + MS_PER_S - 1) / MS_PER_S;
 
     resp_text(w, "remaining");
     if (i->deadline_ms == UINT64_MAX)
         resp_null(w);
     else
-        resp_int(w, left_s < lease_s ? left_s : lease_s);
+        resp_int(w, remaining_s < lease_s ? remaining_s : lease_s);
 }
 
 /* Writes the addresses to which the instance's host name resolves, and the lookup error, if any. */
 static void write_host(struct resp_writer *w, const struct command_server *s, const struct instance *i)
 {
     const struct host_addresses *a = registry_addresses(s->registry, i);
-    const char *why = residents_why(s->residents, i);
-    char text[ONE_ADDRESS_TEXT_MAX];
+    const char *error = host_instances_error(s->host_instances, i);
+    char text[IP_ADDRESS_TEXT_MAX];
     resp_text(w, "resolved");
     resp_array(w, a != NULL ? a->n_v4 + a->n_v6 : 0);
     for (unsigned n = 0; a != NULL && host_addresses_text(a, n, text) != NULL; n++)
         resp_text(w, text);
-    resp_field_text(w, "unresolved", why != NULL ? why : "");
+    resp_field_text(w, "unresolved", error != NULL ? error : "");
 }
 
 #define INSTANCE_FIELDS 12 /* not counting the attributes and the optional fields */
 
 static void write_instance(struct resp_writer *w, const struct command_server *s, const struct instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     const char *file = registry_file(s->registry, i), *region = publish_region_of(s->publisher, i);
     uint64_t now_ms = s->time->now_ms;
     char address[ADDRESS_TEXT_MAX];
@@ -160,7 +160,7 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
         n_fields += is_listed(d, id);
     resp_map(w, n_fields);
     resp_field_text(w, "id", d->id);
-    resp_field_text(w, "address", description_address(d, address));
+    resp_field_text(w, "address", spec_address(d, address));
     resp_field_int(w, "port", d->port);
     resp_field_text(w, "state", instance_state_name(i->state));
     resp_field_int(w, "served", instance_is_served(i));
@@ -188,16 +188,16 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
 
 int listing_new(const struct command_server *s, const char *service, struct listing **out)
 {
-    struct service *of = service != NULL ? registry_service(s->registry, service) : NULL;
+    struct service *found = service != NULL ? registry_service(s->registry, service) : NULL;
     struct listing *l = calloc(1, sizeof(*l));
     struct registry_counts counts;
 
     if (l == NULL)
         return ERR_NOMEM;
     registry_counts(s->registry, &counts);
-    l->is_of_services = service == NULL;
-    l->left = service == NULL ? counts.services : of != NULL ? of->n_registered : 0;
-    registry_walk(s->registry, of, &l->cursor);
+    l->lists_services = service == NULL;
+    l->remaining = service == NULL ? counts.services : found != NULL ? found->n_registered : 0;
+    registry_walk(s->registry, found, &l->cursor);
     *out = l;
     return 0;
 }
@@ -212,8 +212,8 @@ void listing_free(struct listing *l)
 
 static void write_next(struct listing *l, const struct command_server *s, struct resp_writer *out)
 {
-    const struct service *service = l->is_of_services ? registry_walk_service(&l->cursor) : NULL;
-    const struct instance *i = l->is_of_services ? NULL : registry_walk_instance(&l->cursor);
+    const struct service *service = l->lists_services ? registry_walk_service(&l->cursor) : NULL;
+    const struct instance *i = l->lists_services ? NULL : registry_walk_instance(&l->cursor);
 
     if (service != NULL)
         write_service(out, s->publisher, service, s->time->now_ms);
@@ -228,10 +228,10 @@ bool listing_pump(struct listing *l, const struct command_server *s, struct resp
     size_t end;
 
     if (!l->has_begun)
-        resp_array(out, l->left);
+        resp_array(out, l->remaining);
     l->has_begun = true;
     end = out->out->len + budget;
-    for (; l->left > 0 && out->out->len < end && !out->out->failed; l->left--)
+    for (; l->remaining > 0 && out->out->len < end && !out->out->failed; l->remaining--)
         write_next(l, s, out);
-    return l->left == 0 || out->out->failed;
+    return l->remaining == 0 || out->out->failed;
 }

@@ -18,7 +18,7 @@ struct peer_address {
     const char *token;
 };
 
-struct peer_question {
+struct proxy_request {
     const char *service, *id;
     uint8_t status;   /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
     const char *note; /* the REPORT's note, or NULL */
@@ -26,14 +26,14 @@ struct peer_question {
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is
  * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. */
-typedef void peer_done(void *arg, int code, uint32_t lease_ms, const char *text);
+typedef void peer_done_fn(void *arg, int code, uint32_t lease_ms, const char *text);
 
 struct peers; /* every implementation's struct begins with the vtable pointer */
 
 struct peers_vtable {
     /* Sends a request, copying the arguments. Calls `done` exactly once, asynchronously, within timeout_ms. */
-    void (*ask)(struct peers *p, const struct peer_address *to, const struct peer_question *q, uint32_t timeout_ms,
-                peer_done *done, void *arg);
+    void (*request)(struct peers *p, const struct peer_address *to, const struct proxy_request *q, uint32_t timeout_ms,
+                    peer_done_fn *done, void *arg);
 };
 
 struct peers {

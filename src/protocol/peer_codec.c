@@ -8,10 +8,10 @@
 #include "protocol/resp_write.h"
 #include "registry/check.h"
 
-#define ANSWER_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
-#define MS_PER_S        1000
+#define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
+#define MS_PER_S       1000
 
-void passed_write_node(struct buf *out, const char *own_name, const char *token)
+void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {
     struct resp_writer w = {.out = out};
 
@@ -21,7 +21,7 @@ void passed_write_node(struct buf *out, const char *own_name, const char *token)
     resp_text(&w, token);
 }
 
-void passed_write(struct buf *out, uint32_t number, const struct peer_question *q)
+void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q)
 {
     struct resp_writer w = {.out = out};
     char digits[16];
@@ -56,7 +56,7 @@ static const char *read_line(struct reader *r, size_t *len)
         return NULL;
     lf = memchr(begin, '\n', (size_t)(r->end - begin));
     if (lf == NULL) {
-        r->code = r->end - begin > ANSWER_LINE_MAX ? ERR_FORMAT : ERR_MORE;
+        r->code = r->end - begin > REPLY_LINE_MAX ? ERR_FORMAT : ERR_MORE;
         return NULL;
     }
     *len = (size_t)(lf - begin);
@@ -95,7 +95,7 @@ static uint32_t read_number(struct reader *r, char type)
 }
 
 /* Parses an error line such as "-MOVED message". An unknown prefix maps to ERR_UNAVAILABLE. */
-static void take_error(const char *line, size_t len, struct err *out)
+static void parse_error(const char *line, size_t len, struct err *out)
 {
     static const int codes[] = {ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH};
     size_t word = 1;
@@ -104,7 +104,7 @@ static void take_error(const char *line, size_t len, struct err *out)
     while (word < len && line[word] != ' ')
         word++;
     for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
-        const char *known = err_word(codes[i]);
+        const char *known = err_prefix(codes[i]);
         if (strlen(known) == word - 1 && memcmp(line + 1, known, word - 1) == 0)
             code = codes[i];
     }
@@ -113,12 +113,12 @@ static void take_error(const char *line, size_t len, struct err *out)
     (void)err_set(out, code, "%.*s", (int)(len - word), line + word);
 }
 
-static void read_token(struct reader *r, struct passed_answer *out)
+static void read_token(struct reader *r, struct proxy_reply *out)
 {
-    size_t len, wanted = read_number(r, '$');
+    size_t len, expected = read_number(r, '$');
     const char *line = read_line(r, &len);
 
-    if (r->code != 0 || len != wanted || len >= sizeof(out->text)) {
+    if (r->code != 0 || len != expected || len >= sizeof(out->text)) {
         r->code = r->code != 0 ? r->code : ERR_FORMAT;
         return;
     }
@@ -127,7 +127,7 @@ static void read_token(struct reader *r, struct passed_answer *out)
     out->text[len] = '\0';
 }
 
-static void read_result(struct reader *r, struct passed_answer *out)
+static void read_result(struct reader *r, struct proxy_reply *out)
 {
     size_t len;
     const char *line = read_line(r, &len);
@@ -135,7 +135,7 @@ static void read_result(struct reader *r, struct passed_answer *out)
     if (line == NULL)
         return;
     if (line[0] == '-') {
-        take_error(line, len, &out->refused);
+        parse_error(line, len, &out->error);
     } else if (line[0] == ':') {
         uint64_t ms = (uint64_t)line_number(r, line, len) * MS_PER_S;
         out->lease_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
@@ -144,11 +144,11 @@ static void read_result(struct reader *r, struct passed_answer *out)
     }
 }
 
-int passed_read(const char *data, size_t len, struct passed_answer *out)
+int proxy_parse_reply(const char *data, size_t len, struct proxy_reply *out)
 {
     struct reader r = {.at = data, .end = data + len};
 
-    *out = (struct passed_answer){.number = 0};
+    *out = (struct proxy_reply){.number = 0};
     if (len == 0)
         return ERR_MORE;
     if (data[0] == '*') {

@@ -15,23 +15,23 @@
 #include "base/err.h"
 #include "protocol/peer.h"
 
-#define PASSED_NUMBER_MAX 0xffffffU
+#define PROXY_NUMBER_MAX 0xffffffU
 
 /* These append a NODE or PASS command. `token` is the receiver's; `number` is at most PROXY_NUMBER_MAX. */
-void passed_write_node(struct buf *out, const char *own_name, const char *token);
-void passed_write(struct buf *out, uint32_t number, const struct peer_question *q);
+void proxy_write_node(struct buf *out, const char *own_name, const char *token);
+void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q);
 
-struct passed_answer {
+struct proxy_reply {
     bool is_token;     /* this is a reply to NODE, and `text` holds the token */
     uint32_t number;   /* number of the PASS request being answered */
     uint32_t lease_ms; /* 0 for a permanent instance or a REPORT */
     /* The code is 0 on success, ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH, or ERR_UNAVAILABLE for other errors. */
-    struct err refused;
+    struct err error;
     char text[PEER_TOKEN_MAX];
 };
 
 /* Parses one reply from data[0..len). Returns its length, ERR_MORE if it is incomplete, or ERR_FORMAT if it is
  * malformed and the connection must be closed. An error reply to NODE has number 0. */
-int passed_read(const char *data, size_t len, struct passed_answer *out) MUST_CHECK;
+int proxy_parse_reply(const char *data, size_t len, struct proxy_reply *out) MUST_CHECK;
 
 #endif

@@ -45,7 +45,7 @@ void reply_fifo_fini(struct reply_fifo *f)
 static int grow(struct reply_fifo *f)
 {
     struct reply_fifo larger = {
-        .cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .kept = f->kept};
+        .cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .buffered = f->buffered};
 
     if (f->tail - f->head < f->cap)
         return 0;
@@ -69,7 +69,7 @@ int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq)
     return 0;
 }
 
-static int keep(struct reply_fifo *f, struct reply_slot *s, const void *data, size_t len)
+static int buffer_bytes(struct reply_fifo *f, struct reply_slot *s, const void *data, size_t len)
 {
     char *text = malloc(len > 0 ? len : 1);
 
@@ -78,14 +78,14 @@ static int keep(struct reply_fifo *f, struct reply_slot *s, const void *data, si
     memcpy(text, data, len);
     s->text = text;
     s->len = (uint32_t)len;
-    f->kept += len;
+    f->buffered += len;
     return 0;
 }
 
 int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len)
 {
     must(reply_fifo_len(f) < REPLY_FIFO_MAX);
-    if (grow(f) != 0 || keep(f, slot(f, f->tail), data, len) != 0)
+    if (grow(f) != 0 || buffer_bytes(f, slot(f, f->tail), data, len) != 0)
         return ERR_NOMEM;
     f->tail++;
     return 0;
@@ -96,14 +96,14 @@ static void write_ready(struct reply_fifo *f, struct resp_writer *out)
     for (; f->head != f->tail && slot(f, f->head)->text != NULL; f->head++) {
         struct reply_slot *s = slot(f, f->head);
         buf_append(out->out, s->text, s->len);
-        f->kept -= s->len;
+        f->buffered -= s->len;
         free(s->text);
         s->text = NULL;
     }
 }
 
-static int keep_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply,
-                      const struct resp_writer *out)
+static int buffer_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply,
+                        const struct resp_writer *out)
 {
     struct buf text;
     struct resp_writer w = {.out = &text, .is_resp3 = out->is_resp3};
@@ -112,7 +112,7 @@ static int keep_reply(struct reply_fifo *f, struct reply_slot *s, const struct e
     buf_init(&text, REPLY_MAX);
     command_reply((enum event_type)s->type, reply, &w);
     if (!text.failed)
-        r = keep(f, s, text.data, text.len);
+        r = buffer_bytes(f, s, text.data, text.len);
     buf_fini(&text);
     return r;
 }
@@ -130,7 +130,7 @@ int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, 
 
     if (!find(f, seq, &ahead))
         return 0;
-    if (keep(f, slot(f, f->head + ahead), data, len) != 0)
+    if (buffer_bytes(f, slot(f, f->head + ahead), data, len) != 0)
         return ERR_NOMEM;
     write_ready(f, out);
     return 0;
@@ -143,7 +143,7 @@ int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *rep
     if (!find(f, seq, &ahead))
         return 0;
     if (ahead > 0)
-        return keep_reply(f, slot(f, f->head + ahead), reply, out);
+        return buffer_reply(f, slot(f, f->head + ahead), reply, out);
     command_reply((enum event_type)slot(f, f->head)->type, reply, out);
     f->head++;
     write_ready(f, out);

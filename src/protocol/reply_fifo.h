@@ -24,7 +24,7 @@ struct reply_fifo {
     struct reply_slot *slots; /* owned ring of `cap` slots (a power of two); NULL until first used */
     uint32_t cap;
     uint32_t head, tail; /* sequence numbers; equal if the queue is empty */
-    size_t kept;         /* total bytes of completed replies waiting behind earlier requests */
+    size_t buffered;     /* total bytes of completed replies waiting behind earlier requests */
 };
 
 void reply_fifo_init(struct reply_fifo *f);

@@ -58,7 +58,7 @@ static int too_long(size_t max, struct err *e)
 }
 
 /* Parses the bulk string ("$L\r\n...\r\n") at data[*at], and advances *at past it. */
-static int read_word(struct resp_progress *p, char *data, size_t len, size_t max, size_t *at, struct resp_arg *out,
+static int read_bulk(struct resp_progress *p, char *data, size_t len, size_t max, size_t *at, struct resp_arg *out,
                      struct err *e)
 {
     long n;
@@ -109,7 +109,7 @@ static int parse_array(struct resp_progress *p, char *data, size_t len, size_t m
         return err_set(e, ERR_LIMIT, "too many arguments in the request: %ld, at most %d are allowed", n,
                        RESP_ARGS_MAX);
     for (long i = 0; i < n; i++) {
-        r = read_word(p, data, len, max, &at, &rq->args[i], e);
+        r = read_bulk(p, data, len, max, &at, &rq->args[i], e);
         if (r != 0)
             return r;
     }
@@ -118,7 +118,7 @@ static int parse_array(struct resp_progress *p, char *data, size_t len, size_t m
     return 0;
 }
 
-static bool is_blank(char c)
+static bool is_space(char c)
 {
     return c == ' ' || c == '\t';
 }
@@ -155,15 +155,15 @@ static const char *copy_quoted(const char *s, const char *end, char quote, char 
 }
 
 /* Copies one argument and a NUL to *w. Returns NULL if a quote is unclosed or text directly follows a closing quote. */
-static const char *copy_word(const char *s, const char *end, char **w)
+static const char *copy_arg(const char *s, const char *end, char **w)
 {
-    while (s < end && !is_blank(*s)) {
+    while (s < end && !is_space(*s)) {
         if (*s != '"' && *s != '\'') {
             *(*w)++ = *s++;
             continue;
         }
         s = copy_quoted(s + 1, end, *s, w);
-        if (s == NULL || (s < end && !is_blank(*s)))
+        if (s == NULL || (s < end && !is_space(*s)))
             return NULL;
     }
     *(*w)++ = '\0';
@@ -178,16 +178,16 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
     buf_reset(&rq->unquoted);
     w = (char *)buf_reserve(&rq->unquoted, len + 1); /* enough, as each NUL but the last replaces a separator */
     if (w == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     for (;;) {
         char *word = w;
-        while (s < end && is_blank(*s))
+        while (s < end && is_space(*s))
             s++;
         if (s == end)
             return 0;
         if (rq->n == RESP_ARGS_MAX)
             return err_set(e, ERR_LIMIT, "too many arguments in the request: at most %d", RESP_ARGS_MAX);
-        s = copy_word(s, end, &w);
+        s = copy_arg(s, end, &w);
         if (s == NULL)
             return err_set(e, ERR_BADARG, "unbalanced quotes: word %zu must end with the quote that opened it",
                            rq->n + 1);

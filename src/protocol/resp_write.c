@@ -29,15 +29,15 @@ void resp_simple(struct resp_writer *w, const char *text)
     buf_append(w->out, "\r\n", 2);
 }
 
-void resp_error(struct resp_writer *w, const char *word, const char *text)
+void resp_error(struct resp_writer *w, const char *prefix, const char *text)
 {
     buf_putc(w->out, '-');
-    buf_puts(w->out, word);
+    buf_puts(w->out, prefix);
     buf_putc(w->out, ' ');
     for (size_t len = strlen(text), n; len > 0; text += n, len -= n) {
-        size_t good = utf8_char_len((const uint8_t *)text, len);
-        n = good > 0 ? good : 1;
-        if (good == 0 || (unsigned char)*text < 0x20 || *text == 0x7f)
+        size_t valid_len = utf8_char_len((const uint8_t *)text, len);
+        n = valid_len > 0 ? valid_len : 1;
+        if (valid_len == 0 || (unsigned char)*text < 0x20 || *text == 0x7f)
             buf_putc(w->out, '?');
         else
             buf_append(w->out, text, n);

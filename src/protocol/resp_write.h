@@ -17,7 +17,7 @@ struct resp_writer {
 void resp_simple(struct resp_writer *w, const char *text); /* writes "+text"; `text` must not contain CR or LF */
 /* Writes "-PREFIX text". Control characters and invalid UTF-8 become '?', because the text may quote client input and
  * client libraries decode it. */
-void resp_error(struct resp_writer *w, const char *word, const char *text);
+void resp_error(struct resp_writer *w, const char *prefix, const char *text);
 void resp_int(struct resp_writer *w, uint64_t n);
 void resp_bulk(struct resp_writer *w, const char *data, size_t len);
 void resp_text(struct resp_writer *w, const char *text); /* writes a bulk string, or null if `text` is NULL */

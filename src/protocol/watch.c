@@ -23,7 +23,7 @@ struct subscription {
 };
 
 struct watch {
-    bool is_subscription, is_of_events, in_snapshot, owes_live;
+    bool is_subscription, is_alert_stream, in_snapshot, is_live_pending;
     uint64_t revision;                  /* last revision processed, or the last event number for WATCH ... EVENTS */
     char service[SERVICE_NAME_MAX + 1]; /* normalised name of the watched service, or "" for all services */
     struct registry_cursor walk;        /* snapshot position, valid while in_snapshot is set */
@@ -48,7 +48,7 @@ static int new_stream(const struct command_server *s, const char *service, struc
         return ERR_NOMEM;
     if (service != NULL && strlen(service) < sizeof((*out)->service))
         (void)label_fold(service, (*out)->service);
-    (*out)->owes_live = true;
+    (*out)->is_live_pending = true;
     return 0;
 }
 
@@ -56,7 +56,7 @@ int watch_new_events(const struct command_server *s, const char *service, uint64
 {
     if (new_stream(s, service, out) != 0)
         return ERR_NOMEM;
-    (*out)->is_of_events = true;
+    (*out)->is_alert_stream = true;
     (*out)->revision = from;
     return 0;
 }
@@ -74,7 +74,7 @@ int watch_new(const struct command_server *s, const char *service, const uint64_
 
     if (new_stream(s, service, &w) != 0)
         return ERR_NOMEM;
-    w->in_snapshot = from == NULL || *from > w->revision || !changes_reach(s->changes, *from);
+    w->in_snapshot = from == NULL || *from > w->revision || !changelog_covers(s->changelog, *from);
     if (w->in_snapshot)
         registry_walk(s->registry, service != NULL ? registry_service(s->registry, service) : NULL, &w->walk);
     else
@@ -175,7 +175,7 @@ static void write_frame(struct resp_writer *w, const char *type, const char *kin
     resp_text(w, c->desc->id);
     resp_text(w, instance_state_name(c->old_state));
     resp_text(w, instance_state_name(c->new_state));
-    resp_text(w, description_address(c->desc, address));
+    resp_text(w, spec_address(c->desc, address));
     resp_int(w, c->desc->port);
     resp_int(w, c->wall_us);
 }
@@ -246,7 +246,7 @@ static void write_change(struct watch *w, struct resp_writer *out, const struct 
 /* ── snapshot ── */
 
 /* Returns the next instance of the snapshot, or NULL at the end. */
-static const struct instance *next_present(struct watch *w)
+static const struct instance *next_instance(struct watch *w)
 {
     const struct instance *i;
 
@@ -264,7 +264,7 @@ static bool write_snapshot(struct watch *w, const struct command_server *s, stru
     while (w->in_snapshot) {
         if (out->out->len >= end || out->out->failed)
             return false;
-        if ((i = next_present(w)) == NULL) {
+        if ((i = next_instance(w)) == NULL) {
             end_snapshot(w);
             break;
         }
@@ -276,28 +276,28 @@ static bool write_snapshot(struct watch *w, const struct command_server *s, stru
 
 bool watch_is_lost(const struct watch *w, const struct command_server *s)
 {
-    return !w->is_of_events && !changes_reach(s->changes, w->revision);
+    return !w->is_alert_stream && !changelog_covers(s->changelog, w->revision);
 }
 
 static enum watch_result pump_events(struct watch *w, const struct command_server *s, struct resp_writer *out,
                                      size_t end)
 {
-    const struct notice *n;
+    const struct alert_event *n;
 
-    while ((n = notices_after(s->notices, w->revision)) != NULL) {
+    while ((n = alert_history_next(s->alerts, w->revision)) != NULL) {
         if (out->out->len >= end || out->out->failed)
             return WATCH_MORE;
         w->revision = n->number;
-        if (!notice_is_of(n, w->service))
+        if (!alert_event_matches(n, w->service))
             continue;
         resp_push(out, 3);
         resp_text(out, "event");
         resp_int(out, n->number);
-        command_write_notice(out, n);
+        command_write_alert(out, n);
     }
-    if (w->owes_live)
+    if (w->is_live_pending)
         write_live(out, w->revision);
-    w->owes_live = false;
+    w->is_live_pending = false;
     return WATCH_CURRENT;
 }
 
@@ -307,13 +307,13 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, st
     const struct change *c;
     unsigned scanned = 0;
 
-    if (w->is_of_events)
+    if (w->is_alert_stream)
         return pump_events(w, s, out, end);
     if (watch_is_lost(w, s))
         return WATCH_LOST;
     if (!write_snapshot(w, s, out, end))
         return WATCH_MORE;
-    while ((c = changes_after(s->changes, w->revision)) != NULL) {
+    while ((c = changelog_after(s->changelog, w->revision)) != NULL) {
         if (out->out->len >= end || out->out->failed || scanned++ == SCAN_MAX)
             return WATCH_MORE;
         write_change(w, out, c);
@@ -321,8 +321,8 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, st
     }
     if (registry_revision(s->registry) > w->revision)
         w->revision = registry_revision(s->registry); /* skip revisions that did not change an instance */
-    if (w->owes_live) {
-        w->owes_live = false;
+    if (w->is_live_pending) {
+        w->is_live_pending = false;
         write_live(out, w->revision);
     }
     return WATCH_CURRENT;

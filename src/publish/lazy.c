@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define COOL_MS    60000 /* Idle time, on the lease clock, after which a cached name is evicted. */
-#define COOL_TURN  512   /* Maximum number of names checked for eviction per event loop iteration. */
-#define WANTS_COST 16384 /* Names plus instances to build per iteration; the last request may exceed it. */
-#define DEPTH_MAX  3     /* Maximum number of labels that a service's names have below the domain. */
+#define EVICT_MS     60000 /* Idle time, on the lease clock, after which a cached name is evicted. */
+#define EVICT_BATCH  512   /* Maximum number of names checked for eviction per event loop iteration. */
+#define BUILD_BUDGET 16384 /* Names plus instances to build per iteration; the last request may exceed it. */
+#define DEPTH_MAX    3     /* Maximum number of labels that a service's names have below the domain. */
 
 /* ── build requests ── */
 
@@ -46,7 +46,7 @@ static struct pub_service *service_of(const struct publisher *p, const char *fol
 }
 
 /* Finds a service's tag or instance name. Instance names are created here, on demand. */
-static int label_wanted(struct publisher *p, const char *service, const char *label, struct pub_name **out)
+static int find_label(struct publisher *p, const char *service, const char *label, struct pub_name **out)
 {
     struct pub_service *s = service_of(p, service);
     *out = s != NULL ? pub_name_find(p, s, PUB_LABEL, label, false) : NULL;
@@ -57,7 +57,7 @@ static int label_wanted(struct publisher *p, const char *service, const char *la
 }
 
 /* Maps labels in one of the forms of plan_nodes (service.c) to their name. `*out` is NULL if there is none. */
-static int name_wanted(struct publisher *p, const struct labels *l, struct pub_name **out)
+static int find_by_labels(struct publisher *p, const struct labels *l, struct pub_name **out)
 {
     const char *first = l->text[0], *second = l->n > 1 ? l->text[1] : "", *service = first;
     bool is_alias = first[0] == '_' && second[0] == '_';
@@ -70,9 +70,9 @@ static int name_wanted(struct publisher *p, const struct labels *l, struct pub_n
         return 0;
     }
     if (l->n == 2 && !is_alias)
-        return label_wanted(p, second, first, out);
+        return find_label(p, second, first, out);
     if (l->n == 2 && !is_protocol)
-        return label_wanted(p, first + 1, second + 1, out);
+        return find_label(p, first + 1, second + 1, out);
     struct pub_service *s = service_of(p, l->n == 2 ? service + 1 : service);
     *out = s != NULL ? s->self : NULL;
     return 0;
@@ -85,144 +85,146 @@ static uint64_t cost_of(const struct pub_name *n)
 }
 
 /* Finds the pub_name of a DNS name. `*out` is NULL if the name does not belong to a local service. */
-static int find_wanted(struct publisher *p, const struct world *w, const struct dns_name *name, struct pub_name **out)
+static int find_name(struct publisher *p, const struct snapshot *snap, const struct dns_name *name,
+                     struct pub_name **out)
 {
-    const struct world_domain *d = world_domain_of(w, name->wire, name->len);
+    const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
     struct labels l;
     *out = NULL;
-    return d != NULL && split(&l, name, d->apex.len) ? name_wanted(p, &l, out) : 0;
+    return d != NULL && split(&l, name, d->apex.len) ? find_by_labels(p, &l, out) : 0;
 }
 
-static void hot_again(struct publisher *p, struct pub_hot *hot)
+static void touch_entry(struct publisher *p, struct pub_cache_entry *entry)
 {
-    hot->since_ms = p->now_ms;
-    list_remove(&hot->link);
-    list_push(&p->hot, &hot->link);
+    entry->since_ms = p->now_ms;
+    list_remove(&entry->link);
+    list_push(&p->cached, &entry->link);
 }
 
 /* Schedules the requested name for building and adds to `*cost`. On ERR_NOMEM the request must stay queued. */
-static int want_one(struct publisher *p, const struct world *w, const struct want *want, uint64_t *cost)
+static int handle_request(struct publisher *p, const struct snapshot *snap, const struct build_request *request,
+                          uint64_t *cost)
 {
-    const struct dns_name *name = &want->name;
-    uint64_t region = want->region != 0 ? UINT64_C(1) << (want->region - 1) : 0;
+    const struct dns_name *name = &request->name;
+    uint64_t region = request->region != 0 ? UINT64_C(1) << (request->region - 1) : 0;
     const struct instance *at_address[REVERSE_MAX];
     uint64_t visits = p->visits;
     bool is_reverse = pub_reverse_members(p, name, at_address) > 0;
     struct pub_name *n;
     *cost += 1 + p->visits - visits;
     if (is_reverse)
-        return pub_reverse_want(p, name);
-    int rc = find_wanted(p, w, name, &n);
-    if (rc != 0 || n == NULL || (n->hot != NULL && (n->hot->regions & region) == region))
+        return pub_reverse_request(p, name);
+    int rc = find_name(p, snap, name, &n);
+    if (rc != 0 || n == NULL || (n->cache != NULL && (n->cache->regions & region) == region))
         return rc;
     *cost += cost_of(n);
-    if (n->hot == NULL) {
-        rc = pub_name_warm(p, n);
+    if (n->cache == NULL) {
+        rc = pub_name_cache(p, n);
     } else {
-        hot_again(p, n->hot); /* Otherwise this flush could evict the name before the query is retried. */
+        touch_entry(p, n->cache); /* Otherwise this flush could evict the name before the query is retried. */
         pub_name_mark(p, n);
     }
     if (rc == 0)
-        n->hot->regions |= region;
+        n->cache->regions |= region;
     return rc;
 }
 
-bool pub_has_wants(const struct publisher *p)
+bool pub_has_requests(const struct publisher *p)
 {
-    bool has_wants = false;
-    for (unsigned i = 0; i < p->answers->n_readers && !has_wants; i++)
-        has_wants = want_next(&p->answers->readers[i]->wants) != NULL;
-    return has_wants;
+    bool has_requests = false;
+    for (unsigned i = 0; i < p->db->n_readers && !has_requests; i++)
+        has_requests = build_queue_peek(&p->db->readers[i]->build_queue) != NULL;
+    return has_requests;
 }
 
-int pub_wants_take(struct publisher *p, const struct world *w)
+int pub_take_requests(struct publisher *p, const struct snapshot *snap)
 {
-    struct answers *a = p->answers;
+    struct answer_db *db = p->db;
     uint64_t cost = 0;
     unsigned idle = 0;
     int rc = 0;
-    for (unsigned i = 0; idle < a->n_readers && cost < WANTS_COST && rc == 0; i = (i + 1) % a->n_readers) {
-        const struct want *want = want_next(&a->readers[i]->wants);
-        idle = want == NULL ? idle + 1 : 0;
-        if (want == NULL)
+    for (unsigned i = 0; idle < db->n_readers && cost < BUILD_BUDGET && rc == 0; i = (i + 1) % db->n_readers) {
+        const struct build_request *request = build_queue_peek(&db->readers[i]->build_queue);
+        idle = request == NULL ? idle + 1 : 0;
+        if (request == NULL)
             continue;
-        rc = want_one(p, w, want, &cost);
+        rc = handle_request(p, snap, request, &cost);
         if (rc != 0)
             continue;
-        want_take(&a->readers[i]->wants);
-        p->counts.wants++;
+        build_queue_pop(&db->readers[i]->build_queue);
+        p->counts.build_requests++;
     }
-    p->has_wants = idle < a->n_readers;
+    p->has_requests = idle < db->n_readers;
     return rc;
 }
 
 /* ── caching and eviction ── */
 
-int pub_name_warm(struct publisher *p, struct pub_name *n)
+int pub_name_cache(struct publisher *p, struct pub_name *n)
 {
     pub_name_mark(p, n); /* Mark first, so that the flush frees an unused instance name if calloc fails. */
-    n->hot = calloc(1, sizeof(*n->hot));
-    if (n->hot == NULL)
+    n->cache = calloc(1, sizeof(*n->cache));
+    if (n->cache == NULL)
         return ERR_NOMEM;
-    n->hot->name = n;
-    n->hot->lapse_ms = UINT64_MAX;
-    n->hot->since_ms = p->now_ms;
-    wheel_entry_init(&n->hot->bound);
-    list_init(&n->hot->untold);
-    list_push(&p->hot, &n->hot->link);
-    p->counts.hot++;
+    n->cache->name = n;
+    n->cache->expiry_ms = UINT64_MAX;
+    n->cache->since_ms = p->now_ms;
+    wheel_entry_init(&n->cache->expiry_timer);
+    list_init(&n->cache->unreported);
+    list_push(&p->cached, &n->cache->link);
+    p->counts.cached++;
     return 0;
 }
 
-void pub_name_cool(struct publisher *p, struct pub_name *n)
+void pub_name_evict(struct publisher *p, struct pub_name *n)
 {
-    if (n->hot == NULL)
+    if (n->cache == NULL)
         return;
-    wheel_disarm(&p->bounds, &n->hot->bound);
-    list_remove(&n->hot->link);
-    pub_spilling_forget(p, n->hot);
-    free(n->hot);
-    n->hot = NULL;
-    p->counts.hot--;
+    wheel_disarm(&p->expiry_timers, &n->cache->expiry_timer);
+    list_remove(&n->cache->link);
+    pub_spillover_reset(p, n->cache);
+    free(n->cache);
+    n->cache = NULL;
+    p->counts.cached--;
 }
 
 /* Returns whether the name was queried since the last call, and adds the querying regions to the mask `*regions`. */
-static bool take_use(const struct publisher *p, const struct pub_name *n, uint64_t *regions)
+static bool test_and_clear_used(const struct publisher *p, const struct pub_name *n, uint64_t *regions)
 {
-    const struct world *w = publisher_world(p);
+    const struct snapshot *snap = publisher_snapshot(p);
     bool is_used = false;
-    for (size_t d = 0; d < w->n_domains; d++) {
-        struct answer_body *b = n->places[d].body;
-        if (b == NULL || !pub_body_is_used(b, regions))
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        struct response_template *t = n->domains[d].tmpl;
+        if (t == NULL || !pub_template_is_used(t, regions))
             continue;
         is_used = true;
-        pub_body_set_used(b, false, 0);
+        pub_template_set_used(t, false, 0);
     }
     return is_used;
 }
 
-uint64_t pub_cool_next_ms(const struct publisher *p)
+uint64_t pub_evict_next_ms(const struct publisher *p)
 {
-    if (list_is_empty(&p->hot))
+    if (list_is_empty(&p->cached))
         return UINT64_MAX;
-    return CONTAINER_OF(p->hot.next, struct pub_hot, link)->since_ms + COOL_MS;
+    return CONTAINER_OF(p->cached.next, struct pub_cache_entry, link)->since_ms + EVICT_MS;
 }
 
-void pub_cool_run(struct publisher *p)
+void pub_evict_run(struct publisher *p)
 {
-    for (int n = 0; n < COOL_TURN && pub_cool_next_ms(p) <= p->now_ms; n++) {
-        struct pub_hot *hot = CONTAINER_OF(p->hot.next, struct pub_hot, link);
-        struct pub_name *name = hot->name;
+    for (int n = 0; n < EVICT_BATCH && pub_evict_next_ms(p) <= p->now_ms; n++) {
+        struct pub_cache_entry *entry = CONTAINER_OF(p->cached.next, struct pub_cache_entry, link);
+        struct pub_name *name = entry->name;
         uint64_t regions = 0;
         /* A name stays cached during spillover even without queries, so that the end of the spillover is reported. */
-        if (take_use(p, name, &regions) || hot->spilling != 0) {
-            hot_again(p, hot);
+        if (test_and_clear_used(p, name, &regions) || entry->spillover != 0) {
+            touch_entry(p, entry);
             /* Rebuild periodically while a region is below its baseline weight, so that the baseline can decay. */
-            if (regions != hot->regions || pub_regions_miss(p, name) || hot->spilling != 0)
+            if (regions != entry->regions || pub_is_below_baseline(p, name) || entry->spillover != 0)
                 pub_name_mark(p, name);
-            hot->regions = regions;
+            entry->regions = regions;
         } else {
-            pub_name_cool(p, name);
+            pub_name_evict(p, name);
             pub_name_mark(p, name);
         }
     }
@@ -230,17 +232,17 @@ void pub_cool_run(struct publisher *p)
 
 /* ── name lookup for diagnostics ── */
 
-int publish_whose(struct publisher *p, const struct dns_name *name, struct publish_whose *out)
+int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
-    const struct world *w = publisher_world(p);
+    const struct snapshot *snap = publisher_snapshot(p);
     struct pub_name *n = NULL;
-    *out = (struct publish_whose){.label = ""};
+    *out = (struct publish_lookup){.label = ""};
     out->n_at_address = pub_reverse_members(p, name, out->at_address);
     if (out->n_at_address > 0)
         return 0;
-    int rc = w != NULL ? find_wanted(p, w, name, &n) : 0;
-    if (rc == 0 && n != NULL && n->hot == NULL) /* Instance names exist only while cached. */
-        rc = pub_name_warm(p, n);
+    int rc = snap != NULL ? find_name(p, snap, name, &n) : 0;
+    if (rc == 0 && n != NULL && n->cache == NULL) /* Instance names exist only while cached. */
+        rc = pub_name_cache(p, n);
     if (rc != 0 || n == NULL || !pub_name_exists(n))
         return rc;
     out->service = n->service->service;
@@ -250,23 +252,23 @@ int publish_whose(struct publisher *p, const struct dns_name *name, struct publi
     return 0;
 }
 
-const struct instance *publish_whose_next(struct publish_whose *w)
+const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 {
-    struct pub_name *n = w->name;
-    struct list *at = w->at;
+    struct pub_name *n = lookup->name;
+    struct list *at = lookup->at;
     const struct instance *next = NULL;
     if (n != NULL && n->owner != NULL)
         next = n->owner;
     else if (n != NULL)
         next = pub_next(n, &at);
-    w->at = at;
+    lookup->at = at;
     if (next == NULL || n->owner != NULL)
-        w->name = NULL;
+        lookup->name = NULL;
     return next;
 }
 
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
 {
-    const struct world *w = publisher_world(p);
-    return w != NULL && i < w->n_domains ? &w->domains[i].apex : NULL;
+    const struct snapshot *snap = publisher_snapshot(p);
+    return snap != NULL && i < snap->n_domains ? &snap->domains[i].apex : NULL;
 }

@@ -10,7 +10,7 @@
 
 static uint64_t order_of(struct list *link)
 {
-    return CONTAINER_OF(link, struct pub_carrier, link)->instance->order;
+    return CONTAINER_OF(link, struct pub_link, link)->instance->order;
 }
 
 static void move_first(struct list *to, struct list *from)
@@ -29,36 +29,35 @@ static void take_run(struct list *run, struct list *from)
 }
 
 /* One merge sort pass: merges ascending runs in pairs. Returns true if another pass is needed. */
-static bool merge_runs(struct list *carriers)
+static bool merge_runs(struct list *links)
 {
     struct list a, b, merged;
     list_init(&merged);
     bool is_first = true, had_more = false;
-    for (; !list_is_empty(carriers); is_first = false) {
+    for (; !list_is_empty(links); is_first = false) {
         had_more = !is_first;
-        take_run(&a, carriers);
-        take_run(&b, carriers);
+        take_run(&a, links);
+        take_run(&b, links);
         while (!list_is_empty(&a) && !list_is_empty(&b))
             move_first(&merged, order_of(a.next) < order_of(b.next) ? &a : &b);
         list_splice(&merged, &a);
         list_splice(&merged, &b);
     }
-    list_splice(carriers, &merged);
+    list_splice(links, &merged);
     return had_more;
 }
 
 struct instance *pub_next(struct pub_name *n, struct list **at)
 {
     while (n->is_unordered)
-        n->is_unordered = merge_runs(&n->carriers);
+        n->is_unordered = merge_runs(&n->links);
     bool is_service = n->kind == PUB_SERVICE;
-    struct list *head = is_service ? &n->service->service->ordered : &n->carriers;
+    struct list *head = is_service ? &n->service->service->ordered : &n->links;
     struct list *next = *at != NULL ? (*at)->next : head->next;
     *at = next;
     if (next == head)
         return NULL;
-    return is_service ? CONTAINER_OF(next, struct instance, link)
-                      : CONTAINER_OF(next, struct pub_carrier, link)->instance;
+    return is_service ? CONTAINER_OF(next, struct instance, link) : CONTAINER_OF(next, struct pub_link, link)->instance;
 }
 
 /* ── collecting the instances of an answer ── */
@@ -93,9 +92,9 @@ static int members_add(struct pub_members *m, struct instance *i, uint16_t port)
     }
     m->items[m->n] = (struct pub_member){.instance = i, .order = (uint32_t)m->n, .port = port};
     m->n++;
-    m->n_named += i->desc->has_host;
+    m->n_by_host += i->desc->has_host;
     m->is_one_priority &= i->desc->priority == m->items[0].instance->desc->priority;
-    m->lapse_ms = pub_lapse_of(i) < m->lapse_ms ? pub_lapse_of(i) : m->lapse_ms;
+    m->expiry_ms = pub_expiry_of(i) < m->expiry_ms ? pub_expiry_of(i) : m->expiry_ms;
     return 0;
 }
 
@@ -131,14 +130,14 @@ static void count_instances(struct pub_members *m, struct pub_name *n)
     if (n->kind == PUB_SERVICE) {
         m->n_registered = service->n_registered;
         m->n_passing = service->n_served;
-        m->n_served = service_in_answers(service);
+        m->n_served = service_served_count(service);
         m->n_starting = service->by_state[STATE_STARTING];
         return;
     }
     struct list *at = NULL;
     for (const struct instance *i; (i = pub_next(n, &at)) != NULL;) {
         m->n_registered++;
-        m->n_passing += instance_passes(i);
+        m->n_passing += instance_is_healthy(i);
         m->n_served += instance_is_served(i);
         m->n_starting += i->state == STATE_STARTING;
     }
@@ -155,9 +154,9 @@ int pub_members_gather(struct publisher *p, struct pub_name *n)
 {
     struct pub_members *m = &p->members;
     m->n = 0;
-    m->n_named = 0;
+    m->n_by_host = 0;
     m->n_registered = m->n_passing = m->n_served = m->n_starting = 0;
-    m->lapse_ms = UINT64_MAX;
+    m->expiry_ms = UINT64_MAX;
     m->is_one_priority = true;
     if (n->owner != NULL) {
         m->n_registered = m->n_passing = m->n_served = 1;
@@ -171,9 +170,9 @@ int pub_members_gather(struct publisher *p, struct pub_name *n)
     p->visits += m->n_registered;
     bool is_all = m->n_served == 0 && n->service->service->policy.on_empty == ON_EMPTY_ALL;
     int rc = add_instances(m, n, !is_all);
-    uint64_t guard_ms = service_guard_end_ms(n->service->service);
-    if (m->n_served > m->n_passing && guard_ms < m->lapse_ms)
-        m->lapse_ms = guard_ms;
+    uint64_t protection_end_ms = service_protection_end_ms(n->service->service);
+    if (m->n_served > m->n_passing && protection_end_ms < m->expiry_ms)
+        m->expiry_ms = protection_end_ms;
     pub_regions_find(p, n, m);
     if (rc != 0 || m->n == 0)
         return rc;

@@ -11,9 +11,9 @@ struct publish_values {
 #define AT(member) METRIC_MEMBER(struct publish_values, member)
 static const struct metric rows[] = {
     {NULL, "rollcall_names", "Published names, excluding instance names that are not queried.", AT(counts.names)},
-    {"names_cached", "rollcall_names_cached", "Names with cached responses.", AT(counts.hot)},
+    {"names_cached", "rollcall_names_cached", "Names with cached responses.", AT(counts.cached)},
     {"names_uncached", NULL, "Names without cached responses.", AT(uncached)},
-    {"build_requests", NULL, "Build requests received from the workers.", AT(counts.wants)},
+    {"build_requests", NULL, "Build requests received from the workers.", AT(counts.build_requests)},
     {"retired_bytes", "rollcall_retired_bytes", "Size of replaced responses not yet freed.", AT(retired_bytes)},
     {"publish_stalled_ms", "rollcall_publish_stalled_seconds",
      "Time for which a stalled worker has blocked publishing.", AT(stalled_ms)},
@@ -24,8 +24,8 @@ static void emit_regions(const void *publisher, struct metric_sink *sink)
 {
     const char *name;
     for (size_t i = 0; (name = publish_region_name(publisher, i)) != NULL; i++) {
-        metric_field(sink, name, "spillover_services=%" PRIu64, publish_spilling(publisher, i));
-        metric_sample(sink, publish_spilling(publisher, i), "region", name, NULL);
+        metric_field(sink, name, "spillover_services=%" PRIu64, publish_spillover_count(publisher, i));
+        metric_sample(sink, publish_spillover_count(publisher, i), "region", name, NULL);
     }
 }
 
@@ -37,10 +37,10 @@ const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_row
 
 void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink)
 {
-    uint64_t since_ms = publish_behind_since_ms(p);
+    uint64_t since_ms = publish_stalled_since_ms(p);
     struct publish_values v = {.counts = p->counts,
-                               .uncached = p->counts.names - p->counts.hot,
-                               .retired_bytes = answers_retired(p->answers),
+                               .uncached = p->counts.names - p->counts.cached,
+                               .retired_bytes = answer_db_retired(p->db),
                                .stalled_ms = since_ms != 0 ? mono_ms - since_ms : 0};
     metrics_emit(sink, &publish_metrics, &v);
     metrics_emit(sink, &region_metrics, publish_region_name(p, 0) != NULL ? p : NULL);

@@ -24,16 +24,16 @@ void pub_name_mark(struct publisher *p, struct pub_name *n)
 {
     if (list_is_empty(&n->dirty))
         list_push(&n->service->dirty, &n->dirty);
-    n->is_awaited |= !p->can_wait;
+    n->is_urgent |= !p->can_wait;
     pub_service_mark(p, n->service);
 }
 
 void pub_name_changed(struct publisher *p, struct pub_name *n)
 {
     const struct service *service = n->service->service;
-    bool is_settled = n->hot == NULL && n->is_placed && pub_name_exists(n);
+    bool is_unaffected = n->cache == NULL && n->is_installed && pub_name_exists(n);
     /* With on_empty = nxdomain, instance health decides whether the SRV aliases exist, even for an uncached name. */
-    if (!is_settled || service->policy.on_empty == ON_EMPTY_NXDOMAIN)
+    if (!is_unaffected || service->policy.on_empty == ON_EMPTY_NXDOMAIN)
         pub_name_mark(p, n);
 }
 
@@ -66,21 +66,21 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_servi
 
 static struct pub_name *name_new(struct publisher *p, struct pub_service *s, enum pub_kind kind, const char *label)
 {
-    const struct world *w = publisher_world(p);
+    const struct snapshot *snap = publisher_snapshot(p);
     size_t len = strlen(label);
     struct pub_name *n = calloc(1, sizeof(*n) + len + 1);
-    struct pub_place *places = calloc(w != NULL && w->n_domains > 0 ? w->n_domains : 1, sizeof(*places));
-    if (n == NULL || places == NULL) {
+    struct pub_nodes *domains = calloc(snap != NULL && snap->n_domains > 0 ? snap->n_domains : 1, sizeof(*domains));
+    if (n == NULL || domains == NULL) {
         free(n);
-        free(places);
+        free(domains);
         return NULL;
     }
     list_init(&n->link);
     list_init(&n->dirty);
-    list_init(&n->carriers);
+    list_init(&n->links);
     n->service = s;
     n->kind = (uint8_t)kind;
-    n->places = places;
+    n->domains = domains;
     memcpy(n->label, label, len + 1);
     p->counts.names++;
     return n;
@@ -107,30 +107,30 @@ bool pub_name_exists(const struct pub_name *n)
     const struct service *service = n->service->service;
     if (service == NULL || service->is_hidden)
         return false;
-    return n->kind == PUB_SERVICE || !list_is_empty(&n->carriers) || (n->owner != NULL && n->hot != NULL);
+    return n->kind == PUB_SERVICE || !list_is_empty(&n->links) || (n->owner != NULL && n->cache != NULL);
 }
 
 static bool name_is_published(const struct publisher *p, const struct pub_name *n)
 {
-    const struct world *w = publisher_world(p);
-    for (size_t d = 0; w != NULL && d < w->n_domains; d++)
-        for (unsigned k = 0; k < NODES_OF_NAME; k++)
-            if (n->places[d].nodes[k] != NULL)
+    const struct snapshot *snap = publisher_snapshot(p);
+    for (size_t d = 0; snap != NULL && d < snap->n_domains; d++)
+        for (unsigned k = 0; k < NODES_PER_NAME; k++)
+            if (n->domains[d].nodes[k] != NULL)
                 return true;
     return false;
 }
 
 static void name_free(struct publisher *p, struct pub_name *n)
 {
-    must(list_is_empty(&n->carriers));
-    pub_name_cool(p, n);
+    must(list_is_empty(&n->links));
+    pub_name_evict(p, n);
     if (n->kind != PUB_SERVICE)
         map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
     p->counts.names--;
-    free(n->normal);
-    free(n->places);
+    free(n->baselines);
+    free(n->domains);
     free(n->next);
     free(n);
 }
@@ -139,16 +139,16 @@ static void name_free(struct publisher *p, struct pub_name *n)
 
 /* Shared sentinels for instance->publish: `no_links` for an instance without tags or named ports, and `unlinked` for
  * one whose links could not be allocated yet. */
-static struct pub_instance plain, unnamed;
+static struct pub_instance no_links, unlinked;
 
 bool pub_instance_is_attached(const struct instance *i)
 {
-    return i->publish != NULL && i->publish != &unnamed;
+    return i->publish != NULL && i->publish != &unlinked;
 }
 
 static uint32_t id_hash(const struct publisher *p, const char *folded)
 {
-    return roster_hash(folded, strlen(folded), p->answers->key);
+    return id_filter_hash(folded, strlen(folded), p->db->key);
 }
 
 struct pub_name *pub_id_find(const struct publisher *p, const struct pub_service *s, const char *id)
@@ -157,45 +157,45 @@ struct pub_name *pub_id_find(const struct publisher *p, const struct pub_service
     return pub_name_find(p, s, PUB_LABEL, label_fold(id, folded), false);
 }
 
-static bool carries(const struct pub_instance *pi, const struct pub_name *n)
+static bool is_linked(const struct pub_instance *pi, const struct pub_name *n)
 {
     for (size_t k = 0; k < pi->n; k++)
-        if (pi->carried[k].name == n)
+        if (pi->links[k].name == n)
             return true;
     return false;
 }
 
 /* Appends the instance to the name's list. A new instance belongs at the end, but an updated one may be out of
  * registration order; the next build then sorts the list once. */
-static void carry(struct pub_instance *pi, struct pub_name *n, struct instance *i)
+static void add_link(struct pub_instance *pi, struct pub_name *n, struct instance *i)
 {
-    struct pub_carrier *c = &pi->carried[pi->n++];
+    struct pub_link *c = &pi->links[pi->n++];
     c->name = n;
     c->instance = i;
-    if (!list_is_empty(&n->carriers))
-        n->is_unordered |= CONTAINER_OF(n->carriers.prev, struct pub_carrier, link)->instance->order > i->order;
-    list_push(&n->carriers, &c->link);
+    if (!list_is_empty(&n->links))
+        n->is_unordered |= CONTAINER_OF(n->links.prev, struct pub_link, link)->instance->order > i->order;
+    list_push(&n->links, &c->link);
 }
 
 /* Links the instance to `n` unless it is already linked. Returns false if `n` is NULL (out of memory). */
-static bool list_name(struct pub_instance *pi, struct pub_name *n, struct instance *i)
+static bool link_name(struct pub_instance *pi, struct pub_name *n, struct instance *i)
 {
-    if (n != NULL && !carries(pi, n))
-        carry(pi, n, i);
+    if (n != NULL && !is_linked(pi, n))
+        add_link(pi, n, i);
     return n != NULL;
 }
 
-static bool list_names(struct publisher *p, struct pub_service *s, struct pub_instance *pi, struct instance *i)
+static bool link_names(struct publisher *p, struct pub_service *s, struct pub_instance *pi, struct instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     char folded[TAG_MAX + 1];
     for (unsigned t = 0; t < d->n_tags; t++)
         if (tag_is_label(d->more->tags[t]) &&
-            !list_name(pi, pub_name_get(p, s, PUB_LABEL, label_fold(d->more->tags[t], folded), false), i))
+            !link_name(pi, pub_name_get(p, s, PUB_LABEL, label_fold(d->more->tags[t], folded), false), i))
             return false;
     for (unsigned k = 0; k < d->n_ports; k++) {
         const struct named_port *port = &d->more->ports[k];
-        if (!list_name(pi, pub_name_get(p, s, PUB_PORT, label_fold(port->name, folded), port->is_udp), i))
+        if (!link_name(pi, pub_name_get(p, s, PUB_PORT, label_fold(port->name, folded), port->is_udp), i))
             return false;
     }
     return true;
@@ -206,53 +206,53 @@ void pub_instance_changed(struct publisher *p, struct pub_service *s, struct ins
     struct pub_instance *pi = i->publish;
     pub_name_changed(p, s->self);
     for (size_t k = 0; k < pi->n; k++)
-        pub_name_changed(p, pi->carried[k].name);
+        pub_name_changed(p, pi->links[k].name);
 }
 
 /* Unlinks the instance from all of its tag and port names. */
-static void drop_names(struct publisher *p, struct instance *i)
+static void unlink_names(struct publisher *p, struct instance *i)
 {
     struct pub_instance *pi = i->publish;
     for (size_t k = 0; k < pi->n; k++) {
-        list_remove(&pi->carried[k].link);
-        pub_name_changed(p, pi->carried[k].name);
+        list_remove(&pi->links[k].link);
+        pub_name_changed(p, pi->links[k].name);
     }
-    if (pi != &plain && pi != &unnamed)
+    if (pi != &no_links && pi != &unlinked)
         free(pi);
-    i->publish = &unnamed;
+    i->publish = &unlinked;
 }
 
-static int take_names(struct publisher *p, struct pub_service *s, struct instance *i)
+static int create_links(struct publisher *p, struct pub_service *s, struct instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     size_t cap = (size_t)d->n_tags + d->n_ports;
     if (cap == 0) {
-        i->publish = &plain;
+        i->publish = &no_links;
         return 0;
     }
-    struct pub_instance *pi = malloc(sizeof(*pi) + cap * sizeof(pi->carried[0]));
+    struct pub_instance *pi = malloc(sizeof(*pi) + cap * sizeof(pi->links[0]));
     if (pi == NULL)
         return ERR_NOMEM;
     pi->n = 0;
     i->publish = pi;
-    if (list_names(p, s, pi, i))
+    if (link_names(p, s, pi, i))
         return 0;
-    drop_names(p, i);
+    unlink_names(p, i);
     return ERR_NOMEM;
 }
 
 /* Stores a reallocated id filter in the nodes of the service name. If the filter was created or removed, the name is
  * rebuilt, because a service that is shadowed by a static name has a node only while it has a filter. */
-static void show_roster(struct publisher *p, struct pub_service *s, const struct roster *before)
+static void publish_id_filter(struct publisher *p, struct pub_service *s, const struct id_filter *before)
 {
-    const struct world *w = publisher_world(p);
-    if (s->roster == before)
+    const struct snapshot *snap = publisher_snapshot(p);
+    if (s->id_filter == before)
         return;
-    if (s->roster == NULL || before == NULL)
+    if (s->id_filter == NULL || before == NULL)
         pub_name_mark(p, s->self);
-    for (size_t d = 0; w != NULL && d < w->n_domains; d++)
-        if (s->self->places[d].nodes[0] != NULL)
-            atomic_store_explicit(&s->self->places[d].nodes[0]->roster, s->roster, memory_order_release);
+    for (size_t d = 0; snap != NULL && d < snap->n_domains; d++)
+        if (s->self->domains[d].nodes[0] != NULL)
+            atomic_store_explicit(&s->self->domains[d].nodes[0]->id_filter, s->id_filter, memory_order_release);
 }
 
 void pub_instance_detach(struct publisher *p, struct pub_service *s, struct instance *i, const char *id)
@@ -261,10 +261,10 @@ void pub_instance_detach(struct publisher *p, struct pub_service *s, struct inst
         return;
     char folded[INSTANCE_ID_MAX + 1];
     struct pub_name *n = pub_name_find(p, s, PUB_LABEL, label_fold(id, folded), false);
-    const struct roster *before = s->roster;
-    roster_remove(&s->roster, id_hash(p, folded), &p->answers->batch);
-    show_roster(p, s, before);
-    drop_names(p, i);
+    const struct id_filter *before = s->id_filter;
+    id_filter_remove(&s->id_filter, id_hash(p, folded), &p->db->batch);
+    publish_id_filter(p, s, before);
+    unlink_names(p, i);
     pub_name_changed(p, s->self);
     i->publish = NULL;
     if (n == NULL)
@@ -278,20 +278,20 @@ int pub_instance_attach(struct publisher *p, struct pub_service *s, struct insta
     char folded[INSTANCE_ID_MAX + 1];
     struct pub_name *n = pub_name_find(p, s, PUB_LABEL, label_fold(i->desc->id, folded), false);
     if (i->publish == NULL) {
-        const struct roster *before = s->roster;
-        if (roster_add(&s->roster, id_hash(p, folded), &p->answers->batch) != 0)
+        const struct id_filter *before = s->id_filter;
+        if (id_filter_add(&s->id_filter, id_hash(p, folded), &p->db->batch) != 0)
             return ERR_NOMEM;
-        show_roster(p, s, before);
-        i->publish = &unnamed;
+        publish_id_filter(p, s, before);
+        i->publish = &unlinked;
     }
     if (n != NULL) {
         n->owner = i;
         pub_name_mark(p, n);
     }
-    drop_names(p, i);
+    unlink_names(p, i);
     int rc = pub_reverse_attach(p, i);
     if (rc == 0)
-        rc = take_names(p, s, i);
+        rc = create_links(p, s, i);
     pub_instance_changed(p, s, i);
     return rc;
 }
@@ -337,7 +337,7 @@ struct pub_service *pub_service_get(struct publisher *p, struct service *service
         s = service_new(p, service->folded);
     if (s == NULL)
         return NULL;
-    s->nodes_as = is_new ? pub_nodes_as(service) : 0;
+    s->layout_key = is_new ? pub_layout_key(service) : 0;
     s->service = service;
     service->publish = s;
     return s;
@@ -345,7 +345,7 @@ struct pub_service *pub_service_get(struct publisher *p, struct service *service
 
 void pub_name_sweep(struct publisher *p, struct pub_name *n)
 {
-    if (n->kind != PUB_SERVICE && !pub_name_exists(n) && list_is_empty(&n->carriers) && !name_is_published(p, n))
+    if (n->kind != PUB_SERVICE && !pub_name_exists(n) && list_is_empty(&n->links) && !name_is_published(p, n))
         name_free(p, n);
 }
 
@@ -358,10 +358,10 @@ void pub_service_sweep(struct publisher *p, struct pub_service *s)
 
 static void name_retire(struct publisher *p, struct pub_name *n)
 {
-    const struct world *w = publisher_world(p);
-    for (size_t d = 0; w != NULL && d < w->n_domains; d++)
-        if (n->places[d].body != NULL)
-            pub_body_retire(p, n->places[d].body, NULL);
+    const struct snapshot *snap = publisher_snapshot(p);
+    for (size_t d = 0; snap != NULL && d < snap->n_domains; d++)
+        if (n->domains[d].tmpl != NULL)
+            pub_template_retire(p, n->domains[d].tmpl, NULL);
     name_free(p, n);
 }
 
@@ -370,7 +370,7 @@ void pub_service_free(struct publisher *p, struct pub_service *s)
     while (!list_is_empty(&s->names))
         name_retire(p, CONTAINER_OF(s->names.next, struct pub_name, link));
     name_retire(p, s->self);
-    must(s->roster == NULL);
+    must(s->id_filter == NULL);
     list_remove(&s->dirty_link);
     map_remove(&p->services, &s->node);
     free(s);

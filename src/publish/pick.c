@@ -19,7 +19,7 @@ struct candidates {
     const char *port;            /* Normalised name of the requested port, or NULL for the main port. */
     bool is_all;                 /* No instance is served and on_empty = all, so all instances are eligible. */
     const struct regions *regions;
-    uint8_t home; /* Region to pick from, or 0 for all regions. */
+    uint8_t region; /* Region to pick from, or 0 for all regions. */
     uint16_t priority;
     uint32_t n, n_registered;
     uint64_t sum, divisor;
@@ -33,23 +33,23 @@ static const struct named_port *named_port(const struct instance *i, const char 
     return found != NULL ? found : pub_member_port(i, port, true);
 }
 
-static bool is_asked(const struct candidates *c, const struct instance *i)
+static bool matches_request(const struct candidates *c, const struct instance *i)
 {
     return (c->only == NULL || c->only == i) && (c->port == NULL || named_port(i, c->port) != NULL);
 }
 
-static bool is_at_home(const struct candidates *c, const struct instance *i)
+static bool is_in_region(const struct candidates *c, const struct instance *i)
 {
-    uint8_t region = c->home != 0 ? pub_region_of(c->regions, i->desc) : 0;
-    return region == 0 || region == c->home;
+    uint8_t region = c->region != 0 ? pub_region_of(c->regions, i->desc) : 0;
+    return region == 0 || region == c->region;
 }
 
 static bool is_candidate(const struct candidates *c, const struct instance *i)
 {
-    return is_asked(c, i) && (c->is_all || instance_is_served(i)) && is_at_home(c, i);
+    return matches_request(c, i) && (c->is_all || instance_is_served(i)) && is_in_region(c, i);
 }
 
-static void take(struct candidates *c, const struct description *d)
+static void add_candidate(struct candidates *c, const struct instance_spec *d)
 {
     if (c->n == 0 || d->priority < c->priority) {
         c->n = 0;
@@ -62,7 +62,7 @@ static void take(struct candidates *c, const struct description *d)
         return;
     c->n++;
     c->sum += d->weight;
-    c->divisor = schedule_gcd(d->weight, c->divisor);
+    c->divisor = wrr_gcd(d->weight, c->divisor);
     c->are_weights_equal &= d->weight == c->weight;
 }
 
@@ -72,7 +72,7 @@ static const struct instance *next(const struct candidates *c, struct list **at)
     if (c->only == NULL)
         return pub_next(c->name, at);
     const struct instance *i = *at == NULL ? c->only : NULL;
-    *at = &c->name->carriers; /* Any non-NULL value ends the iteration. */
+    *at = &c->name->links; /* Any non-NULL value ends the iteration. */
     return i;
 }
 
@@ -81,21 +81,21 @@ static void collect(struct candidates *c)
     struct list *at = NULL;
     c->n = c->n_registered = 0;
     for (const struct instance *i; (i = next(c, &at)) != NULL;) {
-        c->n_registered += is_asked(c, i);
+        c->n_registered += matches_request(c, i);
         if (is_candidate(c, i))
-            take(c, i->desc);
+            add_candidate(c, i->desc);
     }
 }
 
 /* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
-static void collect_home(struct publisher *p, struct candidates *c, uint8_t client)
+static void collect_regional(struct publisher *p, struct candidates *c, uint8_t client)
 {
     const struct candidates all = *c;
     c->regions = p->regions;
-    c->home = pub_regions_draw(p, c->name, client);
+    c->region = pub_regions_pick(p, c->name, client);
     collect(c);
     if (c->n == 0 || (c->n == all.n && c->priority == all.priority)) {
-        c->home = 0;
+        c->region = 0;
         collect(c);
     }
 }
@@ -103,7 +103,7 @@ static void collect_home(struct publisher *p, struct candidates *c, uint8_t clie
 static uint64_t coprime_step(uint64_t n)
 {
     uint64_t step = n * 618 / 1000;
-    while (step > 1 && schedule_gcd(step, n) != 1)
+    while (step > 1 && wrr_gcd(step, n) != 1)
         step--;
     return step > 1 ? step : 1;
 }
@@ -113,11 +113,11 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
     uint64_t slots = c->sum / c->divisor;
     enum answer_order order = c->service->policy.order;
-    if (order == ORDER_ROTATE && c->home != 0)
+    if (order == ORDER_ROTATE && c->region != 0)
         order = ORDER_RANDOM; /* All regions share one counter, so rotation within a region would be skewed. */
     switch (order) {
     case ORDER_RANDOM:
-        return rng_u64(&p->answers->rotation.rng) % slots;
+        return rng_u64(&p->db->rotation.rng) % slots;
     case ORDER_FIXED:
         return 0;
     case ORDER_ROTATE:
@@ -143,42 +143,42 @@ static const struct instance *instance_at(const struct candidates *c, uint64_t s
     return NULL;
 }
 
-static int nobody(const struct candidates *c, const struct publish_wanted *w, struct err *e)
+static int no_candidates(const struct candidates *c, const struct pick_request *rq, struct err *e)
 {
     char which[TAG_MAX + PORT_NAME_MAX + 32] = "";
-    if (w->tag != NULL)
-        snprintf(which, sizeof(which), " with tag \"%.*s\"", TAG_MAX, w->tag);
-    else if (w->port != NULL)
-        snprintf(which, sizeof(which), " with port \"%.*s\"", PORT_NAME_MAX, w->port);
-    return err_set(e, ERR_NOTFOUND, "service \"%s\"%s: %u registered, 0 served", w->service, which, c->n_registered);
+    if (rq->tag != NULL)
+        snprintf(which, sizeof(which), " with tag \"%.*s\"", TAG_MAX, rq->tag);
+    else if (rq->port != NULL)
+        snprintf(which, sizeof(which), " with port \"%.*s\"", PORT_NAME_MAX, rq->port);
+    return err_set(e, ERR_NOTFOUND, "service \"%s\"%s: %u registered, 0 served", rq->service, which, c->n_registered);
 }
 
-static uint8_t region_of_client(const struct publisher *p, const struct publish_wanted *w)
+static uint8_t region_of_client(const struct publisher *p, const struct pick_request *rq)
 {
     if (p->regions == NULL)
         return 0;
-    uint8_t region = regions_at(p->regions, w->client, w->client_len);
-    return region != 0 ? region : p->regions->own;
+    uint8_t region = regions_at(p->regions, rq->client, rq->client_len);
+    return region != 0 ? region : p->regions->local;
 }
 
-int publish_pick(struct publisher *p, const struct publish_wanted *w, struct publish_pick *out, struct err *e)
+int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out, struct err *e)
 {
     char label[TAG_MAX + 1], port_label[TAG_MAX + 1];
-    struct service *s = registry_service(p->registry, w->service);
+    struct service *s = registry_service(p->registry, rq->service);
     if (s == NULL)
-        return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", w->service);
+        return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
     struct pub_service *ps = s->publish;
     struct candidates c = {.service = s};
     struct pub_name *n = ps != NULL ? ps->self : NULL;
-    if (w->port != NULL && strlen(w->port) < sizeof(port_label))
-        c.port = label_fold(w->port, port_label);
-    else if (w->port != NULL)
+    if (rq->port != NULL && strlen(rq->port) < sizeof(port_label))
+        c.port = label_fold(rq->port, port_label);
+    else if (rq->port != NULL)
         n = NULL;
-    c.only = w->tag != NULL ? registry_instance(s, w->tag) : NULL; /* An id takes precedence over a tag. */
-    if (w->tag != NULL && c.only == NULL && n != NULL)
-        n = strlen(w->tag) < sizeof(label) ? pub_name_find(p, ps, PUB_LABEL, label_fold(w->tag, label), false) : NULL;
+    c.only = rq->tag != NULL ? registry_instance(s, rq->tag) : NULL; /* An id takes precedence over a tag. */
+    if (rq->tag != NULL && c.only == NULL && n != NULL)
+        n = strlen(rq->tag) < sizeof(label) ? pub_name_find(p, ps, PUB_LABEL, label_fold(rq->tag, label), false) : NULL;
     if (n == NULL)
-        return nobody(&c, w, e);
+        return no_candidates(&c, rq, e);
     c.name = n;
     collect(&c);
     if (c.n == 0 && s->policy.on_empty == ON_EMPTY_ALL) {
@@ -186,10 +186,10 @@ int publish_pick(struct publisher *p, const struct publish_wanted *w, struct pub
         collect(&c);
     }
     if (c.n == 0)
-        return nobody(&c, w, e);
-    uint8_t region = region_of_client(p, w);
+        return no_candidates(&c, rq, e);
+    uint8_t region = region_of_client(p, rq);
     if (region != 0 && c.only == NULL)
-        collect_home(p, &c, region);
+        collect_regional(p, &c, region);
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
     const struct named_port *named = c.port != NULL ? named_port(i, c.port) : NULL;
     *out = (struct publish_pick){.instance = i,

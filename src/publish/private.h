@@ -23,28 +23,28 @@
 #include "base/wheel.h"
 #include "publish/publish.h"
 
-#define NODES_OF_NAME 3 /* The name itself and at most two SRV aliases. */
+#define NODES_PER_NAME 3 /* The name itself and at most two SRV aliases. */
 
-struct pub_place {            /* The template and table nodes of one name in one domain. */
-    struct answer_body *body; /* NULL if the name is uncached or not published. */
-    struct answer_node *nodes[NODES_OF_NAME];
+struct pub_nodes {                  /* The template and table nodes of one name in one domain. */
+    struct response_template *tmpl; /* NULL if the name is uncached or not published. */
+    struct answer_node *nodes[NODES_PER_NAME];
 };
 
 enum pub_kind { PUB_SERVICE, PUB_LABEL, PUB_PORT };
 
 /* State that a name has only while its templates are cached. */
-struct pub_hot {
+struct pub_cache_entry {
     struct list link; /* In publisher->cached, ordered by since_ms. */
     struct pub_name *name;
-    uint64_t since_ms;        /* Start of the current idle period for eviction. */
-    uint64_t lapse_ms;        /* Copy of the lease expiry bound in the published templates. */
-    struct wheel_entry bound; /* Fires when expiry_ms must be recomputed. */
-    uint64_t looked_ms;
-    uint64_t rest_ms;        /* Non-urgent rebuilds are postponed until this time (lease clock). */
-    uint64_t regions;        /* Mask of the regions whose clients query the name; region r is bit r - 1. */
-    uint64_t spilling, told; /* Masks of the regions that spill over: currently, and as last reported. */
-    struct list untold;      /* In publisher->unreported while a spillover report is pending. */
-    uint64_t tell_ms;
+    uint64_t since_ms;               /* Start of the current idle period for eviction. */
+    uint64_t expiry_ms;              /* Copy of the lease expiry bound in the published templates. */
+    struct wheel_entry expiry_timer; /* Fires when expiry_ms must be recomputed. */
+    uint64_t recomputed_ms;
+    uint64_t next_build_ms;       /* Non-urgent rebuilds are postponed until this time (lease clock). */
+    uint64_t regions;             /* Mask of the regions whose clients query the name; region r is bit r - 1. */
+    uint64_t spillover, reported; /* Masks of the regions that spill over: currently, and as last reported. */
+    struct list unreported;       /* In publisher->unreported while a spillover report is pending. */
+    uint64_t report_ms;
 };
 
 struct pub_name {
@@ -52,22 +52,22 @@ struct pub_name {
     struct list link;     /* In pub_service->names. Unused for PUB_SERVICE. */
     struct list dirty;    /* In pub_service->dirty while the name needs rebuilding. */
     struct pub_service *service;
-    uint8_t kind;                /* An enum pub_kind. */
-    bool is_udp;                 /* For PUB_PORT: the named port is UDP rather than TCP. */
-    bool is_placed;              /* The name's table nodes, if it needs any, have been created. */
-    bool is_awaited;             /* A client is waiting for the rebuild, so it must not be postponed. */
-    bool is_unordered;           /* `links` is out of registration order; pub_next sorts it. */
-    uint32_t pick;               /* Round-robin counter of the PICK command. */
-    struct list carriers;        /* One pub_link per instance. PUB_SERVICE uses service->ordered instead. */
-    struct instance *owner;      /* For PUB_LABEL: the instance with this id, or NULL for a plain tag. */
-    struct pub_hot *hot;         /* Owned; NULL while the name is uncached. */
-    struct pub_place *places;    /* Owned array with one entry per domain of the snapshot. */
-    struct spill_memory *normal; /* Owned array of each region's normal weight, or NULL. */
-    struct pub_place *next;      /* Owned; replaces `domains` when publish_configure installs a new snapshot. */
-    char label[];                /* The normalised tag, instance id or port name. */
+    uint8_t kind;                         /* An enum pub_kind. */
+    bool is_udp;                          /* For PUB_PORT: the named port is UDP rather than TCP. */
+    bool is_installed;                    /* The name's table nodes, if it needs any, have been created. */
+    bool is_urgent;                       /* A client is waiting for the rebuild, so it must not be postponed. */
+    bool is_unordered;                    /* `links` is out of registration order; pub_next sorts it. */
+    uint32_t pick;                        /* Round-robin counter of the PICK command. */
+    struct list links;                    /* One pub_link per instance. PUB_SERVICE uses service->ordered instead. */
+    struct instance *owner;               /* For PUB_LABEL: the instance with this id, or NULL for a plain tag. */
+    struct pub_cache_entry *cache;        /* Owned; NULL while the name is uncached. */
+    struct pub_nodes *domains;            /* Owned array with one entry per domain of the snapshot. */
+    struct spillover_baseline *baselines; /* Owned array of each region's normal weight, or NULL. */
+    struct pub_nodes *next; /* Owned; replaces `domains` when publish_configure installs a new snapshot. */
+    char label[];           /* The normalised tag, instance id or port name. */
 };
 
-struct pub_carrier {
+struct pub_link {
     struct list link; /* Entry in name->links. */
     struct pub_name *name;
     struct instance *instance;
@@ -75,19 +75,19 @@ struct pub_carrier {
 
 struct pub_instance {
     size_t n;
-    struct pub_carrier carried[]; /* One link per tag or named port. */
+    struct pub_link links[]; /* One link per tag or named port. */
 };
 
 struct pub_service {
-    struct map_node node;    /* In publisher->services, keyed by normalised name. */
-    struct list dirty_link;  /* In publisher->dirty, or in publisher->throttled if rebuilds are postponed. */
-    struct list dirty;       /* The service's names that need rebuilding. */
-    struct list names;       /* All of the service's names except `self`. */
-    struct pub_name *self;   /* The service name itself, of kind PUB_SERVICE. */
-    struct service *service; /* NULL once the service has left the registry. */
-    struct roster *roster;   /* Ids of the attached instances. The nodes of `self` point to it. */
-    bool needs_sync;         /* An allocation failed, so the instances must be reloaded from the registry. */
-    uint8_t nodes_as;        /* Last seen pub_layout_key of the service, or 0 if unknown. */
+    struct map_node node;        /* In publisher->services, keyed by normalised name. */
+    struct list dirty_link;      /* In publisher->dirty, or in publisher->throttled if rebuilds are postponed. */
+    struct list dirty;           /* The service's names that need rebuilding. */
+    struct list names;           /* All of the service's names except `self`. */
+    struct pub_name *self;       /* The service name itself, of kind PUB_SERVICE. */
+    struct service *service;     /* NULL once the service has left the registry. */
+    struct id_filter *id_filter; /* Ids of the attached instances. The nodes of `self` point to it. */
+    bool needs_sync;             /* An allocation failed, so the instances must be reloaded from the registry. */
+    uint8_t layout_key;          /* Last seen pub_layout_key of the service, or 0 if unknown. */
     char folded[];
 };
 
@@ -104,52 +104,52 @@ struct pub_members {
     size_t n, cap;
     /* Instance counts for the name. n_served includes failed instances that protection mode keeps in answers. */
     uint32_t n_registered, n_passing, n_served, n_starting;
-    uint32_t n_named; /* Number of items registered by host name, which may have several addresses. */
-    uint64_t lapse_ms;
+    uint32_t n_by_host; /* Number of items registered by host name, which may have several addresses. */
+    uint64_t expiry_ms;
     bool is_one_priority;
     bool is_regional; /* The answer depends on the client's region. */
     /* Region masks (bit r - 1): regions with instances, and regions for which an instance has a special address. */
-    uint64_t homes, reached;
+    uint64_t instance_regions, address_regions;
 };
 
 /* Selects the regional variant of a template to build. All zero selects the main template. */
 struct pub_view {
     uint8_t client; /* Region of the clients, which selects region-specific addresses. */
-    uint8_t home;   /* Region whose instances are included, or 0 for all instances. */
+    uint8_t target; /* Region whose instances are included, or 0 for all instances. */
 };
 
 struct publisher {
-    struct answers *answers;
+    struct answer_db *db;
     const struct registry *registry;
     uint64_t key;
-    struct list dirty, resting;
-    uint64_t resting_ms; /* Earliest time at which a postponed rebuild is due (lease clock). */
-    bool can_wait;       /* No client waits for the effect being processed, so rebuilds may be postponed. */
+    struct list dirty, throttled;
+    uint64_t throttled_ms; /* Earliest time at which a postponed rebuild is due (lease clock). */
+    bool can_wait;         /* No client waits for the effect being processed, so rebuilds may be postponed. */
     struct map services, names;
     struct {
-        struct map names;         /* The cached PTR names (struct pub_reverse), keyed by address hash. */
-        struct list kept, marked; /* All PTR names, least recently requested first; and those to rebuild. */
+        struct map names;          /* The cached PTR names (struct pub_reverse), keyed by address hash. */
+        struct list cached, dirty; /* All PTR names, least recently requested first; and those to rebuild. */
     } reverse;
-    struct wheel bounds; /* Timers that recompute the lease expiry bounds of cached names. */
-    struct list hot;     /* All pub_cache_entry items, in the order of their next eviction check. */
+    struct wheel expiry_timers; /* Timers that recompute the lease expiry bounds of cached names. */
+    struct list cached;         /* All pub_cache_entry items, in the order of their next eviction check. */
     struct publish_counts counts;
     uint64_t visits;
-    uint64_t work;  /* Estimated build cost of the current name, in instances. */
-    bool has_wants; /* Build requests were left queued for the next event loop iteration. */
+    uint64_t work;     /* Estimated build cost of the current name, in instances. */
+    bool has_requests; /* Build requests were left queued for the next event loop iteration. */
     bool needs_sync;
-    uint64_t now_ms;          /* Time of the latest flush (lease clock). */
-    uint64_t retry_ms;        /* When to retry a failed flush, or 0 if the latest one succeeded. */
-    uint64_t behind_since_ms; /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
+    uint64_t now_ms;           /* Time of the latest flush (lease clock). */
+    uint64_t retry_ms;         /* When to retry a failed flush, or 0 if the latest one succeeded. */
+    uint64_t stalled_since_ms; /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
     uint32_t ttl_floor_s;
-    struct buf recipe;                      /* The serialised options from which the current snapshot was built. */
-    const struct regions *regions;          /* Region map of the current or pending snapshot, or NULL. */
-    uint32_t n_spilling[SPILL_REGIONS_MAX]; /* Number of services that spill over, by client region. */
-    struct list untold;                     /* Cache entries with a pending spillover report, earliest first. */
-    publish_spill_hook *spilled;            /* Reports spillover changes; may be NULL. */
-    void *spilled_arg;
-    struct pub_view view;                                  /* The regional variant that is being built. */
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* The current name's spillover_plan. */
-    struct body_source source;
+    struct buf reload_key;                       /* The serialised options from which the current snapshot was built. */
+    const struct regions *regions;               /* Region map of the current or pending snapshot, or NULL. */
+    uint32_t n_spillover[SPILLOVER_REGIONS_MAX]; /* Number of services that spill over, by client region. */
+    struct list unreported;                      /* Cache entries with a pending spillover report, earliest first. */
+    publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
+    void *spillover_arg;
+    struct pub_view view;                                          /* The regional variant that is being built. */
+    uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX]; /* The current name's spillover_plan. */
+    struct template_source source;
     struct pub_members members;
     uint32_t *dedupe;               /* Owned hash table that finds duplicate addresses in an RRset. */
     size_t dedupe_cap, dedupe_mask; /* Allocated slots, and the index mask for the current RRset. */
@@ -189,7 +189,7 @@ void pub_service_sweep(struct publisher *p, struct pub_service *s);
 void pub_service_free(struct publisher *p, struct pub_service *s);
 
 /* Encodes the service settings that determine which table nodes its names have. The result is never 0. */
-static inline uint8_t pub_nodes_as(const struct service *s)
+static inline uint8_t pub_layout_key(const struct service *s)
 {
     return (uint8_t)(2 + 2 * s->policy.on_empty + s->is_hidden + 8 * (s->policy.failover[0] != 0));
 }
@@ -204,8 +204,9 @@ void pub_members_fini(struct pub_members *m);
 const struct named_port *pub_member_port(const struct instance *i, const char *name, bool is_udp);
 
 /* service.c: build a name and publish it in every domain of the snapshot (may return ERR_NOMEM), or remove it. */
-int pub_name_place(struct publisher *p, struct world *w, struct pub_name *n, struct pub_place *places) MUST_CHECK;
-void pub_name_unplace(struct publisher *p, struct world *w, struct pub_name *n, struct pub_place *places);
+int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n,
+                     struct pub_nodes *domains) MUST_CHECK;
+void pub_name_uninstall(struct publisher *p, struct snapshot *snap, struct pub_name *n, struct pub_nodes *domains);
 
 /* Fills p->source with the records of p->members for the regional variant p->view. */
 void pub_source_fill(struct publisher *p, const struct pub_name *n, const struct dns_name *apex);
@@ -216,91 +217,92 @@ void pub_regions_find(const struct publisher *p, const struct pub_name *n, struc
 /* Computes the spillover plan of a cached name into p->shares. */
 void pub_regions_plan(struct publisher *p, struct pub_name *n);
 /* Picks a target region for a client region at random, by the spillover plan. It may have no instances. */
-uint8_t pub_regions_draw(struct publisher *p, struct pub_name *n, uint8_t client);
+uint8_t pub_regions_pick(struct publisher *p, struct pub_name *n, uint8_t client);
 /* Returns the number of the instance's region, or 0 if it has none. */
-uint8_t pub_region_of(const struct regions *r, const struct description *d);
+uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
 /* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */
-const struct region_address *pub_region_address(const struct publisher *p, const struct description *d, uint8_t client);
+const struct region_address *pub_region_address(const struct publisher *p, const struct instance_spec *d,
+                                                uint8_t client);
 /* The two steps of planning. pub_regions_weigh sums a name's weights per region, multiplied by the number of regions,
  * and returns false if no instance has a region. pub_regions_share applies the baselines and runs spillover_plan. */
-bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spill_region *regions);
-void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions,
+bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spillover_region *regions);
+void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions,
                        uint8_t *shares);
 /* Returns true if the instance belongs in the regional variant p->view. Inline because most instances are skipped for
  * each region. */
-static inline bool pub_is_at_home(const struct publisher *p, const struct pub_member *m)
+static inline bool pub_is_in_view(const struct publisher *p, const struct pub_member *m)
 {
-    return p->view.home == 0 || m->region == 0 || m->region == p->view.home;
+    return p->view.target == 0 || m->region == 0 || m->region == p->view.target;
 }
 /* Returns the instance's addresses for p->view, possibly stored in `scratch`, or NULL if its host is unresolved. */
-const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m,
-                                       struct host_addresses *own);
+const struct host_addresses *pub_addresses(const struct publisher *p, const struct pub_member *m,
+                                           struct host_addresses *scratch);
 /* Discards all state that is indexed by region number. Call before the regions are renumbered. */
-void pub_regions_forget(struct publisher *p);
+void pub_regions_reset(struct publisher *p);
 /* Returns true if the name's registered weight in any region is below its baseline. */
-bool pub_regions_miss(const struct publisher *p, const struct pub_name *n);
+bool pub_is_below_baseline(const struct publisher *p, const struct pub_name *n);
 /* Lowers the baseline weights when an instance is deregistered, so that a deliberate removal causes no spillover. */
 void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct effect *x);
 /* Builds the regional variants of a name's new main template. `before` is the template being replaced, or NULL. After
  * ERR_NOMEM some variants may exist, so the caller must retire the new template. */
 int pub_regions_build(struct publisher *p, struct pub_name *n, const struct dns_name *apex,
-                      const struct answer_body *before, struct answer_body *b) MUST_CHECK;
+                      const struct response_template *before, struct response_template *t) MUST_CHECK;
 /* Retire a template, set its expiry bound, and get or set its usage flags, each including its regional variants.
  * Rotation ids that the template `live` (may be NULL) also uses are not released. `regions` is the mask of regions
  * whose clients queried the name; the getter adds to it. */
-void pub_body_retire(struct publisher *p, struct answer_body *b, const struct answer_body *kept);
-void pub_body_set_lapse(struct answer_body *b, uint64_t lapse_ms);
-bool pub_body_is_used(const struct answer_body *b, uint64_t *regions);
-void pub_body_set_used(struct answer_body *b, bool is_used, uint64_t regions);
+void pub_template_retire(struct publisher *p, struct response_template *t, const struct response_template *live);
+void pub_template_set_expiry(struct response_template *t, uint64_t expiry_ms);
+bool pub_template_is_used(const struct response_template *t, uint64_t *regions);
+void pub_template_set_used(struct response_template *t, bool is_used, uint64_t regions);
 
 /* spillover.c: reports the start and end of spillover. */
 /* Records which regions of a service spill over according to p->shares, and schedules a report of any change. */
-void pub_spilling_note(struct publisher *p, struct pub_name *n, const struct spill_region *regions);
+void pub_spillover_update(struct publisher *p, struct pub_name *n, const struct spillover_region *regions);
 /* Clears the spillover state when the name is evicted or removed, or the regions change. */
-void pub_spilling_forget(struct publisher *p, struct pub_hot *hot);
-void pub_spilling_tell(struct publisher *p);              /* Delivers the reports that are due. */
-uint64_t pub_spilling_next_ms(const struct publisher *p); /* Time of the next report, or UINT64_MAX. */
+void pub_spillover_reset(struct publisher *p, struct pub_cache_entry *entry);
+void pub_spillover_report(struct publisher *p);            /* Delivers the reports that are due. */
+uint64_t pub_spillover_next_ms(const struct publisher *p); /* Time of the next report, or UINT64_MAX. */
 
 /* Builds SERVICE.DOMAIN, the suffix of the service's SRV and PTR targets. Returns false if it is too long. */
 bool pub_target_suffix(struct dns_name *out, const struct service *s, const struct dns_name *apex);
 
 /* lazy.c: caches queried names and evicts idle ones. */
 /* Creates the name's cache entry and marks the name dirty. Returns 0 or ERR_NOMEM. */
-int pub_name_warm(struct publisher *p, struct pub_name *n) MUST_CHECK;
+int pub_name_cache(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Frees the name's cache entry, if any, without marking the name dirty. */
-void pub_name_cool(struct publisher *p, struct pub_name *n);
+void pub_name_evict(struct publisher *p, struct pub_name *n);
 /* Processes a bounded number of the workers' build requests. On ERR_NOMEM the rest stay queued. */
-int pub_wants_take(struct publisher *p, const struct world *w) MUST_CHECK;
+int pub_take_requests(struct publisher *p, const struct snapshot *snap) MUST_CHECK;
 /* Evicts a bounded number of idle names. pub_evict_next_ms returns when this is next due, or UINT64_MAX. */
-void pub_cool_run(struct publisher *p);
-bool pub_has_wants(const struct publisher *p); /* True if any worker has queued build requests. */
-uint64_t pub_cool_next_ms(const struct publisher *p);
+void pub_evict_run(struct publisher *p);
+bool pub_has_requests(const struct publisher *p); /* True if any worker has queued build requests. */
+uint64_t pub_evict_next_ms(const struct publisher *p);
 
 /* reverse.c: PTR names of instance addresses. */
 /* Adds the instance's addresses to the address index. After ERR_NOMEM only some may be indexed. */
 int pub_reverse_attach(struct publisher *p, const struct instance *i) MUST_CHECK;
 /* Removes the instance's addresses that are in `old` but not in `current` (may be NULL) from the index. */
-void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct description *old,
-                        const struct description *now);
+void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct instance_spec *old,
+                        const struct instance_spec *current);
 /* Marks the cached PTR names of the instance's addresses for rebuilding. */
 void pub_reverse_changed(struct publisher *p, const struct instance *i);
 /* Schedules a PTR name to be built by the next flush. Returns 0 or ERR_NOMEM. */
-int pub_reverse_want(struct publisher *p, const struct dns_name *name) MUST_CHECK;
+int pub_reverse_request(struct publisher *p, const struct dns_name *name) MUST_CHECK;
 /* Evicts expired PTR names and builds the dirty ones. On ERR_NOMEM some stay dirty. */
-int pub_reverse_flush(struct publisher *p, struct world *w) MUST_CHECK;
+int pub_reverse_flush(struct publisher *p, struct snapshot *snap) MUST_CHECK;
 uint64_t pub_reverse_next_ms(const struct publisher *p); /* Time of the next eviction, or UINT64_MAX. */
 /* Forgets all cached PTR names when the snapshot, which owns their nodes and templates, is retired. */
-void pub_reverse_forget(struct publisher *p);
+void pub_reverse_clear(struct publisher *p);
 /* Stores up to REVERSE_MAX instances for a PTR name in `out`, earliest registered first, and returns their number.
  * Returns 0 if `name` is not a PTR name or is shadowed by a static name. */
 size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, const struct instance **out);
 
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
-int pub_static_build(struct publisher *p, struct world *w, const struct publish_options *o) MUST_CHECK;
+int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 
 /* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
  * snapshot. The caller must check out->failed. */
-void pub_recipe_write(struct buf *out, const struct publish_options *o);
+void pub_reload_key_write(struct buf *out, const struct publish_options *o);
 
 /* Returns the configured minimum TTL, raised to at least one second. */
 static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
@@ -310,23 +312,23 @@ static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 
 /* ttl.c: lower bounds on lease expiry, which cap TTLs. */
 /* Returns the time (lease clock) at which the instance's records expire unless it is renewed. */
-static inline uint64_t pub_lapse_of(const struct instance *i)
+static inline uint64_t pub_expiry_of(const struct instance *i)
 {
     return i->state == STATE_LOST ? instance_end_ms(i) : i->deadline_ms;
 }
 /* Copies the instance's current expiry time to the templates of its instance name. */
-void pub_lapse_own(struct publisher *p, const struct instance *i);
+void pub_expiry_update_id(struct publisher *p, const struct instance *i);
 /* Updates the expiry bounds of the instance's names after its lease deadline has changed. */
-void pub_lapse_effect(struct publisher *p, const struct instance *i, uint64_t old_deadline_ms);
+void pub_expiry_effect(struct publisher *p, const struct instance *i, uint64_t old_deadline_ms);
 /* Schedules the recomputation of a cached name's expiry bound. Call after expiry_ms has changed. */
-void pub_lapse_arm(struct publisher *p, struct pub_name *n);
+void pub_expiry_arm(struct publisher *p, struct pub_name *n);
 /* Recomputes the expiry bounds whose timers are due. */
-void pub_lapse_run(struct publisher *p);
+void pub_expiry_run(struct publisher *p);
 
 /* Returns the current snapshot, or NULL before the first publish_configure. */
-static inline const struct world *publisher_world(const struct publisher *p)
+static inline const struct snapshot *publisher_snapshot(const struct publisher *p)
 {
-    return atomic_load_explicit(&p->answers->world, memory_order_relaxed);
+    return atomic_load_explicit(&p->db->snapshot, memory_order_relaxed);
 }
 
 #endif

@@ -24,7 +24,7 @@ static void fini_maps(struct publisher *p)
     map_fini(&p->reverse.names);
 }
 
-int publisher_new(struct answers *a, const struct registry *r, struct publisher **out)
+int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out)
 {
     struct publisher *p = calloc(1, sizeof(*p));
     if (p == NULL)
@@ -34,20 +34,20 @@ int publisher_new(struct answers *a, const struct registry *r, struct publisher 
         free(p);
         return ERR_NOMEM;
     }
-    p->answers = a;
+    p->db = db;
     p->registry = r;
-    p->key = hash_mix(a->key, UINT64_C(0x9fb21c651e98df25));
+    p->key = hash_mix(db->key, UINT64_C(0x9fb21c651e98df25));
     p->ttl_floor_s = 1;
     list_init(&p->dirty);
-    list_init(&p->resting);
-    p->resting_ms = UINT64_MAX;
-    list_init(&p->hot);
-    list_init(&p->untold);
-    list_init(&p->reverse.kept);
-    list_init(&p->reverse.marked);
-    body_source_init(&p->source);
-    buf_init(&p->recipe, 0);
-    wheel_init(&p->bounds, 0);
+    list_init(&p->throttled);
+    p->throttled_ms = UINT64_MAX;
+    list_init(&p->cached);
+    list_init(&p->unreported);
+    list_init(&p->reverse.cached);
+    list_init(&p->reverse.dirty);
+    template_source_init(&p->source);
+    buf_init(&p->reload_key, 0);
+    wheel_init(&p->expiry_timers, 0);
     *out = p;
     return 0;
 }
@@ -65,10 +65,10 @@ void publisher_free(struct publisher *p)
             s->service->publish = NULL;
         pub_service_free(p, s);
     }
-    pub_reverse_forget(p);
+    pub_reverse_clear(p);
     fini_maps(p);
-    body_source_fini(&p->source);
-    buf_fini(&p->recipe);
+    template_source_fini(&p->source);
+    buf_fini(&p->reload_key);
     pub_members_fini(&p->members);
     free(p->dedupe);
     free(p);
@@ -80,12 +80,13 @@ void publisher_free(struct publisher *p)
  * which are starting (reported in the EDE text), or if the service is in protection mode. */
 static bool is_visible(const struct effect *x)
 {
-    enum instance_state was = x->u.change.old_state, is = x->u.change.new_state;
-    return x->u.change.kind != CHANGE_STATE || instance_state_is_served(was) != instance_state_is_served(is) ||
-           (was == STATE_STARTING) != (is == STATE_STARTING) || x->u.change.service->is_guarded;
+    enum instance_state old_state = x->u.change.old_state, new_state = x->u.change.new_state;
+    return x->u.change.kind != CHANGE_STATE ||
+           instance_state_is_served(old_state) != instance_state_is_served(new_state) ||
+           (old_state == STATE_STARTING) != (new_state == STATE_STARTING) || x->u.change.service->is_protected;
 }
 
-static void needs_sync(struct publisher *p, struct pub_service *s)
+static void request_sync(struct publisher *p, struct pub_service *s)
 {
     s->needs_sync = true;
     pub_service_mark(p, s);
@@ -94,29 +95,29 @@ static void needs_sync(struct publisher *p, struct pub_service *s)
 static void effect_instance(struct publisher *p, struct pub_service *s, const struct effect *x)
 {
     struct instance *i = x->u.change.instance;
-    const struct description *old = x->u.change.old_desc;
-    if (x->u.change.gone) {
+    const struct instance_spec *old = x->u.change.old_desc;
+    if (x->u.change.is_removed) {
         pub_instance_detach(p, s, i, old->id);
         pub_reverse_detach(p, i, old, NULL);
     } else if (x->u.change.kind != CHANGE_STATE || !pub_instance_is_attached(i)) {
         if (pub_instance_attach(p, s, i) != 0)
-            needs_sync(p, s);
+            request_sync(p, s);
         if (old != i->desc)
             pub_reverse_detach(p, i, old, i->desc);
     } else {
         if (is_visible(x))
             pub_instance_changed(p, s, i);
         if (x->u.change.new_state == STATE_LOST || x->u.change.old_state == STATE_LOST)
-            pub_lapse_own(p, i);
+            pub_expiry_update_id(p, i);
     }
 }
 
 /* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. */
 static void effect_service(struct publisher *p, struct pub_service *s)
 {
-    uint8_t nodes_as = pub_nodes_as(s->service);
-    if (s->nodes_as != nodes_as) {
-        s->nodes_as = nodes_as;
+    uint8_t layout_key = pub_layout_key(s->service);
+    if (s->layout_key != layout_key) {
+        s->layout_key = layout_key;
         pub_service_mark_all(p, s);
         return;
     }
@@ -140,7 +141,7 @@ static void effect_change(struct publisher *p, const struct effect *x)
         effect_instance(p, s, x);
     else
         effect_service(p, s);
-    if (x->u.change.service_gone) {
+    if (x->u.change.is_service_removed) {
         service->publish = NULL;
         s->service = NULL;
         s->needs_sync = false;
@@ -154,7 +155,7 @@ void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
     if (x->type == EFFECT_CHANGE)
         effect_change(p, x);
     else if (x->type == EFFECT_LEASE)
-        pub_lapse_effect(p, x->u.lease.instance, x->u.lease.old_deadline_ms);
+        pub_expiry_effect(p, x->u.lease.instance, x->u.lease.old_deadline_ms);
     p->can_wait = false;
 }
 
@@ -181,7 +182,7 @@ static int publisher_sync(struct publisher *p)
         struct pub_service *s = pub_service_get(p, service);
         if (s == NULL)
             return ERR_NOMEM;
-        needs_sync(p, s);
+        request_sync(p, s);
     }
     p->needs_sync = false;
     return 0;
@@ -196,139 +197,140 @@ static int name_rank(const struct pub_name *n)
 }
 
 /* Returns true if the name's rebuild can be postponed: it is not urgent and the previous build was too recent. */
-static bool is_resting(const struct publisher *p, const struct pub_name *n)
+static bool is_throttled(const struct publisher *p, const struct pub_name *n)
 {
-    return !n->is_awaited && n->is_placed && n->hot != NULL && n->hot->rest_ms > p->now_ms && pub_name_exists(n);
+    return !n->is_urgent && n->is_installed && n->cache != NULL && n->cache->next_build_ms > p->now_ms &&
+           pub_name_exists(n);
 }
 
 /* After a successful flush, moves a service that still has dirty (postponed) names to the throttled list. */
-static void service_rest(struct publisher *p, struct pub_service *s)
+static void service_throttle(struct publisher *p, struct pub_service *s)
 {
     if (list_is_empty(&s->dirty))
         return;
     list_remove(&s->dirty_link);
-    list_push(&p->resting, &s->dirty_link);
+    list_push(&p->throttled, &s->dirty_link);
     LIST_FOR_EACH (struct pub_name, name, &s->dirty, dirty) {
-        uint64_t rest_ms = name->hot->rest_ms;
-        p->resting_ms = rest_ms < p->resting_ms ? rest_ms : p->resting_ms;
+        uint64_t due_ms = name->cache->next_build_ms;
+        p->throttled_ms = due_ms < p->throttled_ms ? due_ms : p->throttled_ms;
     }
 }
 
-static void wake_resting(struct publisher *p)
+static void resume_throttled(struct publisher *p)
 {
-    if (p->resting_ms > p->now_ms)
+    if (p->throttled_ms > p->now_ms)
         return;
-    list_splice(&p->dirty, &p->resting);
-    p->resting_ms = UINT64_MAX;
+    list_splice(&p->dirty, &p->throttled);
+    p->throttled_ms = UINT64_MAX;
 }
 
-static int service_flush(struct publisher *p, struct world *w, struct pub_service *s)
+static int service_flush(struct publisher *p, struct snapshot *snap, struct pub_service *s)
 {
     int rc = s->needs_sync ? service_sync(p, s) : 0;
     for (int rank = 0; rank < 3 && rc == 0; rank++) {
         LIST_FOR_EACH_SAFE (struct pub_name, n, &s->dirty, dirty) {
-            if (name_rank(n) != rank || is_resting(p, n))
+            if (name_rank(n) != rank || is_throttled(p, n))
                 continue;
-            rc = pub_name_place(p, w, n, n->places);
+            rc = pub_name_install(p, snap, n, n->domains);
             if (rc != 0)
                 break;
             list_remove(&n->dirty);
-            n->is_placed = true;
-            n->is_awaited = false;
-            pub_lapse_arm(p, n);
+            n->is_installed = true;
+            n->is_urgent = false;
+            pub_expiry_arm(p, n);
             pub_name_sweep(p, n);
         }
     }
     return rc;
 }
 
-static int flush_names(struct publisher *p, struct world *w)
+static int flush_names(struct publisher *p, struct snapshot *snap)
 {
     int rc = p->needs_sync ? publisher_sync(p) : 0;
-    int wanted = pub_wants_take(p, w), reverse = pub_reverse_flush(p, w);
-    rc = rc != 0 ? rc : wanted != 0 ? wanted : reverse;
-    pub_cool_run(p);
+    int requests_rc = pub_take_requests(p, snap), reverse_rc = pub_reverse_flush(p, snap);
+    rc = rc != 0 ? rc : requests_rc != 0 ? requests_rc : reverse_rc;
+    pub_evict_run(p);
     struct list work;
     list_init(&work);
     list_splice(&work, &p->dirty);
     while (!list_is_empty(&work)) {
         struct pub_service *s = CONTAINER_OF(work.next, struct pub_service, dirty_link);
         list_remove(&s->dirty_link);
-        int failed = service_flush(p, w, s);
+        int failed = service_flush(p, snap, s);
         if (failed != 0) {
             rc = failed;
             pub_service_mark(p, s);
         } else {
-            service_rest(p, s);
+            service_throttle(p, s);
         }
         pub_service_sweep(p, s);
     }
     return rc;
 }
 
-static bool has_marked(const struct publisher *p)
+static bool has_dirty(const struct publisher *p)
 {
-    return p->needs_sync || !list_is_empty(&p->dirty) || !list_is_empty(&p->reverse.marked);
+    return p->needs_sync || !list_is_empty(&p->dirty) || !list_is_empty(&p->reverse.dirty);
 }
 
 /* Returns the time of the next eviction check of a cached service name or PTR name. */
-static uint64_t next_end_ms(const struct publisher *p)
+static uint64_t next_evict_ms(const struct publisher *p)
 {
-    return clock_earlier(pub_cool_next_ms(p), pub_reverse_next_ms(p));
+    return clock_earlier(pub_evict_next_ms(p), pub_reverse_next_ms(p));
 }
 
 /* Returns true if work is pending but too much retired memory is waiting to be freed. Updates stalled_since_ms. */
-static bool is_behind(struct publisher *p, uint64_t mono_ms)
+static bool is_stalled(struct publisher *p, uint64_t mono_ms)
 {
-    struct answers *a = p->answers;
-    grace_flush(&a->grace, &a->batch);
-    bool has_work = has_marked(p) || pub_has_wants(p) || next_end_ms(p) <= p->now_ms;
-    bool is = has_work && a->batch.bytes > PUBLISH_RETIRED_MAX;
-    if (!is)
-        p->behind_since_ms = 0;
-    else if (p->behind_since_ms == 0)
-        p->behind_since_ms = mono_ms;
-    return is;
+    struct answer_db *db = p->db;
+    rcu_flush(&db->rcu, &db->batch);
+    bool has_work = has_dirty(p) || pub_has_requests(p) || next_evict_ms(p) <= p->now_ms;
+    bool stalled = has_work && db->batch.bytes > PUBLISH_RETIRED_MAX;
+    if (!stalled)
+        p->stalled_since_ms = 0;
+    else if (p->stalled_since_ms == 0)
+        p->stalled_since_ms = mono_ms;
+    return stalled;
 }
 
-uint64_t publish_behind_since_ms(const struct publisher *p)
+uint64_t publish_stalled_since_ms(const struct publisher *p)
 {
-    return p->behind_since_ms;
+    return p->stalled_since_ms;
 }
 
-static void serve_wants(struct publisher *p)
+static void complete_requests(struct publisher *p)
 {
-    for (unsigned i = 0; i < p->answers->n_readers; i++)
-        p->answers->readers[i]->has_news |= want_serve(&p->answers->readers[i]->wants);
+    for (unsigned i = 0; i < p->db->n_readers; i++)
+        p->db->readers[i]->needs_wakeup |= build_queue_complete(&p->db->readers[i]->build_queue);
 }
 
 int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
 {
-    struct answers *a = p->answers;
+    struct answer_db *db = p->db;
     p->now_ms = now_ms;
-    atomic_store_explicit(&a->lease_lag_ms, mono_ms > now_ms ? mono_ms - now_ms : 0, memory_order_relaxed);
-    atomic_store_explicit(&a->serial, (uint32_t)registry_revision(p->registry), memory_order_relaxed);
-    struct world *w = atomic_load_explicit(&a->world, memory_order_relaxed);
+    atomic_store_explicit(&db->lease_lag_ms, mono_ms > now_ms ? mono_ms - now_ms : 0, memory_order_relaxed);
+    atomic_store_explicit(&db->serial, (uint32_t)registry_revision(p->registry), memory_order_relaxed);
+    struct snapshot *snap = atomic_load_explicit(&db->snapshot, memory_order_relaxed);
     int rc = 0;
-    if (w != NULL) {
-        wake_resting(p);
-        rc = is_behind(p, mono_ms) ? ERR_UNAVAILABLE : flush_names(p, w);
-        pub_lapse_run(p);
-        pub_spilling_tell(p);
+    if (snap != NULL) {
+        resume_throttled(p);
+        rc = is_stalled(p, mono_ms) ? ERR_UNAVAILABLE : flush_names(p, snap);
+        pub_expiry_run(p);
+        pub_spillover_report(p);
         if (rc == 0)
-            serve_wants(p);
+            complete_requests(p);
     }
     p->retry_ms = rc != 0 ? now_ms + RETRY_MS : 0;
-    grace_flush(&a->grace, &a->batch);
+    rcu_flush(&db->rcu, &db->batch);
     return rc;
 }
 
 uint64_t publish_next_ms(const struct publisher *p)
 {
-    if (has_marked(p) || p->has_wants || p->retry_ms != 0)
+    if (has_dirty(p) || p->has_requests || p->retry_ms != 0)
         return p->retry_ms;
-    uint64_t look_ms = clock_earlier(wheel_next_ms(&p->bounds), pub_spilling_next_ms(p));
-    return clock_earlier(clock_earlier(look_ms, next_end_ms(p)), p->resting_ms);
+    uint64_t timer_ms = clock_earlier(wheel_next_ms(&p->expiry_timers), pub_spillover_next_ms(p));
+    return clock_earlier(clock_earlier(timer_ms, next_evict_ms(p)), p->throttled_ms);
 }
 
 uint64_t publish_visits(const struct publisher *p)
@@ -343,29 +345,29 @@ void publish_counts(const struct publisher *p, struct publish_counts *out)
 
 /* ── configuration ── */
 
-static bool each_name(struct publisher *p, bool (*each)(struct publisher *p, struct world *w, struct pub_name *n),
-                      struct world *w)
+static bool each_name(struct publisher *p, bool (*each)(struct publisher *p, struct snapshot *snap, struct pub_name *n),
+                      struct snapshot *snap)
 {
     MAP_FOR_EACH (struct pub_service, s, &p->services, node) {
-        if (!each(p, w, s->self))
+        if (!each(p, snap, s->self))
             return false;
         LIST_FOR_EACH (struct pub_name, name, &s->names, link)
-            if (!each(p, w, name))
+            if (!each(p, snap, name))
                 return false;
     }
     return true;
 }
 
-static bool place_next(struct publisher *p, struct world *w, struct pub_name *n)
+static bool build_next(struct publisher *p, struct snapshot *snap, struct pub_name *n)
 {
-    n->next = calloc(w->n_domains > 0 ? w->n_domains : 1, sizeof(*n->next));
-    return n->next != NULL && pub_name_place(p, w, n, n->next) == 0;
+    n->next = calloc(snap->n_domains > 0 ? snap->n_domains : 1, sizeof(*n->next));
+    return n->next != NULL && pub_name_install(p, snap, n, n->next) == 0;
 }
 
-static bool drop_next(struct publisher *p, struct world *w, struct pub_name *n)
+static bool drop_next(struct publisher *p, struct snapshot *snap, struct pub_name *n)
 {
     if (n->next != NULL)
-        pub_name_unplace(p, w, n, n->next);
+        pub_name_uninstall(p, snap, n, n->next);
     free(n->next);
     n->next = NULL;
     return true;
@@ -373,71 +375,71 @@ static bool drop_next(struct publisher *p, struct world *w, struct pub_name *n)
 
 /* Switches a name to the new snapshot and retires its old templates. The old nodes are retired with the old snapshot. A
  * removed name stays dirty so that the next flush frees it. */
-static bool take_next(struct publisher *p, struct world *old, struct pub_name *n)
+static bool commit_next(struct publisher *p, struct snapshot *old, struct pub_name *n)
 {
     for (size_t d = 0; old != NULL && d < old->n_domains; d++)
-        if (n->places[d].body != NULL)
-            pub_body_retire(p, n->places[d].body, NULL);
-    free(n->places);
-    n->places = n->next;
+        if (n->domains[d].tmpl != NULL)
+            pub_template_retire(p, n->domains[d].tmpl, NULL);
+    free(n->domains);
+    n->domains = n->next;
     n->next = NULL;
-    n->is_placed = true;
+    n->is_installed = true;
     if (pub_name_exists(n))
         list_remove(&n->dirty);
-    pub_lapse_arm(p, n);
+    pub_expiry_arm(p, n);
     return true;
 }
 
-static void set_limits(struct world *w, const struct answer_limits *limits)
+static void set_options(struct snapshot *snap, const struct answer_options *options)
 {
-    atomic_store_explicit(&w->is_ra_always, limits->is_ra_always, memory_order_relaxed);
-    atomic_store_explicit(&w->has_chaos, limits->has_chaos, memory_order_relaxed);
+    atomic_store_explicit(&snap->is_ra_always, options->is_ra_always, memory_order_relaxed);
+    atomic_store_explicit(&snap->has_chaos, options->has_chaos, memory_order_relaxed);
 }
 
 /* Builds a complete snapshot without publishing it. Takes ownership of `regions`, even on failure. */
-static int build_world(struct publisher *p, const struct publish_options *o, struct regions *regions,
-                       struct world **out)
+static int build_snapshot(struct publisher *p, const struct publish_options *o, struct regions *regions,
+                          struct snapshot **out)
 {
-    struct world *w;
-    int rc = world_new(o->n_domains, o->n_clusters, &w);
+    struct snapshot *snap;
+    int rc = snapshot_new(o->n_domains, o->n_clusters, &snap);
     if (rc != 0) {
         free(regions);
         return rc;
     }
-    w->regions = regions;
-    w->version = o->limits.version;
-    w->server_id = o->limits.server_id;
-    w->ttl_floor_s = p->ttl_floor_s;
-    set_limits(w, &o->limits);
+    snap->regions = regions;
+    snap->version = o->answer.version;
+    snap->server_id = o->answer.server_id;
+    snap->ttl_floor_s = p->ttl_floor_s;
+    set_options(snap, &o->answer);
     for (size_t d = 0; d < o->n_domains; d++) {
-        w->domains[d].apex = o->domains[d].apex;
-        w->domains[d].is_reverse = reverse_is_near(o->domains[d].apex.wire, o->domains[d].apex.len);
-        w->domains[d].elsewhere = (struct elsewhere){.ttl_s = o->ttl_s, .apex_len = o->domains[d].apex.len};
-        memcpy(w->domains[d].elsewhere.clusters, o->failover, sizeof(o->failover));
+        snap->domains[d].apex = o->domains[d].apex;
+        snap->domains[d].is_reverse = reverse_is_arpa(o->domains[d].apex.wire, o->domains[d].apex.len);
+        snap->domains[d].failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = o->domains[d].apex.len};
+        memcpy(snap->domains[d].failover.clusters, o->failover, sizeof(o->failover));
     }
     for (size_t i = 0; i < o->n_clusters; i++)
-        w->domains[o->n_domains + i].apex = o->clusters[i];
-    w->has_failover = o->has_failover;
-    const struct world *old = publisher_world(p);
-    rc = old != NULL ? table_reserve(&w->table, &old->table) : 0;
+        snap->domains[o->n_domains + i].apex = o->clusters[i];
+    snap->has_failover = o->has_failover;
+    const struct snapshot *old = publisher_snapshot(p);
+    rc = old != NULL ? table_reserve(&snap->table, &old->table) : 0;
     if (rc == 0)
-        rc = pub_static_build(p, w, o);
-    if (rc == 0 && !each_name(p, place_next, w))
+        rc = pub_static_build(p, snap, o);
+    if (rc == 0 && !each_name(p, build_next, snap))
         rc = ERR_NOMEM;
     if (rc != 0) {
-        each_name(p, drop_next, w);
-        world_retire(p->answers, w);
+        each_name(p, drop_next, snap);
+        snapshot_retire(p->db, snap);
         return rc;
     }
-    *out = w;
+    *out = snap;
     return 0;
 }
 
 /* Builds and publishes a new snapshot, and retires the current one, if any. */
-static int replace_world(struct publisher *p, const struct publish_options *o)
+static int replace_snapshot(struct publisher *p, const struct publish_options *o)
 {
-    struct answers *a = p->answers;
-    struct world *old = atomic_load_explicit(&a->world, memory_order_relaxed), *w;
+    struct answer_db *db = p->db;
+    struct snapshot *old = atomic_load_explicit(&db->snapshot, memory_order_relaxed), *snap;
     uint32_t ttl_floor_s = p->ttl_floor_s;
     const struct regions *old_regions = p->regions;
     struct regions *regions = NULL;
@@ -445,51 +447,51 @@ static int replace_world(struct publisher *p, const struct publish_options *o)
     if (rc != 0)
         return rc;
     if (!regions_are_same(old_regions, regions))
-        pub_regions_forget(p);
+        pub_regions_reset(p);
     p->regions = regions;
     p->ttl_floor_s = publish_ttl_floor_s(o);
-    rc = build_world(p, o, regions, &w);
+    rc = build_snapshot(p, o, regions, &snap);
     if (rc != 0) {
         p->regions = old_regions;
         p->ttl_floor_s = ttl_floor_s;
         return rc;
     }
     if (old != NULL)
-        world_hand_over(a, old, w);
-    atomic_store_explicit(&a->world, w, memory_order_release);
-    each_name(p, take_next, old);
-    pub_reverse_forget(p);
+        snapshot_move_rotation(db, old, snap);
+    atomic_store_explicit(&db->snapshot, snap, memory_order_release);
+    each_name(p, commit_next, old);
+    pub_reverse_clear(p);
     if (old != NULL)
-        world_retire(a, old);
+        snapshot_retire(db, old);
     return 0;
 }
 
 /* Applies a reload that keeps the current snapshot. Names that policy changes made dirty are rebuilt now, or by the
  * next flush if memory runs out. */
-static void keep_world(struct publisher *p, const struct publish_options *o)
+static void keep_snapshot(struct publisher *p, const struct publish_options *o)
 {
-    struct world *w = atomic_load_explicit(&p->answers->world, memory_order_relaxed);
-    set_limits(w, &o->limits);
-    (void)flush_names(p, w);
+    struct snapshot *snap = atomic_load_explicit(&p->db->snapshot, memory_order_relaxed);
+    set_options(snap, &o->answer);
+    (void)flush_names(p, snap);
 }
 
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms)
 {
-    struct buf recipe;
-    buf_init(&recipe, 0);
-    pub_recipe_write(&recipe, o);
-    int rc = recipe.failed ? ERR_NOMEM : 0;
-    bool is_same = publisher_world(p) != NULL && recipe.len == p->recipe.len &&
-                   memcmp(recipe.data, p->recipe.data, recipe.len) == 0;
+    struct buf key;
+    buf_init(&key, 0);
+    pub_reload_key_write(&key, o);
+    int rc = key.failed ? ERR_NOMEM : 0;
+    bool is_same = publisher_snapshot(p) != NULL && key.len == p->reload_key.len &&
+                   memcmp(key.data, p->reload_key.data, key.len) == 0;
     if (rc == 0 && is_same)
-        keep_world(p, o);
+        keep_snapshot(p, o);
     else if (rc == 0)
-        rc = replace_world(p, o);
-    struct buf *dropped = rc == 0 ? &p->recipe : &recipe;
+        rc = replace_snapshot(p, o);
+    struct buf *dropped = rc == 0 ? &p->reload_key : &key;
     buf_fini(dropped);
     if (rc == 0)
-        p->recipe = recipe;
-    grace_flush(&p->answers->grace, &p->answers->batch);
+        p->reload_key = key;
+    rcu_flush(&p->db->rcu, &p->db->batch);
     if (rc == 0 && p->now_ms == 0)
         p->now_ms = now_ms;
     return rc;

@@ -30,7 +30,7 @@ struct publish_options {
     size_t n_ns_v4;
     const uint8_t (*ns_v6)[16];
     size_t n_ns_v6;
-    struct answer_limits limits;
+    struct answer_options answer;
     const struct dns_name *clusters; /* The subdomains of remote clusters, in lower case. */
     size_t n_clusters;
     uint8_t failover[FAILOVER_MAX]; /* Clusters to query for unknown services, as in service_policy.failover. */
@@ -39,7 +39,7 @@ struct publish_options {
 };
 
 /* Creates a publisher, which borrows the database and the registry. Returns 0 or ERR_NOMEM. */
-int publisher_new(struct answers *a, const struct registry *r, struct publisher **out) MUST_CHECK;
+int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out) MUST_CHECK;
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
 /* Applies domains, static records and options at startup or on reload, atomically and immediately. Costs O(names) if
@@ -58,13 +58,13 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms) MUST_C
  * online for microseconds. At 10,000 changes per second to 2 kB templates, the limit covers a three-second stall. */
 #define PUBLISH_RETIRED_MAX ((size_t)64 << 20)
 /* Returns the monotonic time since which PUBLISH_RETIRED_MAX has stalled publishing, or 0 if it is not stalled. */
-uint64_t publish_behind_since_ms(const struct publisher *p);
+uint64_t publish_stalled_since_ms(const struct publisher *p);
 /* Returns when publish_flush must run next even without further changes (lease clock), or UINT64_MAX. */
 uint64_t publish_next_ms(const struct publisher *p);
 /* Name statistics, filled in by publish_counts. Instance names are counted only while cached. */
 struct publish_counts {
-    uint64_t names, hot; /* All tracked names, and those with cached templates. */
-    uint64_t wants;      /* Build requests received from the workers since startup. */
+    uint64_t names, cached;  /* All tracked names, and those with cached templates. */
+    uint64_t build_requests; /* Build requests received from the workers since startup. */
 };
 void publish_counts(const struct publisher *p, struct publish_counts *out);
 /* Returns the number of names built plus instances visited since startup, a clock-independent measure of work. */
@@ -76,8 +76,8 @@ struct publish_shares {
     bool is_regional; /* False if no instance has a region, so that all clients get all instances. */
     /* Weight per region: currently healthy; registered and healthy now or earlier; and the normal (baseline) weight.
      * Instances without a region are divided equally among all regions. */
-    uint64_t served[SPILL_REGIONS_MAX], present[SPILL_REGIONS_MAX], expected[SPILL_REGIONS_MAX];
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* The output of spillover_plan. */
+    uint64_t served[SPILLOVER_REGIONS_MAX], present[SPILLOVER_REGIONS_MAX], expected[SPILLOVER_REGIONS_MAX];
+    uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX]; /* The output of spillover_plan. */
 };
 /* Computes the service's current shares, even if it is not being queried. Costs O(instances). */
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out);
@@ -87,20 +87,20 @@ const char *publish_region_name(const struct publisher *p, size_t region);
 /* The callback set with publish_on_spillover runs inside publish_flush when a region starts or stops spilling over for
  * a queried service. It is delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped
  * if the change has reverted by then. */
-#define SPILL_TELL_MS 10000
-typedef void publish_spill_hook(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
-void publish_on_spill(struct publisher *p, publish_spill_hook *hook, void *arg);
+#define SPILLOVER_REPORT_MS 10000
+typedef void publish_spillover_fn(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
+void publish_on_spillover(struct publisher *p, publish_spillover_fn *callback, void *arg);
 /* Return whether a service spills over from a region (zero-based index), and how many services do. */
-bool publish_is_spilling(const struct service *s, size_t region);
-uint64_t publish_spilling(const struct publisher *p, size_t region);
+bool publish_has_spillover(const struct service *s, size_t region);
+uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 
-/* Wraps description_new for an instance that registers with this server. If neither its attributes nor its address give
+/* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
  * a region, the instance keeps its previous region or gets this server's. May modify `in`. */
-int publish_describe(const struct publisher *p, const char *service, struct description_input *in,
-                     const struct description_limits *limits, struct description **out, struct err *e) MUST_CHECK;
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in,
+                     const struct spec_limits *limits, struct instance_spec **out, struct err *e) MUST_CHECK;
 
 /* Arguments of publish_pick. */
-struct publish_wanted {
+struct pick_request {
     const char *service, *tag, *port; /* `tag` and `port` are optional and may be NULL. */
     const uint8_t *client;            /* Client address for region selection; client_len is 4, 16, or 0 if unknown. */
     size_t client_len;
@@ -112,13 +112,13 @@ struct publish_pick {
     const struct region_address *address; /* Address for the client's region, or NULL to use the default. */
     uint16_t port;
 };
-int publish_pick(struct publisher *p, const struct publish_wanted *w, struct publish_pick *out,
+int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out,
                  struct err *e) MUST_CHECK;
 
 #define REVERSE_MAX 8 /* Maximum number of instances in the answer to a PTR query. */
 
 /* The service or instances that a DNS name refers to. Used to explain a response to the operator. */
-struct publish_whose {
+struct publish_lookup {
     const struct instance *at_address[REVERSE_MAX]; /* Instances of a PTR name, which has no `service`. */
     size_t n_at_address;
     const struct service *service; /* NULL if the name belongs to no service; it may still be a static name. */
@@ -127,9 +127,9 @@ struct publish_whose {
     void *name, *at;               /* Private iterator state of publish_lookup_next. */
 };
 /* Looks up a lower-case name. The result is valid until the next registry change. Returns 0 or ERR_NOMEM. */
-int publish_whose(struct publisher *p, const struct dns_name *name, struct publish_whose *out) MUST_CHECK;
+int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;
 /* Returns the next instance of the name, served or not, or NULL after the last one. */
-const struct instance *publish_whose_next(struct publish_whose *w);
+const struct instance *publish_lookup_next(struct publish_lookup *lookup);
 /* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
 

@@ -48,26 +48,26 @@ static void put_domain(struct buf *out, const struct publish_domain *d)
 static void put_regions(struct buf *out, const struct regions_options *o)
 {
     put_u32(out, (uint32_t)o->n);
-    put_text(out, o->own);
+    put_text(out, o->local);
     put_u32(out, o->threshold);
     put_bytes(out, o->resolvers, o->n_resolvers * sizeof(o->resolvers[0]));
     for (size_t i = 0; i < o->n; i++) {
         const struct config_region *r = &o->regions[i];
         put_text(out, r->name);
         put_bytes(out, r->subnets, r->n_subnets * sizeof(r->subnets[0]));
-        put_bytes(out, r->near, r->n_near * sizeof(r->near[0]));
+        put_bytes(out, r->fallback, r->n_fallback * sizeof(r->fallback[0]));
     }
 }
 
-void pub_recipe_write(struct buf *out, const struct publish_options *o)
+void pub_reload_key_write(struct buf *out, const struct publish_options *o)
 {
     put_u32(out, o->negative_ttl_s);
     put_u32(out, publish_ttl_floor_s(o));
     put_u32(out, o->ttl_s);
     put_bytes(out, o->ns_v4, o->n_ns_v4 * sizeof(o->ns_v4[0]));
     put_bytes(out, o->ns_v6, o->n_ns_v6 * sizeof(o->ns_v6[0]));
-    put_text(out, o->limits.version);
-    put_text(out, o->limits.server_id);
+    put_text(out, o->answer.version);
+    put_text(out, o->answer.server_id);
     put_bytes(out, o->failover, sizeof(o->failover));
     put_u32(out, o->has_failover);
     put_u32(out, (uint32_t)o->n_clusters);

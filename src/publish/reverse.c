@@ -15,15 +15,15 @@
 
 #include "dns/reverse.h"
 
-#define KEPT_MS     5000
-#define FORGET_TURN 4096 /* Maximum number of PTR names evicted per event loop iteration. */
-#define LOOKED_MAX  1000 /* Maximum number of instances at one address searched for the earliest registered. */
+#define CACHE_MS    5000
+#define EVICT_BATCH 4096 /* Maximum number of PTR names evicted per event loop iteration. */
+#define SCAN_MAX    1000 /* Maximum number of instances at one address searched for the earliest registered. */
 #define BYTES_MAX   400  /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
 
 struct pub_reverse {
     struct map_node node; /* Entry in publisher->reverse.names. */
     struct list link;     /* Entry in publisher->reverse.cached. */
-    struct list marked;   /* In publisher->reverse.dirty while the name needs building. */
+    struct list dirty;    /* In publisher->reverse.dirty while the name needs building. */
     uint64_t until_ms;
     struct answer_node *published; /* The snapshot owns this node and its template. NULL until built. */
     struct dns_name name;
@@ -39,13 +39,13 @@ struct reverse_address {
 
 static struct reverse_address address_new(const struct publisher *p, const void *bytes, size_t len)
 {
-    struct reverse_address a = {.len = len, .hash = addresses_hash(bytes, len, p->answers->key)};
+    struct reverse_address a = {.len = len, .hash = addr_index_hash(bytes, len, p->db->key)};
     memcpy(a.bytes, bytes, len);
     return a;
 }
 
 /* Stores the spec's IPv4 and IPv6 addresses in `out` and returns their number. `d` may be NULL. */
-static size_t addresses_of(const struct publisher *p, const struct description *d, struct reverse_address out[2])
+static size_t get_addresses(const struct publisher *p, const struct instance_spec *d, struct reverse_address out[2])
 {
     size_t n = 0;
     if (d != NULL && d->has_v4)
@@ -58,11 +58,11 @@ static size_t addresses_of(const struct publisher *p, const struct description *
 static struct reverse_address address_read(const struct publisher *p, const struct dns_name *name)
 {
     uint8_t bytes[REVERSE_ADDRESS_MAX];
-    size_t len = reverse_read(name->wire, name->len, bytes);
+    size_t len = reverse_parse(name->wire, name->len, bytes);
     return address_new(p, bytes, len);
 }
 
-static bool has_address(const struct description *d, const struct reverse_address *a)
+static bool has_address(const struct instance_spec *d, const struct reverse_address *a)
 {
     if (d == NULL || (a->len == sizeof(d->v4) ? !d->has_v4 : !d->has_v6))
         return false;
@@ -84,7 +84,7 @@ static struct pub_reverse *find(const struct publisher *p, const struct reverse_
 struct search {
     struct reverse_address address;
     const struct instance **found; /* The matching instances, in registration order. */
-    size_t n, n_looked;
+    size_t n, n_scanned;
 };
 
 static bool search_each(void *arg, struct instance *i)
@@ -98,19 +98,20 @@ static bool search_each(void *arg, struct instance *i)
     if (is_found && at < REVERSE_MAX)
         s->found[at] = i;
     s->n += is_found && s->n < REVERSE_MAX;
-    return ++s->n_looked < LOOKED_MAX;
+    return ++s->n_scanned < SCAN_MAX;
 }
 
 size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, const struct instance **out)
 {
-    const struct world *w = publisher_world(p);
+    const struct snapshot *snap = publisher_snapshot(p);
     struct search s = {.address = address_read(p, name), .found = out};
     if (s.address.len == 0)
         return 0;
-    addresses_each(&p->answers->addresses, s.address.hash, search_each, &s);
-    p->visits += s.n_looked;
+    addr_index_each(&p->db->addresses, s.address.hash, search_each, &s);
+    p->visits += s.n_scanned;
     const struct pub_reverse *r = find(p, &s.address);
-    bool is_hidden = (r == NULL || r->published == NULL) && w != NULL && world_has_static(p->answers, w, name, false);
+    bool is_hidden =
+        (r == NULL || r->published == NULL) && snap != NULL && snapshot_has_static(p->db, snap, name, false);
     return is_hidden ? 0 : s.n;
 }
 
@@ -119,11 +120,11 @@ size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, con
 static void mark(struct publisher *p, const struct reverse_address *a)
 {
     struct pub_reverse *r = p->reverse.names.len > 0 ? find(p, a) : NULL;
-    if (r != NULL && list_is_empty(&r->marked))
-        list_push(&p->reverse.marked, &r->marked);
+    if (r != NULL && list_is_empty(&r->dirty))
+        list_push(&p->reverse.dirty, &r->dirty);
 }
 
-int pub_reverse_want(struct publisher *p, const struct dns_name *name)
+int pub_reverse_request(struct publisher *p, const struct dns_name *name)
 {
     struct reverse_address a = address_read(p, name);
     struct pub_reverse *r = find(p, &a);
@@ -134,26 +135,26 @@ int pub_reverse_want(struct publisher *p, const struct dns_name *name)
         r->name = *name;
         list_init(&r->link);
         map_insert(&p->reverse.names, &r->node, a.hash);
-        list_push(&p->reverse.marked, &r->marked);
+        list_push(&p->reverse.dirty, &r->dirty);
     }
-    r->until_ms = p->now_ms + KEPT_MS;
+    r->until_ms = p->now_ms + CACHE_MS;
     list_remove(&r->link);
-    list_push(&p->reverse.kept, &r->link);
+    list_push(&p->reverse.cached, &r->link);
     return 0;
 }
 
-static void forget(struct publisher *p, struct pub_reverse *r)
+static void free_entry(struct publisher *p, struct pub_reverse *r)
 {
     map_remove(&p->reverse.names, &r->node);
     list_remove(&r->link);
-    list_remove(&r->marked);
+    list_remove(&r->dirty);
     free(r);
 }
 
-void pub_reverse_forget(struct publisher *p)
+void pub_reverse_clear(struct publisher *p)
 {
-    while (!list_is_empty(&p->reverse.kept))
-        forget(p, CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link));
+    while (!list_is_empty(&p->reverse.cached))
+        free_entry(p, CONTAINER_OF(p->reverse.cached.next, struct pub_reverse, link));
 }
 
 /* ── address index updates ── */
@@ -162,21 +163,21 @@ int pub_reverse_attach(struct publisher *p, const struct instance *i)
 {
     struct reverse_address at[2];
     int rc = 0;
-    for (size_t k = 0, n = addresses_of(p, i->desc, at); k < n && rc == 0; k++) {
-        rc = addresses_add(&p->answers->addresses, at[k].hash, i, &p->answers->batch);
+    for (size_t k = 0, n = get_addresses(p, i->desc, at); k < n && rc == 0; k++) {
+        rc = addr_index_add(&p->db->addresses, at[k].hash, i, &p->db->batch);
         mark(p, &at[k]);
     }
     return rc;
 }
 
-void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct description *old,
-                        const struct description *now)
+void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct instance_spec *old,
+                        const struct instance_spec *current)
 {
     struct reverse_address at[2];
-    for (size_t k = 0, n = addresses_of(p, old, at); k < n; k++) {
-        if (has_address(now, &at[k]))
+    for (size_t k = 0, n = get_addresses(p, old, at); k < n; k++) {
+        if (has_address(current, &at[k]))
             continue;
-        addresses_remove(&p->answers->addresses, at[k].hash, i, &p->answers->batch);
+        addr_index_remove(&p->db->addresses, at[k].hash, i, &p->db->batch);
         mark(p, &at[k]);
     }
 }
@@ -184,28 +185,28 @@ void pub_reverse_detach(struct publisher *p, const struct instance *i, const str
 void pub_reverse_changed(struct publisher *p, const struct instance *i)
 {
     struct reverse_address at[2];
-    for (size_t k = 0, n = addresses_of(p, i->desc, at); k < n; k++)
+    for (size_t k = 0, n = get_addresses(p, i->desc, at); k < n; k++)
         mark(p, &at[k]);
 }
 
 /* ── building PTR templates ── */
 
-static void unpublish(struct publisher *p, struct world *w, struct pub_reverse *r)
+static void unpublish(struct publisher *p, struct snapshot *snap, struct pub_reverse *r)
 {
     if (r->published != NULL) {
-        struct answer_body *body = atomic_load_explicit(&r->published->body, memory_order_relaxed);
-        world_unpublish(p->answers, w, r->published);
-        retire(&p->answers->batch, &body->retired);
+        struct response_template *tmpl = atomic_load_explicit(&r->published->tmpl, memory_order_relaxed);
+        snapshot_unpublish(p->db, snap, r->published);
+        retire(&p->db->batch, &tmpl->retired);
     }
-    forget(p, r);
+    free_entry(p, r);
 }
 
 /* Returns the domain of PTR targets: the first one that is not a reverse zone, or NULL if there is none. */
-static const struct dns_name *target_apex(const struct world *w)
+static const struct dns_name *target_apex(const struct snapshot *snap)
 {
-    for (size_t d = 0; d < w->n_domains; d++)
-        if (!w->domains[d].is_reverse)
-            return &w->domains[d].apex;
+    for (size_t d = 0; d < snap->n_domains; d++)
+        if (!snap->domains[d].is_reverse)
+            return &snap->domains[d].apex;
     return NULL;
 }
 
@@ -213,9 +214,9 @@ static const struct dns_name *target_apex(const struct world *w)
 static void fill_source(struct publisher *p, const struct dns_name *apex, const struct instance *const *members,
                         size_t n)
 {
-    struct body_source *s = &p->source;
-    body_source_reset(s);
-    struct body_set_source *set = body_source_set(s, DNS_PTR, UINT32_MAX);
+    struct template_source *s = &p->source;
+    template_source_reset(s);
+    struct template_set_source *set = template_source_set(s, DNS_PTR, UINT32_MAX);
     if (set == NULL)
         return;
     set->order = ORDER_FIXED;
@@ -227,65 +228,65 @@ static void fill_source(struct publisher *p, const struct dns_name *apex, const 
             dns_name_prepend(&target, i->desc->id, strlen(i->desc->id)) != 0)
             continue; /* Unreachable, given the length limits on names and domains. */
         len += RR_FIXED + target.len;
-        struct body_rr *rr = len <= BYTES_MAX ? body_source_rr(s) : NULL;
+        struct template_rr *rr = len <= BYTES_MAX ? template_source_rr(s) : NULL;
         if (rr == NULL)
             return;
         buf_append(&s->bytes, target.wire, target.len);
-        body_source_end(s, rr);
+        template_source_end(s, rr);
         set->ttl_s = ttl_s < set->ttl_s ? ttl_s : set->ttl_s;
-        s->lapse_ms = pub_lapse_of(i) < s->lapse_ms ? pub_lapse_of(i) : s->lapse_ms;
+        s->expiry_ms = pub_expiry_of(i) < s->expiry_ms ? pub_expiry_of(i) : s->expiry_ms;
     }
 }
 
-static int publish(struct publisher *p, struct world *w, struct pub_reverse *r)
+static int publish(struct publisher *p, struct snapshot *snap, struct pub_reverse *r)
 {
     struct node_state state = {0};
-    int rc = body_new(&p->source, &state.body);
+    int rc = template_new(&p->source, &state.tmpl);
     if (rc != 0)
         return rc;
     if (r->published != NULL) {
-        struct answer_body *old = atomic_load_explicit(&r->published->body, memory_order_relaxed);
-        world_set(p->answers, r->published, &state);
-        retire(&p->answers->batch, &old->retired);
+        struct response_template *old = atomic_load_explicit(&r->published->tmpl, memory_order_relaxed);
+        snapshot_set(p->db, r->published, &state);
+        retire(&p->db->batch, &old->retired);
         return 0;
     }
-    const struct world_domain *d = world_domain_of(w, r->name.wire, r->name.len);
-    rc = world_acquire(p->answers, w, d != NULL ? &d->apex : &r->name, &r->name, 0, &state, &r->published);
+    const struct snapshot_domain *d = snapshot_domain_of(snap, r->name.wire, r->name.len);
+    rc = snapshot_acquire(p->db, snap, d != NULL ? &d->apex : &r->name, &r->name, 0, &state, &r->published);
     if (rc != 0)
-        body_free(state.body);
+        template_free(state.tmpl);
     return rc;
 }
 
-static int build(struct publisher *p, struct world *w, struct pub_reverse *r)
+static int build(struct publisher *p, struct snapshot *snap, struct pub_reverse *r)
 {
     const struct instance *members[REVERSE_MAX];
-    const struct dns_name *apex = target_apex(w);
+    const struct dns_name *apex = target_apex(snap);
     size_t n = apex != NULL ? pub_reverse_members(p, &r->name, members) : 0;
     p->visits++;
     if (n == 0) {
-        unpublish(p, w, r);
+        unpublish(p, snap, r);
         return 0;
     }
     fill_source(p, apex, members, n);
-    int rc = publish(p, w, r);
+    int rc = publish(p, snap, r);
     if (rc == 0)
-        list_remove(&r->marked);
+        list_remove(&r->dirty);
     return rc;
 }
 
-int pub_reverse_flush(struct publisher *p, struct world *w)
+int pub_reverse_flush(struct publisher *p, struct snapshot *snap)
 {
     int rc = 0;
-    for (int n = 0; n < FORGET_TURN && pub_reverse_next_ms(p) <= p->now_ms; n++)
-        unpublish(p, w, CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link));
-    while (!list_is_empty(&p->reverse.marked) && rc == 0)
-        rc = build(p, w, CONTAINER_OF(p->reverse.marked.next, struct pub_reverse, marked));
+    for (int n = 0; n < EVICT_BATCH && pub_reverse_next_ms(p) <= p->now_ms; n++)
+        unpublish(p, snap, CONTAINER_OF(p->reverse.cached.next, struct pub_reverse, link));
+    while (!list_is_empty(&p->reverse.dirty) && rc == 0)
+        rc = build(p, snap, CONTAINER_OF(p->reverse.dirty.next, struct pub_reverse, dirty));
     return rc;
 }
 
 uint64_t pub_reverse_next_ms(const struct publisher *p)
 {
-    if (list_is_empty(&p->reverse.kept))
+    if (list_is_empty(&p->reverse.cached))
         return UINT64_MAX;
-    return CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link)->until_ms;
+    return CONTAINER_OF(p->reverse.cached.next, struct pub_reverse, link)->until_ms;
 }

@@ -16,12 +16,12 @@
 
 struct builder {
     struct publisher *p;
-    struct world *w;
-    struct world_domain *domain;
+    struct snapshot *snap;
+    struct snapshot_domain *domain;
     const struct publish_options *o;
     const struct zone *zone; /* NULL if the domain has no zone file. */
     struct dns_name ns;      /* The name ns.DOMAIN; its length is 0 if the zone file has its own NS records. */
-    bool is_ns_ours;         /* The zone file has no records at ns.DOMAIN, so its addresses are synthesised. */
+    bool is_ns_synthesised;  /* The zone file has no records at ns.DOMAIN, so its addresses are synthesised. */
 };
 
 /* ── RRsets ── */
@@ -31,26 +31,26 @@ static uint8_t target_offset(uint16_t type)
     return type == DNS_SRV ? RR_FIXED + 6 : type == DNS_MX ? RR_FIXED + 2 : type == DNS_NS ? RR_FIXED : 0;
 }
 
-static void add_extras_of_type(struct builder *b, struct body_rr *rr, const struct dns_name *target, uint16_t type)
+static void add_extras_of_type(struct builder *b, struct template_rr *rr, const struct dns_name *target, uint16_t type)
 {
     const struct zone_rrset *set = b->zone != NULL ? zone_find(b->zone, target, type) : NULL;
     for (size_t i = 0; set != NULL && i < set->n; i++)
-        body_source_extra(&b->p->source, rr, type, set->ttl, set->rdata[i].wire, set->rdata[i].len);
+        template_source_extra(&b->p->source, rr, type, set->ttl, set->rdata[i].wire, set->rdata[i].len);
 }
 
 /* Adds the addresses of ns.DOMAIN, from the zone file or synthesised, as additional records. */
-static void add_ns_extras(struct builder *b, struct body_rr *rr)
+static void add_ns_extras(struct builder *b, struct template_rr *rr)
 {
     const struct publish_options *o = b->o;
-    if (!b->is_ns_ours) {
+    if (!b->is_ns_synthesised) {
         add_extras_of_type(b, rr, &b->ns, DNS_A);
         add_extras_of_type(b, rr, &b->ns, DNS_AAAA);
         return;
     }
     for (size_t i = 0; i < o->n_ns_v4; i++)
-        body_source_extra(&b->p->source, rr, DNS_A, o->ttl_s, o->ns_v4[i], sizeof(o->ns_v4[i]));
+        template_source_extra(&b->p->source, rr, DNS_A, o->ttl_s, o->ns_v4[i], sizeof(o->ns_v4[i]));
     for (size_t i = 0; i < o->n_ns_v6; i++)
-        body_source_extra(&b->p->source, rr, DNS_AAAA, o->ttl_s, o->ns_v6[i], sizeof(o->ns_v6[i]));
+        template_source_extra(&b->p->source, rr, DNS_AAAA, o->ttl_s, o->ns_v6[i], sizeof(o->ns_v6[i]));
 }
 
 static bool target_of(const struct zone_rdata *rdata, size_t skip, struct dns_name *out)
@@ -74,7 +74,7 @@ static bool is_first_with_target(const struct zone_rrset *set, size_t index, siz
     return true;
 }
 
-static void add_extras(struct builder *b, const struct zone_rrset *set, size_t index, struct body_rr *rr)
+static void add_extras(struct builder *b, const struct zone_rrset *set, size_t index, struct template_rr *rr)
 {
     size_t skip = (size_t)target_offset(set->type) - RR_FIXED;
     struct dns_name target;
@@ -93,25 +93,25 @@ static bool is_rotated(uint16_t type)
     return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
 }
 
-static struct body_rr *add_rr(struct builder *b, const void *rdata, size_t len)
+static struct template_rr *add_rr(struct builder *b, const void *rdata, size_t len)
 {
-    struct body_rr *rr = body_source_rr(&b->p->source);
+    struct template_rr *rr = template_source_rr(&b->p->source);
     if (rr == NULL)
         return NULL;
     buf_append(&b->p->source.bytes, rdata, len);
-    body_source_end(&b->p->source, rr);
+    template_source_end(&b->p->source, rr);
     return rr;
 }
 
 static void add_set(struct builder *b, const struct zone_rrset *set)
 {
-    struct body_set_source *source = body_source_set(&b->p->source, set->type, set->ttl);
+    struct template_set_source *source = template_source_set(&b->p->source, set->type, set->ttl);
     if (source == NULL)
         return;
     source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
     source->target_at = target_offset(set->type);
     for (size_t i = 0; i < set->n && !b->p->source.failed; i++) {
-        struct body_rr *rr = add_rr(b, set->rdata[i].wire, set->rdata[i].len);
+        struct template_rr *rr = add_rr(b, set->rdata[i].wire, set->rdata[i].len);
         if (rr != NULL && source->target_at != 0)
             add_extras(b, set, i, rr);
     }
@@ -120,13 +120,13 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
 static int publish_name(struct builder *b, const struct dns_name *name)
 {
     struct node_state state = {.is_rotated = true};
-    int rc = body_new(&b->p->source, &state.body);
+    int rc = template_new(&b->p->source, &state.tmpl);
     if (rc != 0)
         return rc;
     struct answer_node *node = NULL;
-    rc = world_acquire(b->p->answers, b->w, &b->domain->apex, name, 0, &state, &node);
+    rc = snapshot_acquire(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
     if (rc != 0)
-        body_free(state.body);
+        template_free(state.tmpl);
     return rc;
 }
 
@@ -158,29 +158,29 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     size_t serial_at = (size_t)(w.at - rdata);
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
-    struct body_set_source *set = body_source_set(&b->p->source, DNS_SOA, b->o->ttl_s);
+    struct template_set_source *set = template_source_set(&b->p->source, DNS_SOA, b->o->ttl_s);
     if (set == NULL)
         return;
     set->serial_at = (uint16_t)(RR_FIXED + serial_at);
     add_rr(b, rdata, len);
-    world_soa_set(b->domain, rdata, len, smallest(b->o->ttl_s, b->o->negative_ttl_s), true);
+    snapshot_soa_set(b->domain, rdata, len, smallest(b->o->ttl_s, b->o->negative_ttl_s), true);
 }
 
-static void take_soa(struct builder *b, const struct zone_rrset *soa)
+static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
 {
     const struct zone_rdata *rdata = &soa->rdata[0];
     uint32_t minimum = wire_get32(rdata->wire + rdata->len - 4);
     uint32_t ttl_s = smallest(smallest(soa->ttl, minimum), b->o->negative_ttl_s);
-    world_soa_set(b->domain, rdata->wire, rdata->len, ttl_s, false);
+    snapshot_soa_set(b->domain, rdata->wire, rdata->len, ttl_s, false);
 }
 
 static void synthesise_ns(struct builder *b)
 {
-    struct body_set_source *set = body_source_set(&b->p->source, DNS_NS, b->o->ttl_s);
+    struct template_set_source *set = template_source_set(&b->p->source, DNS_NS, b->o->ttl_s);
     if (set == NULL)
         return;
     set->target_at = target_offset(DNS_NS);
-    struct body_rr *rr = add_rr(b, b->ns.wire, b->ns.len);
+    struct template_rr *rr = add_rr(b, b->ns.wire, b->ns.len);
     if (rr != NULL)
         add_ns_extras(b, rr);
 }
@@ -191,7 +191,7 @@ static void add_apex(struct builder *b)
     const struct zone_rrset *soa = b->zone != NULL ? zone_find(b->zone, apex, DNS_SOA) : NULL;
     const struct zone_rrset *ns = b->zone != NULL ? zone_find(b->zone, apex, DNS_NS) : NULL;
     if (soa != NULL)
-        take_soa(b, soa);
+        use_zone_soa(b, soa);
     else
         synthesise_soa(b, ns);
     if (ns == NULL)
@@ -201,13 +201,13 @@ static void add_apex(struct builder *b)
 static int publish_ns_name(struct builder *b)
 {
     const struct publish_options *o = b->o;
-    body_source_reset(&b->p->source);
-    struct body_set_source *set;
-    if (o->n_ns_v4 > 0 && (set = body_source_set(&b->p->source, DNS_A, o->ttl_s)) != NULL)
+    template_source_reset(&b->p->source);
+    struct template_set_source *set;
+    if (o->n_ns_v4 > 0 && (set = template_source_set(&b->p->source, DNS_A, o->ttl_s)) != NULL)
         set->order = ORDER_ROTATE;
     for (size_t i = 0; i < o->n_ns_v4; i++)
         add_rr(b, o->ns_v4[i], sizeof(o->ns_v4[i]));
-    if (o->n_ns_v6 > 0 && (set = body_source_set(&b->p->source, DNS_AAAA, o->ttl_s)) != NULL)
+    if (o->n_ns_v6 > 0 && (set = template_source_set(&b->p->source, DNS_AAAA, o->ttl_s)) != NULL)
         set->order = ORDER_ROTATE;
     for (size_t i = 0; i < o->n_ns_v6; i++)
         add_rr(b, o->ns_v6[i], sizeof(o->ns_v6[i]));
@@ -234,7 +234,7 @@ static int publish_owners(struct builder *b, const struct zone_rrset *const *set
     for (size_t i = 0; i < n && rc == 0;) {
         struct dns_name owner = sets[i]->owner;
         dns_name_fold_exact(&owner);
-        body_source_reset(&b->p->source);
+        template_source_reset(&b->p->source);
         size_t first = i;
         while (i < n && owner_compare(&sets[first], &sets[i]) == 0)
             add_set(b, sets[i++]);
@@ -246,7 +246,7 @@ static int publish_owners(struct builder *b, const struct zone_rrset *const *set
 
 static int publish_apex(struct builder *b)
 {
-    body_source_reset(&b->p->source);
+    template_source_reset(&b->p->source);
     for (size_t i = 0; b->zone != NULL && i < b->zone->n; i++) {
         struct dns_name owner = b->zone->rrsets[i].owner;
         dns_name_fold_exact(&owner);
@@ -273,12 +273,12 @@ static int publish_domain(struct builder *b)
     b->ns = b->domain->apex;
     if (dns_name_prepend(&b->ns, "ns", 2) != 0)
         return ERR_SPACE;
-    bool is_named = b->zone != NULL && zone_find(b->zone, &b->domain->apex, DNS_NS) != NULL;
-    b->is_ns_ours = !is_named && !zone_has_name(b->zone, &b->ns);
+    bool has_ns = b->zone != NULL && zone_find(b->zone, &b->domain->apex, DNS_NS) != NULL;
+    b->is_ns_synthesised = !has_ns && !zone_has_name(b->zone, &b->ns);
     int rc = 0;
-    if (b->is_ns_ours)
+    if (b->is_ns_synthesised)
         rc = publish_ns_name(b);
-    else if (is_named)
+    else if (has_ns)
         b->ns.len = 0;
     if (rc == 0)
         rc = publish_apex(b);
@@ -296,26 +296,26 @@ static int publish_domain(struct builder *b)
 }
 
 /* Builds the SOA for PTR names as in RFC 6303 section 3, but with shorter timers: instances can appear at any time. */
-static void add_reverse_soa(struct world *w, const struct publish_options *o)
+static void add_reverse_soa(struct snapshot *snap, const struct publish_options *o)
 {
     static const uint8_t apex[] = "\4arpa", mailbox[] = "\6nobody\7invalid";
     uint8_t rdata[sizeof(apex) + sizeof(mailbox) + 20];
     struct wire_writer out = wire_writer(rdata, sizeof(rdata));
-    w->reverse.apex.len = sizeof(apex);
-    memcpy(w->reverse.apex.wire, apex, sizeof(apex));
+    snap->reverse.apex.len = sizeof(apex);
+    memcpy(snap->reverse.apex.wire, apex, sizeof(apex));
     wire_write(&out, apex, sizeof(apex));
     wire_write(&out, mailbox, sizeof(mailbox));
     write_soa_numbers(&out, o);
-    world_soa_set(&w->reverse, rdata, sizeof(rdata), o->negative_ttl_s, true);
+    snapshot_soa_set(&snap->reverse, rdata, sizeof(rdata), o->negative_ttl_s, true);
 }
 
-int pub_static_build(struct publisher *p, struct world *w, const struct publish_options *o)
+int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o)
 {
     int rc = 0;
-    add_reverse_soa(w, o);
-    for (size_t d = 0; d < w->n_domains && rc == 0; d++) {
-        struct builder b = {.p = p, .w = w, .domain = &w->domains[d], .o = o, .zone = o->domains[d].zone};
-        rc = publish_domain(&b);
+    add_reverse_soa(snap, o);
+    for (size_t d = 0; d < snap->n_domains && rc == 0; d++) {
+        struct builder t = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
+        rc = publish_domain(&t);
     }
     return rc;
 }

@@ -12,13 +12,13 @@ libregistry_a_SOURCES = \
 	src/registry/check_spec.h \
 	src/registry/checks.c \
 	src/registry/cursor.c \
-	src/registry/description.c \
-	src/registry/description.h \
-	src/registry/description_text.c \
-	src/registry/description_text.h \
+	src/registry/spec.c \
+	src/registry/spec.h \
+	src/registry/spec_text.c \
+	src/registry/spec_text.h \
 	src/registry/effects.c \
 	src/registry/flap.c \
-	src/registry/guard.c \
+	src/registry/protection.c \
 	src/registry/kv.c \
 	src/registry/kv.h \
 	src/registry/label.c \

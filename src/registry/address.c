@@ -34,12 +34,12 @@ bool host_name_is_valid(const char *name)
 /* ── instance addresses ── */
 
 /* Excludes 0.0.0.0/8, multicast and reserved addresses, to which clients cannot connect. */
-static bool is_of_one_v4(const uint8_t *v4)
+static bool is_unicast_v4(const uint8_t *v4)
 {
     return v4[0] != 0 && v4[0] < 224;
 }
 
-static bool is_of_one_v6(const uint8_t *v6)
+static bool is_unicast_v6(const uint8_t *v6)
 {
     static const uint8_t zero[16];
     return memcmp(v6, zero, 16) != 0 && v6[0] != 0xff;
@@ -53,7 +53,7 @@ static bool is_mapped(const uint8_t *v6)
 
 static int check(const struct address *a, const char *text, struct err *e)
 {
-    if ((a->has_v4 && !is_of_one_v4(a->v4)) || (a->has_v6 && !is_of_one_v6(a->v6)))
+    if ((a->has_v4 && !is_unicast_v4(a->v4)) || (a->has_v6 && !is_unicast_v6(a->v6)))
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected the unicast address of a host", text);
     if (a->has_v6 && is_mapped(a->v6))
         return err_set(e, ERR_BADARG, "invalid address \"%.64s\": use plain IPv4 instead of an IPv4-mapped address",
@@ -80,14 +80,14 @@ int address_parse(const char *text, struct address *out, struct err *e)
 {
     size_t len = strcspn(text, ",");
     *out = (struct address){.host = NULL};
-    bool is_good = parse_one(text, len, out);
-    if (!is_good && host_name_is_valid(text)) {
+    bool is_valid = parse_one(text, len, out);
+    if (!is_valid && host_name_is_valid(text)) {
         out->host = text;
         return 0;
     }
-    if (is_good && text[len] == ',')
-        is_good = parse_one(text + len + 1, strlen(text + len + 1), out);
-    if (!is_good)
+    if (is_valid && text[len] == ',')
+        is_valid = parse_one(text + len + 1, strlen(text + len + 1), out);
+    if (!is_valid)
         return err_set(
             e, ERR_BADARG,
             "invalid address \"%.64s\": expected an IPv4 address, an IPv6 address, both as v4,v6, or a host name",
@@ -112,7 +112,7 @@ static void insert(uint8_t *all, uint8_t *n, size_t size, const uint8_t *address
 
 void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *address)
 {
-    if (!(is_v6 ? is_of_one_v6(address) && !is_mapped(address) : is_of_one_v4(address)))
+    if (!(is_v6 ? is_unicast_v6(address) && !is_mapped(address) : is_unicast_v4(address)))
         return;
     if (is_v6)
         insert(a->v6[0], &a->n_v6, sizeof(a->v6[0]), address);
@@ -120,13 +120,13 @@ void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *add
         insert(a->v4[0], &a->n_v4, sizeof(a->v4[0]), address);
 }
 
-char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[ONE_ADDRESS_TEXT_MAX])
+char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX])
 {
     if (i >= a->n_v4 + a->n_v6)
         return NULL;
     if (i < a->n_v4)
-        inet_ntop(AF_INET, a->v4[i], out, ONE_ADDRESS_TEXT_MAX);
+        inet_ntop(AF_INET, a->v4[i], out, IP_ADDRESS_TEXT_MAX);
     else
-        inet_ntop(AF_INET6, a->v6[i - a->n_v4], out, ONE_ADDRESS_TEXT_MAX);
+        inet_ntop(AF_INET6, a->v6[i - a->n_v4], out, IP_ADDRESS_TEXT_MAX);
     return out;
 }

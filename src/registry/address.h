@@ -33,9 +33,9 @@ struct host_addresses {
 /* Adds an address if it is usable for unicast. A full set keeps the lowest addresses, which keeps it stable. */
 void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *address);
 
-#define ONE_ADDRESS_TEXT_MAX 46 /* INET6_ADDRSTRLEN */
+#define IP_ADDRESS_TEXT_MAX 46 /* INET6_ADDRSTRLEN */
 /* Formats the i-th address, counting IPv4 addresses first. Returns `out`, or NULL if `i` is out of range. */
-char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[ONE_ADDRESS_TEXT_MAX]);
+char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX]);
 
 static inline bool host_addresses_has_any(const struct host_addresses *a)
 {

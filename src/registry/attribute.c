@@ -5,29 +5,29 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "registry/description.h"
+#include "registry/spec.h"
 
 #define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
     {.keyword = #KEYWORD,                                                                                              \
      .name = #field,                                                                                                   \
      .usage = syntax,                                                                                                  \
      .stored_as = #field,                                                                                              \
-     .input = offsetof(struct description_input, field),                                                               \
+     .input = offsetof(struct spec_input, field),                                                                      \
      __VA_ARGS__},
 #define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
     {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
 
 const struct attribute attribute_table[N_REGISTER_OPTIONS] = {REGISTER_OPTIONS(ONE, MANY)};
 
-const struct description_extra *description_extra(const struct description *d)
+const struct spec_extra *spec_extra(const struct instance_spec *d)
 {
-    static const struct description_extra none;
-    return d->has_extra ? (const struct description_extra *)(const void *)(d->more + 1) : &none;
+    static const struct spec_extra none;
+    return d->has_extra ? (const struct spec_extra *)(const void *)(d->more + 1) : &none;
 }
 
-const char *attribute_text(const struct description *d, enum attribute_id id)
+const char *attribute_text(const struct instance_spec *d, enum attribute_id id)
 {
-    const struct description_extra *extra = description_extra(d);
+    const struct spec_extra *extra = spec_extra(d);
     const char *text = extra->values;
     if ((extra->present & 1U << id) == 0)
         return NULL;
@@ -36,7 +36,7 @@ const char *attribute_text(const struct description *d, enum attribute_id id)
     return text;
 }
 
-uint32_t attribute_number(const struct description *d, enum attribute_id id)
+uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
 {
     const struct attribute *a = &attribute_table[id];
     if (a->member != 0)
@@ -45,7 +45,7 @@ uint32_t attribute_number(const struct description *d, enum attribute_id id)
     return text == NULL ? a->fallback : a->type == ATTR_FLAG ? 1 : (uint32_t)strtoul(text, NULL, 10);
 }
 
-size_t attribute_count(const struct description *d, enum attribute_id id)
+size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
 {
     switch (id) {
     case ATTRIBUTE_TAG:
@@ -57,13 +57,13 @@ size_t attribute_count(const struct description *d, enum attribute_id id)
     case ATTRIBUTE_CHECK:
         return d->n_checks;
     case ATTRIBUTE_ADDR:
-        return description_extra(d)->n_addresses;
+        return spec_extra(d)->n_addresses;
     default:
-        return attribute_table[id].member != 0 || (description_extra(d)->present & 1U << id) != 0;
+        return attribute_table[id].member != 0 || (spec_extra(d)->present & 1U << id) != 0;
     }
 }
 
-void attribute_get(const struct description *d, enum attribute_id id, size_t i, struct attribute_item *out)
+void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out)
 {
     out->key = NULL;
     out->value = out->buffer;
@@ -78,8 +78,8 @@ void attribute_get(const struct description *d, enum attribute_id id, size_t i, 
     } else if (id == ATTRIBUTE_CHECK) {
         out->value = d->more->checks[i].text;
     } else if (id == ATTRIBUTE_ADDR) {
-        out->key = description_extra(d)->addresses[i].region;
-        region_address_text(&description_extra(d)->addresses[i], out->buffer);
+        out->key = spec_extra(d)->addresses[i].region;
+        region_address_text(&spec_extra(d)->addresses[i], out->buffer);
     } else if (attribute_table[id].member != 0) {
         *decimal_put(out->buffer, (uint16_t)attribute_number(d, id)) = '\0';
     } else {
@@ -87,8 +87,8 @@ void attribute_get(const struct description *d, enum attribute_id id, size_t i, 
     }
 }
 
-void attribute_add(struct description_input *in, const struct attribute_lists *lists, enum attribute_id id,
-                   const char *key, const char *value)
+void attribute_add(struct spec_input *in, const struct attribute_lists *lists, enum attribute_id id, const char *key,
+                   const char *value)
 {
     if (id == ATTRIBUTE_TAG) {
         in->tags = lists->tags;
@@ -112,7 +112,7 @@ void attribute_add(struct description_input *in, const struct attribute_lists *l
 
 /* ── comparison ── */
 
-static bool is_same_attribute(const struct description *a, const struct description *b, enum attribute_id id)
+static bool is_same_attribute(const struct instance_spec *a, const struct instance_spec *b, enum attribute_id id)
 {
     if (attribute_table[id].member != 0)
         return attribute_number(a, id) == attribute_number(b, id);
@@ -132,17 +132,17 @@ static bool is_same_attribute(const struct description *a, const struct descript
 #define AND_SAME(keyword, ...) &&is_same_attribute(a, b, ATTRIBUTE_##keyword)
 
 /* Every repeated REGISTER runs this. Expanding the table and inlining resolves each row at compile time. */
-__attribute__((flatten)) bool description_is_same_but_lease(const struct description *a, const struct description *b)
+__attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a == b || (strcmp(a->id, b->id) == 0 && description_is_same_place(a, b) ATTRIBUTE_TABLE(AND_SAME, AND_SAME));
+    return a == b || (strcmp(a->id, b->id) == 0 && spec_same_endpoint(a, b) ATTRIBUTE_TABLE(AND_SAME, AND_SAME));
 }
 
-bool description_is_same(const struct description *a, const struct description *b)
+bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a->lease_ms == b->lease_ms && description_is_same_but_lease(a, b);
+    return a->lease_ms == b->lease_ms && spec_equal_except_lease(a, b);
 }
 
-bool description_is_same_place(const struct description *a, const struct description *b)
+bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)
 {
     return a->port == b->port && a->has_v4 == b->has_v4 && a->has_v6 == b->has_v6 && memcmp(a->v4, b->v4, 4) == 0 &&
            (!a->has_v6 || memcmp(a->more->v6, b->more->v6, 16) == 0) && a->has_host == b->has_host &&

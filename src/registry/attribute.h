@@ -14,16 +14,16 @@
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *
  *     the keyword of REGISTER, which also names the constant ATTRIBUTE_<keyword>
- *     the name in LIST, JSON, service files and struct description_input
+ *     the name in LIST, JSON, service files and struct spec_input
  *     the usage in HELP REGISTER
  *     the client's option, the placeholder for its value (NULL for a flag), and its help
  *     further members of struct attribute */
 /* clang-format off */
 #define ATTRIBUTE_TABLE(ONE, MANY) \
     ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "relative load balancing weight, 1 to 65535 (default: 1)", \
-        .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct description, weight)) \
+        .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct instance_spec, weight)) \
     ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535, lowest first (default: 0)", \
-        .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct description, priority)) \
+        .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct instance_spec, priority)) \
     MANY(TAG, tags, "TAG t", "tag", "TAG", "add a tag; repeatable", \
         .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \
     MANY(META, meta, "META k v", "meta", "KEY=VALUE", "add a metadata entry; repeatable", \
@@ -67,7 +67,7 @@ struct attribute {
     int (*validate)(const char *text, struct err *e); /* For strings. If NULL, 1 to `max` printable bytes are valid. */
     enum attribute_type type;
     uint32_t min, max, fallback; /* the range and the default of a number */
-    uint16_t input;              /* the offset of a single value in struct description_input */
+    uint16_t input;              /* the offset of a single value in struct spec_input */
     /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
     uint16_t member;
     bool is_repeatable;
@@ -76,13 +76,13 @@ struct attribute {
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
 
-struct description;
-struct description_input;
+struct instance_spec;
+struct spec_input;
 
 /* Returns the text of a non-repeatable attribute that has no struct member, or NULL if unset. `d` owns the string. */
-const char *attribute_text(const struct description *d, enum attribute_id id);
+const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
-uint32_t attribute_number(const struct description *d, enum attribute_id id);
+uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
 /* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
 struct attribute_item {
@@ -91,9 +91,9 @@ struct attribute_item {
     char buffer[HOST_NAME_LEN_MAX + 1];
 };
 /* Returns the number of items, which is 0 or 1 for a single value. */
-size_t attribute_count(const struct description *d, enum attribute_id id);
+size_t attribute_count(const struct instance_spec *d, enum attribute_id id);
 /* Gets the i-th value of an attribute. `i` must be less than attribute_count. */
-void attribute_get(const struct description *d, enum attribute_id id, size_t i, struct attribute_item *out);
+void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out);
 
 /* Storage for the repeatable attributes of an input. The caller owns the arrays and must make them large enough. */
 struct attribute_lists {
@@ -103,11 +103,11 @@ struct attribute_lists {
     struct region_input *region_addresses;
 };
 /* Sets a single value of `in` (`lists` may then be NULL) or appends an item. Neither copies nor validates strings. */
-void attribute_add(struct description_input *in, const struct attribute_lists *lists, enum attribute_id id,
-                   const char *key, const char *value);
+void attribute_add(struct spec_input *in, const struct attribute_lists *lists, enum attribute_id id, const char *key,
+                   const char *value);
 
 /* Returns a single value of `in`, or NULL if it is not set or the attribute is repeatable. */
-static inline const char *attribute_input(const struct description_input *in, enum attribute_id id)
+static inline const char *attribute_input(const struct spec_input *in, enum attribute_id id)
 {
     const void *value = (const char *)in + attribute_table[id].input;
     return attribute_table[id].is_repeatable ? NULL : *(const char *const *)value;

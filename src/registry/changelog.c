@@ -11,19 +11,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct changes {
+struct changelog {
     struct change *ring; /* owned, `cap` entries */
     uint32_t cap, first, n;
-    uint64_t lost;
+    uint64_t last_evicted;
 };
 
-int changes_new(uint32_t cap, uint64_t first_revision, struct changes **out)
+int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out)
 {
-    struct changes *c = malloc(sizeof(*c));
+    struct changelog *c = malloc(sizeof(*c));
 
     if (c == NULL)
         return ERR_NOMEM;
-    *c = (struct changes){.cap = cap > 0 ? cap : 1, .lost = first_revision};
+    *c = (struct changelog){.cap = cap > 0 ? cap : 1, .last_evicted = first_revision};
     c->ring = calloc(c->cap, sizeof(*c->ring));
     if (c->ring == NULL) {
         free(c);
@@ -33,30 +33,30 @@ int changes_new(uint32_t cap, uint64_t first_revision, struct changes **out)
     return 0;
 }
 
-static void drop_oldest(struct changes *c)
+static void drop_oldest(struct changelog *c)
 {
     struct change *x = &c->ring[c->first];
 
-    c->lost = x->revision;
+    c->last_evicted = x->revision;
     free(x->service);
-    description_unref(x->desc);
+    spec_unref(x->desc);
     c->first = (c->first + 1) % c->cap;
     c->n--;
 }
 
-static void drop_all(struct changes *c)
+static void drop_all(struct changelog *c)
 {
     while (c->n > 0)
         drop_oldest(c);
 }
 
-void changes_restart(struct changes *c, uint64_t revision)
+void changelog_reset(struct changelog *c, uint64_t revision)
 {
     drop_all(c);
-    c->lost = revision;
+    c->last_evicted = revision;
 }
 
-void changes_free(struct changes *c)
+void changelog_free(struct changelog *c)
 {
     if (c == NULL)
         return;
@@ -65,9 +65,9 @@ void changes_free(struct changes *c)
     free(c);
 }
 
-void changes_effect(struct changes *c, const struct effect *x, uint64_t wall_us)
+void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
 {
-    struct description *desc;
+    struct instance_spec *desc;
     char *service;
 
     if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
@@ -75,7 +75,7 @@ void changes_effect(struct changes *c, const struct effect *x, uint64_t wall_us)
     desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     service = strdup(x->u.change.service->name);
     if (service == NULL) {
-        changes_restart(c, x->u.change.revision);
+        changelog_reset(c, x->u.change.revision);
         return;
     }
     if (c->n == c->cap)
@@ -87,16 +87,16 @@ void changes_effect(struct changes *c, const struct effect *x, uint64_t wall_us)
         .old_state = x->u.change.old_state,
         .new_state = x->u.change.new_state,
         .service = service,
-        .desc = description_ref(desc),
+        .desc = spec_ref(desc),
     };
 }
 
-static const struct change *entry(const struct changes *c, uint32_t i)
+static const struct change *entry(const struct changelog *c, uint32_t i)
 {
     return &c->ring[((uint64_t)c->first + i) % c->cap];
 }
 
-const struct change *changes_after(const struct changes *c, uint64_t after)
+const struct change *changelog_after(const struct changelog *c, uint64_t after)
 {
     uint32_t low = 0, high = c->n; /* Invariant: revision <= after below `low`, and > after from `high` on. */
 
@@ -114,14 +114,14 @@ const struct change *changes_after(const struct changes *c, uint64_t after)
     return entry(c, low);
 }
 
-uint64_t changes_before(const struct changes *c, uint32_t n)
+uint64_t changelog_before(const struct changelog *c, uint32_t n)
 {
-    return n < c->n ? entry(c, c->n - n - 1)->revision : c->lost;
+    return n < c->n ? entry(c, c->n - n - 1)->revision : c->last_evicted;
 }
 
-bool changes_reach(const struct changes *c, uint64_t after)
+bool changelog_covers(const struct changelog *c, uint64_t after)
 {
-    return after >= c->lost;
+    return after >= c->last_evicted;
 }
 
 /* ── individual changes ── */
@@ -146,7 +146,7 @@ void change_json(struct json *j, const char *kind, const struct change *c)
     json_text(j, "id", c->desc->id);
     json_text(j, "old", instance_state_name(c->old_state));
     json_text(j, "new", instance_state_name(c->new_state));
-    json_text(j, "address", description_address(c->desc, address));
+    json_text(j, "address", spec_address(c->desc, address));
     json_uint(j, "port", c->desc->port);
     json_uint(j, "time_us", c->wall_us);
 }

@@ -15,8 +15,8 @@ struct change {
     uint64_t revision, wall_us;
     enum change_kind kind;
     enum instance_state old_state, new_state;
-    char *service;            /* Service name in its original spelling. */
-    struct description *desc; /* Reference to the new spec, or to the last one if the instance was removed. */
+    char *service;              /* Service name in its original spelling. */
+    struct instance_spec *desc; /* Reference to the new spec, or to the last one if the instance was removed. */
 };
 
 /* Describes an existing instance as a change, for a watcher's snapshot. The result points into the instance. */
@@ -24,22 +24,22 @@ struct change change_present(const struct instance *i, uint64_t wall_us);
 /* Writes a change as members of an open JSON object. `kind` is the result of change_kind_name, or "present". */
 void change_json(struct json *j, const char *kind, const struct change *c);
 
-struct changes;
+struct changelog;
 
 /* Creates a changelog for up to max(cap, 1) changes, starting after `first_revision`. Returns 0 or ERR_NOMEM. */
-int changes_new(uint32_t cap, uint64_t first_revision, struct changes **out) MUST_CHECK;
-void changes_free(struct changes *c); /* Accepts NULL. */
+int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out) MUST_CHECK;
+void changelog_free(struct changelog *c); /* Accepts NULL. */
 /* Records the EFFECT_CHANGE of an instance and ignores other effects. If memory runs out, the changelog is cleared, so
  * that readers resynchronize from a snapshot instead of silently missing a change. */
-void changes_effect(struct changes *c, const struct effect *x, uint64_t wall_us);
+void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us);
 /* Clears the changelog. Readers that have not reached `revision` must resynchronize from a snapshot. */
-void changes_restart(struct changes *c, uint64_t revision);
+void changelog_reset(struct changelog *c, uint64_t revision);
 /* Returns the oldest change with a revision above `after`, or NULL. The result is valid until the changelog is
  * modified. O(1) for the newest change, otherwise O(log n). */
-const struct change *changes_after(const struct changes *c, uint64_t after);
+const struct change *changelog_after(const struct changelog *c, uint64_t after);
 /* Returns the revision that precedes the newest `n` changes, or all retained changes if there are fewer. */
-uint64_t changes_before(const struct changes *c, uint32_t n);
+uint64_t changelog_before(const struct changelog *c, uint32_t n);
 /* Returns whether the changelog still contains every change with a revision above `after`. */
-bool changes_reach(const struct changes *c, uint64_t after);
+bool changelog_covers(const struct changelog *c, uint64_t after);
 
 #endif

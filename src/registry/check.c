@@ -10,10 +10,10 @@
 #include "base/must.h"
 #include "base/utf8.h"
 
-static enum check_status decide(const struct check_state *c, const struct check_spec *spec, enum check_status result,
-                                bool decides_at_once)
+static enum check_status next_status(const struct check_state *c, const struct check_spec *spec,
+                                     enum check_status result, bool is_immediate)
 {
-    if (decides_at_once || c->status == CHECK_NONE)
+    if (is_immediate || c->status == CHECK_NONE)
         return result;
     if (result == CHECK_CRITICAL)
         return c->fall >= spec->fall ? CHECK_CRITICAL : c->status;
@@ -22,7 +22,7 @@ static enum check_status decide(const struct check_state *c, const struct check_
     return result;
 }
 
-bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool decides_at_once,
+bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool is_immediate,
                 uint64_t now_ms)
 {
     must(result != CHECK_NONE);
@@ -35,7 +35,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
         c->rise = 0;
         c->fall = c->fall < UINT16_MAX ? (uint16_t)(c->fall + 1) : UINT16_MAX;
     }
-    enum check_status next = decide(c, spec, result, decides_at_once);
+    enum check_status next = next_status(c, spec, result, is_immediate);
     if (next == c->status)
         return false;
     c->status = next;
@@ -44,7 +44,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
 }
 
 /* Sets *out and *len to the first character of `text`, or to "?" if it is unprintable. Returns the bytes consumed. */
-static size_t clean_char(const char *text, size_t left, const char **out, size_t *len)
+static size_t sanitize_char(const char *text, size_t left, const char **out, size_t *len)
 {
     size_t n = utf8_char_len((const uint8_t *)text, left);
     unsigned char first = (unsigned char)*text;
@@ -56,27 +56,27 @@ static size_t clean_char(const char *text, size_t left, const char **out, size_t
 
 int check_output_copy(const char *text, char **out)
 {
-    char made[CHECK_OUTPUT_MAX];
+    char sanitized[CHECK_OUTPUT_MAX];
     size_t len = 0, left = text != NULL ? strnlen(text, CHECK_OUTPUT_MAX) : 0;
     *out = NULL;
     while (left > 0) {
         const char *clean;
-        size_t n, taken = clean_char(text, left, &clean, &n);
-        if (len + n >= sizeof(made))
+        size_t n, consumed = sanitize_char(text, left, &clean, &n);
+        if (len + n >= sizeof(sanitized))
             break;
-        memcpy(made + len, clean, n);
+        memcpy(sanitized + len, clean, n);
         len += n;
-        text += taken;
-        left -= taken;
+        text += consumed;
+        left -= consumed;
     }
-    while (len > 0 && (made[len - 1] == '\n' || made[len - 1] == ' '))
+    while (len > 0 && (sanitized[len - 1] == '\n' || sanitized[len - 1] == ' '))
         len--;
     if (len == 0)
         return 0;
     *out = malloc(len + 1);
     if (*out == NULL)
         return ERR_NOMEM;
-    memcpy(*out, made, len);
+    memcpy(*out, sanitized, len);
     (*out)[len] = '\0';
     return 0;
 }

@@ -18,7 +18,7 @@ struct check_state {
     uint16_t rise, fall;      /* Current number of consecutive successes and failures. */
     uint64_t since_ms;        /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
-    uint64_t silent_ms;
+    uint64_t expiry_ms;
     uint64_t history; /* Recent results, the newest in bit 0. A set bit is a success. */
     char *output;     /* Latest probe output or REPORT note, or NULL. Owned. */
 };
@@ -26,7 +26,7 @@ struct check_state {
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
  * and recovers after `rise` consecutive passing or warning results. These thresholds do not apply to the first result,
  * to changes between passing and warning, or with `is_immediate` (a REPORT or an expired TTL check). */
-bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool decides_at_once,
+bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool is_immediate,
                 uint64_t now_ms);
 
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white

@@ -58,11 +58,11 @@ static bool has_traits(enum check_type type, unsigned traits)
 }
 
 /* Copies a string to *storage, advances *storage past it, and returns the copy. */
-static const char *keep(char **room, const char *from, size_t len)
+static const char *copy_string(char **storage, const char *from, size_t len)
 {
-    char *out = memcpy(*room, from, len);
+    char *out = memcpy(*storage, from, len);
     out[len] = '\0';
-    *room += len + 1;
+    *storage += len + 1;
     return out;
 }
 
@@ -77,7 +77,7 @@ bool check_type_has_option(enum check_type type, const char *key)
     return has_traits(type, option_rows[i].traits);
 }
 
-static bool parse_plain(const char *text, uint64_t *out)
+static bool parse_decimal(const char *text, uint64_t *out)
 {
     size_t len = strspn(text, DIGITS);
     *out = strtoull(text, NULL, 10);
@@ -87,7 +87,7 @@ static bool parse_plain(const char *text, uint64_t *out)
 static bool parse_value(const struct option_row *row, const char *text, uint64_t *out)
 {
     if (row->kind == VALUE_NUMBER)
-        return parse_plain(text, out);
+        return parse_decimal(text, out);
     if (row->kind == VALUE_DURATION)
         return duration_parse(text, out) == 0;
     *out = row->kind == VALUE_STRING ? strlen(text) : strcmp(text, "yes") == 0;
@@ -118,7 +118,7 @@ static int reject_option(enum check_type type, const char *word, struct err *e)
                    check_type_name(type), known);
 }
 
-static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct check_spec *s, struct err *e)
+static int parse_option(char *word, bool seen[N_OPTIONS], char **storage, struct check_spec *s, struct err *e)
 {
     uint64_t n;
     char *value = strchr(word, '=');
@@ -133,7 +133,7 @@ static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct ch
         seen[i] = true;
         if (!parse_value(row, value, &n) || n < row->min || n > row->max)
             return err_set(e, ERR_BADARG, "check: invalid %s=%.32s: expected %s", row->key, value, row->expected);
-        set_option(s, row, (uint32_t)n, row->kind == VALUE_STRING ? keep(room, value, strlen(value)) : NULL);
+        set_option(s, row, (uint32_t)n, row->kind == VALUE_STRING ? copy_string(storage, value, strlen(value)) : NULL);
         return 0;
     }
     return reject_option(s->type, word, e);
@@ -142,26 +142,26 @@ static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct ch
 /* ── check type and target ── */
 
 /* Parses the host that follows "scheme://". Returns the rest of the URL, or NULL if the host is invalid. */
-static const char *parse_host(const char *at, char **room, struct check_spec *s)
+static const char *parse_host(const char *at, char **storage, struct check_spec *s)
 {
     if (*at == '[') {
         size_t len = strspn(++at, DIGITS "abcdefABCDEF:.");
         if (len < 2 || len >= CHECK_HOST_MAX || at[len] != ']' || memchr(at, ':', len) == NULL)
             return NULL;
-        s->host = keep(room, at, len);
+        s->host = copy_string(storage, at, len);
         return at + len + 1;
     }
     size_t len = strspn(at, HOST_CHARS);
     if (len >= CHECK_HOST_MAX || (len > 0 && (at[0] == '.' || at[0] == '-')))
         return NULL;
     if (len > 0)
-        s->host = keep(room, at, len);
+        s->host = copy_string(storage, at, len);
     return at + len;
 }
 
-static int parse_url(const char *word, const char *rest, char **room, struct check_spec *s, struct err *e)
+static int parse_url(const char *word, const char *rest, char **storage, struct check_spec *s, struct err *e)
 {
-    const char *at = parse_host(rest, room, s);
+    const char *at = parse_host(rest, storage, s);
     if (at == NULL)
         return err_set(e, ERR_BADARG,
                        "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://", word);
@@ -171,7 +171,7 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
         uint64_t port = 0;
         if (len < sizeof(digits))
             memcpy(digits, at, len);
-        if (!parse_plain(digits, &port) || port == 0 || port > UINT16_MAX)
+        if (!parse_decimal(digits, &port) || port == 0 || port > UINT16_MAX)
             return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected a port from 1 to 65535 after the colon",
                            word);
         s->port = (uint16_t)port;
@@ -187,13 +187,13 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
     if (has_traits(s->type, GRPC) && *at != '\0')
         at++; /* The slash is not part of the gRPC service name. */
     if (*at != '\0')
-        s->path = keep(room, at, strlen(at));
+        s->path = copy_string(storage, at, strlen(at));
     else if (has_traits(s->type, HTTP))
         s->path = "/";
     return 0;
 }
 
-static int parse_script(const char *word, const char *name, char **room, struct check_spec *s, struct err *e)
+static int parse_script(const char *word, const char *name, char **storage, struct check_spec *s, struct err *e)
 {
     size_t len = strspn(name, HOST_CHARS);
     if (len == 0 || len > CHECK_SCRIPT_NAME_MAX || name[len] != '\0')
@@ -201,11 +201,11 @@ static int parse_script(const char *word, const char *name, char **room, struct 
             e, ERR_BADARG,
             "invalid check \"%.80s\": expected script:NAME, the name of a [script NAME] section of the configuration",
             word);
-    s->script = keep(room, name, len);
+    s->script = copy_string(storage, name, len);
     return 0;
 }
 
-static int parse_type(const char *word, char **room, struct check_spec *s, struct err *e)
+static int parse_type(const char *word, char **storage, struct check_spec *s, struct err *e)
 {
     size_t len = strcspn(word, ":");
     for (s->type = 0; s->type < N_TYPES; s->type++) {
@@ -216,7 +216,7 @@ static int parse_type(const char *word, char **room, struct check_spec *s, struc
         if (skip == 0 && word[len] == '\0')
             return 0;
         if (skip > 0 && strncmp(word + len, row->delimiter, skip) == 0)
-            return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, room, s, e);
+            return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, storage, s, e);
     }
     return err_set(
         e, ERR_BADARG,
@@ -227,18 +227,18 @@ static int parse_type(const char *word, char **room, struct check_spec *s, struc
 /* ── complete specs ── */
 
 /* Trims and collapses white space. Accepts only printable ASCII, as specs appear in logs, URLs and the environment. */
-static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err *e)
+static int normalize_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err *e)
 {
     size_t len = 0;
     for (; *text != '\0'; text++) {
-        bool is_blank = *text == ' ' || *text == '\t';
-        if (!is_blank && (*text < '!' || *text > '~'))
+        bool is_space = *text == ' ' || *text == '\t';
+        if (!is_space && (*text < '!' || *text > '~'))
             return err_set(e, ERR_BADARG, "invalid check: expected printable ASCII");
-        if (is_blank && (len == 0 || out[len - 1] == ' '))
+        if (is_space && (len == 0 || out[len - 1] == ' '))
             continue;
         if (len + 1 >= CHECK_SPEC_TEXT_MAX)
             return err_set(e, ERR_LIMIT, "invalid check: more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
-        out[len++] = is_blank ? ' ' : *text;
+        out[len++] = is_space ? ' ' : *text;
     }
     if (len > 0 && out[len - 1] == ' ')
         len--;
@@ -261,34 +261,34 @@ static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
 }
 
 /* Counts the text, and copies of the parts of its first word. With a string option, any word may be copied. */
-size_t check_strings_room(const char *text)
+size_t check_strings_size(const char *text)
 {
     size_t len = strnlen(text, CHECK_SPEC_TEXT_MAX - 1), copied = strcspn(text + strspn(text, " \t"), " \t");
     for (size_t i = 0; i < N_OPTIONS; i++)
         if (option_rows[i].kind == VALUE_STRING && strstr(text, option_rows[i].key) != NULL)
             copied = len;
-    size_t room = len + 1 + copied + 2;
-    return room < CHECK_STRINGS_MAX ? room : CHECK_STRINGS_MAX;
+    size_t size = len + 1 + copied + 2;
+    return size < CHECK_STRINGS_MAX ? size : CHECK_STRINGS_MAX;
 }
 
-int check_spec_parse(const char *text, char *room, struct check_spec *out, struct err *e)
+int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e)
 {
     char folded[CHECK_SPEC_TEXT_MAX], *next = NULL;
     bool seen[N_OPTIONS] = {false};
-    *out = (struct check_spec){.text = room, .host = "", .path = "", .script = ""};
+    *out = (struct check_spec){.text = storage, .host = "", .path = "", .script = ""};
     for (size_t i = 0; i < N_OPTIONS; i++)
         set_option(out, &option_rows[i], option_rows[i].fallback, "");
-    int rc = fold_text(text, folded, e);
+    int rc = normalize_text(text, folded, e);
     if (rc != 0)
         return rc;
-    out->text = keep(&room, folded, strlen(folded));
+    out->text = copy_string(&storage, folded, strlen(folded));
     const char *first = strtok_r(folded, " ", &next);
     must(first != NULL);
-    rc = parse_type(first, &room, out, e);
+    rc = parse_type(first, &storage, out, e);
     if (rc == 0 && out->type == CHECK_TTL)
         rc = parse_ttl(strtok_r(NULL, " ", &next), out, e);
     for (char *word; rc == 0 && (word = strtok_r(NULL, " ", &next)) != NULL;)
-        rc = parse_option(word, seen, &room, out, e);
+        rc = parse_option(word, seen, &storage, out, e);
     if (out->timeout_ms == 0 && out->type != CHECK_SCRIPT)
         out->timeout_ms = out->interval_ms < DEFAULT_TIMEOUT_MS ? out->interval_ms : DEFAULT_TIMEOUT_MS;
     return rc;
@@ -296,7 +296,7 @@ int check_spec_parse(const char *text, char *room, struct check_spec *out, struc
 
 int check_spec_new(const char *text, struct check_spec **out, struct err *e)
 {
-    struct check_spec *spec = malloc(sizeof(*spec) + check_strings_room(text));
+    struct check_spec *spec = malloc(sizeof(*spec) + check_strings_size(text));
     if (spec == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     int rc = check_spec_parse(text, (char *)(spec + 1), spec, e);

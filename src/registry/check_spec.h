@@ -43,11 +43,11 @@ struct check_spec {
 /* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size
  * returns a bound for a specific text, even an invalid one. */
 #define CHECK_STRINGS_MAX (2 * CHECK_SPEC_TEXT_MAX)
-size_t check_strings_room(const char *text);
+size_t check_strings_size(const char *text);
 
 /* Parses `text` and stores the strings of *out in `storage`. Parsing out->text again always gives the same spec.
  * Returns 0, ERR_BADARG or ERR_LIMIT. */
-int check_spec_parse(const char *text, char *room, struct check_spec *out, struct err *e) MUST_CHECK;
+int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e) MUST_CHECK;
 
 /* Like check_spec_parse, but allocates one block, which the caller frees. May also return ERR_NOMEM. */
 int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUST_CHECK;

@@ -13,12 +13,12 @@
 
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
-    *c = (struct check_state){.since_ms = now_ms, .silent_ms = UINT64_MAX};
+    *c = (struct check_state){.since_ms = now_ms, .expiry_ms = UINT64_MAX};
     if (spec->type == CHECK_TTL)
-        c->silent_ms = now_ms + spec->interval_ms;
+        c->expiry_ms = now_ms + spec->interval_ms;
 }
 
-int checks_room(const struct description *d, struct instance_checks **out)
+int checks_alloc(const struct instance_spec *d, struct instance_checks **out)
 {
     /* Allocate at least one slot, because a reload may give the service a default check before the commit. */
     size_t n = d->n_checks > 0 ? d->n_checks : 1;
@@ -26,9 +26,9 @@ int checks_room(const struct description *d, struct instance_checks **out)
     return *out != NULL ? 0 : ERR_NOMEM;
 }
 
-void checks_own(struct instance_checks *checks, struct description *owner, uint32_t epoch)
+void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch)
 {
-    checks->owner = description_ref(owner);
+    checks->owner = spec_ref(owner);
     checks->specs = owner->more->checks;
     checks->n = owner->n_checks;
     checks->epoch = epoch;
@@ -41,9 +41,9 @@ void checks_clear(struct instance_checks *checks)
     for (size_t i = 0; i < checks->n; i++)
         free(checks->states[i].output);
     checks->n = 0;
-    checks->n_holds = 0;
-    checks->flap_ms = checks->held_until_ms = 0;
-    description_unref(checks->owner);
+    checks->n_suppressions = 0;
+    checks->flap_ms = checks->suppressed_until_ms = 0;
+    spec_unref(checks->owner);
     checks->owner = NULL;
     checks->specs = NULL;
 }
@@ -59,15 +59,15 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
     const struct instance_checks *old = e->pub.checks;
     if (old != NULL) {
         checks->health = old->health;
-        checks->n_holds = old->n_holds;
+        checks->n_suppressions = old->n_suppressions;
         checks->flap_ms = old->flap_ms;
-        checks->held_until_ms = old->held_until_ms;
+        checks->suppressed_until_ms = old->suppressed_until_ms;
     }
     checks_free(e->pub.checks);
     e->pub.checks = checks;
 }
 
-void checks_presume(struct instance_checks *checks, enum instance_state state)
+void checks_restore(struct instance_checks *checks, enum instance_state state)
 {
     static const enum check_status statuses[STATE_LOST + 1] = {
         [STATE_PASSING] = CHECK_PASSING, [STATE_WARNING] = CHECK_WARNING, [STATE_CRITICAL] = CHECK_CRITICAL};
@@ -100,12 +100,12 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
     if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
         return e->pub.desc->n_checks > 0 || service_of(e)->check_owner != NULL ? STATE_STARTING : STATE_PASSING;
     enum instance_state state = health_state(e->pub.checks);
-    return state != STATE_STARTING && entry_is_held(e, now_ms) ? STATE_HELD : state;
+    return state != STATE_STARTING && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
 }
 
-enum instance_state entry_wanted_state(const struct entry *e, uint64_t now_ms)
+enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.state == STATE_LOST || (e->pub.deadline_ms <= now_ms && instance_is_kept(&e->pub)))
+    if (e->pub.state == STATE_LOST || (e->pub.deadline_ms <= now_ms && instance_is_retained(&e->pub)))
         return STATE_LOST;
     return e->pub.is_draining ? STATE_DRAINING : entry_health(e, now_ms);
 }
@@ -116,34 +116,35 @@ uint64_t checks_due_ms(const struct entry *e)
 {
     uint64_t due = UINT64_MAX;
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        due = e->pub.checks->states[i].silent_ms < due ? e->pub.checks->states[i].silent_ms : due;
+        due = e->pub.checks->states[i].expiry_ms < due ? e->pub.checks->states[i].expiry_ms : due;
     return due;
 }
 
 /* Removal is postponed during protection mode, because the failures may have a common external cause. */
 uint64_t remove_due_ms(const struct entry *e)
 {
-    uint64_t due = UINT64_MAX, guard_ms = service_guard_end_ms(e->pub.service);
-    for (size_t i = 0; !e->is_placed && i < instance_n_checks(&e->pub); i++) {
+    uint64_t due = UINT64_MAX, protection_end_ms = service_protection_end_ms(e->pub.service);
+    for (size_t i = 0; !e->is_static && i < instance_n_checks(&e->pub); i++) {
         const struct check_state *c = &e->pub.checks->states[i];
         uint32_t remove_ms = e->pub.checks->specs[i].remove_ms;
         if (c->status != CHECK_CRITICAL || remove_ms == 0)
             continue;
-        uint64_t end = c->since_ms + remove_ms, least = service_of(e)->registry->resumed_ms + remove_ms / 2;
-        end = end > least ? end : least; /* Allow extra time, because REPORT is rejected while the node is paused. */
+        uint64_t end = c->since_ms + remove_ms, earliest = service_of(e)->registry->resumed_ms + remove_ms / 2;
+        end = end > earliest ? end
+                             : earliest; /* Allow extra time, because REPORT is rejected while the node is paused. */
         due = end < due ? end : due;
     }
-    return guard_ms != UINT64_MAX && due < guard_ms ? guard_ms : due;
+    return protection_end_ms != UINT64_MAX && due < protection_end_ms ? protection_end_ms : due;
 }
 
 /* ── results ── */
 
-static void feed(struct entry *e, size_t i, enum check_status status, bool decides_at_once, char *output,
-                 uint64_t now_ms)
+static void apply_result(struct entry *e, size_t i, enum check_status status, bool is_immediate, char *output,
+                         uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
     /* The caller detects changes by comparing the instance's state. */
-    (void)check_step(c, &e->pub.checks->specs[i], status, decides_at_once, now_ms);
+    (void)check_step(c, &e->pub.checks->specs[i], status, is_immediate, now_ms);
     free(c->output);
     c->output = output;
 }
@@ -171,31 +172,31 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
         rc = check_output_copy(ev->u.probe.output, &output);
     if (rc != 0)
         return rc;
-    if (e->busy == NULL)
+    if (e->pending == NULL)
         rc = op_new(OP_STATE, e, 0, &op);
     if (rc != 0) {
         free(output);
         return rc;
     }
-    feed(e, ev->u.probe.check, ev->u.probe.status, false, output, now_ms);
-    if (e->busy == NULL)
-        entry_settle(r, e, op, now_ms, out);
+    apply_result(e, ev->u.probe.check, ev->u.probe.status, false, output, now_ms);
+    if (e->pending == NULL)
+        entry_reconcile(r, e, op, now_ms, out);
     return 0;
 }
 
 /* ── REPORT and TTL check expiry ── */
 
 /* Returns whether check `i` is a TTL check that expires by `until_ms`. UINT64_MAX matches every TTL check. */
-static bool is_silent(const struct entry *e, size_t i, uint64_t until_ms)
+static bool is_ttl_due(const struct entry *e, size_t i, uint64_t until_ms)
 {
-    return e->pub.checks->specs[i].type == CHECK_TTL && e->pub.checks->states[i].silent_ms <= until_ms;
+    return e->pub.checks->specs[i].type == CHECK_TTL && e->pub.checks->states[i].expiry_ms <= until_ms;
 }
 
-static size_t count_silent(const struct entry *e, uint64_t until_ms)
+static size_t count_ttl_due(const struct entry *e, uint64_t until_ms)
 {
     size_t n = 0;
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        n += is_silent(e, i, until_ms);
+        n += is_ttl_due(e, i, until_ms);
     return n;
 }
 
@@ -218,24 +219,25 @@ static int copy_notes(const char *note, size_t n, char ***out)
 }
 
 /* Sets the status of the TTL checks that expire by `until_ms` (UINT64_MAX for all). ERR_NOMEM changes nothing. */
-static int feed_silent(struct entry *e, uint64_t until_ms, enum check_status status, const char *note, uint64_t now_ms)
+static int update_ttl_checks(struct entry *e, uint64_t until_ms, enum check_status status, const char *note,
+                             uint64_t now_ms)
 {
     char **notes;
-    int rc = copy_notes(note, count_silent(e, until_ms), &notes);
+    int rc = copy_notes(note, count_ttl_due(e, until_ms), &notes);
     if (rc != 0)
         return rc;
     bool has_reported = until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
-        if (!is_silent(e, i, until_ms))
+        if (!is_ttl_due(e, i, until_ms))
             continue;
-        feed(e, i, status, true, notes[at++], now_ms);
-        e->pub.checks->states[i].silent_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
+        apply_result(e, i, status, true, notes[at++], now_ms);
+        e->pub.checks->states[i].expiry_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
     }
     free(notes);
     return 0;
 }
 
-char *checks_why(const struct instance_checks *checks, char out[CHECKS_WHY_MAX])
+char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
 {
     uint16_t worst = 0;
     out[0] = '\0';
@@ -244,18 +246,18 @@ char *checks_why(const struct instance_checks *checks, char out[CHECKS_WHY_MAX])
     for (uint16_t i = 1; i < checks->n; i++)
         worst = checks->states[i].status > checks->states[worst].status ? i : worst;
     const char *output = checks->states[worst].output != NULL ? checks->states[worst].output : "";
-    (void)snprintf(out, CHECKS_WHY_MAX, "%.80s%s%.70s", checks->specs[worst].text, output[0] != '\0' ? ": " : "",
+    (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", checks->specs[worst].text, output[0] != '\0' ? ": " : "",
                    output);
     for (char *c = out; *c != '\0'; c++)
         *c = iscntrl((unsigned char)*c) ? ' ' : *c;
     return out;
 }
 
-int checks_lapse(struct entry *e, uint64_t now_ms)
+int checks_expire(struct entry *e, uint64_t now_ms)
 {
-    return count_silent(e, now_ms) == 0
+    return count_ttl_due(e, now_ms) == 0
                ? 0
-               : feed_silent(e, now_ms, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+               : update_ttl_checks(e, now_ms, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
 }
 
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -264,18 +266,18 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     if (!entry_is_registered(e)) {
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
-    } else if (count_silent(e, UINT64_MAX) == 0) {
+    } else if (count_ttl_due(e, UINT64_MAX) == 0) {
         reply_error(r, out, op->request, ERR_BADARG,
                     "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
                     e->pub.desc->id);
     } else {
-        int rc = feed_silent(e, UINT64_MAX, op->status, op->note, now_ms);
+        int rc = update_ttl_checks(e, UINT64_MAX, op->status, op->note, now_ms);
         if (rc != 0)
             return rc;
         op->state = flap_next_state(r, e, now_ms);
         op->is_draining = e->pub.is_draining;
         if (op->state != e->pub.state) {
-            op_state(r, op, now_ms, out);
+            op_write_state(r, op, now_ms, out);
             return 0;
         }
         reply_ok(r, out, op->request);
@@ -284,14 +286,14 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     return 0;
 }
 
-char *effect_health_reason(const struct effect *change, char out[CHECKS_WHY_MAX])
+char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
 {
     const struct instance *i = change->u.change.instance;
-    if (change->u.change.why != NULL)
-        snprintf(out, CHECKS_WHY_MAX, "%s", change->u.change.why);
+    if (change->u.change.reason != NULL)
+        snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL)
-        snprintf(out, CHECKS_WHY_MAX, "reported by node %.100s", i->owner->name);
+        snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
     else
-        (void)checks_why(i->checks, out);
+        (void)checks_reason(i->checks, out);
     return out;
 }

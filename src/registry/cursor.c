@@ -54,7 +54,7 @@ void registry_walk_skip(struct registry_cursor *c)
     c->instance = NULL;
 }
 
-void cursors_leave(struct registry *r, const struct list *node)
+void cursors_step_back(struct registry *r, const struct list *node)
 {
     LIST_FOR_EACH (struct registry_cursor, c, &r->cursors, link) {
         if (c->instance == node)

@@ -88,7 +88,7 @@ struct effect *effects_add(struct effects *x, enum effect_type type)
 
 static struct effect *reply_add(struct registry *r, struct effects *x, uint64_t request, int code)
 {
-    struct effect *at = request != 0 ? effects_add(x, EFFECT_REPLY) : &r->unwanted;
+    struct effect *at = request != 0 ? effects_add(x, EFFECT_REPLY) : &r->discarded_reply;
     at->u.reply.request = request;
     at->u.reply.code = code;
     at->u.reply.revision = r->revision;

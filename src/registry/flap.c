@@ -11,12 +11,12 @@
  * disables the feature, a suppressed instance is released at its next check result. */
 #include "registry/private.h"
 
-#define HOLDS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
+#define DOUBLINGS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
 
-bool entry_is_held(const struct entry *e, uint64_t now_ms)
+bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
 {
     const struct instance_checks *c = e->pub.checks;
-    return c != NULL && c->held_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
+    return c != NULL && c->suppressed_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
 }
 
 static bool is_flap(enum instance_state from, enum instance_state to)
@@ -26,7 +26,7 @@ static bool is_flap(enum instance_state from, enum instance_state to)
 }
 
 /* Adds one transition to the leaky bucket and returns whether the bucket overflows. */
-static bool overflows(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
+static bool count_transition(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
 {
     uint64_t each_ms = o->flap_window_ms / o->flap_changes, full_ms = now_ms + o->flap_window_ms;
     uint64_t level_ms = (c->flap_ms > now_ms ? c->flap_ms : now_ms) + each_ms;
@@ -34,24 +34,24 @@ static bool overflows(struct instance_checks *c, const struct registry_options *
     return level_ms > full_ms;
 }
 
-static void hold(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
+static void suppress(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
 {
-    uint64_t quiet = (now_ms - c->held_until_ms) / o->flap_window_ms;
-    c->n_holds = quiet < c->n_holds ? (uint8_t)(c->n_holds - quiet) : 0;
-    uint64_t ms = (uint64_t)o->flap_hold_ms << c->n_holds;
-    c->held_until_ms = now_ms + (ms < o->flap_hold_max_ms ? ms : o->flap_hold_max_ms);
-    c->n_holds += c->n_holds < HOLDS_MAX;
+    uint64_t quiet_windows = (now_ms - c->suppressed_until_ms) / o->flap_window_ms;
+    c->n_suppressions = quiet_windows < c->n_suppressions ? (uint8_t)(c->n_suppressions - quiet_windows) : 0;
+    uint64_t ms = (uint64_t)o->flap_hold_ms << c->n_suppressions;
+    c->suppressed_until_ms = now_ms + (ms < o->flap_hold_max_ms ? ms : o->flap_hold_max_ms);
+    c->n_suppressions += c->n_suppressions < DOUBLINGS_MAX;
 }
 
 enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     const struct registry_options *o = &r->options;
-    enum instance_state next = entry_wanted_state(e, now_ms);
-    bool is_again = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
-    if (is_again || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 || !is_flap(e->pub.state, next) ||
-        !overflows(e->pub.checks, o, now_ms))
+    enum instance_state next = entry_desired_state(e, now_ms);
+    bool is_retry = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
+    if (is_retry || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 || !is_flap(e->pub.state, next) ||
+        !count_transition(e->pub.checks, o, now_ms))
         return next;
-    hold(e->pub.checks, o, now_ms);
-    r->counts.holds++;
+    suppress(e->pub.checks, o, now_ms);
+    r->counts.suppressions++;
     return STATE_HELD;
 }

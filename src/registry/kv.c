@@ -11,59 +11,59 @@ static uint64_t hash_of(const char *key)
     return hash_bytes(key, strlen(key), 0); /* The server generates the keys, so a fixed seed is safe. */
 }
 
-int kept_init(struct kept *k)
+int kv_init(struct kv *k)
 {
     list_init(&k->values);
     return map_init(&k->by_key);
 }
 
-void kept_drop(struct kept *k, struct kept_value *v)
+void kv_remove(struct kv *k, struct kv_entry *v)
 {
     map_remove(&k->by_key, &v->by_key);
     list_remove(&v->link);
     free(v);
 }
 
-void kept_clear(struct kept *k)
+void kv_clear(struct kv *k)
 {
     while (!list_is_empty(&k->values))
-        kept_drop(k, CONTAINER_OF(k->values.next, struct kept_value, link));
+        kv_remove(k, CONTAINER_OF(k->values.next, struct kv_entry, link));
 }
 
-void kept_fini(struct kept *k)
+void kv_fini(struct kv *k)
 {
-    kept_clear(k);
+    kv_clear(k);
     map_fini(&k->by_key);
 }
 
-struct kept_value *kept_find(const struct kept *k, const char *key)
+struct kv_entry *kv_find(const struct kv *k, const char *key)
 {
     struct map_node *n = map_first(&k->by_key, hash_of(key));
-    while (n != NULL && strcmp(CONTAINER_OF(n, struct kept_value, by_key)->key, key) != 0)
+    while (n != NULL && strcmp(CONTAINER_OF(n, struct kv_entry, by_key)->key, key) != 0)
         n = map_next(n);
-    return n != NULL ? CONTAINER_OF(n, struct kept_value, by_key) : NULL;
+    return n != NULL ? CONTAINER_OF(n, struct kv_entry, by_key) : NULL;
 }
 
-int kept_set(struct kept *k, const char *key, const void *value, size_t len)
+int kv_set(struct kv *k, const char *key, const void *value, size_t len)
 {
     size_t size = strlen(key) + 1;
-    if (size == 1 || size > KEPT_KEY_MAX + 1 || len > KEPT_VALUE_MAX)
+    if (size == 1 || size > KV_KEY_MAX + 1 || len > KV_VALUE_MAX)
         return ERR_BADARG;
-    struct kept_value *v = malloc(sizeof(*v) + size + len), *old = kept_find(k, key);
+    struct kv_entry *v = malloc(sizeof(*v) + size + len), *old = kv_find(k, key);
     if (v == NULL)
         return ERR_NOMEM;
-    *v = (struct kept_value){.len = len, .data = v->key + size};
+    *v = (struct kv_entry){.len = len, .data = v->key + size};
     memcpy(v->key, key, size);
     if (len > 0)
         memcpy(v->key + size, value, len);
     if (old != NULL)
-        kept_drop(k, old);
+        kv_remove(k, old);
     map_insert(&k->by_key, &v->by_key, hash_of(key));
     list_push(&k->values, &v->link);
     return 0;
 }
 
-void kept_move(struct kept *to, struct kept *from, struct kept_value *v)
+void kv_move(struct kv *to, struct kv *from, struct kv_entry *v)
 {
     map_remove(&from->by_key, &v->by_key);
     list_remove(&v->link);
@@ -71,26 +71,26 @@ void kept_move(struct kept *to, struct kept *from, struct kept_value *v)
     list_push(&to->values, &v->link);
 }
 
-void kept_put_back(struct kept *k, struct kept *older)
+void kv_merge_older(struct kv *k, struct kv *older)
 {
     struct list newer;
     list_init(&newer);
     list_splice(&newer, &k->values);
     while (!list_is_empty(&older->values)) {
-        struct kept_value *v = CONTAINER_OF(older->values.next, struct kept_value, link);
-        if (kept_find(k, v->key) != NULL)
-            kept_drop(older, v);
+        struct kv_entry *v = CONTAINER_OF(older->values.next, struct kv_entry, link);
+        if (kv_find(k, v->key) != NULL)
+            kv_remove(older, v);
         else
-            kept_move(k, older, v);
+            kv_move(k, older, v);
     }
     list_splice(&k->values, &newer);
 }
 
-int kept_each(const struct kept *k, kept_visit *each, void *arg)
+int kv_each(const struct kv *k, kv_visit_fn *each, void *arg)
 {
     int rc = 0;
     for (struct list *at = k->values.next; at != &k->values && rc == 0; at = at->next) {
-        const struct kept_value *v = CONTAINER_OF(at, struct kept_value, link);
+        const struct kv_entry *v = CONTAINER_OF(at, struct kv_entry, link);
         rc = each(arg, v->key, v->data, v->len);
     }
     return rc;

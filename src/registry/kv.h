@@ -10,12 +10,12 @@
 #include "base/list.h"
 #include "base/map.h"
 
-#define KEPT_KEY_MAX   200
-#define KEPT_VALUE_MAX 65536
+#define KV_KEY_MAX   200
+#define KV_VALUE_MAX 65536
 
-typedef int kept_visit(void *arg, const char *key, const void *value, size_t len);
+typedef int kv_visit_fn(void *arg, const char *key, const void *value, size_t len);
 
-struct kept_value {
+struct kv_entry {
     struct map_node by_key;
     struct list link;
     uint32_t mark;    /* For use by the caller. kv_set resets it to 0. */
@@ -24,24 +24,24 @@ struct kept_value {
     char key[];
 };
 
-struct kept {
+struct kv {
     struct list values;
     struct map by_key;
 };
 
-int kept_init(struct kept *k) MUST_CHECK; /* After ERR_NOMEM, only kv_fini may be called. */
+int kv_init(struct kv *k) MUST_CHECK; /* After ERR_NOMEM, only kv_fini may be called. */
 /* Both free all entries. After kv_clear the map remains usable. */
-void kept_fini(struct kept *k);
-void kept_clear(struct kept *k);
+void kv_fini(struct kv *k);
+void kv_clear(struct kv *k);
 /* Stores a copy of the value. Returns ERR_BADARG for an invalid length, or ERR_NOMEM; the map is then unchanged. */
-int kept_set(struct kept *k, const char *key, const void *value, size_t len) MUST_CHECK;
-struct kept_value *kept_find(const struct kept *k, const char *key); /* Returns NULL if the key is absent. */
+int kv_set(struct kv *k, const char *key, const void *value, size_t len) MUST_CHECK;
+struct kv_entry *kv_find(const struct kv *k, const char *key); /* Returns NULL if the key is absent. */
 /* Removes and frees an entry. */
-void kept_drop(struct kept *k, struct kept_value *v);
-void kept_move(struct kept *to, struct kept *from, struct kept_value *v); /* `to` must not contain the key yet. */
+void kv_remove(struct kv *k, struct kv_entry *v);
+void kv_move(struct kv *to, struct kv *from, struct kv_entry *v); /* `to` must not contain the key yet. */
 /* Moves all entries of `older` to the front of `k`. If both contain a key, the value in `k` takes precedence. */
-void kept_put_back(struct kept *k, struct kept *older);
+void kv_merge_older(struct kv *k, struct kv *older);
 /* Calls `each` for every entry in order. Stops at the first nonzero result and returns it. */
-int kept_each(const struct kept *k, kept_visit *each, void *arg);
+int kv_each(const struct kv *k, kv_visit_fn *each, void *arg);
 
 #endif

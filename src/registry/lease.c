@@ -10,29 +10,29 @@
 
 #include "base/clock.h"
 
-#define DRIFT_PARTS 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
+#define DRIFT_DIVISOR 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
 
 /* ── renewal ── */
 
 uint64_t lease_slack(const struct registry *r, const struct entry *e)
 {
-    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.desc->lease_ms / DRIFT_PARTS : 0;
+    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.desc->lease_ms / DRIFT_DIVISOR : 0;
 }
 
-uint64_t lease_end(const struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms)
+uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
 {
     uint64_t end = e->pub.desc->lease_ms == 0 ? UINT64_MAX : now_ms + e->pub.desc->lease_ms + lease_slack(r, e);
-    uint64_t cut = now_ms + r->options.session_grace_ms;
-    e->is_cut = is_cut && cut < end;
-    return e->is_cut ? cut : end;
+    uint64_t grace_end = now_ms + r->options.session_grace_ms;
+    e->is_shortened = is_shortened && grace_end < end;
+    return e->is_shortened ? grace_end : end;
 }
 
-void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms, struct effects *out)
+void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out)
 {
     uint64_t old = e->pub.deadline_ms;
-    if (tie_is_closed(e->tie))
-        entry_untie(r, e); /* The renewal came after the session closed, so do not shorten it. */
-    e->pub.deadline_ms = lease_end(r, e, is_cut, now_ms);
+    if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
+    e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
     lease_changed(out, e, old);
     if (e->pub.deadline_ms < old)
         entry_arm(r, e, now_ms);
@@ -47,36 +47,37 @@ static void reply_renewed(struct registry *r, uint64_t request, const struct ent
 /* Returns whether a pending write will remove the instance or mark it as lost. */
 static bool is_leaving(const struct entry *e)
 {
-    const struct op *op = e->busy;
+    const struct op *op = e->pending;
     return op != NULL && (op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST));
 }
 
 /* Returns whether this node can renew the lease without consulting the cluster. Always true in standalone mode. */
-static bool is_kept_here(const struct registry *r, const struct entry *e)
+static bool can_renew_locally(const struct registry *r, const struct entry *e)
 {
-    return e->pub.owner == NULL && !e->is_undecided && !r->is_paused;
+    return e->pub.owner == NULL && !e->is_delete_in_doubt && !r->is_paused;
 }
 
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, ev->u.renew.hash);
-    bool is_there = e != NULL && entry_is_registered(e);
+    bool is_registered = e != NULL && entry_is_registered(e);
     int rc = effects_reserve(out, 2, 1);
     if (rc != 0)
         return rc;
-    if (is_there && is_kept_here(r, e) && !entry_has_waiting(e) && e->pub.state != STATE_LOST && !is_leaving(e)) {
+    if (is_registered && can_renew_locally(r, e) && !entry_has_waiting(e) && e->pub.state != STATE_LOST &&
+        !is_leaving(e)) {
         lease_renew(r, e, false, now_ms, out);
         reply_renewed(r, ev->request, e, out);
         return 0;
     }
-    if (!r->options.is_shared && !is_there && (e == NULL || e->busy == NULL)) {
-        reply_missed(r, ev, out);
+    if (!r->options.is_shared && !is_registered && (e == NULL || e->pending == NULL)) {
+        reply_not_found(r, ev, out);
         return 0;
     }
     return request_submit(r, ev, OP_RENEW, e, now_ms, out);
 }
 
-void registry_look_ahead(const struct registry *r, struct event *renewals, size_t n)
+void registry_prefetch(const struct registry *r, struct event *renewals, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         renewals[i].u.renew.hash = entry_hash(r, renewals[i].service, renewals[i].id);
@@ -94,10 +95,10 @@ int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
     if (!entry_is_registered(e)) {
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
-    } else if (e->pub.state == STATE_LOST && placement_refuses(r, op, out)) {
+    } else if (e->pub.state == STATE_LOST && static_reject_write(r, op, out)) {
         /* The request was rejected. The instance will be restored from its service file. */
     } else if (e->pub.state == STATE_LOST) {
-        return put_again(r, op, now_ms, out);
+        return put_rewrite(r, op, now_ms, out);
     } else {
         lease_renew(r, e, false, now_ms, out);
         reply_renewed(r, op->request, e, out);
@@ -115,29 +116,29 @@ static uint64_t later(uint64_t a, uint64_t b)
 
 static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
 {
-    if (e->is_place_due && e->retry_ms <= now_ms)
+    if (e->is_static_dirty && e->retry_ms <= now_ms)
         return now_ms;
     if (!entry_is_registered(e)) {
         uint64_t end = later(e->pub.deadline_ms, now_ms); /* End of the re-registration block. */
-        return e->is_place_due ? clock_earlier(e->retry_ms, end) : end;
+        return e->is_static_dirty ? clock_earlier(e->retry_ms, end) : end;
     }
-    if (entry_wanted_state(e, now_ms) != e->pub.state)
+    if (entry_desired_state(e, now_ms) != e->pub.state)
         /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
         return clock_earlier(now_ms, e->pub.deadline_ms);
     uint64_t end = instance_state_end_ms(&e->pub);
     end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : clock_earlier(end, e->pub.deadline_ms);
-    uint64_t other = later(e->is_unsaved || e->is_place_due ? 0 : remove_due_ms(e), e->retry_ms);
+    uint64_t other = later(e->is_unsaved || e->is_static_dirty ? 0 : remove_due_ms(e), e->retry_ms);
     return clock_earlier(checks_due_ms(e), clock_earlier(end, other));
 }
 
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
 {
-    if (e->busy != NULL || e->pub.owner != NULL)
+    if (e->pending != NULL || e->pub.owner != NULL)
         return UINT64_MAX;
     uint64_t due = due_ms(e, now_ms);
     if (!service_of(e)->registry->options.is_shared)
         return due;
-    if (due <= now_ms && entry_is_remembered(e))
+    if (due <= now_ms && entry_has_tombstone(e))
         return UINT64_MAX;
     return later(due, e->retry_ms); /* In a cluster, a failed write has no effect and is retried at retry_ms. */
 }
@@ -159,19 +160,19 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
     if (r->is_paused)
         return 0;
     uint32_t half = (r->options.expiry_slice + 1) / 2;
-    int n_guards = guards_run(r, half, now_ms, out);
-    if (n_guards < 0)
-        return n_guards;
-    int n_cut = sessions_cut(r, half - (uint32_t)n_guards, now_ms, out);
-    if (n_cut < 0)
-        return n_guards > 0 ? 0 : n_cut;
-    for (uint32_t n = (uint32_t)(n_guards + n_cut); n < r->options.expiry_slice; n++) {
+    int n_protections = protections_expire(r, half, now_ms, out);
+    if (n_protections < 0)
+        return n_protections;
+    int n_shortened = sessions_shorten_leases(r, half - (uint32_t)n_protections, now_ms, out);
+    if (n_shortened < 0)
+        return n_protections > 0 ? 0 : n_shortened;
+    for (uint32_t n = (uint32_t)(n_protections + n_shortened); n < r->options.expiry_slice; n++) {
         int rc = effects_reserve(out, START_EFFECTS, 0);
         struct wheel_entry *w = rc == 0 ? wheel_pop(&r->wheel, now_ms) : NULL;
         if (w == NULL)
             return n > 0 ? 0 : rc;
         struct entry *e = CONTAINER_OF(w, struct entry, timer);
-        if (entry_settle(r, e, NULL, now_ms, out) != 0)
+        if (entry_reconcile(r, e, NULL, now_ms, out) != 0)
             return n > 0 ? 0 : ERR_NOMEM;
         if (r->dead_desc != NULL)
             return 0; /* A static instance changed, and a step can release only one spec. */

@@ -32,9 +32,9 @@ static const struct metric rows[] = {
     {"state_changes_total", "rollcall_state_changes_total", "Instance state changes.", AT(counts.state_changes)},
     {"store_failures_total", "rollcall_store_failures_total", "Failed store writes.", AT(counts.store_failures)},
     {"flap_suppressions_total", "rollcall_flap_suppressions_total", "Times a flapping instance was suppressed.",
-     AT(counts.holds)},
+     AT(counts.suppressions)},
     {"services_protected", "rollcall_services_protected",
-     "Services in protection mode, which serves unhealthy instances.", AT(counts.guards)},
-    {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.guards_begun)},
+     "Services in protection mode, which serves unhealthy instances.", AT(counts.protections)},
+    {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.protections_started)},
 };
 const struct metric_table registry_metrics = METRIC_TABLE(INFO_REGISTRY, rows);

@@ -19,7 +19,7 @@ static int (*const starters[])(struct registry *, struct op *, uint64_t, struct 
     [OP_DRAIN] = drain_start,       [OP_REPORT] = report_start,
 };
 
-static void (*const appliers[])(struct registry *, struct op *, const struct store_news *, uint64_t,
+static void (*const appliers[])(struct registry *, struct op *, const struct store_update *, uint64_t,
                                 struct effects *) = {
     [STORE_PUT] = put_apply,
     [STORE_DELETE] = delete_apply,
@@ -43,13 +43,13 @@ int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **o
 /* Releases the resources of an operation so that it can be reused. Its queue of waiting operations is preserved. */
 static void op_clear(struct registry *r, struct op *op)
 {
-    put_recall(r, op);
-    description_unref(op->desc);
+    put_release(r, op);
+    spec_unref(op->desc);
     free(op->note);
-    tie_free(r, op->tie);
+    binding_free(r, op->binding);
     op->desc = NULL;
     op->note = NULL;
-    op->tie = NULL;
+    op->binding = NULL;
     op->request = op->hold_ms = 0;
 }
 
@@ -77,7 +77,7 @@ static uint64_t ticket_hash(const struct registry *r, uint64_t ticket)
 }
 
 /* Returns whether the change applies even if a standalone store fails: a lease expiry or a health change. */
-static bool is_wish(enum op_cause cause)
+static bool is_forced(enum op_cause cause)
 {
     return cause == OP_REPORT || cause == OP_EXPIRE || cause == OP_REMOVE || cause == OP_STATE;
 }
@@ -93,14 +93,14 @@ struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kin
 }
 
 /* Fills in the cluster fields of a write: the data that other nodes need, and the compare-and-swap revision. */
-static void add_shared(const struct op *op, struct store_op *to)
+static void add_cluster_fields(const struct op *op, struct store_op *to)
 {
     const struct instance *i = &op->entry->pub;
-    bool is_kept = op->kind != STORE_DELETE && op->state != STATE_STARTING;
+    bool keeps_history = op->kind != STORE_DELETE && op->state != STATE_STARTING;
     to->base = i->revision;
     to->owner = op->kind != STORE_PUT ? i->owner : NULL;
-    to->reason = (uint8_t)leave_kind(op->cause);
-    to->has_passed = is_kept && (i->has_passed || instance_state_is_served(op->state));
+    to->reason = (uint8_t)removal_kind(op->cause);
+    to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;
     to->note = op->note;
     if (op->kind == STORE_STATE)
@@ -112,9 +112,9 @@ static void add_shared(const struct op *op, struct store_op *to)
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
 {
     struct entry *e = op->entry;
-    must(e->busy == NULL);
-    e->busy = op;
-    const struct description *d = op->desc != NULL ? op->desc : e->pub.desc;
+    must(e->pending == NULL);
+    e->pending = op;
+    const struct instance_spec *d = op->desc != NULL ? op->desc : e->pub.desc;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     to->service = e->pub.service->name;
     to->id = d != NULL ? d->id : e->folded;
@@ -122,15 +122,15 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     to->state = (uint8_t)op->state;
     to->is_draining = op->is_draining;
     to->hold_ms = op->hold_ms;
-    to->is_wish = is_wish(op->cause);
+    to->is_forced = is_forced(op->cause);
     if (r->options.is_shared)
-        add_shared(op, to);
+        add_cluster_fields(op, to);
 }
 
-void op_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    static const struct store_news done = {.kind = NEWS_DONE};
-    if (!op->entry->is_placed) {
+    static const struct store_update done = {.kind = UPDATE_DONE};
+    if (!op->entry->is_static) {
         op_persist(r, op, STORE_STATE, out);
         return;
     }
@@ -140,7 +140,7 @@ void op_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects
 
 static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    int rc = r->options.is_shared ? shared_start(r, op, now_ms, out) : 0;
+    int rc = r->options.is_shared ? proxy_op_start(r, op, now_ms, out) : 0;
     if (rc != 0)
         return rc < 0 ? rc : 0;
     return starters[op->cause](r, op, now_ms, out);
@@ -150,41 +150,42 @@ int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects
 {
     struct entry *e = op->entry;
     op->since_ms = now_ms;
-    if (e->busy != NULL) {
-        list_push(&e->busy->waiting, &op->link);
-        e->busy->n_waiting++;
+    if (e->pending != NULL) {
+        list_push(&e->pending->waiting, &op->link);
+        e->pending->n_waiting++;
         return 0;
     }
     int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
     if (rc == 0)
         rc = start(r, op, now_ms, out);
     if (rc == 0)
-        entry_settle(r, e, NULL, now_ms, out);
+        entry_reconcile(r, e, NULL, now_ms, out);
     return rc;
 }
 
-void op_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+              struct effects *out)
 {
-    appliers[op->kind](r, op, news, now_ms, out);
+    appliers[op->kind](r, op, update, now_ms, out);
 }
 
-void op_recall(struct registry *r, struct op *op)
+void op_untrack(struct registry *r, struct op *op)
 {
     map_remove(&r->ops, &op->node);
     if (op->entry != NULL)
-        op->entry->busy = NULL;
+        op->entry->pending = NULL;
 }
 
 static void op_end(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     op_clear(r, op);
-    entry_settle(r, op->entry, op, now_ms, out);
+    entry_reconcile(r, op->entry, op, now_ms, out);
 }
 
-int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out)
+int op_complete(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)
 {
-    struct map_node *n = map_first(&r->ops, ticket_hash(r, news->ticket));
-    while (n != NULL && CONTAINER_OF(n, struct op, node)->ticket != news->ticket)
+    struct map_node *n = map_first(&r->ops, ticket_hash(r, update->ticket));
+    while (n != NULL && CONTAINER_OF(n, struct op, node)->ticket != update->ticket)
         n = map_next(n);
     must(n != NULL || r->options.is_shared); /* In a cluster, a conflict may have cancelled the operation. */
     if (n == NULL)
@@ -193,17 +194,17 @@ int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, 
     int rc = effects_reserve(out, (size_t)START_EFFECTS * (op->n_waiting + 3), op->n_waiting + 1);
     if (rc != 0)
         return rc;
-    op_recall(r, op);
-    r->counts.store_failures += news->kind != NEWS_DONE;
+    op_untrack(r, op);
+    r->counts.store_failures += update->kind != UPDATE_DONE;
     if (!r->options.is_shared)
-        op_apply(r, op, news, now_ms, out);
-    else if (shared_over(r, op, news, now_ms, out))
+        op_apply(r, op, update, now_ms, out);
+    else if (proxy_op_complete(r, op, update, now_ms, out))
         return 0;
     op_end(r, op, now_ms, out);
     return 0;
 }
 
-void revision_grow(struct registry *r, uint64_t from_store)
+void revision_advance(struct registry *r, uint64_t from_store)
 {
     if (r->options.is_shared) /* In a cluster, replica_advance_revision has already done this. */
         return;
@@ -221,42 +222,43 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     at->u.change.instance = &e->pub;
     at->u.change.old_desc = e->pub.desc;
     at->u.change.new_desc = e->pub.desc;
-    at->u.change.why = NULL;
+    at->u.change.reason = NULL;
     at->u.change.old_state = old_state;
     at->u.change.new_state = e->pub.state;
     at->u.change.revision = r->revision;
     at->u.change.is_quiet = false;
-    at->u.change.gone = false;
-    at->u.change.service_gone = false;
+    at->u.change.is_removed = false;
+    at->u.change.is_service_removed = false;
     return at;
 }
 
 /* ── reconciliation ── */
 
 /* Starts the operations queued behind `completed`. Once one is sent to the store, the rest are queued behind it. */
-static void start_waiting(struct registry *r, struct entry *e, struct op *over, uint64_t now_ms, struct effects *out)
+static void start_waiting(struct registry *r, struct entry *e, struct op *completed, uint64_t now_ms,
+                          struct effects *out)
 {
-    while (e->busy == NULL && over->n_waiting > 0) {
-        struct op *op = waiting_pop(over);
+    while (e->pending == NULL && completed->n_waiting > 0) {
+        struct op *op = waiting_pop(completed);
         if (start(r, op, now_ms, out) == 0)
             continue;
         reply_error(r, out, op->request, ERR_NOMEM, "out of memory");
         op_free(r, op);
     }
-    if (over->n_waiting == 0)
+    if (completed->n_waiting == 0)
         return;
-    list_splice(&e->busy->waiting, &over->waiting);
-    e->busy->n_waiting = over->n_waiting;
-    over->n_waiting = 0;
+    list_splice(&e->pending->waiting, &completed->waiting);
+    e->pending->n_waiting = completed->n_waiting;
+    completed->n_waiting = 0;
 }
 
-void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    struct op line = {.n_waiting = op->n_waiting + 1};
+    struct op queue = {.n_waiting = op->n_waiting + 1};
     struct entry *e = op->entry;
-    put_recall(r, op);
+    put_release(r, op);
     if (op->cause != OP_REGISTER) {
-        description_unref(op->desc);
+        spec_unref(op->desc);
         op->desc = NULL;
     }
     if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE) {
@@ -264,30 +266,31 @@ void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects
         return;
     }
     op->n_tries++;
-    list_init(&line.waiting);
-    list_push(&line.waiting, &op->link);
-    list_splice(&line.waiting, &op->waiting);
+    list_init(&queue.waiting);
+    list_push(&queue.waiting, &op->link);
+    list_splice(&queue.waiting, &op->waiting);
     op->n_waiting = 0;
-    start_waiting(r, e, &line, now_ms, out);
-    entry_settle(r, e, NULL, now_ms, out);
+    start_waiting(r, e, &queue, now_ms, out);
+    entry_reconcile(r, e, NULL, now_ms, out);
 }
 
 /* Returns whether an expiry, removal or state change is due for a registered entry, and sets *cause accordingly. */
-static bool has_wish(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
+static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
 {
     bool may_retry = e->retry_ms <= now_ms;
     if (instance_end_ms(&e->pub) <= now_ms && (may_retry || e->pub.state != STATE_LOST))
         *cause = OP_EXPIRE;
     else if (may_retry && remove_due_ms(e) <= now_ms)
         *cause = OP_REMOVE;
-    else if (entry_wanted_state(e, now_ms) != e->pub.state || (e->is_unsaved && may_retry))
+    else if (entry_desired_state(e, now_ms) != e->pub.state || (e->is_unsaved && may_retry))
         *cause = OP_STATE;
     else
         return false;
     return true;
 }
 
-static int propose(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms, struct effects *out)
+static int start_due_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+                            struct effects *out)
 {
     enum op_cause cause;
     int rc = 0;
@@ -296,8 +299,8 @@ static int propose(struct registry *r, struct entry *e, struct op **spare, uint6
     if (*spare == NULL)
         rc = op_new(OP_STATE, e, 0, spare);
     if (rc == 0)
-        rc = checks_lapse(e, now_ms);
-    if (rc != 0 || !has_wish(e, now_ms, &cause))
+        rc = checks_expire(e, now_ms);
+    if (rc != 0 || !find_due_change(e, now_ms, &cause))
         return rc;
     struct op *op = *spare;
     *spare = NULL;
@@ -305,27 +308,27 @@ static int propose(struct registry *r, struct entry *e, struct op **spare, uint6
     op->state = cause == OP_STATE ? flap_next_state(r, e, now_ms) : e->pub.state;
     op->is_draining = e->pub.is_draining;
     if (cause == OP_STATE)
-        op_state(r, op, now_ms, out);
+        op_write_state(r, op, now_ms, out);
     else
         op_persist(r, op, STORE_DELETE, out);
     return 0;
 }
 
-int entry_settle(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out)
+int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out)
 {
     int rc = 0;
     if (spare != NULL)
         start_waiting(r, e, spare, now_ms, out);
     if (r->resumed_ms != 0)
-        entry_outlast(r, e, out);
-    if (e->busy == NULL && e->is_place_due)
-        rc = placement_settle(r, e, &spare, now_ms, out);
-    if (rc == 0 && e->busy == NULL && entry_is_registered(e))
-        rc = propose(r, e, &spare, now_ms, out);
+        entry_extend_after_pause(r, e, out);
+    if (e->pending == NULL && e->is_static_dirty)
+        rc = static_reconcile(r, e, &spare, now_ms, out);
+    if (rc == 0 && e->pending == NULL && entry_is_registered(e))
+        rc = start_due_change(r, e, &spare, now_ms, out);
     rc = rc < 0 ? rc : 0;
     op_free(r, spare);
-    if (e->busy == NULL && !entry_is_registered(e) && e->pub.deadline_ms <= now_ms && !e->is_place_due &&
-        !entry_is_remembered(e))
+    if (e->pending == NULL && !entry_is_registered(e) && e->pub.deadline_ms <= now_ms && !e->is_static_dirty &&
+        !entry_has_tombstone(e))
         entry_discard(r, e);
     else
         entry_arm(r, e, now_ms);

@@ -13,12 +13,12 @@
 
 /* ── a service's default check, stored in a reference-counted block ── */
 
-int check_block_new(const struct check_spec *spec, struct description **out)
+int check_block_new(const struct check_spec *spec, struct instance_spec **out)
 {
-    struct description *d = calloc(1, sizeof(*d) + sizeof(*d->more) + sizeof(*spec) + check_strings_room(spec->text));
+    struct instance_spec *d = calloc(1, sizeof(*d) + sizeof(*d->more) + sizeof(*spec) + check_strings_size(spec->text));
     if (d == NULL)
         return ERR_NOMEM;
-    struct description_more *more = (struct description_more *)(void *)(d + 1);
+    struct spec_more *more = (struct spec_more *)(void *)(d + 1);
     struct check_spec *copy = (struct check_spec *)(void *)(more + 1);
     int rc = check_spec_parse(spec->text, (char *)(copy + 1), copy, NULL);
     must(rc == 0); /* The text of a parsed check is always valid. */
@@ -30,14 +30,14 @@ int check_block_new(const struct check_spec *spec, struct description **out)
     return 0;
 }
 
-static bool is_same_check(const struct description *block, const struct check_spec *spec)
+static bool is_same_check(const struct instance_spec *block, const struct check_spec *spec)
 {
     if (block == NULL || spec == NULL)
         return block == NULL && spec == NULL;
     return strcmp(block->more->checks[0].text, spec->text) == 0;
 }
 
-static bool is_same_guard(const struct service_policy *a, const struct service_policy *b)
+static bool is_same_protection(const struct service_policy *a, const struct service_policy *b)
 {
     return a->protect_threshold == b->protect_threshold && a->protect_time_ms == b->protect_time_ms;
 }
@@ -45,7 +45,7 @@ static bool is_same_guard(const struct service_policy *a, const struct service_p
 static bool is_same_policy(const struct service_policy *a, const struct service_policy *b)
 {
     return a->ttl_s == b->ttl_s && a->max_answers == b->max_answers && a->answer == b->answer && a->order == b->order &&
-           a->on_empty == b->on_empty && is_same_guard(a, b) &&
+           a->on_empty == b->on_empty && is_same_protection(a, b) &&
            memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
 }
 
@@ -56,16 +56,16 @@ struct policy_plan {
     struct service_entry *service;
     struct service_policy policy; /* policy.check is ignored; `check` below is used instead. */
     bool is_configured, is_new, is_check_new;
-    struct description *check;       /* If is_check_new, a reference to the new default check, or NULL. */
+    struct instance_spec *check;     /* If is_check_new, a reference to the new default check, or NULL. */
     struct instance_checks **states; /* If is_check_new, state for each instance that uses the default check. */
     size_t n_states;
-    struct guard *guard; /* Allocated if the reload enables protection mode, otherwise NULL. */
+    struct protection *protection; /* Allocated if the reload enables protection mode, otherwise NULL. */
 };
 
 struct reload {
     struct policy_plan *plans;
     size_t n;
-    struct description *default_check;
+    struct instance_spec *default_check;
 };
 
 /* An element of the index of [service NAME] sections, which is sorted by normalized name for binary search. */
@@ -117,7 +117,7 @@ static int plan_states(struct policy_plan *p)
     LIST_FOR_EACH (struct instance, instance, &p->service->pub.ordered, link) {
         if (!uses_service_check(entry_of(instance)))
             continue;
-        if (checks_room(p->check, &p->states[p->n_states]) != 0)
+        if (checks_alloc(p->check, &p->states[p->n_states]) != 0)
             return ERR_NOMEM;
         p->n_states++;
     }
@@ -130,7 +130,7 @@ static int plan_service(struct reload *plan, struct service_entry *s, const stru
     struct policy_plan *p = &plan->plans[plan->n++];
     *p = (struct policy_plan){.service = s, .policy = *policy, .is_configured = is_configured, .is_new = is_new};
     p->is_check_new = !is_same_check(s->check_owner, policy->check);
-    if (policy->protect_threshold > 0 && s->guard == NULL && guard_new(s, &p->guard) != 0)
+    if (policy->protect_threshold > 0 && s->protection == NULL && protection_new(s, &p->protection) != 0)
         return ERR_NOMEM;
     if (p->is_check_new && policy->check != NULL) {
         int rc = check_block_new(policy->check, &p->check);
@@ -140,19 +140,19 @@ static int plan_service(struct reload *plan, struct service_entry *s, const stru
     return p->is_check_new ? plan_states(p) : 0;
 }
 
-static void plan_drop(struct registry *r, struct reload *plan)
+static void plan_free(struct registry *r, struct reload *plan)
 {
     for (size_t i = 0; i < plan->n; i++) {
         struct policy_plan *p = &plan->plans[i];
         for (size_t j = 0; j < p->n_states; j++)
             free(p->states[j]);
         free(p->states);
-        free(p->guard);
-        description_unref(p->check);
+        free(p->protection);
+        spec_unref(p->check);
         if (p->is_new)
             service_discard_if_unused(r, p->service);
     }
-    description_unref(plan->default_check);
+    spec_unref(plan->default_check);
     free(plan->plans);
 }
 
@@ -179,7 +179,7 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
             continue;
         rc = service_name_check(sections[i].name, NULL);
         if (rc == 0)
-            rc = service_make(r, sections[i].name, &s);
+            rc = service_create(r, sections[i].name, &s);
         if (rc == 0)
             rc = plan_service(plan, s, &sections[i].policy, true, true);
     }
@@ -189,7 +189,7 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
 /* ── applying the plan ── */
 
 /* Replaces or removes an instance's default check. The new check inherits the instance's current health. */
-static void replace_check(struct registry *r, struct entry *e, struct description *block,
+static void replace_check(struct registry *r, struct entry *e, struct instance_spec *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
     enum instance_state health = health_state(e->pub.checks);
@@ -197,10 +197,10 @@ static void replace_check(struct registry *r, struct entry *e, struct descriptio
         checks_clear(e->pub.checks);
         return;
     }
-    checks_own(checks, block, ++r->next_epoch);
+    checks_attach(checks, block, ++r->next_epoch);
     checks_replace(e, checks);
     check_begin(&checks->states[0], &checks->specs[0], now_ms);
-    checks_presume(checks, health);
+    checks_restore(checks, health);
 }
 
 static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t now_ms)
@@ -216,7 +216,7 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     }
     must(n == p->n_states);
     p->n_states = 0;
-    description_unref(s->check_owner);
+    spec_unref(s->check_owner);
     s->check_owner = p->check;
     p->check = NULL;
 }
@@ -233,27 +233,27 @@ struct effect *service_changed(const struct registry *r, struct service_entry *s
 }
 
 /* Applies new protection settings. Rearms all instance timers, because the retention of lost instances may change. */
-static void replace_guard(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
-                          struct effects *out)
+static void replace_protection(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
+                               struct effects *out)
 {
     struct service_entry *s = p->service;
-    if (p->guard != NULL) {
-        s->guard = p->guard;
-        p->guard = NULL;
+    if (p->protection != NULL) {
+        s->protection = p->protection;
+        p->protection = NULL;
     }
-    if (s->guard != NULL)
-        guard_configured(r, s, is_threshold_new, now_ms, out);
+    if (s->protection != NULL)
+        protection_configured(r, s, is_threshold_new, now_ms, out);
     LIST_FOR_EACH (struct instance, instance, &s->pub.ordered, link)
         entry_arm(r, entry_of(instance), now_ms);
 }
 
-static void carry_out(struct registry *r, struct policy_plan *p, uint64_t now_ms, struct effects *out)
+static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_ms, struct effects *out)
 {
     struct service_entry *s = p->service;
     bool did_exist = service_exists(&s->pub) && !p->is_new;
-    bool is_touched = p->is_new || p->is_check_new || p->is_configured != s->pub.is_configured ||
+    bool is_changed = p->is_new || p->is_check_new || p->is_configured != s->pub.is_configured ||
                       !is_same_policy(&p->policy, &s->pub.policy);
-    if (!is_touched)
+    if (!is_changed)
         return;
     if (p->policy.ttl_s < s->pub.policy.ttl_s && did_exist) {
         uint64_t until = now_ms + (uint64_t)s->pub.policy.ttl_s * 1000;
@@ -261,7 +261,7 @@ static void carry_out(struct registry *r, struct policy_plan *p, uint64_t now_ms
     }
     if (p->is_check_new)
         replace_checks(r, p, now_ms);
-    bool is_guard_new = !is_same_guard(&p->policy, &s->pub.policy) || p->guard != NULL;
+    bool is_protection_new = !is_same_protection(&p->policy, &s->pub.policy) || p->protection != NULL;
     bool is_threshold_new = p->policy.protect_threshold != s->pub.policy.protect_threshold;
     s->pub.policy = p->policy;
     s->pub.policy.check = s->check_owner != NULL ? s->check_owner->more->checks : NULL;
@@ -269,11 +269,11 @@ static void carry_out(struct registry *r, struct policy_plan *p, uint64_t now_ms
     bool does_exist = service_exists(&s->pub);
     r->counts.services += (uint64_t)does_exist - (uint64_t)did_exist;
     if (does_exist && !did_exist)
-        service_begins(r, s);
+        service_move_to_end(r, s);
     if (did_exist || does_exist)
-        service_changed(r, s, CHANGE_POLICY, out)->u.change.service_gone = did_exist && !does_exist;
-    if (is_guard_new)
-        replace_guard(r, p, is_threshold_new, now_ms, out);
+        service_changed(r, s, CHANGE_POLICY, out)->u.change.is_service_removed = did_exist && !does_exist;
+    if (is_protection_new)
+        replace_protection(r, p, is_threshold_new, now_ms, out);
     service_discard_if_unused(r, s);
 }
 
@@ -281,25 +281,25 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
                        const struct service_section *sections, size_t n_sections, uint64_t now_ms, struct effects *out)
 {
     struct reload plan = {0};
-    registry_bury(r);
+    registry_free_dead(r);
     int rc = plan_make(r, defaults, sections, n_sections, &plan);
     if (rc == 0)
         rc = effects_reserve(out, 2 * plan.n, 0);
     if (rc != 0) {
-        plan_drop(r, &plan);
+        plan_free(r, &plan);
         return rc;
     }
     r->options = *o;
     for (size_t i = 0; i < plan.n; i++) {
-        carry_out(r, &plan.plans[i], now_ms, out);
+        apply_plan(r, &plan.plans[i], now_ms, out);
         plan.plans[i].is_new = false;
     }
     r->defaults = *defaults;
-    description_unref(r->default_check);
+    spec_unref(r->default_check);
     r->default_check = plan.default_check;
     r->defaults.check = plan.default_check != NULL ? plan.default_check->more->checks : NULL;
     plan.default_check = NULL;
-    plan_drop(r, &plan);
+    plan_free(r, &plan);
     return 0;
 }
 
@@ -338,7 +338,7 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
 {
     struct map reserved = {0};
     (void)now_ms;
-    registry_bury(r);
+    registry_free_dead(r);
     int rc = effects_reserve(out, r->services.len, 0);
     if (rc == 0)
         rc = reserved_make(r, names, n, &reserved);

@@ -29,15 +29,15 @@ enum op_cause {
     OP_REMOVE,
     OP_STATE,
     /* Changes to static (file-defined) instances. */
-    OP_PLACE,
-    OP_UNPLACE,
+    OP_ADD_STATIC,
+    OP_REMOVE_STATIC,
     /* Operations that occur only in a cluster. */
     OP_ADOPT,
     OP_SYNC,
 };
 
 /* Whether a request must wait until the local replica has all writes that other nodes committed before it. */
-enum op_sync { SYNC_NONE, SYNC_WANTED, SYNC_DONE };
+enum op_sync { SYNC_NONE, SYNC_NEEDED, SYNC_DONE };
 
 /* An operation on an instance, either queued or in flight to the store. */
 struct op {
@@ -52,43 +52,43 @@ struct op {
     bool is_draining;
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
-    struct description *desc;       /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
+    struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
     struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
     bool has_tags;                  /* The tags of `desc` have been added to the service's tag counts. */
-    struct tie *tie;                /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
-    bool spares_others;             /* REGISTER fails if another node has this ID at a different endpoint. */
+    struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
+    bool no_takeover;               /* REGISTER fails if another node has this ID at a different endpoint. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     enum check_status status;       /* For REPORT: the reported status. */
     char *note;                     /* For REPORT: the sanitized note. Owned. */
 
     /* The remaining members are used only in a cluster. */
-    bool is_passed;    /* Another node proxied this request here. */
+    bool is_proxied;   /* Another node proxied this request here. */
     uint8_t n_tries;   /* Number of times that the operation was restarted. */
     uint64_t since_ms; /* Submission time on the lease clock. */
     enum op_sync sync;
-    struct owner *absent; /* An unreachable node from which to take over the instance, or NULL. */
+    struct owner *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
 };
 
 /* The private state of an instance. There may be millions, so rarely needed data is allocated separately. */
 struct entry {
     struct instance pub; /* Must be the first member. */
     struct wheel_entry timer;
-    struct op *busy;        /* The operation in flight, or NULL. Owned. */
-    struct tie *tie;        /* Link to the client session, or NULL. Owned. */
-    uint64_t retry_ms : 59; /* Earliest lease clock time to retry a failed write, or 0. */
-    bool is_cut : 1;        /* The lease was shortened because its session closed. */
-    bool is_undecided : 1;  /* This node sent a delete that may have committed or still could. */
-    bool is_unsaved : 1;    /* Writing the current state to the store failed. */
-    bool is_placed : 1;     /* Defined by a file; the registration is not in the store. */
-    bool is_place_due : 1;  /* A change to the static definition has yet to be applied. */
-    char folded[];          /* Instance ID, normalized by label_fold. */
+    struct op *pending;          /* The operation in flight, or NULL. Owned. */
+    struct binding *binding;     /* Link to the client session, or NULL. Owned. */
+    uint64_t retry_ms : 59;      /* Earliest lease clock time to retry a failed write, or 0. */
+    bool is_shortened : 1;       /* The lease was shortened because its session closed. */
+    bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
+    bool is_unsaved : 1;         /* Writing the current state to the store failed. */
+    bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
+    bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
+    char folded[];               /* Instance ID, normalized by label_fold. */
 };
 
 /* The definition of a static instance, and the file that it comes from. */
-struct placement {
+struct static_def {
     struct map_node node; /* In registry->static_defs, keyed by entry. */
     struct entry *entry;
-    struct description *desc; /* Holds a reference. */
+    struct instance_spec *desc; /* Holds a reference. */
     char file[];
 };
 
@@ -99,20 +99,20 @@ struct service_entry {
     uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
     /* Reference counts (struct tag_ref) for the tags of registered and pending instances. Initialized on first use. */
     struct map tags;
-    struct description *check_owner; /* The block that contains policy.check, or NULL. */
-    struct guard *guard;             /* Owned. NULL if policy.protect_threshold is 0. */
-    uint64_t old_ttl_until_ms;       /* Until then, caches may hold records with a longer, pre-reload TTL. */
-    char names[];                    /* The original name, followed by the normalized name if it differs. */
+    struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
+    struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
+    uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
+    char names[];                      /* The original name, followed by the normalized name if it differs. */
 };
 
 /* The protection mode state of a service (protection.c). */
-struct guard {
+struct protection {
     struct wheel_entry timer; /* Armed in registry->protections while protection is active. */
     struct service_entry *service;
-    uint64_t began_ms; /* Start of the current protection period, on the lease clock. */
-    uint64_t used_ms;  /* Part of the protect_time budget that earlier periods have consumed. */
-    uint64_t well_ms;  /* Lease clock time at which the healthy ratio last returned to the threshold. */
-    bool is_low;       /* The ratio of healthy instances is below protect_threshold. */
+    uint64_t began_ms;     /* Start of the current protection period, on the lease clock. */
+    uint64_t used_ms;      /* Part of the protect_time budget that earlier periods have consumed. */
+    uint64_t recovered_ms; /* Lease clock time at which the healthy ratio last returned to the threshold. */
+    bool is_low;           /* The ratio of healthy instances is below protect_threshold. */
 };
 
 struct tag_ref {
@@ -125,15 +125,15 @@ struct tag_ref {
 struct session {
     struct map_node node; /* In registry->sessions while the connection is open. */
     struct list link;     /* In registry->closing after the close, until all its leases are shortened. */
-    struct list ties;     /* Bindings of registered instances. */
+    struct list bindings; /* Bindings of registered instances. */
     uint64_t id;
-    uint64_t cut_ms; /* Once closed, the lease clock time at which its instances expire. */
-    size_t n_ties;   /* Includes the bindings of pending operations. */
+    uint64_t expiry_ms; /* Once closed, the lease clock time at which its instances expire. */
+    size_t n_bindings;  /* Includes the bindings of pending operations. */
     bool is_closed;
 };
 
 /* Binds an instance to a session. It is allocated with the request, so that applying the commit cannot fail. */
-struct tie {
+struct binding {
     struct list link; /* In session->bindings once the registration has committed. */
     struct session *session;
     struct entry *entry;
@@ -147,20 +147,20 @@ struct reserved_name {
 struct registry {
     struct registry_options options;
     struct service_policy defaults;
-    struct description *default_check; /* The block that contains defaults.check. */
+    struct instance_spec *default_check; /* The block that contains defaults.check. */
     uint64_t key, revision, next_ticket, last_order;
     uint32_t next_epoch;
     struct map services, instances, ops, sessions, reserved;
-    struct map placements, resolved; /* Initialized on first use. */
-    struct list order;               /* All services, in order of creation. */
-    struct list closing;             /* Closed sessions whose leases have yet to be shortened. */
-    struct list cursors;             /* All open cursors. */
-    struct wheel wheel;              /* Entry timers. */
-    struct wheel guards;             /* Timeouts of the services in protection mode. */
+    struct map static_defs, resolved; /* Initialized on first use. */
+    struct list order;                /* All services, in order of creation. */
+    struct list closing;              /* Closed sessions whose leases have yet to be shortened. */
+    struct list cursors;              /* All open cursors. */
+    struct wheel wheel;               /* Entry timers. */
+    struct wheel protections;         /* Timeouts of the services in protection mode. */
     struct registry_counts counts;
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
-    struct description *dead_desc;           /* The one spec that this step replaced or removed, or NULL. */
-    struct effect unwanted;                  /* Scratch space for replies that the caller did not request. */
+    struct instance_spec *dead_desc;         /* The one spec that this step replaced or removed, or NULL. */
+    struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
 
     /* The remaining members are used only in a cluster. */
     bool is_paused;      /* The replica may be stale, so requests are rejected and timers are suspended. */
@@ -182,11 +182,11 @@ static inline bool entry_is_registered(const struct entry *e)
 }
 static inline bool entry_has_waiting(const struct entry *e)
 {
-    return e->busy != NULL && e->busy->n_waiting > 0;
+    return e->pending != NULL && e->pending->n_waiting > 0;
 }
 /* Returns whether an unregistered entry still has a record (left by HOLD) in the cluster store. The entry must then
  * stay, because the next write of this ID needs the record's revision. */
-static inline bool entry_is_remembered(const struct entry *e)
+static inline bool entry_has_tombstone(const struct entry *e)
 {
     return e->pub.desc == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
 }
@@ -196,13 +196,13 @@ static inline bool service_exists(const struct service *s)
 }
 
 /* Frees the removed objects that effects of the previous step could point to. */
-void registry_bury(struct registry *r);
+void registry_free_dead(struct registry *r);
 /* Creates and submits the operation for a request that targets an existing instance. `e` is NULL if it was not found.
  * The caller must have reserved space for an error reply. Returns 0 or ERR_NOMEM. */
 int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
                    struct effects *out) MUST_CHECK;
 /* Replies to a request for an unknown instance: success for DEREGISTER, otherwise an error. */
-void reply_missed(struct registry *r, const struct event *ev, struct effects *out);
+void reply_not_found(struct registry *r, const struct event *ev, struct effects *out);
 
 /* Reserves space for `more` effects, of which up to `replies` may be error replies, or returns ERR_NOMEM. The following
  * functions append to reserved space and cannot fail. */
@@ -224,7 +224,7 @@ size_t fold_name(const char *name, char out[FOLDED_MAX]);
 /* Finds a service, even one that clients cannot see because it has no registered instances. Returns NULL if absent. */
 struct service_entry *service_find(const struct registry *r, const char *name);
 /* Adds a service with a valid, unused name. Returns 0 or ERR_NOMEM. */
-int service_make(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
+int service_create(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
 /* Unlinks a service that has no entries and no configuration section. The next step calls service_free. */
 void service_discard_if_unused(struct registry *r, struct service_entry *s);
 void service_free(struct service_entry *s);
@@ -237,9 +237,9 @@ uint64_t entry_hash(const struct registry *r, const char *service, const char *i
 /* Prefetches the rest of an entry whose map node is already in the CPU cache. */
 void entry_prefetch(const struct registry *r, uint64_t hash);
 /* Adds an unregistered entry with a valid, unused ID. Returns 0 or ERR_NOMEM. */
-int entry_make(struct registry *r, struct service_entry *s, const char *id, struct entry **out) MUST_CHECK;
+int entry_create(struct registry *r, struct service_entry *s, const char *id, struct entry **out) MUST_CHECK;
 /* Creates an entry and, if needed, its service, ignoring the limits. Returns 0, ERR_BADARG or ERR_NOMEM. */
-int entry_expect(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
+int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
 /* Unlinks an unregistered entry. The next step calls entry_free. */
 void entry_discard(struct registry *r, struct entry *e);
 /* Discards an entry that was created for a request that then failed, unless it is otherwise in use. */
@@ -251,16 +251,16 @@ void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolve
 /* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
 bool is_reserved(const struct registry *r, const char *service, const char *id);
 /* Maintain a service's reference counts for tags that are valid DNS labels. On ERR_NOMEM, tags_add changes nothing. */
-int tags_add(struct registry *r, struct service_entry *s, const struct description *d) MUST_CHECK;
-void tags_remove(struct registry *r, struct service_entry *s, const struct description *d);
+int tags_add(struct registry *r, struct service_entry *s, const struct instance_spec *d) MUST_CHECK;
+void tags_remove(struct registry *r, struct service_entry *s, const struct instance_spec *d);
 bool tags_has(const struct registry *r, const struct service_entry *s, const char *name);
 /* Hashes a normalized name with the registry's key. */
 uint64_t name_hash(const struct registry *r, const char *folded, size_t len);
 /* Moves a service that has just become visible to the end of the iteration order. */
-void service_begins(struct registry *r, struct service_entry *s);
+void service_move_to_end(struct registry *r, struct service_entry *s);
 
 /* Moves all cursors off a service or instance list node. Must be called before the node is unlinked. */
-void cursors_leave(struct registry *r, const struct list *node);
+void cursors_step_back(struct registry *r, const struct list *node);
 
 /* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
 int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **out) MUST_CHECK;
@@ -270,27 +270,28 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
 /* Assigns a ticket to `op` and appends an EFFECT_PERSIST without instance data. `op` need not have an entry. */
 struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
 /* Sends a state change to the store, or applies it immediately for a static instance. Takes ownership of `op`. */
-void op_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
+void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
 /* Starts `op`, or queues it behind the pending one. On ERR_NOMEM nothing changes and the caller still owns `op`. */
 int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Handles the store's result for an in-flight operation. On ERR_NOMEM nothing changes. */
-int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int op_complete(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Applies a committed write to the registry, or handles its failure. */
-void op_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
+void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+              struct effects *out);
 /* Stops tracking an in-flight operation, so that any later result from the store is ignored. */
-void op_recall(struct registry *r, struct op *op);
+void op_untrack(struct registry *r, struct op *op);
 /* Restarts a request ahead of those queued behind it, and reconciles the entry. An internal operation, such as an
  * expiry, is dropped instead, and reconciliation decides whether it is still needed. */
-void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
+void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
 /* Increments the revision, or raises it to `from_store` if that is higher. Does nothing in a cluster. */
-void revision_grow(struct registry *r, uint64_t from_store);
+void revision_advance(struct registry *r, uint64_t from_store);
 /* Stamps the entry and its service with the current revision, and appends an EFFECT_CHANGE. */
 struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
                           enum instance_state old_state);
 /* Brings an entry up to date: starts the requests queued behind `spare`, starts any change that is due, and rearms the
  * timer or discards the entry. `spare` is a finished operation to reuse or free, or NULL. The caller reserves the
  * effects. On ERR_NOMEM the timer is due immediately, to retry the remaining work. */
-int entry_settle(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out);
+int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out);
 
 /* Each of these starts one kind of request and takes ownership of `op`: it sends it to the store, or replies and frees
  * it. On ERR_NOMEM nothing changes. */
@@ -301,52 +302,53 @@ int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* Each of these handles the commit or failure of one kind of write. They cannot fail. */
-void put_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
-void delete_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+               struct effects *out);
+void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                   struct effects *out);
-void state_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+void state_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                  struct effects *out);
 
 /* Handles EVENT_REGISTER. Like all event handlers, it follows the contract of registry_step. */
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
-int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out,
-                    struct err *x) MUST_CHECK;
+int entry_find_or_create(struct registry *r, const char *service, const char *id, struct entry **out,
+                         struct err *x) MUST_CHECK;
 /* Returns ERR_BADARG if a name is reserved, an ID equals a tag of the service, or the host name is in a local
  * domain. */
-int check_clashes(const struct registry *r, const struct entry *e, const struct description *desc,
-                  struct err *x) MUST_CHECK;
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *desc,
+                         struct err *x) MUST_CHECK;
 /* Appends a newly registered instance to its service's list. */
-void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms);
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
 /* Sets an entry's spec and checks; unchanged checks keep their state. Takes ownership of `checks`. */
-void entry_install(struct registry *r, struct entry *e, struct description *desc, struct instance_checks *checks,
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *desc, struct instance_checks *checks,
                    uint64_t now_ms);
 /* Preallocates everything that put_apply needs for op->desc. Returns 0 or ERR_NOMEM. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
 /* Writes the instance to the store again, using its current spec if `op` has none. Returns 0 or ERR_NOMEM. */
-int put_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-void put_recall(struct registry *r, struct op *op); /* Releases the resources from put_prepare. */
+int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+void put_release(struct registry *r, struct op *op); /* Releases the resources from put_prepare. */
 
 /* ── static.c: instances defined by files ── */
 /* If a file defines the instance, appends an error reply and returns true. The caller reserves the effect. */
-bool placement_refuses(struct registry *r, const struct op *op, struct effects *out);
+bool static_reject_write(struct registry *r, const struct op *op, struct effects *out);
 /* Applies a changed static definition. Returns 1 if it made, started or deferred a change, 0 if none is due, or
  * ERR_NOMEM. May consume the reusable operation *spare. */
-int placement_settle(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 /* Called when the store has deleted the registration that a static definition replaces. */
-void placement_row_deleted(struct entry *e);
+void static_row_deleted(struct entry *e);
 /* Frees all static definitions at shutdown. */
-void placements_free(struct registry *r);
+void static_defs_free(struct registry *r);
 
 /* ── lease.c: EVENT_RENEW, EVENT_TIME and entry timers ── */
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Returns the deadline of a lease that starts now. `is_shortened` caps it at the grace period of a closed session. */
-uint64_t lease_end(const struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms);
+uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms);
 /* Milliseconds for which a lease outlasts its acknowledged deadline (rule 4 of docs/design/lease-protocol.md). */
 uint64_t lease_slack(const struct registry *r, const struct entry *e);
 /* Restarts the lease, with at most one EFFECT_LEASE. Does not write to the store. */
-void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms, struct effects *out);
+void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out);
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Returns when the entry's timer must fire, or UINT64_MAX while a write is pending. entry_arm sets the timer to it. */
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms);
@@ -354,17 +356,17 @@ void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms);
 
 /* ── session.c: instances bound to a client connection ── */
 /* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
-int tie_new(struct registry *r, uint64_t session, struct tie **out) MUST_CHECK;
-void tie_free(struct registry *r, struct tie *t); /* Accepts NULL. */
-static inline bool tie_is_closed(const struct tie *t)
+int binding_new(struct registry *r, uint64_t session, struct binding **out) MUST_CHECK;
+void binding_free(struct registry *r, struct binding *t); /* Accepts NULL. */
+static inline bool binding_is_closed(const struct binding *t)
 {
     return t != NULL && t->session->is_closed;
 }
 /* Replaces the entry's binding and takes ownership of *t. Only unbinds if *t is NULL or its session is closed. */
-void entry_tie(struct registry *r, struct entry *e, struct tie **t);
-void entry_untie(struct registry *r, struct entry *e);
+void entry_bind(struct registry *r, struct entry *e, struct binding **t);
+void entry_unbind(struct registry *r, struct entry *e);
 /* Shortens up to `max` leases of closed sessions. Returns their number, or ERR_NOMEM if it made no progress. */
-int sessions_cut(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Handles EVENT_SESSION_CLOSED. */
 int session_closed_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
@@ -375,20 +377,20 @@ enum instance_state health_state(const struct instance_checks *checks);
 /* Returns the state that results from the entry's health checks and flap suppression. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
 /* Like entry_health, but also accounts for draining and lease expiry. */
-enum instance_state entry_wanted_state(const struct entry *e, uint64_t now_ms);
+enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms);
 uint64_t checks_due_ms(const struct entry *e); /* Earliest expiry of a TTL check, or UINT64_MAX. */
 /* Returns when a check's `remove=` option removes the instance, or UINT64_MAX. Static instances are never removed. */
 uint64_t remove_due_ms(const struct entry *e);
 /* Marks TTL checks as critical if their report is overdue. On ERR_NOMEM nothing changes. */
-int checks_lapse(struct entry *e, uint64_t now_ms) MUST_CHECK;
+int checks_expire(struct entry *e, uint64_t now_ms) MUST_CHECK;
 /* Handles EVENT_PROBE_RESULT. */
 int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Initializes the state of a new check. A TTL check starts its countdown. */
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
 /* Allocates empty state for the checks of `d`, or for the service's default check. Returns 0 or ERR_NOMEM. */
-int checks_room(const struct description *d, struct instance_checks **out) MUST_CHECK;
+int checks_alloc(const struct instance_spec *d, struct instance_checks **out) MUST_CHECK;
 /* Points `checks` to the check specs in `owner`, and takes a reference to `owner`. */
-void checks_own(struct instance_checks *checks, struct description *owner, uint32_t epoch);
+void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch);
 /* Gives `checks` to the entry and frees its old checks. The flap suppression state is preserved. */
 void checks_replace(struct entry *e, struct instance_checks *checks);
 /* Removes all checks, but keeps the struct and its `health` pointer. Accepts NULL. */
@@ -396,68 +398,70 @@ void checks_clear(struct instance_checks *checks);
 void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 
 /* Sets every check to match `state` if that is passing, warning or critical, else to CHECK_NONE. Accepts NULL. */
-void checks_presume(struct instance_checks *checks, enum instance_state state);
+void checks_restore(struct instance_checks *checks, enum instance_state state);
 
 /* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
-void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
 /* Returns the kind of change to report for a delete with this cause. */
-enum change_kind leave_kind(enum op_cause cause);
+enum change_kind removal_kind(enum op_cause cause);
 
 /* ── proxy.c: request handling in a cluster ── */
 /* Applies the cluster rules before an operation starts. Returns 1 if it took ownership of `op`, 0 if the operation
  * proceeds as in standalone mode, or ERR_NOMEM. */
-int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Handles the cluster store's result for an operation. Returns true if it freed or restarted `op`. */
-bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
-                 struct effects *out);
+bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                       struct effects *out);
 /* Handles EVENT_SYNC. */
 int sync_event(struct registry *r, const struct event *ev, struct effects *out) MUST_CHECK;
 /* Frees the OP_SYNC operations that are still in flight at shutdown. */
 void syncs_free(struct registry *r);
 
 /* Handles EVENT_STORE in a cluster: operation results, replicated writes, orphans and pauses. */
-int shared_news(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,
+                        struct effects *out) MUST_CHECK;
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
-void entry_own(struct entry *e, struct owner *owner);
+void entry_set_owner(struct entry *e, struct owner *owner);
 /* Call the first before applying a committed write, and the second afterwards with the index of the write's first
  * effect. Together they detect revision gaps and mark the changes that watchers must not see. */
-void shared_revision(struct registry *r, uint64_t revision);
-void shared_tell(struct registry *r, struct effects *out, size_t from);
+void replica_advance_revision(struct registry *r, uint64_t revision);
+void replica_finish_write(struct registry *r, struct effects *out, size_t from);
 /* Extends the lease and TTL checks so that at least half of their duration remains after the node's last pause. */
-void entry_outlast(struct registry *r, struct entry *e, struct effects *out);
+void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out);
 
 /* ── resolved.c: instances registered by host name ── */
 int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Discards the resolved addresses if the entry's host name differs from that in `before`. Either spec may be NULL. */
-void resolved_follow(struct registry *r, struct entry *e, const struct description *before);
+void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before);
 /* Frees all resolved addresses at shutdown. */
 void resolved_free(struct registry *r);
 
 /* Returns whether flap suppression is in effect for the entry. */
-bool entry_is_held(const struct entry *e, uint64_t now_ms);
+bool entry_is_suppressed(const struct entry *e, uint64_t now_ms);
 /* Returns the state to write next. Counts the transition, and starts suppression if the instance is flapping. */
 enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms);
 
 /* Allocates the protection mode state for a service; release it with free(). Returns 0 or ERR_NOMEM. */
-int guard_new(struct service_entry *s, struct guard **out) MUST_CHECK;
+int protection_new(struct service_entry *s, struct protection **out) MUST_CHECK;
 /* Updates is_failed and the service's n_failed after the entry's state or is_draining has changed. */
-void guard_count(struct entry *e);
+void protection_count(struct entry *e);
 /* Starts (only if `may_begin`) or ends protection mode after the service's counters have changed. Appends at most one
  * effect, which the caller has reserved. */
-void guard_follow(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms, struct effects *out);
+void protection_update(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
+                       struct effects *out);
 /* Like protection_update, but after a policy change. s->protection must be allocated if a threshold is set. */
-void guard_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
-                      struct effects *out);
+void protection_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
+                           struct effects *out);
 /* Ends up to `max` protection periods that have timed out. Returns their number, or ERR_NOMEM if it made no
  * progress. */
-int guards_run(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int protections_expire(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* ── policy.c: service configuration ── */
 /* Appends an EFFECT_CHANGE for a service as a whole. */
 struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
                                struct effects *out);
 /* Wraps a copy of a check in an otherwise empty instance spec, for reference counting. Returns 0 or ERR_NOMEM. */
-int check_block_new(const struct check_spec *spec, struct description **out) MUST_CHECK;
+int check_block_new(const struct check_spec *spec, struct instance_spec **out) MUST_CHECK;
 void reserved_free(struct map *names); /* Frees the map and its entries. */
 
 #endif

@@ -18,14 +18,15 @@
 #define TRIES_MAX 5
 #define WAIT_MS   5000 /* Maximum queueing time of a request. By then the client has probably timed out. */
 
-static const char paused[] = "this node has lost contact with the cluster; try again, or use another node";
-static const char unknown[] = "cannot read the latest changes from the store; the request was not applied, try again";
+static const char paused_message[] = "this node has lost contact with the cluster; try again, or use another node";
+static const char sync_failed_message[] =
+    "cannot read the latest changes from the store; the request was not applied, try again";
 
 /* ── starting operations ── */
 
-static int refuse(struct registry *r, struct op *op, int code, const char *why, struct effects *out)
+static int reject(struct registry *r, struct op *op, int code, const char *reason, struct effects *out)
 {
-    reply_error(r, out, op->request, code, "%s", why);
+    reply_error(r, out, op->request, code, "%s", reason);
     op_free(r, op);
     return 1;
 }
@@ -35,17 +36,17 @@ static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
     if (op->cause == OP_REGISTER)
-        return e->pub.state != STATE_LOST && description_is_same(e->pub.desc, op->desc);
+        return e->pub.state != STATE_LOST && spec_equal(e->pub.desc, op->desc);
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
 }
 
 /* Returns whether a renewal must rewrite the instance, to take ownership or to invalidate a delete that is in doubt. */
-static bool is_written(const struct op *op)
+static bool needs_rewrite(const struct op *op)
 {
     const struct entry *e = op->entry;
     if (e->pub.owner == NULL)
-        return e->is_undecided;
-    return e->pub.owner == op->absent || op->tie != NULL;
+        return e->is_delete_in_doubt;
+    return e->pub.owner == op->unreachable || op->binding != NULL;
 }
 
 /* Returns whether the reply would depend on local data that another node may have changed. */
@@ -53,76 +54,77 @@ static bool needs_sync(const struct op *op)
 {
     const struct entry *e = op->entry;
     if (op->sync != SYNC_NONE)
-        return op->sync == SYNC_WANTED;
+        return op->sync == SYNC_NEEDED;
     if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
-        return entry_is_registered(e) && is_renewal(op) && !is_written(op);
+        return entry_is_registered(e) && is_renewal(op) && !needs_rewrite(op);
     return !entry_is_registered(e) || (op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining);
 }
 
-static int take(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+static int take_ownership(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    int rc = put_again(r, op, now_ms, out);
+    int rc = put_rewrite(r, op, now_ms, out);
     return rc == 0 ? 1 : rc;
 }
 
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
-    if (!r->is_paused && entry_is_registered(e) && e->pub.owner == op->absent)
-        return take(r, op, now_ms, out);
+    if (!r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable)
+        return take_ownership(r, op, now_ms, out);
     op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
     return 1;
 }
 
-int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
     struct owner *owner = e->pub.owner;
-    bool is_there = entry_is_registered(e);
+    bool is_registered = entry_is_registered(e);
     if (op->cause == OP_ADOPT)
         return adopt(r, op, now_ms, out);
     if (r->is_paused)
-        return refuse(r, op, ERR_UNAVAILABLE, paused, out);
+        return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
     if (op->n_tries > TRIES_MAX)
-        return refuse(r, op, ERR_UNAVAILABLE, "the cluster nodes do not agree on this instance's owner yet; try again",
+        return reject(r, op, ERR_UNAVAILABLE, "the cluster nodes do not agree on this instance's owner yet; try again",
                       out);
     if (op->request != 0 && now_ms - op->since_ms > WAIT_MS)
-        return refuse(r, op, ERR_UNAVAILABLE,
+        return reject(r, op, ERR_UNAVAILABLE,
                       "earlier requests for this instance are still waiting for the store; try again", out);
-    if (op->is_passed && (!is_there || owner != NULL))
-        return refuse(r, op, ERR_MOVED, "this node does not own the lease", out);
+    if (op->is_proxied && (!is_registered || owner != NULL))
+        return reject(r, op, ERR_MOVED, "this node does not own the lease", out);
     if (needs_sync(op)) {
         op_persist(r, op, STORE_SYNC, out);
         return 1;
     }
-    if (!is_there || !is_renewal(op))
+    if (!is_registered || !is_renewal(op))
         return 0;
-    if (is_written(op))
-        return take(r, op, now_ms, out);
+    if (needs_rewrite(op))
+        return take_ownership(r, op, now_ms, out);
     if (owner != NULL)
-        op_persist(r, op, STORE_PASS, out);
+        op_persist(r, op, STORE_PROXY, out);
     return owner != NULL;
 }
 
 /* ── completing operations ── */
 
 /* Handles the lease owner's reply to a proxied request. Returns true if the request must be restarted. */
-static bool answered(struct registry *r, struct op *op, const struct store_news *news, struct effects *out)
+static bool handle_owner_reply(struct registry *r, struct op *op, const struct store_update *update,
+                               struct effects *out)
 {
-    if (news->kind != NEWS_DONE) {
-        op->absent = op->entry->pub.owner;
+    if (update->kind != UPDATE_DONE) {
+        op->unreachable = op->entry->pub.owner;
         return true;
     }
-    if (news->code == ERR_MOVED || news->code == ERR_NOLEASE) {
-        op->sync = SYNC_WANTED;
+    if (update->code == ERR_MOVED || update->code == ERR_NOLEASE) {
+        op->sync = SYNC_NEEDED;
         return true;
     }
-    if (news->code != 0) {
-        reply_error(r, out, op->request, news->code, "%s", news->text);
+    if (update->code != 0) {
+        reply_error(r, out, op->request, update->code, "%s", update->text);
         return false;
     }
     struct effect *at = reply_ok(r, out, op->request);
-    at->u.reply.lease_ms = op->cause != OP_REPORT ? news->lease_ms : 0;
+    at->u.reply.lease_ms = op->cause != OP_REPORT ? update->lease_ms : 0;
     if (op->cause == OP_REGISTER) {
         at->u.reply.desc = r->dead_desc = op->desc; /* Keeps the spec alive until the next registry step. */
         op->desc = NULL;
@@ -130,72 +132,74 @@ static bool answered(struct registry *r, struct op *op, const struct store_news 
     return false;
 }
 
-static const char *failure(const struct op *op, enum store_news_kind kind)
+static const char *failure_message(const struct op *op, enum store_update_kind kind)
 {
     if (op->kind == STORE_SYNC)
-        return unknown;
-    if (kind == NEWS_UNDECIDED)
+        return sync_failed_message;
+    if (kind == UPDATE_OUTCOME_UNKNOWN)
         return "the store did not confirm the write, which may have been applied or may be applied later; try again";
     return op->cause == OP_REPORT ? "cannot write the new state to the store yet; the server will retry"
                                   : "cannot write the change to the store; nothing has changed, try again";
 }
 
-static void not_done(struct registry *r, const struct op *op, enum store_news_kind kind, uint64_t now_ms,
-                     struct effects *out)
+static void handle_failure(struct registry *r, const struct op *op, enum store_update_kind kind, uint64_t now_ms,
+                           struct effects *out)
 {
     struct entry *e = op->entry;
-    e->is_undecided |= kind == NEWS_UNDECIDED && op->kind == STORE_DELETE;
+    e->is_delete_in_doubt |= kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE;
     e->retry_ms = now_ms + RETRY_MS;
-    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure(op, kind));
+    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
 }
 
 /* Applies a committed write. Returns true if the request must be restarted instead of acknowledged. This applies to a
  * REPORT whose write only took ownership, and to a lease on a paused node, which another node may own by now. */
-static bool done(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+static bool handle_commit(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                          struct effects *out)
 {
     struct entry *e = op->entry;
     size_t from = out->n;
     uint64_t request = op->request;
-    bool is_put = op->kind == STORE_PUT, is_taken = is_put && e->pub.owner != NULL;
-    bool is_open = is_put && (op->cause == OP_REPORT || r->is_paused);
-    shared_revision(r, news->revision);
+    bool is_put = op->kind == STORE_PUT, is_takeover = is_put && e->pub.owner != NULL;
+    bool must_restart = is_put && (op->cause == OP_REPORT || r->is_paused);
+    replica_advance_revision(r, update->revision);
     if (is_put)
-        entry_own(e, NULL);
-    op->request = is_open ? 0 : request;
-    op_apply(r, op, news, now_ms, out);
+        entry_set_owner(e, NULL);
+    op->request = must_restart ? 0 : request;
+    op_apply(r, op, update, now_ms, out);
     op->request = request;
-    if (is_taken)
-        checks_presume(e->pub.checks, op->state);
-    e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : news->revision;
-    e->is_undecided = false;
-    shared_tell(r, out, from);
-    return is_open;
+    if (is_takeover)
+        checks_restore(e->pub.checks, op->state);
+    e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;
+    e->is_delete_in_doubt = false;
+    replica_finish_write(r, out, from);
+    return must_restart;
 }
 
-bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                       struct effects *out)
 {
-    bool is_open = false;
+    bool must_restart = false;
     if (op->entry == NULL) {
-        if (news->kind == NEWS_DONE)
+        if (update->kind == UPDATE_DONE)
             reply_ok(r, out, op->request);
         else
-            reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", unknown);
+            reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", sync_failed_message);
         op_free(r, op);
         return true;
     }
-    if (op->kind == STORE_PASS)
-        is_open = answered(r, op, news, out);
-    else if (news->kind != NEWS_DONE)
-        not_done(r, op, news->kind, now_ms, out);
+    if (op->kind == STORE_PROXY)
+        must_restart = handle_owner_reply(r, op, update, out);
+    else if (update->kind != UPDATE_DONE)
+        handle_failure(r, op, update->kind, now_ms, out);
     else if (op->kind != STORE_SYNC)
-        is_open = done(r, op, news, now_ms, out);
+        must_restart = handle_commit(r, op, update, now_ms, out);
     else {
         op->sync = SYNC_DONE;
-        is_open = true;
+        must_restart = true;
     }
-    if (is_open)
-        op_again(r, op, now_ms, out);
-    return is_open;
+    if (must_restart)
+        op_restart(r, op, now_ms, out);
+    return must_restart;
 }
 
 /* ── waiting for the replica to catch up ── */
@@ -209,7 +213,7 @@ int sync_event(struct registry *r, const struct event *ev, struct effects *out)
         return 0;
     }
     if (rc == 0 && r->is_paused) {
-        reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", paused);
+        reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", paused_message);
         return 0;
     }
     if (rc == 0)

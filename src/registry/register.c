@@ -16,7 +16,7 @@
 
 static int check_lease(const struct registry_options *o, uint32_t lease_ms, struct err *e)
 {
-    char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], given[DURATION_TEXT_MAX];
+    char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], requested[DURATION_TEXT_MAX];
     if (lease_ms == 0 ? o->allow_permanent : lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms)
         return 0;
     duration_format(o->lease_min_ms, min);
@@ -25,18 +25,18 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
         return err_set(e, ERR_BADARG,
                        "TTL 0: permanent instances are not allowed (allow_permanent); use a TTL from %s to %s", min,
                        max);
-    return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, given), min, max);
+    return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, requested), min, max);
 }
 
 /* Only the etcd importer may set META_ETCD_KEY, which makes the instance's lifetime depend on that key. Other clients
  * may only repeat an imported registration unchanged. */
-static int check_mark(const struct registry *r, const struct event *ev, struct err *e)
+static int check_import_key(const struct registry *r, const struct event *ev, struct err *e)
 {
-    const struct description *desc = ev->u.reg.desc;
-    if (ev->u.reg.is_imported || !description_is_imported(desc))
+    const struct instance_spec *desc = ev->u.reg.desc;
+    if (ev->u.reg.is_imported || !spec_is_imported(desc))
         return 0;
-    const struct instance *there = registry_find(r, ev->service, desc->id);
-    if (there != NULL && description_is_same(there->desc, desc))
+    const struct instance *existing = registry_find(r, ev->service, desc->id);
+    if (existing != NULL && spec_equal(existing->desc, desc))
         return 0;
     return err_set(e, ERR_BADARG,
                    "metadata \"%s\" is reserved for instances created by [etcd] import; edit the etcd key instead, or "
@@ -48,11 +48,11 @@ static int check_mark(const struct registry *r, const struct event *ev, struct e
 static bool is_id_taken(const struct entry *e, const char *tag)
 {
     const struct entry *other = entry_find(service_of(e), tag);
-    return other != NULL && other != e && (entry_is_registered(other) || other->busy != NULL);
+    return other != NULL && other != e && (entry_is_registered(other) || other->pending != NULL);
 }
 
 /* Rejects a host name in one of this server's own domains, because resolving it could lead back to the instance. */
-static int check_host(const struct registry *r, const struct description *desc, struct err *x)
+static int check_host(const struct registry *r, const struct instance_spec *desc, struct err *x)
 {
     struct dns_name name;
     if (!desc->has_host || dns_name_parse(desc->more->host, &name, NULL) != 0)
@@ -70,7 +70,8 @@ static int check_host(const struct registry *r, const struct description *desc, 
     return 0;
 }
 
-int check_clashes(const struct registry *r, const struct entry *e, const struct description *desc, struct err *x)
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *desc,
+                         struct err *x)
 {
     const char *service = e->pub.service->name, *id = desc->id;
     if (is_reserved(r, service, NULL))
@@ -93,7 +94,7 @@ int check_clashes(const struct registry *r, const struct entry *e, const struct 
 
 /* ── preserving check state across re-registration ── */
 
-static struct description *owner_for(const struct entry *e, struct description *desc)
+static struct instance_spec *owner_for(const struct entry *e, struct instance_spec *desc)
 {
     return desc->n_checks > 0 ? desc : service_of(e)->check_owner;
 }
@@ -107,7 +108,7 @@ static struct check_state *same_check(const struct entry *e, const struct check_
     return NULL;
 }
 
-static bool has_same_checks(const struct description *a, const struct description *b)
+static bool has_same_checks(const struct instance_spec *a, const struct instance_spec *b)
 {
     for (size_t i = 0; i < a->n_checks && i < b->n_checks; i++)
         if (strcmp(a->more->checks[i].text, b->more->checks[i].text) != 0)
@@ -116,30 +117,30 @@ static bool has_same_checks(const struct description *a, const struct descriptio
 }
 
 /* Returns the state that the entry would have if `desc` were installed now. */
-static enum instance_state state_with(const struct entry *e, struct description *desc, uint64_t now_ms)
+static enum instance_state state_with(const struct entry *e, struct instance_spec *desc, uint64_t now_ms)
 {
-    const struct description *owner = owner_for(e, desc);
+    const struct instance_spec *owner = owner_for(e, desc);
     enum instance_state state = STATE_PASSING;
     if (e->pub.is_draining)
         return STATE_DRAINING;
     if (e->pub.owner != NULL && owner != NULL) /* Another node runs the checks, so they have no local state. */
         return e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
-        const struct check_state *kept = same_check(e, &owner->more->checks[i]);
-        enum instance_state one = kept != NULL ? check_health(kept) : STATE_STARTING;
+        const struct check_state *previous = same_check(e, &owner->more->checks[i]);
+        enum instance_state one = previous != NULL ? check_health(previous) : STATE_STARTING;
         if (one == STATE_STARTING)
             return STATE_STARTING;
         state = one > state ? one : state;
     }
-    return owner != NULL && entry_is_held(e, now_ms) ? STATE_HELD : state;
+    return owner != NULL && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
 }
 
 /* Returns whether the endpoint and checks are unchanged, so that the results of running probes remain valid. */
-static bool is_same_target(const struct entry *e, const struct description *desc, const struct description *owner)
+static bool is_same_target(const struct entry *e, const struct instance_spec *desc, const struct instance_spec *owner)
 {
-    const struct description *old = e->pub.desc;
+    const struct instance_spec *old = e->pub.desc;
     size_t n = owner->n_checks;
-    if (old == NULL || n != instance_n_checks(&e->pub) || !description_is_same_place(old, desc))
+    if (old == NULL || n != instance_n_checks(&e->pub) || !spec_same_endpoint(old, desc))
         return false;
     for (size_t i = 0; i < n; i++)
         if (strcmp(e->pub.checks->specs[i].text, owner->more->checks[i].text) != 0)
@@ -147,7 +148,7 @@ static bool is_same_target(const struct entry *e, const struct description *desc
     return true;
 }
 
-void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms)
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     e->pub.registered_ms = now_ms;
     e->pub.order = ++r->last_order;
@@ -158,23 +159,23 @@ void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms)
 static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
 {
     for (size_t i = 0; i < checks->n; i++) {
-        struct check_state *kept = same_check(e, &checks->specs[i]);
-        if (kept != NULL) {
-            checks->states[i] = *kept;
-            kept->output = NULL; /* The new state now owns the string. */
+        struct check_state *previous = same_check(e, &checks->specs[i]);
+        if (previous != NULL) {
+            checks->states[i] = *previous;
+            previous->output = NULL; /* The new state now owns the string. */
         } else {
             check_begin(&checks->states[i], &checks->specs[i], now_ms);
         }
     }
 }
 
-void entry_install(struct registry *r, struct entry *e, struct description *desc, struct instance_checks *checks,
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *desc, struct instance_checks *checks,
                    uint64_t now_ms)
 {
-    struct description *owner = owner_for(e, desc);
+    struct instance_spec *owner = owner_for(e, desc);
     if (owner != NULL) {
         bool is_same = is_same_target(e, desc, owner);
-        checks_own(checks, owner, is_same ? e->pub.checks->epoch : ++r->next_epoch);
+        checks_attach(checks, owner, is_same ? e->pub.checks->epoch : ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else {
@@ -182,20 +183,20 @@ void entry_install(struct registry *r, struct entry *e, struct description *desc
         checks_free(checks);
     }
     r->dead_desc = e->pub.desc;
-    e->pub.desc = description_ref(desc);
-    resolved_follow(r, e, r->dead_desc);
+    e->pub.desc = spec_ref(desc);
+    resolved_spec_changed(r, e, r->dead_desc);
 }
 
 /* ── request handling ── */
 
-int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out, struct err *x)
+int entry_find_or_create(struct registry *r, const char *service, const char *id, struct entry **out, struct err *x)
 {
     struct service_entry *s = service_find(r, service);
     if (s == NULL) {
         if (r->services.len >= r->options.max_services)
             return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached",
                            r->options.max_services);
-        int rc = service_make(r, service, &s);
+        int rc = service_create(r, service, &s);
         if (rc != 0)
             return rc;
     }
@@ -207,13 +208,13 @@ int entry_make_room(struct registry *r, const char *service, const char *id, str
         rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
                      r->options.max_instances);
     else
-        rc = entry_make(r, s, id, out);
+        rc = entry_create(r, s, id, out);
     if (rc != 0)
         service_discard_if_unused(r, s);
     return rc;
 }
 
-static int refuse(struct registry *r, const struct event *ev, const struct err *x, struct effects *out)
+static int reject(struct registry *r, const struct event *ev, const struct err *x, struct effects *out)
 {
     int rc = effects_reserve(out, 1, 1);
     if (rc == 0)
@@ -227,10 +228,10 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     int rc = op_new(OP_REGISTER, e, ev->request, &op);
     if (rc != 0)
         return rc;
-    op->desc = description_ref(ev->u.reg.desc);
-    op->spares_others = ev->u.reg.spares_others;
+    op->desc = spec_ref(ev->u.reg.desc);
+    op->no_takeover = ev->u.reg.no_takeover;
     if (ev->u.reg.session != 0)
-        rc = tie_new(r, ev->u.reg.session, &op->tie);
+        rc = binding_new(r, ev->u.reg.session, &op->binding);
     if (rc == 0)
         rc = op_submit(r, op, now_ms, out);
     if (rc != 0)
@@ -246,13 +247,13 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     if (rc == 0)
         rc = check_lease(&r->options, ev->u.reg.desc->lease_ms, &x);
     if (rc == 0)
-        rc = check_mark(r, ev, &x);
+        rc = check_import_key(r, ev, &x);
     if (rc == 0)
-        rc = entry_make_room(r, ev->service, ev->u.reg.desc->id, &e, &x);
+        rc = entry_find_or_create(r, ev->service, ev->u.reg.desc->id, &e, &x);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0)
-        return refuse(r, ev, &x, out);
+        return reject(r, ev, &x, out);
     rc = submit(r, e, ev, now_ms, out);
     if (rc != 0)
         entry_discard_if_unused(r, e);
@@ -271,10 +272,10 @@ static void reply_registered(struct registry *r, const struct op *op, struct eff
 static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
-    bool is_cut = !e->is_placed && tie_is_closed(op->tie);
-    if (!e->is_placed)
-        entry_tie(r, e, &op->tie);
-    lease_renew(r, e, is_cut, now_ms, out);
+    bool is_shortened = !e->is_static && binding_is_closed(op->binding);
+    if (!e->is_static)
+        entry_bind(r, e, &op->binding);
+    lease_renew(r, e, is_shortened, now_ms, out);
     r->counts.renews++;
     reply_registered(r, op, out);
     op_free(r, op);
@@ -284,7 +285,7 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
-    int rc = checks_room(op->desc, &op->checks);
+    int rc = checks_alloc(op->desc, &op->checks);
     if (rc != 0)
         return rc;
     rc = tags_add(r, service_of(e), op->desc);
@@ -307,20 +308,20 @@ static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     return rc;
 }
 
-int put_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    bool is_given = op->desc != NULL;
-    if (!is_given)
-        op->desc = description_ref(op->entry->pub.desc);
+    bool has_spec = op->desc != NULL;
+    if (!has_spec)
+        op->desc = spec_ref(op->entry->pub.desc);
     int rc = start(r, op, now_ms, out);
-    if (rc != 0 && !is_given) {
-        description_unref(op->desc);
+    if (rc != 0 && !has_spec) {
+        spec_unref(op->desc);
         op->desc = NULL;
     }
     return rc;
 }
 
-void put_recall(struct registry *r, struct op *op)
+void put_release(struct registry *r, struct op *op)
 {
     if (op->has_tags)
         tags_remove(r, service_of(op->entry), op->desc);
@@ -334,27 +335,27 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     struct entry *e = op->entry;
     struct err x = {0};
     int rc = 0;
-    if (e->is_placed && !e->is_place_due && description_is_same_but_lease(e->pub.desc, op->desc)) {
+    if (e->is_static && !e->is_static_dirty && spec_equal_except_lease(e->pub.desc, op->desc)) {
         renew_same(r, op, now_ms, out); /* The client need not know that a file also defines the instance. */
         return 0;
     }
-    if (placement_refuses(r, op, out)) {
+    if (static_reject_write(r, op, out)) {
         op_free(r, op);
         return 0;
     }
-    if (op->spares_others && e->pub.owner != NULL && !description_is_same_place(e->pub.desc, op->desc))
+    if (op->no_takeover && e->pub.owner != NULL && !spec_same_endpoint(e->pub.desc, op->desc))
         rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance on node %.100s", op->desc->id,
                      e->pub.owner->name);
     else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
         rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
                      op->desc->id, (e->pub.deadline_ms - now_ms + 999) / 1000);
     /* An identical stored registration is a renewal. A static instance whose file was removed needs a write. */
-    else if (entry_is_registered(e) && !e->is_placed && e->pub.state != STATE_LOST &&
-             description_is_same(e->pub.desc, op->desc)) {
+    else if (entry_is_registered(e) && !e->is_static && e->pub.state != STATE_LOST &&
+             spec_equal(e->pub.desc, op->desc)) {
         renew_same(r, op, now_ms, out);
         return 0;
     } else {
-        rc = check_clashes(r, e, op->desc, &x);
+        rc = check_name_conflicts(r, e, op->desc, &x);
     }
     if (rc == 0)
         return start(r, op, now_ms, out);
@@ -369,40 +370,41 @@ static void put_failed(struct registry *r, const struct op *op, struct effects *
                 "cannot write the registration to the store; nothing has changed, try again");
 }
 
-void put_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+               struct effects *out)
 {
     struct entry *e = op->entry;
-    if (news->kind != NEWS_DONE) {
+    if (update->kind != UPDATE_DONE) {
         put_failed(r, op, out);
         return;
     }
-    struct description *old_desc = e->pub.desc;
+    struct instance_spec *old_desc = e->pub.desc;
     enum instance_state old_state = e->pub.state;
-    bool is_same = old_desc != NULL && description_is_same(old_desc, op->desc);
+    bool is_same = old_desc != NULL && spec_equal(old_desc, op->desc);
     if (old_desc != NULL)
         tags_remove(r, service_of(e), old_desc);
     op->has_tags = false; /* The tag references now belong to the entry. */
     entry_install(r, e, op->desc, op->checks, now_ms);
     op->checks = NULL;
     if (old_desc == NULL)
-        entry_enlist(r, e, now_ms);
-    e->pub.deadline_ms = lease_end(r, e, tie_is_closed(op->tie), now_ms);
+        entry_append(r, e, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
     if (op->cause == OP_REGISTER)
-        entry_tie(r, e, &op->tie);
-    else if (tie_is_closed(e->tie))
-        entry_untie(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
+        entry_bind(r, e, &op->binding);
+    else if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
     e->retry_ms = 0;
     e->is_unsaved = false;
-    e->is_placed = op->cause == OP_PLACE; /* All other registrations are in the store. */
+    e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
     entry_set_state(r, e, op->state);
-    revision_grow(r, news->revision);
+    revision_advance(r, update->revision);
     change_add(r, out, e,
                old_desc == NULL ? CHANGE_REGISTERED
                : is_same        ? CHANGE_STATE
                                 : CHANGE_REPLACED,
                old_state)
         ->u.change.old_desc = old_desc;
-    guard_follow(r, service_of(e), false, now_ms, out);
+    protection_update(r, service_of(e), false, now_ms, out);
     r->counts.registers += op->cause == OP_REGISTER;
     r->counts.renews += op->cause == OP_RENEW;
     r->counts.state_changes += is_same && op->state != old_state;

@@ -10,7 +10,7 @@
 
 /* ── creation and destruction ── */
 
-void registry_bury(struct registry *r)
+void registry_free_dead(struct registry *r)
 {
     while (!list_is_empty(&r->dead_entries)) {
         struct instance *i = CONTAINER_OF(r->dead_entries.next, struct instance, link);
@@ -22,7 +22,7 @@ void registry_bury(struct registry *r)
         list_remove(&s->link);
         service_free(s);
     }
-    description_unref(r->dead_desc);
+    spec_unref(r->dead_desc);
     r->dead_desc = NULL;
 }
 
@@ -44,7 +44,7 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     list_init(&r->dead_entries);
     list_init(&r->dead_services);
     wheel_init(&r->wheel, now_ms);
-    wheel_init(&r->guards, now_ms);
+    wheel_init(&r->protections, now_ms);
     int rc = map_init(&r->services);
     rc = rc != 0 ? rc : map_init(&r->instances);
     rc = rc != 0 ? rc : map_init(&r->ops);
@@ -64,10 +64,10 @@ int registry_new(const struct registry_options *o, const struct service_policy *
 
 static void free_entry_and_ops(struct registry *r, struct entry *e)
 {
-    op_free(r, e->busy);
+    op_free(r, e->pending);
     if (entry_is_registered(e))
         tags_remove(r, service_of(e), e->pub.desc);
-    entry_untie(r, e);
+    entry_unbind(r, e);
     entry_free(e);
 }
 
@@ -83,7 +83,7 @@ void registry_free(struct registry *r)
 {
     if (r == NULL)
         return;
-    registry_bury(r);
+    registry_free_dead(r);
     syncs_free(r);
     free_entries(r);
     while (!list_is_empty(&r->order)) {
@@ -91,20 +91,20 @@ void registry_free(struct registry *r)
         list_remove(&s->link);
         service_free(s);
     }
-    placements_free(r);
+    static_defs_free(r);
     resolved_free(r);
     reserved_free(&r->reserved);
     map_fini(&r->services);
     map_fini(&r->instances);
     map_fini(&r->ops);
     map_fini(&r->sessions);
-    description_unref(r->default_check);
+    spec_unref(r->default_check);
     free(r);
 }
 
 /* ── event dispatch ── */
 
-void reply_missed(struct registry *r, const struct event *ev, struct effects *out)
+void reply_not_found(struct registry *r, const struct event *ev, struct effects *out)
 {
     struct err x;
     if (service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
@@ -117,9 +117,9 @@ void reply_missed(struct registry *r, const struct event *ev, struct effects *ou
 }
 
 /* Copies the request's arguments from the event to the operation. */
-static int take_words(struct op *op, const struct event *ev)
+static int copy_arguments(struct op *op, const struct event *ev)
 {
-    op->is_passed = ev->is_passed;
+    op->is_proxied = ev->is_proxied;
     if (ev->type == EVENT_DEREGISTER)
         op->hold_ms = ev->u.deregister.hold_ms;
     else if (ev->type == EVENT_DRAIN)
@@ -133,15 +133,15 @@ int request_submit(struct registry *r, const struct event *ev, enum op_cause cau
                    struct effects *out)
 {
     struct op *op = NULL;
-    int rc = e == NULL && r->options.is_shared ? entry_expect(r, ev->service, ev->id, &e) : 0;
+    int rc = e == NULL && r->options.is_shared ? entry_create_unlimited(r, ev->service, ev->id, &e) : 0;
     if (e == NULL && rc != ERR_NOMEM) {
-        reply_missed(r, ev, out);
+        reply_not_found(r, ev, out);
         return 0;
     }
     if (rc == 0)
         rc = op_new(cause, e, ev->request, &op);
     if (rc == 0)
-        rc = take_words(op, ev);
+        rc = copy_arguments(op, ev);
     if (rc == 0)
         rc = op_submit(r, op, now_ms, out);
     if (rc == 0)
@@ -165,7 +165,7 @@ static int write_event(struct registry *r, const struct event *ev, uint64_t now_
 
 int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
-    registry_bury(r);
+    registry_free_dead(r);
     switch (ev->type) {
     case EVENT_REGISTER:
         return register_event(r, ev, now_ms, out);
@@ -182,7 +182,8 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     case EVENT_SYNC:
         return sync_event(r, ev, out);
     case EVENT_STORE:
-        return r->options.is_shared ? shared_news(r, ev->u.news, now_ms, out) : op_over(r, ev->u.news, now_ms, out);
+        return r->options.is_shared ? replica_store_event(r, ev->u.update, now_ms, out)
+                                    : op_complete(r, ev->u.update, now_ms, out);
     case EVENT_TIME:
         return time_event(r, now_ms, out);
     case EVENT_RESOLVED:
@@ -195,12 +196,12 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
 /* ── restoring from a store ── */
 
 /* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
-static void presume(const struct registry *r, struct entry *e, const struct store_record *rec)
+static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
     uint32_t lease_ms = e->pub.desc->lease_ms != 0 ? e->pub.desc->lease_ms : r->options.lease_default_ms;
-    if (rec->away_ms >= lease_ms || !instance_state_is_served((enum instance_state)rec->state))
+    if (rec->downtime_ms >= lease_ms || !instance_state_is_served((enum instance_state)rec->state))
         return;
-    checks_presume(e->pub.checks, (enum instance_state)rec->state);
+    checks_restore(e->pub.checks, (enum instance_state)rec->state);
 }
 
 static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
@@ -209,7 +210,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     struct instance_checks *checks;
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
-        rc = checks_room(rec->desc, &checks);
+        rc = checks_alloc(rec->desc, &checks);
     if (rc != 0)
         return rc;
     rc = tags_add(r, service_of(e), rec->desc);
@@ -219,10 +220,10 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     }
     entry_install(r, e, rec->desc, checks, now_ms);
     e->pub.is_draining = rec->is_draining;
-    presume(r, e, rec);
-    entry_enlist(r, e, now_ms);
+    restore_health(r, e, rec);
+    entry_append(r, e, now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-    entry_set_state(r, e, entry_wanted_state(e, now_ms));
+    entry_set_state(r, e, entry_desired_state(e, now_ms));
     change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->u.change.old_desc = NULL;
     entry_arm(r, e, now_ms);
     return 0;
@@ -238,11 +239,11 @@ static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, 
 int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
     struct entry *e;
-    registry_bury(r);
+    registry_free_dead(r);
     const char *id = rec->desc != NULL ? rec->desc->id : rec->id;
     if ((rec->desc == NULL && rec->hold_ms == 0) || entry_lookup(r, rec->service, id, 0) != NULL)
         return ERR_BADARG;
-    int rc = entry_expect(r, rec->service, id, &e);
+    int rc = entry_create_unlimited(r, rec->service, id, &e);
     if (rc != 0)
         return rc;
     if (rec->desc == NULL)
@@ -254,30 +255,30 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
     return rc;
 }
 
-int registry_presume(struct registry *r, const struct store_record *note, uint64_t now_ms, struct effects *out)
+int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
-    struct entry *e = entry_lookup(r, note->service, note->id, 0);
-    registry_bury(r);
-    if (e == NULL || !e->is_placed || !entry_is_registered(e))
+    struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
+    registry_free_dead(r);
+    if (e == NULL || !e->is_static || !entry_is_registered(e))
         return ERR_NOTFOUND;
     int rc = effects_reserve(out, START_EFFECTS, 0);
     if (rc != 0)
         return rc;
-    e->pub.is_draining = note->is_draining;
-    presume(r, e, note);
-    return entry_settle(r, e, NULL, now_ms, out);
+    e->pub.is_draining = rec->is_draining;
+    restore_health(r, e, rec);
+    return entry_reconcile(r, e, NULL, now_ms, out);
 }
 
 /* ── accessors ── */
 
 uint64_t registry_next_ms(const struct registry *r)
 {
-    uint64_t entries_ms = wheel_next_ms(&r->wheel), guards_ms = wheel_next_ms(&r->guards);
+    uint64_t entries_ms = wheel_next_ms(&r->wheel), protections_ms = wheel_next_ms(&r->protections);
     if (r->is_paused)
         return UINT64_MAX;
     if (!list_is_empty(&r->closing))
         return 0;
-    return entries_ms < guards_ms ? entries_ms : guards_ms;
+    return entries_ms < protections_ms ? entries_ms : protections_ms;
 }
 
 uint64_t registry_revision(const struct registry *r)

@@ -42,7 +42,7 @@
 #include "base/wheel.h"
 #include "dns/name.h"
 #include "registry/check.h"
-#include "registry/description.h"
+#include "registry/spec.h"
 #include "registry/store.h"
 
 enum instance_state {
@@ -89,7 +89,7 @@ struct registry_options {
     uint32_t lease_default_ms, lease_min_ms, lease_max_ms, session_grace_ms;
     bool allow_permanent;
     uint32_t max_services, max_instances; /* max_instances applies per service. */
-    struct description_limits limits;
+    struct spec_limits limits;
     uint32_t expiry_slice;          /* Maximum number of timers processed per step. */
     const struct dns_name *domains; /* Local domains (borrowed). Instance host names must be outside them. */
     size_t n_domains;
@@ -104,28 +104,28 @@ struct registry;
 /* The health check state of an instance. */
 struct instance_checks {
     const struct check_spec *specs; /* `n` checks, from the instance spec or the service's default. */
-    struct description *owner;      /* Contains `specs`. Take a reference to use them after the next step. */
+    struct instance_spec *owner;    /* Contains `specs`. Take a reference to use them after the next step. */
     /* Generation number, renewed whenever the checks change and never reused. Probe results from another epoch are
      * dropped. After CHANGE_POLICY, compare it for every instance of the service. */
     uint32_t epoch;
-    uint16_t n;             /* Number of checks; 0 if they have been removed. */
-    uint8_t n_holds;        /* Recent flap suppressions. Each doubles the duration of the next. */
-    uint64_t flap_ms;       /* Lease clock time at which the leaky bucket of health changes will be empty. */
-    uint64_t held_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
-    void *health;           /* Private to the probe scheduler, which clears it when the instance is removed. */
+    uint16_t n;                   /* Number of checks; 0 if they have been removed. */
+    uint8_t n_suppressions;       /* Recent flap suppressions. Each doubles the duration of the next. */
+    uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
+    uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
+    void *health;                 /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
 
-#define CHECKS_WHY_MAX 160
+#define CHECKS_REASON_MAX 160
 /* Formats the worst check and its output as one line, or "" if `checks` is NULL or empty. Returns `out`. */
-char *checks_why(const struct instance_checks *checks, char out[CHECKS_WHY_MAX]);
+char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX]);
 
 /* The public part of an instance, embedded in struct entry (registry/private.h). It is read-only outside the registry,
  * and pointers to it are valid until the next step. */
 struct instance {
     struct map_node node; /* In registry->instances, keyed by service and normalized ID. */
     struct service *service;
-    struct description *desc; /* NULL before the first registration commits, and after removal. */
+    struct instance_spec *desc; /* NULL before the first registration commits, and after removal. */
     /* Lease expiry including slack, or UINT64_MAX if permanent. After DEREGISTER with HOLD, the end of the block. */
     uint64_t deadline_ms;
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
@@ -159,41 +159,41 @@ struct service {
     struct service_policy policy;
     bool is_configured; /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;     /* Not served, because a zone file record has the same name. */
-    bool is_guarded;    /* In protection mode, which also serves failed instances. */
+    bool is_protected;  /* In protection mode, which also serves failed instances. */
     uint64_t revision;  /* Revision of the latest change to any of its instances. */
     void *publish;      /* Private to the publisher. */
 };
 
 /* Returns whether the instance is passing or warning and has an address. */
-static inline bool instance_passes(const struct instance *i)
+static inline bool instance_is_healthy(const struct instance *i)
 {
     return instance_state_is_served(i->state) && !i->is_unresolved;
 }
 /* Returns whether the instance is included in DNS responses, either as healthy or through protection mode. */
 static inline bool instance_is_served(const struct instance *i)
 {
-    return instance_passes(i) || (i->is_failed && i->service->is_guarded);
+    return instance_is_healthy(i) || (i->is_failed && i->service->is_protected);
 }
 /* Returns the number of the service's instances that are included in DNS responses. */
-static inline uint32_t service_in_answers(const struct service *s)
+static inline uint32_t service_served_count(const struct service *s)
 {
-    return s->n_served + (s->is_guarded ? s->n_failed : 0);
+    return s->n_served + (s->is_protected ? s->n_failed : 0);
 }
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
-static inline bool instance_is_kept(const struct instance *i)
+static inline bool instance_is_retained(const struct instance *i)
 {
     return i->service->policy.protect_threshold > 0 && i->has_passed && !i->is_draining;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
-    bool is_longer = i->deadline_ms != UINT64_MAX && instance_is_kept(i);
+    bool is_longer = i->deadline_ms != UINT64_MAX && instance_is_retained(i);
     return i->deadline_ms + (is_longer ? i->service->policy.protect_time_ms : 0);
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
 uint64_t instance_state_end_ms(const struct instance *i);
 /* Returns when the service's protection mode times out, or UINT64_MAX if it is not active. */
-uint64_t service_guard_end_ms(const struct service *s);
+uint64_t service_protection_end_ms(const struct service *s);
 
 /* ── events ── */
 
@@ -215,13 +215,13 @@ struct event {
     enum event_type type;
     uint64_t request;         /* Request ID that is echoed in EFFECT_REPLY, or 0 for no reply. */
     const char *service, *id; /* Unvalidated names from the client. */
-    bool is_passed;           /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
+    bool is_proxied;          /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
     union {
         struct {
-            struct description *desc; /* borrowed; the registry takes its own reference */
-            uint64_t session;         /* ID of the connection to bind the lease to (SESSION), or 0. */
-            bool is_imported;         /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
-            bool spares_others;       /* Fail with ERR_MOVED if another node has this ID at another endpoint. */
+            struct instance_spec *desc; /* borrowed; the registry takes its own reference */
+            uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
+            bool is_imported;           /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
+            bool no_takeover;           /* Fail with ERR_MOVED if another node has this ID at another endpoint. */
         } reg;
         struct {
             uint64_t hash;
@@ -246,7 +246,7 @@ struct event {
             uint64_t session;
         } closed;
         const struct host_addresses *resolved; /* The registry makes a copy. */
-        const struct store_news *news;         /* If its revision is 0, the registry assigns one. */
+        const struct store_update *update;     /* If its revision is 0, the registry assigns one. */
     } u;
 };
 
@@ -267,11 +267,11 @@ enum change_kind {
     CHANGE_STATE,
     CHANGE_DEREGISTERED,
     CHANGE_EXPIRED,
-    CHANGE_REMOVED,     /* A check was critical for longer than its `remove=` option allows. */
-    CHANGE_POLICY,      /* The service's options or is_hidden changed. */
-    CHANGE_GUARD_BEGAN, /* The service entered protection mode. */
-    CHANGE_GUARD_ENDED, /* The service left protection mode. */
-    CHANGE_RESOLVED,    /* The host name has new addresses. Sets is_quiet and keeps the revision. */
+    CHANGE_REMOVED,            /* A check was critical for longer than its `remove=` option allows. */
+    CHANGE_POLICY,             /* The service's options or is_hidden changed. */
+    CHANGE_PROTECTION_STARTED, /* The service entered protection mode. */
+    CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */
+    CHANGE_RESOLVED,           /* The host name has new addresses. Sets is_quiet and keeps the revision. */
 };
 const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
 
@@ -282,11 +282,11 @@ struct effect {
             uint64_t request;
             int code; /* 0 or ERR_* */
             uint64_t revision;
-            uint32_t lease_ms;        /* For REGISTER and RENEW: the lease duration, or 0 if permanent. */
-            uint32_t safe_s;          /* For DRAIN: seconds until the instance can safely stop. */
-            bool removed;             /* For DEREGISTER: the instance existed. */
-            struct description *desc; /* For REGISTER: the spec, valid until the next step unless referenced. */
-            const char *text;         /* Error message if code != 0, valid until effects_clear or effects_fini. */
+            uint32_t lease_ms;          /* For REGISTER and RENEW: the lease duration, or 0 if permanent. */
+            uint32_t safe_s;            /* For DRAIN: seconds until the instance can safely stop. */
+            bool removed;               /* For DEREGISTER: the instance existed. */
+            struct instance_spec *desc; /* For REGISTER: the spec, valid until the next step unless referenced. */
+            const char *text;           /* Error message if code != 0, valid until effects_clear or effects_fini. */
         } reply;
         struct store_op persist; /* Its pointers are valid only until the next step. */
         struct {
@@ -295,16 +295,16 @@ struct effect {
             /* NULL for a change to a whole service. If `is_removed` is set, the next step frees the instance. */
             struct instance *instance;
             /* Either may be NULL. Take a reference to use a spec after the next step. */
-            struct description *old_desc, *new_desc;
-            const char *why; /* Check failure reported by the remote node that owns the instance, or NULL. */
+            struct instance_spec *old_desc, *new_desc;
+            const char *reason; /* Check failure reported by the remote node that owns the instance, or NULL. */
             enum instance_state old_state, new_state;
             uint64_t revision;
             /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
             bool is_quiet;
-            bool gone; /* The instance is no longer registered. */
+            bool is_removed; /* The instance is no longer registered. */
             /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
              * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
-            bool service_gone;
+            bool is_service_removed;
         } change;
         struct {
             struct instance *instance;
@@ -318,7 +318,7 @@ struct effect {
 
 /* Describes the health of the instance in an EFFECT_CHANGE: its worst check and that check's output, or the node that
  * reported the state. Returns `out`, which is empty if there is no such check. */
-char *effect_health_reason(const struct effect *change, char out[CHECKS_WHY_MAX]);
+char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX]);
 
 struct effect_texts;
 
@@ -353,7 +353,7 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
 
 /* Prefetches the instances for a batch of renewals that the caller is about to submit. A large registry does not fit in
  * the CPU cache, and this lets the cache misses overlap. */
-void registry_look_ahead(const struct registry *r, struct event *renewals, size_t n);
+void registry_prefetch(const struct registry *r, struct event *renewals, size_t n);
 
 /* Returns the lease clock time of the next EVENT_TIME, which may be in the past, or UINT64_MAX if there is none. */
 uint64_t registry_next_ms(const struct registry *r);
@@ -369,8 +369,8 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
 
 /* Restores the saved health of a static instance, by the rules of registry_restore. Call it at startup after loading
  * the service files. Returns ERR_NOTFOUND if no file defines the instance, or ERR_NOMEM. */
-int registry_presume(struct registry *r, const struct store_record *note, uint64_t now_ms,
-                     struct effects *out) MUST_CHECK;
+int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms,
+                            struct effects *out) MUST_CHECK;
 
 /* Calls `each` with the operations that would copy the registry into an empty store, for use by registry_restore and
  * registry_restore_health. Stops at the first nonzero result and returns it. */
@@ -378,12 +378,12 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
                   void *arg) MUST_CHECK;
 /* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
  * session_grace_ms, so that clients have time to reconnect. */
-uint64_t registry_left_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
+uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
 /* Shortens a restored lease to at most `left_ms`. Ignores unknown instances. Returns 0 or ERR_NOMEM. */
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 /* Returns true if no store operation is in flight. */
-bool registry_is_settled(const struct registry *r);
+bool registry_is_idle(const struct registry *r);
 
 /* A [service NAME] section of the configuration. */
 struct service_section {
@@ -407,10 +407,10 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
  * registry_add_static requires a spec without a lease and replaces any earlier definition, which remains on ERR_BADARG
  * or ERR_LIMIT. After ERR_NOMEM, retry the call; the change may also complete later without one. registry_remove_static
  * succeeds even if there is no such instance. */
-int registry_place(struct registry *r, const char *service, struct description *desc, const char *file, uint64_t now_ms,
-                   struct effects *out, struct err *e) MUST_CHECK;
-int registry_unplace(struct registry *r, const char *service, const char *id, uint64_t now_ms,
-                     struct effects *out) MUST_CHECK;
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *desc, const char *file,
+                        uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
+int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                           struct effects *out) MUST_CHECK;
 /* Returns the resolved addresses of the instance's host name, valid until the next step, or NULL if there are none. */
 const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i);
 /* Returns the file that defines a static instance, or NULL if a client registered the instance. */
@@ -451,8 +451,8 @@ void registry_walk_end(struct registry_cursor *c);
 struct registry_counts {
     uint64_t services, instances, served;
     uint64_t by_state[STATE_LOST + 1];
-    uint64_t registers, renews, deregisters, expiries, state_changes, store_failures, holds;
-    uint64_t guards, guards_begun; /* Services now in protection mode, and activations since startup. */
+    uint64_t registers, renews, deregisters, expiries, state_changes, store_failures, suppressions;
+    uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
 };
 void registry_counts(const struct registry *r, struct registry_counts *out);
 

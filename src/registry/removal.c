@@ -8,7 +8,7 @@
 
 int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    if (placement_refuses(r, op, out)) {
+    if (static_reject_write(r, op, out)) {
         op_free(r, op);
         return 0;
     }
@@ -36,62 +36,62 @@ static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, st
         return;
     entry_set_state(r, e, STATE_LOST);
     e->is_unsaved = true;
-    revision_grow(r, 0);
+    revision_advance(r, 0);
     change_add(r, out, e, CHANGE_STATE, old);
-    guard_follow(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+    protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
     r->counts.state_changes++;
 }
 
 static void uninstall(struct registry *r, struct entry *e)
 {
-    entry_own(e, NULL);
-    entry_untie(r, e);
+    entry_set_owner(e, NULL);
+    entry_unbind(r, e);
     tags_remove(r, service_of(e), e->pub.desc);
     checks_clear(e->pub.checks);
     r->dead_desc = e->pub.desc;
-    cursors_leave(r, &e->pub.link);
+    cursors_step_back(r, &e->pub.link);
     list_remove(&e->pub.link);
     e->pub.desc = NULL;
-    resolved_follow(r, e, r->dead_desc);
-    e->pub.is_draining = e->is_unsaved = e->is_placed = false;
+    resolved_spec_changed(r, e, r->dead_desc);
+    e->pub.is_draining = e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;
     entry_set_state(r, e, STATE_NONE);
 }
 
-enum change_kind leave_kind(enum op_cause cause)
+enum change_kind removal_kind(enum op_cause cause)
 {
     return cause == OP_EXPIRE ? CHANGE_EXPIRED : cause == OP_REMOVE ? CHANGE_REMOVED : CHANGE_DEREGISTERED;
 }
 
-void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
 {
     enum instance_state old = e->pub.state;
-    struct description *desc = e->pub.desc;
+    struct instance_spec *desc = e->pub.desc;
     uninstall(r, e);
     /* This must precede the removal effect, which may announce that the service no longer exists. */
-    guard_follow(r, service_of(e), false, now_ms, out);
+    protection_update(r, service_of(e), false, now_ms, out);
     struct effect *at = change_add(r, out, e, kind, old);
     at->u.change.old_desc = desc;
-    at->u.change.gone = true;
-    at->u.change.service_gone = !service_exists(e->pub.service);
+    at->u.change.is_removed = true;
+    at->u.change.is_service_removed = !service_exists(e->pub.service);
 }
 
-void delete_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                   struct effects *out)
 {
     struct entry *e = op->entry;
-    enum change_kind kind = leave_kind(op->cause);
-    if (news->kind != NEWS_DONE) {
+    enum change_kind kind = removal_kind(op->cause);
+    if (update->kind != UPDATE_DONE) {
         delete_failed(r, op, now_ms, out);
         return;
     }
-    if (op->cause == OP_PLACE) {
-        placement_row_deleted(e);
+    if (op->cause == OP_ADD_STATIC) {
+        static_row_deleted(e);
         return;
     }
-    revision_grow(r, news->revision);
-    entry_leave(r, e, kind, now_ms, out);
+    revision_advance(r, update->revision);
+    entry_unregister(r, e, kind, now_ms, out);
     e->pub.deadline_ms = op->hold_ms > 0 ? now_ms + op->hold_ms : 0;
     r->counts.expiries += kind == CHANGE_EXPIRED;
     r->counts.deregisters += kind == CHANGE_DEREGISTERED;

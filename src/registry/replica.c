@@ -16,7 +16,7 @@
 
 #include "base/must.h"
 
-void entry_own(struct entry *e, struct owner *owner)
+void entry_set_owner(struct entry *e, struct owner *owner)
 {
     if (e->pub.owner != NULL)
         e->pub.owner->n_instances--;
@@ -27,7 +27,7 @@ void entry_own(struct entry *e, struct owner *owner)
 
 /* ── change history ── */
 
-void shared_revision(struct registry *r, uint64_t revision)
+void replica_advance_revision(struct registry *r, uint64_t revision)
 {
     if (revision > r->revision)
         r->revision = revision;
@@ -48,7 +48,7 @@ static bool is_visible(const struct effect *x)
     return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;
 }
 
-void shared_tell(struct registry *r, struct effects *out, size_t from)
+void replica_finish_write(struct registry *r, struct effects *out, size_t from)
 {
     for (size_t i = from; i < out->n; i++)
         if (out->items[i].type == EFFECT_CHANGE && out->items[i].u.change.instance != NULL)
@@ -64,21 +64,21 @@ struct replica_update {
     const struct store_record *rec;
     struct entry *entry;
     bool is_same;                   /* The instance spec is unchanged. */
-    bool is_begun;                  /* A local lease starts: the instance is newly owned, replaced or revived. */
+    bool starts_lease;              /* A local lease starts: the instance is newly owned, replaced or revived. */
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
-static void describe(struct registry *r, const struct replica_update *c, uint64_t now_ms)
+static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
     if (e->pub.desc != NULL && !c->is_same)
         tags_remove(r, service_of(e), e->pub.desc);
-    if (c->is_begun) {
+    if (c->starts_lease) {
         entry_install(r, e, c->rec->desc, c->checks, now_ms);
     } else if (!c->is_same) {
         r->dead_desc = e->pub.desc;
-        e->pub.desc = description_ref(c->rec->desc);
-        resolved_follow(r, e, r->dead_desc);
+        e->pub.desc = spec_ref(c->rec->desc);
+        resolved_spec_changed(r, e, r->dead_desc);
     }
 }
 
@@ -87,68 +87,69 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
 {
     struct entry *e = c->entry;
     if (c->rec->owner != NULL) {
-        entry_untie(r, e);
+        entry_unbind(r, e);
         checks_clear(e->pub.checks);
         e->pub.deadline_ms = UINT64_MAX;
-    } else if (c->is_begun) {
+    } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
         if (e->pub.owner != NULL || e->pub.state == STATE_NONE)
-            checks_presume(e->pub.checks, (enum instance_state)c->rec->state);
+            checks_restore(e->pub.checks, (enum instance_state)c->rec->state);
     }
-    entry_own(e, c->rec->owner);
+    entry_set_owner(e, c->rec->owner);
 }
 
-static void copy_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
+static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
-    struct description *old_desc = e->pub.desc;
+    struct instance_spec *old_desc = e->pub.desc;
     enum instance_state old = e->pub.state;
-    describe(r, c, now_ms);
+    update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
     if (old_desc == NULL)
-        entry_enlist(r, e, now_ms);
+        entry_append(r, e, now_ms);
     e->pub.is_draining = c->rec->is_draining;
     e->pub.has_passed = c->rec->has_passed;
     entry_set_state(r, e, (enum instance_state)c->rec->state);
     enum change_kind kind = old_desc == NULL ? CHANGE_REGISTERED : c->is_same ? CHANGE_STATE : CHANGE_REPLACED;
     struct effect *change = change_add(r, out, e, kind, old);
     change->u.change.old_desc = old_desc;
-    change->u.change.why = c->rec->why;
-    guard_follow(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+    change->u.change.reason = c->rec->health_reason;
+    protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
 }
 
-static void copy_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
+static void update_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
     size_t from = out->n;
     bool is_newer = rec->revision > e->pub.revision; /* Otherwise only the owning node has changed. */
     if (is_newer)
-        shared_revision(r, rec->revision);
+        replica_advance_revision(r, rec->revision);
     if (rec->desc != NULL)
-        copy_instance(r, c, now_ms, out);
+        update_instance(r, c, now_ms, out);
     else if (entry_is_registered(e)) /* A record with hold_ms can only come from DEREGISTER. */
-        entry_leave(r, e, rec->hold_ms > 0 ? CHANGE_DEREGISTERED : (enum change_kind)rec->reason, now_ms, out);
+        entry_unregister(r, e, rec->hold_ms > 0 ? CHANGE_DEREGISTERED : (enum change_kind)rec->reason, now_ms, out);
     if (rec->desc == NULL)
         e->pub.deadline_ms = rec->hold_ms > 0 ? now_ms + rec->hold_ms : 0;
     e->pub.revision = rec->desc != NULL || rec->hold_ms > 0 ? rec->revision : 0;
     e->is_unsaved = false;
-    e->is_undecided &= !is_newer;
+    e->is_delete_in_doubt &= !is_newer;
     e->retry_ms = 0;
-    shared_tell(r, out, from);
+    replica_finish_write(r, out, from);
 }
 
 /* Allocates everything needed to apply a replicated write. On ERR_NOMEM nothing changes. */
-static int copy_prepare(struct registry *r, struct entry *e, const struct store_record *rec, struct replica_update *out)
+static int update_prepare(struct registry *r, struct entry *e, const struct store_record *rec,
+                          struct replica_update *out)
 {
     const struct instance *i = &e->pub;
     *out = (struct replica_update){.rec = rec, .entry = e};
     if (rec->desc == NULL)
         return 0;
-    out->is_same = i->desc != NULL && description_is_same(i->desc, rec->desc);
-    out->is_begun = rec->owner == NULL &&
-                    (!out->is_same || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
-    int rc = out->is_begun ? checks_room(rec->desc, &out->checks) : 0;
+    out->is_same = i->desc != NULL && spec_equal(i->desc, rec->desc);
+    out->starts_lease = rec->owner == NULL &&
+                        (!out->is_same || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
+    int rc = out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
     if (rc == 0 && !out->is_same)
         rc = tags_add(r, service_of(e), rec->desc);
     if (rc != 0)
@@ -158,12 +159,12 @@ static int copy_prepare(struct registry *r, struct entry *e, const struct store_
 
 /* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if
  * none. */
-static struct op *overtaken(struct registry *r, struct entry *e)
+static struct op *cancel_conflicting_write(struct registry *r, struct entry *e)
 {
-    struct op *op = e->busy;
-    if (op == NULL || op->kind == STORE_PASS || op->kind == STORE_SYNC)
+    struct op *op = e->pending;
+    if (op == NULL || op->kind == STORE_PROXY || op->kind == STORE_SYNC)
         return NULL;
-    op_recall(r, op);
+    op_untrack(r, op);
     return op;
 }
 
@@ -174,9 +175,9 @@ static bool is_known(const struct entry *e, const struct store_record *rec)
     return rec->revision < revision || (rec->revision == revision && rec->owner == e->pub.owner);
 }
 
-static int copied(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
-    struct replica_update copy;
+    struct replica_update update;
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     if (e != NULL && is_known(e, rec))
         return 0;
@@ -184,29 +185,29 @@ static int copied(struct registry *r, const struct store_record *rec, uint64_t n
         r->revision = rec->revision > r->revision ? rec->revision : r->revision;
         return 0; /* The deleted instance was not in the local replica. */
     }
-    size_t n = e != NULL && e->busy != NULL ? e->busy->n_waiting + 1 : 0;
+    size_t n = e != NULL && e->pending != NULL ? e->pending->n_waiting + 1 : 0;
     int rc = effects_reserve(out, START_EFFECTS * (n + 2), n);
     if (rc == 0 && e == NULL)
-        rc = entry_expect(r, rec->service, rec->id, &e);
+        rc = entry_create_unlimited(r, rec->service, rec->id, &e);
     if (rc != 0)
         return rc == ERR_BADARG ? 0 : rc; /* Ignore records with invalid names. */
-    rc = copy_prepare(r, e, rec, &copy);
+    rc = update_prepare(r, e, rec, &update);
     if (rc != 0) {
         entry_discard_if_unused(r, e);
         return rc;
     }
-    struct op *op = rec->revision > e->pub.revision ? overtaken(r, e) : NULL;
-    copy_apply(r, &copy, now_ms, out);
+    struct op *op = rec->revision > e->pub.revision ? cancel_conflicting_write(r, e) : NULL;
+    update_apply(r, &update, now_ms, out);
     if (op != NULL)
-        op_again(r, op, now_ms, out);
+        op_restart(r, op, now_ms, out);
     else
-        entry_settle(r, e, NULL, now_ms, out);
+        entry_reconcile(r, e, NULL, now_ms, out);
     return 0;
 }
 
 /* ── orphaned instances ── */
 
-static int orphaned(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+static int handle_orphaned(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     struct op *op;
@@ -216,13 +217,13 @@ static int orphaned(struct registry *r, const struct store_record *rec, uint64_t
     if (e->pub.owner == NULL) { /* This node owns the instance, but the store has lost it. Write it again. */
         e->pub.revision = 0;
         e->is_unsaved = true;
-        entry_settle(r, e, NULL, now_ms, out);
+        entry_reconcile(r, e, NULL, now_ms, out);
         return 0;
     }
     rc = op_new(OP_ADOPT, e, 0, &op);
     if (rc != 0)
         return rc;
-    op->absent = e->pub.owner;
+    op->unreachable = e->pub.owner;
     rc = op_submit(r, op, now_ms, out);
     if (rc != 0)
         op_free(r, op);
@@ -232,7 +233,7 @@ static int orphaned(struct registry *r, const struct store_record *rec, uint64_t
 /* ── pauses ── */
 
 /* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
-static int resumed(struct registry *r, uint64_t now_ms, struct effects *out)
+static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     int rc = effects_reserve(out, r->has_gap ? r->services.len + 1 : 0, 0);
     if (rc != 0 || !r->is_paused)
@@ -242,51 +243,51 @@ static int resumed(struct registry *r, uint64_t now_ms, struct effects *out)
     if (!r->has_gap)
         return 0;
     LIST_FOR_EACH (struct service_entry, entry, &r->order, link)
-        guard_follow(r, entry, true, now_ms, out);
+        protection_update(r, entry, true, now_ms, out);
     close_gap(r, out);
     return 0;
 }
 
-static void outlast_silence(struct registry *r, struct entry *e)
+static void extend_ttl_checks(struct registry *r, struct entry *e)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         struct check_state *c = &e->pub.checks->states[i];
-        uint64_t least_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
-        if (c->silent_ms < least_ms)
-            c->silent_ms = least_ms;
+        uint64_t earliest_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
+        if (c->expiry_ms < earliest_ms)
+            c->expiry_ms = earliest_ms;
     }
 }
 
-void entry_outlast(struct registry *r, struct entry *e, struct effects *out)
+void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
 {
     uint64_t old_ms = e->pub.deadline_ms;
     if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
         return;
-    uint64_t half_ms = (e->is_cut ? r->options.session_grace_ms : e->pub.desc->lease_ms) / 2;
-    uint64_t least_ms = r->resumed_ms + half_ms + lease_slack(r, e);
-    if (old_ms < least_ms) {
-        e->pub.deadline_ms = least_ms;
+    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.desc->lease_ms) / 2;
+    uint64_t earliest_ms = r->resumed_ms + half_ms + lease_slack(r, e);
+    if (old_ms < earliest_ms) {
+        e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);
     }
-    outlast_silence(r, e);
+    extend_ttl_checks(r, e);
 }
 
-int shared_news(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out)
+int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)
 {
-    switch (news->kind) {
-    case NEWS_DONE:
-    case NEWS_FAILED:
-    case NEWS_UNDECIDED:
-        return op_over(r, news, now_ms, out);
-    case NEWS_COPIED:
-        return copied(r, news->record, now_ms, out);
-    case NEWS_ORPHANED:
-        return orphaned(r, news->record, now_ms, out);
-    case NEWS_PAUSED:
+    switch (update->kind) {
+    case UPDATE_DONE:
+    case UPDATE_FAILED:
+    case UPDATE_OUTCOME_UNKNOWN:
+        return op_complete(r, update, now_ms, out);
+    case UPDATE_REPLICATED:
+        return handle_replicated(r, update->record, now_ms, out);
+    case UPDATE_ORPHANED:
+        return handle_orphaned(r, update->record, now_ms, out);
+    case UPDATE_PAUSED:
         r->is_paused = true;
         return 0;
-    case NEWS_RESUMED:
-        return resumed(r, now_ms, out);
+    case UPDATE_RESUMED:
+        return handle_resumed(r, now_ms, out);
     }
     must(!"a kind of the enum");
     return 0;

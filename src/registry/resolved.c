@@ -38,7 +38,7 @@ const struct host_addresses *registry_addresses(const struct registry *r, const 
     return x != NULL && host_addresses_has_any(&x->addresses) ? &x->addresses : NULL;
 }
 
-static int find_or_make(struct registry *r, const struct entry *e, struct resolved **out)
+static int find_or_create(struct registry *r, const struct entry *e, struct resolved **out)
 {
     *out = find(r, e);
     if (*out != NULL)
@@ -62,7 +62,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         return 0; /* The instance was removed or replaced, or is still unresolved. */
     int rc = effects_reserve(out, 2, 0);
     if (rc == 0)
-        rc = find_or_make(r, e, &x);
+        rc = find_or_create(r, e, &x);
     if (rc != 0)
         return rc;
     x->addresses = *ev->u.resolved;
@@ -72,15 +72,15 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     at->u.change.old_desc = at->u.change.new_desc = e->pub.desc;
     at->u.change.old_state = at->u.change.new_state = e->pub.state;
     at->u.change.is_quiet = true;
-    guard_follow(r, service_of(e), false, now_ms, out);
+    protection_update(r, service_of(e), false, now_ms, out);
     return 0;
 }
 
-void resolved_follow(struct registry *r, struct entry *e, const struct description *before)
+void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before)
 {
-    const struct description *now = e->pub.desc;
-    bool has_host = now != NULL && now->has_host, had_host = before != NULL && before->has_host;
-    if (has_host && had_host && strcmp(now->more->host, before->more->host) == 0)
+    const struct instance_spec *current = e->pub.desc;
+    bool has_host = current != NULL && current->has_host, had_host = before != NULL && before->has_host;
+    if (has_host && had_host && strcmp(current->more->host, before->more->host) == 0)
         return;
     struct resolved *x = had_host ? find(r, e) : NULL;
     if (x != NULL) {

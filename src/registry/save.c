@@ -5,7 +5,7 @@ static int save_instance(const struct registry *r, const struct instance *i,
                          int (*each)(const struct store_op *op, void *arg), void *arg)
 {
     const struct store_op op = {
-        .kind = registry_file(r, i) != NULL ? STORE_NOTE : STORE_PUT,
+        .kind = registry_file(r, i) != NULL ? STORE_HEALTH : STORE_PUT,
         .service = i->service->name,
         .id = i->desc->id,
         .desc = i->desc,
@@ -45,14 +45,14 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
     return rc == 0 ? save_holds(r, now_ms, each, arg) : rc;
 }
 
-uint64_t registry_left_ms(const struct registry *r, struct instance *i, uint64_t now_ms)
+uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms)
 {
     uint64_t grace_ms = r->options.session_grace_ms;
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
     /* A lease that is bound to a session gets only the grace period, because its connection is about to close. */
-    bool is_tied = CONTAINER_OF(i, struct entry, pub)->tie != NULL;
-    return is_tied || i->deadline_ms < now_ms + grace_ms ? grace_ms : i->deadline_ms - now_ms;
+    bool is_bound = CONTAINER_OF(i, struct entry, pub)->binding != NULL;
+    return is_bound || i->deadline_ms < now_ms + grace_ms ? grace_ms : i->deadline_ms - now_ms;
 }
 
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
@@ -69,7 +69,7 @@ int registry_shorten(struct registry *r, const char *service, const char *id, ui
     return 0;
 }
 
-bool registry_is_settled(const struct registry *r)
+bool registry_is_idle(const struct registry *r)
 {
     return r->ops.len == 0;
 }

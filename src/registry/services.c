@@ -65,19 +65,19 @@ struct service_entry *service_find(const struct registry *r, const char *name)
 void service_free(struct service_entry *s)
 {
     map_fini(&s->tags);
-    free(s->guard);
-    description_unref(s->check_owner);
+    free(s->protection);
+    spec_unref(s->check_owner);
     free(s);
 }
 
-int service_make(struct registry *r, const char *name, struct service_entry **out)
+int service_create(struct registry *r, const char *name, struct service_entry **out)
 {
     char folded[FOLDED_MAX];
     size_t len = fold_name(name, folded);
     must(len > 0);
     bool is_same = strcmp(name, folded) == 0;
     struct service_entry *s = calloc(1, sizeof(*s) + (is_same ? 1 : 2) * (len + 1));
-    if (s == NULL || (r->defaults.protect_threshold > 0 && guard_new(s, &s->guard) != 0)) {
+    if (s == NULL || (r->defaults.protect_threshold > 0 && protection_new(s, &s->protection) != 0)) {
         free(s);
         return ERR_NOMEM;
     }
@@ -87,7 +87,7 @@ int service_make(struct registry *r, const char *name, struct service_entry **ou
     s->registry = r;
     list_init(&s->pub.ordered);
     s->pub.policy = r->defaults;
-    s->check_owner = r->default_check != NULL ? description_ref(r->default_check) : NULL;
+    s->check_owner = r->default_check != NULL ? spec_ref(r->default_check) : NULL;
     s->pub.is_hidden = is_reserved(r, name, NULL);
     map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
     list_push(&r->order, &s->link);
@@ -100,7 +100,7 @@ void service_discard_if_unused(struct registry *r, struct service_entry *s)
     if (s->pub.is_configured || s->n_entries > 0)
         return;
     map_remove(&r->services, &s->pub.node);
-    cursors_leave(r, &s->link);
+    cursors_step_back(r, &s->link);
     list_remove(&s->link);
     list_push(&r->dead_services, &s->link);
 }
@@ -146,7 +146,7 @@ void entry_prefetch(const struct registry *r, uint64_t hash)
     struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
     __builtin_prefetch(e->pub.desc);
     __builtin_prefetch(&e->pub.revision); /* Fetch the entry's remaining cache lines. */
-    __builtin_prefetch(&e->busy);
+    __builtin_prefetch(&e->pending);
     __builtin_prefetch(e->folded);
 }
 
@@ -172,7 +172,7 @@ struct entry *entry_lookup(const struct registry *r, const char *service, const 
     return NULL;
 }
 
-int entry_make(struct registry *r, struct service_entry *s, const char *id, struct entry **out)
+int entry_create(struct registry *r, struct service_entry *s, const char *id, struct entry **out)
 {
     char folded[FOLDED_MAX];
     size_t len = fold_name(id, folded);
@@ -193,7 +193,7 @@ int entry_make(struct registry *r, struct service_entry *s, const char *id, stru
 
 void entry_discard(struct registry *r, struct entry *e)
 {
-    must(e->busy == NULL && !entry_is_registered(e));
+    must(e->pending == NULL && !entry_is_registered(e));
     struct service_entry *s = service_of(e);
     wheel_disarm(&r->wheel, &e->timer);
     map_remove(&r->instances, &e->pub.node);
@@ -204,21 +204,21 @@ void entry_discard(struct registry *r, struct entry *e)
 
 void entry_discard_if_unused(struct registry *r, struct entry *e)
 {
-    if (e->busy == NULL && !entry_is_registered(e) && e->pub.deadline_ms == 0 && !e->is_place_due)
+    if (e->pending == NULL && !entry_is_registered(e) && e->pub.deadline_ms == 0 && !e->is_static_dirty)
         entry_discard(r, e);
 }
 
-int entry_expect(struct registry *r, const char *service, const char *id, struct entry **out)
+int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out)
 {
     int rc = service_name_check(service, NULL);
     if (rc == 0)
         rc = instance_id_check(id, NULL);
     struct service_entry *s = rc == 0 ? service_find(r, service) : NULL;
     if (rc == 0 && s == NULL)
-        rc = service_make(r, service, &s);
+        rc = service_create(r, service, &s);
     if (rc != 0)
         return rc;
-    rc = entry_make(r, s, id, out);
+    rc = entry_create(r, s, id, out);
     if (rc != 0)
         service_discard_if_unused(r, s);
     return rc;
@@ -227,14 +227,14 @@ int entry_expect(struct registry *r, const char *service, const char *id, struct
 void entry_free(struct entry *e)
 {
     checks_free(e->pub.checks);
-    description_unref(e->pub.desc);
+    spec_unref(e->pub.desc);
     free(e);
 }
 
 /* A service that had only blocked IDs still has its old list position, but cursors expect new services at the end. */
-void service_begins(struct registry *r, struct service_entry *s)
+void service_move_to_end(struct registry *r, struct service_entry *s)
 {
-    cursors_leave(r, &s->link);
+    cursors_step_back(r, &s->link);
     list_remove(&s->link);
     list_push(&r->order, &s->link);
 }
@@ -242,13 +242,13 @@ void service_begins(struct registry *r, struct service_entry *s)
 /* Updates the counts of served instances after the entry's state or address resolution has changed. */
 static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
-    e->pub.service->n_served += (uint32_t)instance_passes(&e->pub) - (uint32_t)was_served;
-    r->counts.served += (uint64_t)instance_passes(&e->pub) - (uint64_t)was_served;
+    e->pub.service->n_served += (uint32_t)instance_is_healthy(&e->pub) - (uint32_t)was_served;
+    r->counts.served += (uint64_t)instance_is_healthy(&e->pub) - (uint64_t)was_served;
 }
 
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
 {
-    bool was_served = instance_passes(&e->pub);
+    bool was_served = instance_is_healthy(&e->pub);
     e->pub.is_unresolved = is_unresolved;
     count_served(r, e, was_served);
 }
@@ -257,7 +257,7 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
 {
     enum instance_state old = e->pub.state;
     struct service *s = e->pub.service;
-    bool did_exist = service_exists(s), was_served = instance_passes(&e->pub);
+    bool did_exist = service_exists(s), was_served = instance_is_healthy(&e->pub);
     s->n_registered += (uint32_t)(old == STATE_NONE) - (uint32_t)(state == STATE_NONE);
     r->counts.instances += (uint64_t)(old == STATE_NONE) - (uint64_t)(state == STATE_NONE);
     r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
@@ -271,9 +271,9 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     }
     e->pub.state = state;
     count_served(r, e, was_served);
-    guard_count(e);
+    protection_count(e);
     if (!did_exist && service_exists(s))
-        service_begins(r, service_of(e));
+        service_move_to_end(r, service_of(e));
 }
 
 /* ── tag reference counts, used to reject an instance ID that equals a tag of its service ── */
@@ -327,7 +327,7 @@ static void tag_remove(const struct registry *r, struct service_entry *s, const 
     free(t);
 }
 
-int tags_add(struct registry *r, struct service_entry *s, const struct description *d)
+int tags_add(struct registry *r, struct service_entry *s, const struct instance_spec *d)
 {
     for (size_t i = 0; i < d->n_tags; i++) {
         if (!tag_is_label(d->more->tags[i]) || tag_add(r, s, d->more->tags[i]) == 0)
@@ -340,7 +340,7 @@ int tags_add(struct registry *r, struct service_entry *s, const struct descripti
     return 0;
 }
 
-void tags_remove(struct registry *r, struct service_entry *s, const struct description *d)
+void tags_remove(struct registry *r, struct service_entry *s, const struct instance_spec *d)
 {
     for (size_t i = 0; i < d->n_tags; i++)
         if (tag_is_label(d->more->tags[i]))

@@ -26,93 +26,93 @@ static struct session *session_find(const struct registry *r, uint64_t id)
     return NULL;
 }
 
-static struct session *session_make(struct registry *r, uint64_t id)
+static struct session *session_create(struct registry *r, uint64_t id)
 {
     struct session *s = calloc(1, sizeof(*s));
     if (s == NULL)
         return NULL;
     s->id = id;
     list_init(&s->link);
-    list_init(&s->ties);
+    list_init(&s->bindings);
     map_insert(&r->sessions, &s->node, session_hash(r, id));
     return s;
 }
 
-int tie_new(struct registry *r, uint64_t session, struct tie **out)
+int binding_new(struct registry *r, uint64_t session, struct binding **out)
 {
-    struct tie *t = calloc(1, sizeof(*t));
+    struct binding *t = calloc(1, sizeof(*t));
     if (t == NULL)
         return ERR_NOMEM;
     list_init(&t->link);
     t->session = session_find(r, session);
     if (t->session == NULL)
-        t->session = session_make(r, session);
+        t->session = session_create(r, session);
     if (t->session == NULL) {
         free(t);
         return ERR_NOMEM;
     }
-    t->session->n_ties++;
+    t->session->n_bindings++;
     *out = t;
     return 0;
 }
 
-void tie_free(struct registry *r, struct tie *t)
+void binding_free(struct registry *r, struct binding *t)
 {
     if (t == NULL)
         return;
     struct session *s = t->session;
     list_remove(&t->link);
-    if (list_is_empty(&s->ties))
+    if (list_is_empty(&s->bindings))
         list_remove(&s->link); /* No leases remain to shorten, but pending operations may have bindings. */
     free(t);
-    must(s->n_ties > 0);
-    if (--s->n_ties > 0)
+    must(s->n_bindings > 0);
+    if (--s->n_bindings > 0)
         return;
     if (!s->is_closed)
         map_remove(&r->sessions, &s->node);
     free(s);
 }
 
-void entry_untie(struct registry *r, struct entry *e)
+void entry_unbind(struct registry *r, struct entry *e)
 {
-    tie_free(r, e->tie);
-    e->tie = NULL;
+    binding_free(r, e->binding);
+    e->binding = NULL;
 }
 
-void entry_tie(struct registry *r, struct entry *e, struct tie **t)
+void entry_bind(struct registry *r, struct entry *e, struct binding **t)
 {
-    entry_untie(r, e);
-    if (*t == NULL || tie_is_closed(*t))
+    entry_unbind(r, e);
+    if (*t == NULL || binding_is_closed(*t))
         return;
-    e->tie = *t;
+    e->binding = *t;
     *t = NULL;
-    e->tie->entry = e;
-    list_push(&e->tie->session->ties, &e->tie->link);
+    e->binding->entry = e;
+    list_push(&e->binding->session->bindings, &e->binding->link);
 }
 
 /* ── closing sessions ── */
 
-static void cut(struct registry *r, struct entry *e, uint64_t cut_ms, uint64_t now_ms, struct effects *out)
+static void shorten_lease(struct registry *r, struct entry *e, uint64_t expiry_ms, uint64_t now_ms, struct effects *out)
 {
     uint64_t old = e->pub.deadline_ms;
-    entry_untie(r, e);
-    if (cut_ms >= old)
+    entry_unbind(r, e);
+    if (expiry_ms >= old)
         return;
-    e->pub.deadline_ms = cut_ms;
-    e->is_cut = true;
+    e->pub.deadline_ms = expiry_ms;
+    e->is_shortened = true;
     lease_changed(out, e, old);
     entry_arm(r, e, now_ms);
 }
 
-int sessions_cut(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out)
+int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out)
 {
     uint32_t n = 0;
     for (; n < max && !list_is_empty(&r->closing); n++) {
         struct session *s = CONTAINER_OF(r->closing.next, struct session, link);
         if (effects_reserve(out, 1, 0) != 0)
             return n > 0 ? (int)n : ERR_NOMEM;
-        struct tie *t = CONTAINER_OF(s->ties.next, struct tie, link);
-        cut(r, t->entry, s->cut_ms, now_ms, out);
+        struct binding *t = CONTAINER_OF(s->bindings.next, struct binding, link);
+        shorten_lease(r, t->entry, s->expiry_ms, now_ms, out);
     }
     return (int)n;
 }
@@ -127,10 +127,10 @@ int session_closed_event(struct registry *r, const struct event *ev, uint64_t no
         return rc;
     map_remove(&r->sessions, &s->node);
     s->is_closed = true;
-    s->cut_ms = now_ms + r->options.session_grace_ms;
-    if (!list_is_empty(&s->ties))
+    s->expiry_ms = now_ms + r->options.session_grace_ms;
+    if (!list_is_empty(&s->bindings))
         list_push(&r->closing, &s->link);
-    rc = sessions_cut(r, r->options.expiry_slice, now_ms, out);
+    rc = sessions_shorten_leases(r, r->options.expiry_slice, now_ms, out);
     must(rc >= 0); /* One effect was reserved above, and later steps handle any remaining leases. */
     return 0;
 }

@@ -7,13 +7,13 @@
 
 /* Safety margin added to the TTL when draining: one second for caches that count whole seconds, such as nginx's, and
  * one for requests that are still in flight. */
-enum { LATECOMERS_S = 2 };
+enum { DRAIN_MARGIN_S = 2 };
 
 /* Returns the seconds until clients stop using cached records, allowing for a longer TTL from before a reload. */
 static uint32_t safe_s(const struct service_entry *s, uint64_t now_ms)
 {
     uint64_t old_s = s->old_ttl_until_ms > now_ms ? (s->old_ttl_until_ms - now_ms + 999) / 1000 : 0;
-    return (old_s > s->pub.policy.ttl_s ? (uint32_t)old_s : s->pub.policy.ttl_s) + LATECOMERS_S;
+    return (old_s > s->pub.policy.ttl_s ? (uint32_t)old_s : s->pub.policy.ttl_s) + DRAIN_MARGIN_S;
 }
 
 static void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms,
@@ -34,18 +34,19 @@ int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
         op->state = e->pub.state;
         if (op->state != STATE_LOST)
             op->state = op->is_draining ? STATE_DRAINING : entry_health(e, now_ms);
-        op_state(r, op, now_ms, out);
+        op_write_state(r, op, now_ms, out);
         return 0;
     }
     op_free(r, op);
     return 0;
 }
 
-void state_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+void state_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                 struct effects *out)
 {
     struct entry *e = op->entry;
     enum instance_state old = e->pub.state;
-    bool ok = news->kind == NEWS_DONE;
+    bool ok = update->kind == UPDATE_DONE;
     if (!ok && op->cause == OP_DRAIN) {
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
                     "cannot write the change to the store; nothing has changed, try again");
@@ -56,9 +57,9 @@ void state_apply(struct registry *r, struct op *op, const struct store_news *new
     if (op->state != old || op->is_draining != e->pub.is_draining) {
         e->pub.is_draining = op->is_draining;
         entry_set_state(r, e, op->state);
-        revision_grow(r, news->revision);
+        revision_advance(r, update->revision);
         change_add(r, out, e, CHANGE_STATE, old);
-        guard_follow(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+        protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
         r->counts.state_changes++;
     }
     if (op->cause == OP_DRAIN)

@@ -14,55 +14,55 @@
 #include "base/hash.h"
 #include "base/must.h"
 
-static uint64_t placement_hash(const struct registry *r, const struct entry *e)
+static uint64_t static_def_hash(const struct registry *r, const struct entry *e)
 {
     return hash_mix((uint64_t)(uintptr_t)e ^ r->key, UINT64_C(0x9e3779b97f4a7c15));
 }
 
 /* Returns the entry's static definition, or NULL if no file defines it. */
-static struct placement *find(const struct registry *r, const struct entry *e)
+static struct static_def *find(const struct registry *r, const struct entry *e)
 {
-    if (!e->is_placed && !e->is_place_due)
+    if (!e->is_static && !e->is_static_dirty)
         return NULL;
-    MAP_FOR_EACH_HASH (struct placement, placement, &r->placements, node, placement_hash(r, e))
+    MAP_FOR_EACH_HASH (struct static_def, placement, &r->static_defs, node, static_def_hash(r, e))
         if (placement->entry == e)
             return placement;
     return NULL;
 }
 
-static void placement_free(struct placement *p)
+static void static_def_free(struct static_def *p)
 {
-    description_unref(p->desc);
+    spec_unref(p->desc);
     free(p);
 }
 
-static void placement_drop(struct registry *r, struct placement *p)
+static void static_def_remove(struct registry *r, struct static_def *p)
 {
-    map_remove(&r->placements, &p->node);
-    placement_free(p);
+    map_remove(&r->static_defs, &p->node);
+    static_def_free(p);
 }
 
-void placements_free(struct registry *r)
+void static_defs_free(struct registry *r)
 {
-    if (r->placements.buckets == NULL) /* The map was never initialized. */
+    if (r->static_defs.buckets == NULL) /* The map was never initialized. */
         return;
-    MAP_FOR_EACH_SAFE (struct placement, placement, &r->placements, node)
-        placement_free(placement);
-    map_fini(&r->placements);
+    MAP_FOR_EACH_SAFE (struct static_def, placement, &r->static_defs, node)
+        static_def_free(placement);
+    map_fini(&r->static_defs);
 }
 
 const char *registry_file(const struct registry *r, const struct instance *i)
 {
     const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
     /* A pending write means that a client registered the ID while the file was temporarily missing. */
-    bool is_settled = e->is_placed && e->busy == NULL;
-    const struct placement *p = is_settled ? find(r, e) : NULL;
+    bool is_installed = e->is_static && e->pending == NULL;
+    const struct static_def *p = is_installed ? find(r, e) : NULL;
     return p != NULL ? p->file : NULL;
 }
 
-bool placement_refuses(struct registry *r, const struct op *op, struct effects *out)
+bool static_reject_write(struct registry *r, const struct op *op, struct effects *out)
 {
-    const struct placement *p = find(r, op->entry);
+    const struct static_def *p = find(r, op->entry);
     if (p == NULL)
         return false;
     reply_error(r, out, op->request, ERR_BADARG,
@@ -73,65 +73,65 @@ bool placement_refuses(struct registry *r, const struct op *op, struct effects *
 
 /* ── reconciliation ── */
 
-static const struct store_news committed = {.kind = NEWS_DONE};
+static const struct store_update committed = {.kind = UPDATE_DONE};
 
 /* Installs a static definition, and unbinds the instance from the session of any client that registered it earlier. */
-static int install(struct registry *r, struct entry *e, struct description *desc, struct op *op, uint64_t now_ms,
+static int install(struct registry *r, struct entry *e, struct instance_spec *desc, struct op *op, uint64_t now_ms,
                    struct effects *out)
 {
-    bool is_there = entry_is_registered(e) && e->pub.state != STATE_LOST && description_is_same(e->pub.desc, desc);
-    if (!is_there) {
-        op->desc = description_ref(desc);
+    bool is_unchanged = entry_is_registered(e) && e->pub.state != STATE_LOST && spec_equal(e->pub.desc, desc);
+    if (!is_unchanged) {
+        op->desc = spec_ref(desc);
         int rc = put_prepare(r, op, now_ms);
         if (rc != 0)
             return rc;
         put_apply(r, op, &committed, now_ms, out);
     }
-    entry_untie(r, e);
-    e->is_place_due = e->is_unsaved = false;
+    entry_unbind(r, e);
+    e->is_static_dirty = e->is_unsaved = false;
     e->retry_ms = 0;
     return 0;
 }
 
-int placement_settle(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms, struct effects *out)
+int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms, struct effects *out)
 {
-    const struct placement *p = find(r, e);
-    bool has_row = !e->is_placed && (entry_is_registered(e) || e->pub.deadline_ms > now_ms);
+    const struct static_def *p = find(r, e);
+    bool has_row = !e->is_static && (entry_is_registered(e) || e->pub.deadline_ms > now_ms);
     int rc = 0;
-    if (!e->is_place_due || (p != NULL && has_row && e->retry_ms > now_ms))
+    if (!e->is_static_dirty || (p != NULL && has_row && e->retry_ms > now_ms))
         return 0;
     /* The definition was removed before it took effect. */
-    if (p == NULL && (!e->is_placed || !entry_is_registered(e))) {
-        e->is_placed = e->is_place_due = false;
+    if (p == NULL && (!e->is_static || !entry_is_registered(e))) {
+        e->is_static = e->is_static_dirty = false;
         return 0;
     }
     if (r->dead_desc != NULL)
         return 1; /* A step can release only one spec. The timer retries this immediately. */
     if (*spare == NULL)
-        rc = op_new(OP_PLACE, e, 0, spare);
+        rc = op_new(OP_ADD_STATIC, e, 0, spare);
     if (rc != 0)
         return rc;
     struct op *op = *spare;
-    op->cause = p != NULL ? OP_PLACE : OP_UNPLACE;
+    op->cause = p != NULL ? OP_ADD_STATIC : OP_REMOVE_STATIC;
     if (p != NULL && !has_row) {
         rc = install(r, e, p->desc, op, now_ms, out);
     } else if (p != NULL) {
         *spare = NULL;
-        op->desc = description_ref(p->desc);
+        op->desc = spec_ref(p->desc);
         op_persist(r, op, STORE_DELETE, out);
         return 1;
     } else {
         delete_apply(r, op, &committed, now_ms, out);
-        e->is_place_due = false;
+        e->is_static_dirty = false;
     }
     op_free(r, op);
     *spare = NULL;
     return rc == 0 ? 1 : rc;
 }
 
-void placement_row_deleted(struct entry *e)
+void static_row_deleted(struct entry *e)
 {
-    e->is_placed = true; /* The store no longer has the instance, but the definition is not yet installed. */
+    e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
     e->retry_ms = 0;
     if (!entry_is_registered(e))
         e->pub.deadline_ms = 0; /* End the re-registration block. */
@@ -139,63 +139,64 @@ void placement_row_deleted(struct entry *e)
 
 /* ── adding and removing definitions ── */
 
-static int settle_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
+static int reconcile_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
 {
-    return e->busy == NULL ? entry_settle(r, e, NULL, now_ms, out) : 0;
+    return e->pending == NULL ? entry_reconcile(r, e, NULL, now_ms, out) : 0;
 }
 
-static int make_placement(struct registry *r, struct entry *e, struct description *desc, const char *file)
+static int static_def_set(struct registry *r, struct entry *e, struct instance_spec *desc, const char *file)
 {
-    struct placement *old = find(r, e);
-    if (r->placements.buckets == NULL && map_init(&r->placements) != 0)
+    struct static_def *old = find(r, e);
+    if (r->static_defs.buckets == NULL && map_init(&r->static_defs) != 0)
         return ERR_NOMEM;
     size_t size = strlen(file) + 1;
-    struct placement *p = malloc(sizeof(*p) + size);
+    struct static_def *p = malloc(sizeof(*p) + size);
     if (p == NULL)
         return ERR_NOMEM;
-    *p = (struct placement){.entry = e, .desc = description_ref(desc)};
+    *p = (struct static_def){.entry = e, .desc = spec_ref(desc)};
     memcpy(p->file, file, size);
     if (old != NULL)
-        placement_drop(r, old);
-    map_insert(&r->placements, &p->node, placement_hash(r, e));
-    e->is_place_due = true;
+        static_def_remove(r, old);
+    map_insert(&r->static_defs, &p->node, static_def_hash(r, e));
+    e->is_static_dirty = true;
     return 0;
 }
 
-int registry_place(struct registry *r, const char *service, struct description *desc, const char *file, uint64_t now_ms,
-                   struct effects *out, struct err *x)
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *desc, const char *file,
+                        uint64_t now_ms, struct effects *out, struct err *x)
 {
     struct entry *e;
     must(desc->lease_ms == 0);
-    registry_bury(r);
+    registry_free_dead(r);
     int rc = service_name_check(service, x);
     if (rc == 0)
         rc = effects_reserve(out, START_EFFECTS, 0);
     if (rc == 0)
-        rc = entry_make_room(r, service, desc->id, &e, x);
+        rc = entry_find_or_create(r, service, desc->id, &e, x);
     if (rc != 0)
         return rc;
-    rc = check_clashes(r, e, desc, x);
+    rc = check_name_conflicts(r, e, desc, x);
     if (rc == 0)
-        rc = make_placement(r, e, desc, file);
+        rc = static_def_set(r, e, desc, file);
     if (rc == 0)
-        return settle_now(r, e, now_ms, out);
+        return reconcile_now(r, e, now_ms, out);
     entry_discard_if_unused(r, e);
     return rc;
 }
 
-int registry_unplace(struct registry *r, const char *service, const char *id, uint64_t now_ms, struct effects *out)
+int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                           struct effects *out)
 {
-    registry_bury(r);
+    registry_free_dead(r);
     struct entry *e = entry_lookup(r, service, id, 0);
     int rc = effects_reserve(out, START_EFFECTS, 0);
-    if (rc != 0 || e == NULL || (!e->is_placed && !e->is_place_due))
+    if (rc != 0 || e == NULL || (!e->is_static && !e->is_static_dirty))
         return rc;
-    struct placement *p = find(r, e);
+    struct static_def *p = find(r, e);
     if (p != NULL)
-        placement_drop(r, p);
-    e->is_place_due = true;
-    return settle_now(r, e, now_ms, out);
+        static_def_remove(r, p);
+    e->is_static_dirty = true;
+    return reconcile_now(r, e, now_ms, out);
 }
 
 const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind)

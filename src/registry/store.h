@@ -18,25 +18,25 @@
 #include "base/err.h"
 #include "registry/kv.h"
 
-struct description;
+struct instance_spec;
 struct instance_checks;
 
 /* In a cluster, any node may write keys with this prefix. Only the leader may write other keys. */
-#define KEPT_BY_ALL "all/"
-static inline bool kept_is_by_all(const char *key)
+#define KV_ANY_NODE_PREFIX "all/"
+static inline bool kv_any_node_may_write(const char *key)
 {
-    return strncmp(key, KEPT_BY_ALL, strlen(KEPT_BY_ALL)) == 0;
+    return strncmp(key, KV_ANY_NODE_PREFIX, strlen(KV_ANY_NODE_PREFIX)) == 0;
 }
 
 enum store_op_kind {
     STORE_PUT, /* Writes an instance's spec, state and draining flag. */
     /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
     STORE_DELETE,
-    STORE_STATE, /* Writes only the state and the draining flag. */
-    STORE_NOTE,  /* Saves the state and draining flag of a static instance; STATE_NONE deletes them. */
+    STORE_STATE,  /* Writes only the state and the draining flag. */
+    STORE_HEALTH, /* Saves the state and draining flag of a static instance; STATE_NONE deletes them. */
     /* The remaining operations exist only in a cluster and write nothing. */
-    STORE_PASS, /* Proxies a RENEW or REPORT to the node that owns the instance. */
-    STORE_SYNC, /* Completes once all earlier commits of every node have been delivered here. */
+    STORE_PROXY, /* Proxies a RENEW or REPORT to the node that owns the instance. */
+    STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
 };
 
 /* Another cluster node that can own leases. The store owns this struct, which lives as long as the registry. */
@@ -50,12 +50,12 @@ struct store_op {
     enum store_op_kind kind;
     const char *service, *id; /* In their original spelling. */
     /* Set for STORE_PUT and, in a cluster, STORE_STATE. The store takes a reference if it needs it after `submit`. */
-    struct description *desc;
+    struct instance_spec *desc;
     uint8_t state; /* enum instance_state */
     bool is_draining;
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
     /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
-    bool is_wish;
+    bool is_forced;
     uint64_t revision; /* Registry revision at submission. A durable store never restarts below it. */
 
     /* The remaining members are used only in a cluster. */
@@ -72,46 +72,46 @@ struct store_op {
 
 /* A stored record: an instance, a re-registration block (HOLD), a static instance's saved health, or a deletion. */
 struct store_record {
-    const char *service, *id; /* In their original spelling. */
-    struct description *desc; /* NULL unless the record is a registered instance. */
-    bool is_note;
+    const char *service, *id;   /* In their original spelling. */
+    struct instance_spec *desc; /* NULL unless the record is a registered instance. */
+    bool is_saved_health;
     uint8_t state;
     bool is_draining;
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;
-    uint64_t away_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
+    uint64_t downtime_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t revision;   /* Revision of the write that produced this record. */
-    struct owner *owner; /* The node that owns the lease, or NULL for this node. */
-    uint8_t reason;      /* For a deletion: its cause, as an enum change_kind. */
-    bool has_passed;     /* The value of instance->has_passed on the writing node. */
-    const char *why;     /* Check failure reported by the owning node, or NULL. */
+    uint64_t revision;         /* Revision of the write that produced this record. */
+    struct owner *owner;       /* The node that owns the lease, or NULL for this node. */
+    uint8_t reason;            /* For a deletion: its cause, as an enum change_kind. */
+    bool has_passed;           /* The value of instance->has_passed on the writing node. */
+    const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };
 
-enum store_news_kind {
-    NEWS_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
-    NEWS_FAILED, /* Nothing was written. For STORE_PROXY, the owning node is unreachable or paused. */
+enum store_update_kind {
+    UPDATE_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
+    UPDATE_FAILED, /* Nothing was written. For STORE_PROXY, the owning node is unreachable or paused. */
     /* The remaining kinds occur only in a cluster. */
-    NEWS_UNDECIDED, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
+    UPDATE_OUTCOME_UNKNOWN, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
     /* `record` is the new stored value of an ID, from another node or from a write that this node had abandoned. The
      * store and the registry both cancel any in-flight write of that ID with an older `base`, including one submitted
      * before this update is processed, and it gets no result. A deletion does not cancel a write with base 0. */
-    NEWS_COPIED,
+    UPDATE_REPLICATED,
     /* This node must adopt an instance whose owner has left; `record` has only the service and ID. If this node already
      * owns it, the store has lost it and it must be written again. Repeated until resolved. */
-    NEWS_ORPHANED,
+    UPDATE_ORPHANED,
     /* The replica may be stale, so this node must not acknowledge requests or expire leases. This is the initial
      * state. */
-    NEWS_PAUSED,
+    UPDATE_PAUSED,
     /* The replica is up to date. Records that are out of revision order (the initial load and full resyncs) arrive only
      * between UPDATE_PAUSED and this update. */
-    NEWS_RESUMED,
+    UPDATE_RESUMED,
 };
 
-struct store_news {
-    enum store_news_kind kind;
+struct store_update {
+    enum store_update_kind kind;
     uint64_t ticket;   /* Ticket of the completed operation, or 0. */
     uint64_t revision; /* For UPDATE_DONE: the commit revision; 0 if the store has none or wrote nothing. */
     int code;          /* 0 or ERR_* */
@@ -121,11 +121,11 @@ struct store_news {
 };
 
 struct store_status {
-    uint64_t registry;          /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
-    const char *path;           /* Location of the store, or NULL. Valid until the store is closed. */
-    uint64_t writes, commits;   /* Successful writes and commits since the store was opened. */
-    uint64_t waiting;           /* Operations submitted but not yet completed. */
-    char failing[ERR_TEXT_MAX]; /* The reason that writes are currently failing, or "". */
+    uint64_t registry_id;     /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
+    const char *path;         /* Location of the store, or NULL. Valid until the store is closed. */
+    uint64_t writes, commits; /* Successful writes and commits since the store was opened. */
+    uint64_t waiting;         /* Operations submitted but not yet completed. */
+    char error[ERR_TEXT_MAX]; /* The reason that writes are currently failing, or "". */
 };
 
 /* The first member of every backend's state. */
@@ -149,16 +149,16 @@ struct store_vtable {
     /* Queues an operation without blocking. After ERR_UNAVAILABLE or ERR_NOMEM, `poll` returns no result for it. */
     int (*submit)(struct store *s, const struct store_op *op);
     /* Writes up to `cap` updates to `out` and returns their number. */
-    size_t (*poll)(struct store *s, struct store_news *out, size_t cap);
+    size_t (*poll)(struct store *s, struct store_update *out, size_t cap);
     void (*status)(struct store *s, struct store_status *out); /* Optional; may be NULL. */
     /* Sets a value in the auxiliary key-value state, or deletes it if `len` is 0. Does not block or produce an update.
      * The value becomes durable with the next commit; after a failure the store retries with the latest value of each
      * key. Returns ERR_BADARG if too long, ERR_UNAVAILABLE if another node is the leader, or ERR_NOMEM, and then stores
      * nothing. */
-    int (*keep)(struct store *s, const char *key, const void *value, size_t len);
+    int (*kv_put)(struct store *s, const char *key, const void *value, size_t len);
     /* Calls `each` for all key-value state, in no order. A key may recur with a newer value, and a length of 0 means
      * deleted. This may read a file, so use it only at startup and shutdown. */
-    int (*kept)(struct store *s, kept_visit *each, void *arg, struct err *e);
+    int (*kv_load)(struct store *s, kv_visit_fn *each, void *arg, struct err *e);
 };
 
 /* A store without persistence. Operations complete at the next poll. */

@@ -21,43 +21,43 @@ struct host {
     struct map_node node;
     struct wheel_entry timer; /* timer.deadline_ms is the time of the next lookup, even while disarmed. */
     struct list link;         /* Entry in the cache's `urgent`, `queue` or `idle` list. */
-    struct list followers;
+    struct list subscribers;
     struct host_addresses addresses;
     uint64_t v4_ms, v6_ms; /* Time of the last definite response, positive or negative, for A and AAAA. */
-    size_t n_followers;
-    uint32_t pause_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
-    bool is_running, is_telling, is_idle;
-    char why[HOSTS_WHY_MAX];
+    size_t n_subscribers;
+    uint32_t backoff_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
+    bool is_running, is_notifying, is_idle;
+    char reason[HOST_CACHE_REASON_MAX];
     char name[]; /* The host name in lower case. */
 };
 
-struct hosts {
+struct host_cache {
     struct map names;
     struct wheel wheel;
-    struct list urgent, line;
+    struct list urgent, queue;
     struct list idle; /* Hosts without subscribers, longest unused first. */
     size_t n_idle, n_running;
     uint64_t key;
-    struct hosts_counts counts;
+    struct host_cache_counts counts;
 };
 
-int hosts_new(uint64_t key, uint64_t now_ms, struct hosts **out)
+int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
 {
-    struct hosts *h = calloc(1, sizeof(*h));
+    struct host_cache *h = calloc(1, sizeof(*h));
     if (h == NULL || map_init(&h->names) != 0) {
         free(h);
         return ERR_NOMEM;
     }
     wheel_init(&h->wheel, now_ms);
     list_init(&h->urgent);
-    list_init(&h->line);
+    list_init(&h->queue);
     list_init(&h->idle);
     h->key = key;
     *out = h;
     return 0;
 }
 
-void hosts_free(struct hosts *h)
+void host_cache_free(struct host_cache *h)
 {
     if (h == NULL)
         return;
@@ -72,7 +72,7 @@ void hosts_free(struct hosts *h)
 #define FOLDED_MAX (HOST_NAME_LEN_MAX + 2)
 
 /* Returns the cached host, or NULL. Also outputs the lower-case name and its hash, for inserting a new host. */
-static struct host *host_find(const struct hosts *h, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
+static struct host *host_find(const struct host_cache *h, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
 {
     size_t len = strnlen(name, FOLDED_MAX - 1);
     for (size_t i = 0; i < len; i++)
@@ -86,7 +86,7 @@ static struct host *host_find(const struct hosts *h, const char *name, char fold
 }
 
 /* Finds or creates the host. Returns NULL if out of memory. */
-static struct host *host_get(struct hosts *h, const char *name, uint64_t now_ms)
+static struct host *host_get(struct host_cache *h, const char *name, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
     uint64_t hash;
@@ -100,27 +100,27 @@ static struct host *host_get(struct hosts *h, const char *name, uint64_t now_ms)
     wheel_entry_init(&host->timer);
     host->timer.deadline_ms = now_ms;
     list_init(&host->link);
-    list_init(&host->followers);
+    list_init(&host->subscribers);
     memcpy(host->name, folded, len + 1);
     map_insert(&h->names, &host->node, hash);
     return host;
 }
 
-static void put_in_line(struct hosts *h, struct host *host, bool is_urgent)
+static void enqueue(struct host_cache *h, struct host *host, bool is_urgent)
 {
     wheel_disarm(&h->wheel, &host->timer);
     list_remove(&host->link);
-    list_push(is_urgent ? &h->urgent : &h->line, &host->link);
+    list_push(is_urgent ? &h->urgent : &h->queue, &host->link);
 }
 
 /* Moves a host without subscribers or a running lookup to the idle list, evicting the oldest if the list is full. */
-static void retire(struct hosts *h, struct host *host)
+static void make_idle(struct host_cache *h, struct host *host)
 {
     wheel_disarm(&h->wheel, &host->timer);
     list_remove(&host->link);
     list_push(&h->idle, &host->link);
     host->is_idle = true;
-    if (++h->n_idle <= HOSTS_IDLE_MAX)
+    if (++h->n_idle <= HOST_CACHE_IDLE_MAX)
         return;
     struct host *first = CONTAINER_OF(h->idle.next, struct host, link);
     list_remove(&first->link);
@@ -131,15 +131,15 @@ static void retire(struct hosts *h, struct host *host)
 
 /* ── subscribers ── */
 
-static void count_followed(struct hosts *h, const struct host *host, int n)
+static void count_subscribed(struct host_cache *h, const struct host *host, int n)
 {
     h->counts.names += (uint64_t)n;
-    h->counts.failing += host->pause_ms != 0 ? (uint64_t)n : 0;
+    h->counts.failing += host->backoff_ms != 0 ? (uint64_t)n : 0;
 }
 
-int hosts_follow(struct hosts *h, const char *name, uint64_t now_ms, struct host_follower *f)
+int host_cache_subscribe(struct host_cache *h, const char *name, uint64_t now_ms, struct host_subscriber *sub)
 {
-    must(f->host == NULL);
+    must(sub->host == NULL);
     struct host *host = host_get(h, name, now_ms);
     if (host == NULL)
         return ERR_NOMEM;
@@ -148,62 +148,62 @@ int hosts_follow(struct hosts *h, const char *name, uint64_t now_ms, struct host
         host->is_idle = false;
         h->n_idle--;
     }
-    if (host->n_followers++ == 0)
-        count_followed(h, host, 1);
-    list_push(&host->followers, &f->link);
-    f->host = host;
-    f->is_waiting = host->is_running || host->timer.deadline_ms <= now_ms;
+    if (host->n_subscribers++ == 0)
+        count_subscribed(h, host, 1);
+    list_push(&host->subscribers, &sub->link);
+    sub->host = host;
+    sub->is_waiting = host->is_running || host->timer.deadline_ms <= now_ms;
     if (host->is_running)
         return 0;
-    if (!f->is_waiting)
+    if (!sub->is_waiting)
         wheel_arm(&h->wheel, &host->timer, host->timer.deadline_ms);
-    else if (list_is_empty(&host->link) || f->is_urgent)
-        put_in_line(h, host, f->is_urgent);
+    else if (list_is_empty(&host->link) || sub->is_urgent)
+        enqueue(h, host, sub->is_urgent);
     return 0;
 }
 
-void hosts_leave(struct hosts *h, struct host_follower *f)
+void host_cache_unsubscribe(struct host_cache *h, struct host_subscriber *sub)
 {
-    struct host *host = f->host;
+    struct host *host = sub->host;
     if (host == NULL)
         return;
-    f->host = NULL;
-    list_remove(&f->link);
-    if (--host->n_followers > 0)
+    sub->host = NULL;
+    list_remove(&sub->link);
+    if (--host->n_subscribers > 0)
         return;
-    count_followed(h, host, -1);
-    if (!host->is_running && !host->is_telling)
-        retire(h, host);
+    count_subscribed(h, host, -1);
+    if (!host->is_running && !host->is_notifying)
+        make_idle(h, host);
 }
 
-const struct host_addresses *hosts_addresses(const struct host_follower *f)
+const struct host_addresses *host_cache_addresses(const struct host_subscriber *sub)
 {
-    return &f->host->addresses;
+    return &sub->host->addresses;
 }
 
-const char *hosts_why(const struct host_follower *f)
+const char *host_cache_error(const struct host_subscriber *sub)
 {
-    return f->host->why;
+    return sub->host->reason;
 }
 
 /* ── lookups ── */
 
-static struct host *next_host(struct hosts *h)
+static struct host *next_host(struct host_cache *h)
 {
     if (!list_is_empty(&h->urgent))
         return CONTAINER_OF(h->urgent.next, struct host, link);
-    if (!list_is_empty(&h->line) && h->n_running < HOSTS_RUNNING_MAX)
-        return CONTAINER_OF(h->line.next, struct host, link);
+    if (!list_is_empty(&h->queue) && h->n_running < HOST_CACHE_RUNNING_MAX)
+        return CONTAINER_OF(h->queue.next, struct host, link);
     return NULL;
 }
 
-size_t hosts_due(struct hosts *h, uint64_t now_ms, struct host **out, size_t cap)
+size_t host_cache_due(struct host_cache *h, uint64_t now_ms, struct host **out, size_t cap)
 {
     struct wheel_entry *e;
     struct host *host;
     size_t n = 0;
     while ((e = wheel_pop(&h->wheel, now_ms)) != NULL)
-        list_push(&h->line, &CONTAINER_OF(e, struct host, timer)->link);
+        list_push(&h->queue, &CONTAINER_OF(e, struct host, timer)->link);
     while (n < cap && (host = next_host(h)) != NULL) {
         list_remove(&host->link);
         host->is_running = true;
@@ -214,43 +214,43 @@ size_t hosts_due(struct hosts *h, uint64_t now_ms, struct host **out, size_t cap
     return n;
 }
 
-const char *hosts_name(const struct host *host)
+const char *host_cache_name(const struct host *host)
 {
     return host->name;
 }
 
-static void tell(struct host *host, bool is_changed)
+static void notify_subscribers(struct host *host, bool is_changed)
 {
     struct list all;
-    host->is_telling = true;
+    host->is_notifying = true;
     list_init(&all);
-    list_splice(&all, &host->followers);
+    list_splice(&all, &host->subscribers);
     while (!list_is_empty(&all)) {
-        struct host_follower *f = CONTAINER_OF(all.next, struct host_follower, link);
-        bool is_told = is_changed || f->is_waiting;
-        list_remove(&f->link);
-        list_push(&host->followers, &f->link);
-        f->is_waiting = false;
-        if (is_told)
-            f->told(f);
+        struct host_subscriber *sub = CONTAINER_OF(all.next, struct host_subscriber, link);
+        bool should_notify = is_changed || sub->is_waiting;
+        list_remove(&sub->link);
+        list_push(&host->subscribers, &sub->link);
+        sub->is_waiting = false;
+        if (should_notify)
+            sub->on_update(sub);
     }
-    host->is_telling = false;
+    host->is_notifying = false;
 }
 
-static uint32_t next_pause_ms(const struct host *host)
+static uint32_t next_backoff_ms(const struct host *host)
 {
-    uint32_t next_ms = host->pause_ms == 0 ? HOSTS_TTL_MIN_MS : 2 * host->pause_ms;
-    return next_ms < HOSTS_PAUSE_MAX_MS ? next_ms : HOSTS_PAUSE_MAX_MS;
+    uint32_t next_ms = host->backoff_ms == 0 ? HOST_CACHE_TTL_MIN_MS : 2 * host->backoff_ms;
+    return next_ms < HOST_CACHE_BACKOFF_MAX_MS ? next_ms : HOST_CACHE_BACKOFF_MAX_MS;
 }
 
-static uint32_t lasts_ms(uint32_t ttl_s)
+static uint32_t clamp_ttl_ms(uint32_t ttl_s)
 {
-    if (ttl_s >= HOSTS_TTL_MAX_MS / 1000)
-        return HOSTS_TTL_MAX_MS;
-    return ttl_s * 1000 > HOSTS_TTL_MIN_MS ? ttl_s * 1000 : HOSTS_TTL_MIN_MS;
+    if (ttl_s >= HOST_CACHE_TTL_MAX_MS / 1000)
+        return HOST_CACHE_TTL_MAX_MS;
+    return ttl_s * 1000 > HOST_CACHE_TTL_MIN_MS ? ttl_s * 1000 : HOST_CACHE_TTL_MIN_MS;
 }
 
-static void stop_running(struct hosts *h, struct host *host)
+static void stop_running(struct host_cache *h, struct host *host)
 {
     must(host->is_running);
     host->is_running = false;
@@ -259,56 +259,59 @@ static void stop_running(struct hosts *h, struct host *host)
 
 /* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates
  * `*confirmed_ms`. */
-static bool holds(uint64_t *told_ms, bool lacks, uint64_t now_ms)
+static bool keep_stale(uint64_t *confirmed_ms, bool is_unknown, uint64_t now_ms)
 {
-    if (!lacks)
-        *told_ms = now_ms;
-    return lacks && now_ms - *told_ms < HOSTS_KEPT_MS;
+    if (!is_unknown)
+        *confirmed_ms = now_ms;
+    return is_unknown && now_ms - *confirmed_ms < HOST_CACHE_STALE_MS;
 }
 
 /* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses changed. */
-static bool take_answer(struct host *host, const struct host_answer *a, uint64_t now_ms)
+static bool store_result(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
     struct host_addresses before = host->addresses;
     bool has_failed = !host_addresses_has_any(&a->addresses);
-    host->pause_ms = has_failed ? next_pause_ms(host) : 0;
-    host->timer.deadline_ms = now_ms + (has_failed ? host->pause_ms : lasts_ms(a->ttl_s));
-    snprintf(host->why, sizeof(host->why), "%s", has_failed ? a->why : "");
+    host->backoff_ms = has_failed ? next_backoff_ms(host) : 0;
+    host->timer.deadline_ms = now_ms + (has_failed ? host->backoff_ms : clamp_ttl_ms(a->ttl_s));
+    snprintf(host->reason, sizeof(host->reason), "%s", has_failed ? a->reason : "");
     host->addresses = a->addresses;
-    bool holds_v4 = holds(&host->v4_ms, a->lacks_v4, now_ms), holds_v6 = holds(&host->v6_ms, a->lacks_v6, now_ms);
-    for (size_t i = 0; holds_v4 && i < before.n_v4; i++)
+    bool keep_v4 = keep_stale(&host->v4_ms, a->is_v4_unknown, now_ms),
+         keep_v6 = keep_stale(&host->v6_ms, a->is_v6_unknown, now_ms);
+    for (size_t i = 0; keep_v4 && i < before.n_v4; i++)
         host_addresses_add(&host->addresses, false, before.v4[i]);
-    for (size_t i = 0; holds_v6 && i < before.n_v6; i++)
+    for (size_t i = 0; keep_v6 && i < before.n_v6; i++)
         host_addresses_add(&host->addresses, true, before.v6[i]);
     return memcmp(&host->addresses, &before, sizeof(before)) != 0;
 }
 
-enum host_turn hosts_done(struct hosts *h, struct host *host, const struct host_answer *a, uint64_t now_ms)
+enum host_transition host_cache_done(struct host_cache *h, struct host *host, const struct host_answer *a,
+                                     uint64_t now_ms)
 {
-    bool did_fail = host->pause_ms != 0, is_changed = take_answer(host, a, now_ms), has_failed = host->pause_ms != 0;
+    bool was_failing = host->backoff_ms != 0, is_changed = store_result(host, a, now_ms),
+         has_failed = host->backoff_ms != 0;
     stop_running(h, host);
     h->counts.failures += has_failed;
-    if (host->n_followers > 0)
-        h->counts.failing += (uint64_t)has_failed - (uint64_t)did_fail;
+    if (host->n_subscribers > 0)
+        h->counts.failing += (uint64_t)has_failed - (uint64_t)was_failing;
     wheel_arm(&h->wheel, &host->timer, host->timer.deadline_ms);
-    tell(host, is_changed);
-    if (host->n_followers == 0)
-        retire(h, host);
-    return has_failed == did_fail ? HOST_GOES_ON : has_failed ? HOST_BEGINS_TO_FAIL : HOST_IS_WELL_AGAIN;
+    notify_subscribers(host, is_changed);
+    if (host->n_subscribers == 0)
+        make_idle(h, host);
+    return has_failed == was_failing ? HOST_UNCHANGED : has_failed ? HOST_STARTED_FAILING : HOST_RECOVERED;
 }
 
-void hosts_again(struct hosts *h, struct host *host)
+void host_cache_requeue(struct host_cache *h, struct host *host)
 {
     stop_running(h, host);
-    if (host->n_followers == 0)
-        retire(h, host);
+    if (host->n_subscribers == 0)
+        make_idle(h, host);
     else
-        put_in_line(h, host, true);
+        enqueue(h, host, true);
 }
 
 /* ── transfer to a new server process ── */
 
-struct host *hosts_each(const struct hosts *h, const struct host *after)
+struct host *host_cache_each(const struct host_cache *h, const struct host *after)
 {
     struct map_node *n = map_each(&h->names, after != NULL ? &after->node : NULL);
     while (n != NULL && !host_addresses_has_any(&CONTAINER_OF(n, struct host, node)->addresses))
@@ -316,34 +319,34 @@ struct host *hosts_each(const struct hosts *h, const struct host *after)
     return n != NULL ? CONTAINER_OF(n, struct host, node) : NULL;
 }
 
-const struct host_addresses *hosts_known(const struct host *host)
+const struct host_addresses *host_cache_known(const struct host *host)
 {
     return &host->addresses;
 }
 
 /* The pending lookup still runs. If it fails, the restored addresses are kept like those of an earlier lookup. */
-void hosts_learn(struct hosts *h, const char *name, const struct host_addresses *a, uint64_t now_ms)
+void host_cache_restore(struct host_cache *h, const char *name, const struct host_addresses *a, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
     uint64_t hash;
     struct host *host = host_find(h, name, folded, &hash);
-    if (host == NULL || host->n_followers == 0 || host_addresses_has_any(&host->addresses))
+    if (host == NULL || host->n_subscribers == 0 || host_addresses_has_any(&host->addresses))
         return;
     host->addresses = *a;
     host->v4_ms = host->v6_ms = now_ms;
-    tell(host, true);
-    if (host->n_followers == 0 && !host->is_running)
-        retire(h, host);
+    notify_subscribers(host, true);
+    if (host->n_subscribers == 0 && !host->is_running)
+        make_idle(h, host);
 }
 
-uint64_t hosts_next_ms(const struct hosts *h)
+uint64_t host_cache_next_ms(const struct host_cache *h)
 {
-    if (!list_is_empty(&h->urgent) || (!list_is_empty(&h->line) && h->n_running < HOSTS_RUNNING_MAX))
+    if (!list_is_empty(&h->urgent) || (!list_is_empty(&h->queue) && h->n_running < HOST_CACHE_RUNNING_MAX))
         return 0;
     return wheel_next_ms(&h->wheel);
 }
 
-void hosts_counts(const struct hosts *h, struct hosts_counts *out)
+void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out)
 {
     *out = h->counts;
 }

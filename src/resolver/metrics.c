@@ -1,7 +1,7 @@
 /* Metrics of the resolver cache. */
 #include "resolver/cache.h"
 
-#define AT(member) METRIC_MEMBER(struct hosts_counts, member)
+#define AT(member) METRIC_MEMBER(struct host_cache_counts, member)
 static const struct metric rows[] = {
     {"names", "rollcall_host_names", "Host names of instances and upstreams in the resolver cache.", AT(names)},
     {"names_unresolved", "rollcall_host_names_unresolved", "Host names whose latest lookup failed.", AT(failing)},
@@ -10,9 +10,9 @@ static const struct metric rows[] = {
 };
 const struct metric_table resolver_metrics = METRIC_TABLE(INFO_HOSTS, rows);
 
-void hosts_collect(const struct hosts *h, struct metric_sink *sink)
+void host_cache_collect(const struct host_cache *h, struct metric_sink *sink)
 {
-    struct hosts_counts counts;
-    hosts_counts(h, &counts);
+    struct host_cache_counts counts;
+    host_cache_counts(h, &counts);
     metrics_emit(sink, &resolver_metrics, &counts);
 }

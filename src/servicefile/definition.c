@@ -28,11 +28,11 @@ int definition_lists(struct decoder *d, const struct definition *def, struct att
     return has_all ? 0 : decoder_nomem(d);
 }
 
-int definition_input(struct decoder *d, const struct definition *def, struct description_input *out)
+int definition_input(struct decoder *d, const struct definition *def, struct spec_input *out)
 {
     struct attribute_lists lists;
     int rc = definition_lists(d, def, &lists);
-    *out = (struct description_input){.address = def->address.text, .port = def->port.text};
+    *out = (struct spec_input){.address = def->address.text, .port = def->port.text};
     for (enum attribute_id id = 0; rc == 0 && id < N_REGISTER_OPTIONS; id++)
         for (const struct definition_item *item = def->first[id]; item != NULL; item = item->next)
             attribute_add(out, &lists, id, item->key, item->value);
@@ -46,9 +46,9 @@ static int add_item(struct decoder *d, struct definition *def, const char *key, 
     if (rc != 0)
         return rc;
     struct definition_item *item = def->last[v->field->arg];
-    item->parent = *v->place.up;
-    item->place = v->place;
-    item->place.up = &item->parent;
+    item->parent = *v->pos.up;
+    item->pos = v->pos;
+    item->pos.up = &item->parent;
     return 0;
 }
 
@@ -58,24 +58,23 @@ static int store_single(struct decoder *d, const struct field_value *v, void *ta
 {
     struct definition *def = target;
     if (def->first[v->field->arg] != NULL)
-        return decoder_refuse(d, &v->place, "the %s is already set by another key",
-                              attribute_table[v->field->arg].name);
+        return decoder_error(d, &v->pos, "the %s is already set by another key", attribute_table[v->field->arg].name);
     return add_item(d, def, NULL, v);
 }
 
 /* Consul's Go client sends a weight of 0 in a catalog registration without weights, so treat 0 as unset. */
 static int store_weight(struct decoder *d, const struct field_value *v, void *target)
 {
-    return d->is_lenient && place_is_empty(&v->place) ? 0 : store_single(d, v, target);
+    return d->is_lenient && json_pos_is_empty(&v->pos) ? 0 : store_single(d, v, target);
 }
 
 static int store_check(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
     struct definition_check check = {.spec = NULL};
-    int rc = definition_decode_check(d, &v->place, &check);
+    int rc = definition_decode_check(d, &v->pos, &check);
     if (rc == 0)
-        rc = add_item(d, def, NULL, &(struct field_value){.field = v->field, .place = v->place, .text = check.spec});
+        rc = add_item(d, def, NULL, &(struct field_value){.field = v->field, .pos = v->pos, .text = check.spec});
     if (rc == 0)
         def->last[ATTRIBUTE_CHECK]->check = check;
     return rc;
@@ -107,9 +106,9 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
         {"default", .type = FIELD_IGNORED},
     };
     static const struct field_table table = {"a port", rows, FIELD_COUNT(rows)};
-    int rc = json_is_object(v->place.value) ? fields_decode(d, &v->place, &table, &port) : 0;
+    int rc = json_is_object(v->pos.value) ? fields_decode(d, &v->pos, &table, &port) : 0;
     if (rc == 0 && (port.name.text == NULL || port.number.text == NULL))
-        return decoder_refuse(d, &v->place, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
+        return decoder_error(d, &v->pos, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
     v->text = port.number.text;
     return rc == 0 ? add_item(d, def, port.name.text, v) : rc;
 }
@@ -119,32 +118,32 @@ static int store_element(struct decoder *d, struct field_value *v, struct defini
     bool is_port = v->field->arg == ATTRIBUTE_PORT;
     if (v->field->arg == ATTRIBUTE_CHECK)
         return store_check(d, v, def);
-    if (is_port && v->place.key == NULL)
+    if (is_port && v->pos.key == NULL)
         return store_listed_port(d, v, def);
     int rc = field_parse(d, is_port ? FIELD_NUMBER : FIELD_STRING, v);
-    return rc == 0 ? add_item(d, def, v->place.key, v) : rc;
+    return rc == 0 ? add_item(d, def, v->pos.key, v) : rc;
 }
 
 /* Reports that a list or map was expected. For a map, the example comes from the field's KEY=VALUE hint. */
-static int refuse_container(struct decoder *d, const struct field_value *v)
+static int container_error(struct decoder *d, const struct field_value *v)
 {
     const char *hint = v->field->hint, *equals = strchr(hint, '=');
     if (v->field->arg == ATTRIBUTE_CHECK)
-        return decoder_refuse(d, &v->place, "expected a list of checks; use \"check\" for a single one");
+        return decoder_error(d, &v->pos, "expected a list of checks; use \"check\" for a single one");
     if (equals == NULL)
-        return decoder_refuse(d, &v->place, "expected a list of strings");
-    return decoder_refuse(d, &v->place, "expected {\"%.*s\": \"%s\"}", (int)(equals - hint), hint, equals + 1);
+        return decoder_error(d, &v->pos, "expected a list of strings");
+    return decoder_error(d, &v->pos, "expected {\"%.*s\": \"%s\"}", (int)(equals - hint), hint, equals + 1);
 }
 
 static int store_many(struct decoder *d, const struct field_value *v, void *target)
 {
     bool takes_object = attribute_table[v->field->arg].type == ATTR_MAP;
     bool takes_array = !takes_object || v->field->arg == ATTRIBUTE_PORT;
-    if (!(takes_object && json_is_object(v->place.value)) && !(takes_array && json_is_array(v->place.value)))
-        return refuse_container(d, v);
+    if (!(takes_object && json_is_object(v->pos.value)) && !(takes_array && json_is_array(v->pos.value)))
+        return container_error(d, v);
     int rc = 0;
-    struct place_walk w = place_walk(&v->place);
-    for (struct field_value element = {.field = v->field}; rc == 0 && place_next(&w, &element.place);)
+    struct json_pos_iter w = json_pos_iter(&v->pos);
+    for (struct field_value element = {.field = v->field}; rc == 0 && json_pos_next(&w, &element.pos);)
         rc = store_element(d, &element, target);
     return rc;
 }
@@ -185,7 +184,7 @@ static const struct field service_rows[] = {
     {"check", FIELD_ANY, store_first_check, .arg = ATTRIBUTE_CHECK},
     {"weights", FIELD_OBJECT, .members = &weights, .hint = "{\"passing\": NUMBER}"},
     {"locality", FIELD_OBJECT, .members = &locality, .hint = "{\"region\": \"NAME\"}"},
-    {"socket_path", FIELD_REFUSED, .hint = "Unix sockets are not supported; use an address and a port"},
+    {"socket_path", FIELD_REJECTED, .hint = "Unix sockets are not supported; use an address and a port"},
     {"namespace", .type = FIELD_IGNORED},
     {"partition", .type = FIELD_IGNORED},
     {"enable_tag_override", .type = FIELD_IGNORED},
@@ -196,7 +195,7 @@ static const struct field service_rows[] = {
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
 
-int definition_decode(struct decoder *d, const struct place *p, struct definition *def)
+int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     static const struct field_table table = {"a service", service_rows, FIELD_COUNT(service_rows)};
     return fields_decode(d, p, &table, def);

@@ -10,7 +10,7 @@
 #define TYPE(name) (1U << CHECK_##name)
 #define TYPE_KEYS  "\"http\", \"tcp\", \"grpc\" or \"ttl\""
 
-struct check_draft {
+struct check_fields {
     enum check_type type;
     const char *target; /* the spec after its scheme, or the duration of a TTL check */
     struct field_value id, check_id, name, status;
@@ -24,32 +24,32 @@ static bool is_zero_duration(const struct field_value *v)
 }
 
 /* A space in a value would inject an option into the spec. */
-static int require_word(struct decoder *d, const struct field_value *v)
+static int reject_spaces(struct decoder *d, const struct field_value *v)
 {
     if (strpbrk(v->text, " \t") != NULL)
-        return decoder_refuse(d, &v->place, "\"%.64s\": spaces are not allowed", v->text);
+        return decoder_error(d, &v->pos, "\"%.64s\": spaces are not allowed", v->text);
     return 0;
 }
 
 static int store_target(struct decoder *d, const struct field_value *v, void *target)
 {
-    struct check_draft *c = target;
+    struct check_fields *c = target;
     if (is_zero_duration(v))
         return 0;
     if (c->target != NULL)
-        return decoder_refuse(d, &v->place,
-                              "a check must have only one of " TYPE_KEYS "; use a \"checks\" list for several checks");
+        return decoder_error(d, &v->pos,
+                             "a check must have only one of " TYPE_KEYS "; use a \"checks\" list for several checks");
     c->type = (enum check_type)v->field->arg;
     c->target = v->text;
-    return require_word(d, v);
+    return reject_spaces(d, v);
 }
 
 static int store_url(struct decoder *d, const struct field_value *v, void *target)
 {
-    struct check_draft *c = target;
+    struct check_fields *c = target;
     bool is_https = strncmp(v->text, "https://", strlen("https://")) == 0;
     if (!is_https && strncmp(v->text, "http://", strlen("http://")) != 0)
-        return decoder_refuse(d, &v->place, "invalid URL \"%.64s\": expected http://... or https://...", v->text);
+        return decoder_error(d, &v->pos, "invalid URL \"%.64s\": expected http://... or https://...", v->text);
     int rc = store_target(d, v, c);
     c->type = is_https ? CHECK_HTTPS : CHECK_HTTP;
     c->target = v->text + strlen(is_https ? "https://" : "http://");
@@ -58,14 +58,14 @@ static int store_url(struct decoder *d, const struct field_value *v, void *targe
 
 static int store_option(struct decoder *d, const struct field_value *v, void *target)
 {
-    struct check_draft *c = target;
+    struct check_fields *c = target;
     if (is_zero_duration(v))
         return 0;
     size_t i = c->n_options++;
     for (; i > 0 && c->options[i - 1].field > v->field; i--)
         c->options[i] = c->options[i - 1];
     c->options[i] = *v;
-    return require_word(d, v);
+    return reject_spaces(d, v);
 }
 
 /* In Consul, a threshold of 0 means that the first result decides. */
@@ -73,7 +73,7 @@ static int store_threshold(struct decoder *d, const struct field_value *v, void 
 {
     struct field_value count = *v;
     if (v->text[strspn(v->text, "0123456789")] != '\0')
-        return decoder_refuse(d, &v->place, "invalid value %.32s: expected a number from 0 to 100", v->text);
+        return decoder_error(d, &v->pos, "invalid value %.32s: expected a number from 0 to 100", v->text);
     if (strcmp(v->text, "0") == 0)
         count.text = "1";
     return store_option(d, &count, target);
@@ -101,26 +101,26 @@ static const struct field check_rows[] = {
     {"tls_skip_verify", FIELD_FLAG, store_option, .option = "insecure"},
     {"deregister_critical_service_after", FIELD_DURATION, store_option, .option = "remove"},
 
-    {"id", FIELD_STRING, .arg = offsetof(struct check_draft, id), .is_http_only = true},
-    {"check_id", FIELD_STRING, .arg = offsetof(struct check_draft, check_id), .is_http_only = true},
-    {"name", FIELD_STRING, .arg = offsetof(struct check_draft, name), .is_http_only = true},
-    {"status", FIELD_STRING, .arg = offsetof(struct check_draft, status), .is_http_only = true},
+    {"id", FIELD_STRING, .arg = offsetof(struct check_fields, id), .is_http_only = true},
+    {"check_id", FIELD_STRING, .arg = offsetof(struct check_fields, check_id), .is_http_only = true},
+    {"name", FIELD_STRING, .arg = offsetof(struct check_fields, name), .is_http_only = true},
+    {"status", FIELD_STRING, .arg = offsetof(struct check_fields, status), .is_http_only = true},
 
-    {"args", FIELD_REFUSED, .hint = NO_COMMAND},
-    {"script_args", FIELD_REFUSED, .hint = NO_COMMAND},
-    {"script", FIELD_REFUSED, .hint = NO_COMMAND},
-    {"shell", FIELD_REFUSED, .hint = NO_COMMAND},
-    {"docker_container_id", FIELD_REFUSED, .hint = NO_TYPE},
-    {"udp", FIELD_REFUSED, .hint = NO_TYPE},
-    {"h2ping", FIELD_REFUSED, .hint = NO_TYPE},
-    {"os_service", FIELD_REFUSED, .hint = NO_TYPE},
-    {"alias_node", FIELD_REFUSED, .hint = NO_TYPE},
-    {"alias_service", FIELD_REFUSED, .hint = NO_TYPE},
-    {"method", FIELD_REFUSED, .allowed = "GET", .hint = NO_REQUEST},
-    {"header", FIELD_REFUSED, .hint = NO_REQUEST},
-    {"body", FIELD_REFUSED, .hint = NO_REQUEST},
-    {"tls_server_name", FIELD_REFUSED, .hint = "not supported; use the certificate's name as the host of the check"},
-    {"tcp_use_tls", FIELD_REFUSED, .hint = "TCP checks do not support TLS; use an HTTPS or gRPC check"},
+    {"args", FIELD_REJECTED, .hint = NO_COMMAND},
+    {"script_args", FIELD_REJECTED, .hint = NO_COMMAND},
+    {"script", FIELD_REJECTED, .hint = NO_COMMAND},
+    {"shell", FIELD_REJECTED, .hint = NO_COMMAND},
+    {"docker_container_id", FIELD_REJECTED, .hint = NO_TYPE},
+    {"udp", FIELD_REJECTED, .hint = NO_TYPE},
+    {"h2ping", FIELD_REJECTED, .hint = NO_TYPE},
+    {"os_service", FIELD_REJECTED, .hint = NO_TYPE},
+    {"alias_node", FIELD_REJECTED, .hint = NO_TYPE},
+    {"alias_service", FIELD_REJECTED, .hint = NO_TYPE},
+    {"method", FIELD_REJECTED, .allowed = "GET", .hint = NO_REQUEST},
+    {"header", FIELD_REJECTED, .hint = NO_REQUEST},
+    {"body", FIELD_REJECTED, .hint = NO_REQUEST},
+    {"tls_server_name", FIELD_REJECTED, .hint = "not supported; use the certificate's name as the host of the check"},
+    {"tcp_use_tls", FIELD_REJECTED, .hint = "TCP checks do not support TLS; use an HTTPS or gRPC check"},
 
     {"disable_redirects", .type = FIELD_IGNORED},       /* redirects are never followed */
     {"failures_before_warning", .type = FIELD_IGNORED}, /* an instance in the warning state is still served */
@@ -141,7 +141,7 @@ static bool applies_to(const struct field *f, enum check_type type)
 }
 
 /* Builds the check spec string. Like Consul, ignores the options that do not apply to the check type. */
-static int write_spec(struct decoder *d, const struct place *p, struct check_draft *c, const char **out)
+static int write_spec(struct decoder *d, const struct json_pos *p, struct check_fields *c, const char **out)
 {
     char options[CHECK_SPEC_TEXT_MAX] = "", spec[CHECK_SPEC_TEXT_MAX];
     for (const struct field_value *v = c->options; v < c->options + c->n_options; v++) {
@@ -155,28 +155,28 @@ static int write_spec(struct decoder *d, const struct place *p, struct check_dra
     }
     const char *type = check_type_name(c->type), *separator = c->type == CHECK_TTL ? " " : "://";
     if (snprintf(spec, sizeof(spec), "%s%s%s%s", type, separator, c->target, options) >= CHECK_SPEC_TEXT_MAX)
-        return place_refuse(&d->text, p, ERR_LIMIT, "more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
+        return json_pos_error(&d->text, p, ERR_LIMIT, "more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
     return decoder_copy(d, spec, out);
 }
 
-int definition_decode_check(struct decoder *d, const struct place *p, struct definition_check *out)
+int definition_decode_check(struct decoder *d, const struct json_pos *p, struct definition_check *out)
 {
     static const struct field_table table = {"a check", check_rows, FIELD_COUNT(check_rows)};
-    struct check_draft c = {.target = NULL};
+    struct check_fields c = {.target = NULL};
     /* A native spec can name a script, which HTTP clients must not be able to run. */
     if (d->is_lenient && !json_is_object(p->value))
-        return decoder_refuse(d, p, "expected an object");
+        return decoder_error(d, p, "expected an object");
     *out = (struct definition_check){.spec = json_string_value(p->value)};
     if (out->spec != NULL)
         return 0;
     if (!json_is_object(p->value))
-        return decoder_refuse(
+        return decoder_error(
             d, p, "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz interval=10s\"");
     int rc = fields_decode(d, p, &table, &c);
     if (rc != 0)
         return rc;
     if (c.target == NULL)
-        return decoder_refuse(d, p, TYPE_KEYS " is missing");
+        return decoder_error(d, p, TYPE_KEYS " is missing");
     out->id = c.check_id.text != NULL ? c.check_id.text : c.id.text;
     out->name = c.name.text;
     out->status = c.status.text;

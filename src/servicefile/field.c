@@ -27,31 +27,31 @@ int decoder_copy(struct decoder *d, const char *text, const char **out)
 
 static int parse_string(struct decoder *d, struct field_value *v)
 {
-    v->text = json_string_value(v->place.value);
-    return v->text != NULL ? 0 : decoder_refuse(d, &v->place, "expected a string");
+    v->text = json_string_value(v->pos.value);
+    return v->text != NULL ? 0 : decoder_error(d, &v->pos, "expected a string");
 }
 
 static int parse_number(struct decoder *d, struct field_value *v)
 {
     char text[sizeof("-9223372036854775808")];
-    if (json_is_string(v->place.value))
+    if (json_is_string(v->pos.value))
         return parse_string(d, v);
-    if (!json_is_integer(v->place.value))
-        return decoder_refuse(d, &v->place, "expected a whole number");
-    snprintf(text, sizeof(text), "%" JSON_INTEGER_FORMAT, json_integer_value(v->place.value));
+    if (!json_is_integer(v->pos.value))
+        return decoder_error(d, &v->pos, "expected a whole number");
+    snprintf(text, sizeof(text), "%" JSON_INTEGER_FORMAT, json_integer_value(v->pos.value));
     return decoder_copy(d, text, &v->text);
 }
 
 static int parse_duration(struct decoder *d, struct field_value *v)
 {
     char text[DURATION_TEXT_MAX];
-    json_int_t ns = json_integer_value(v->place.value);
-    if (d->is_lenient && json_is_integer(v->place.value))
+    json_int_t ns = json_integer_value(v->pos.value);
+    if (d->is_lenient && json_is_integer(v->pos.value))
         v->ms = ns > 0 ? (uint64_t)ns / NS_PER_MS : 0;
     else if (parse_string(d, v) != 0)
         return ERR_BADARG;
-    else if (duration_parse_sum(v->text, &v->ms) != 0)
-        return decoder_refuse(d, &v->place, "invalid duration \"%.32s\" (examples: 500ms, 10s, 1m30s)", v->text);
+    else if (duration_parse_compound(v->text, &v->ms) != 0)
+        return decoder_error(d, &v->pos, "invalid duration \"%.32s\" (examples: 500ms, 10s, 1m30s)", v->text);
     return decoder_copy(d, duration_format(v->ms, text), &v->text);
 }
 
@@ -63,8 +63,8 @@ int field_parse(struct decoder *d, enum field_type type, struct field_value *v)
     case FIELD_DURATION:
         return parse_duration(d, v);
     case FIELD_FLAG:
-        v->text = json_is_true(v->place.value) ? ATTRIBUTE_FLAG_SET : NULL;
-        return json_is_boolean(v->place.value) ? 0 : decoder_refuse(d, &v->place, "expected true or false");
+        v->text = json_is_true(v->pos.value) ? ATTRIBUTE_FLAG_SET : NULL;
+        return json_is_boolean(v->pos.value) ? 0 : decoder_error(d, &v->pos, "expected true or false");
     default:
         return parse_string(d, v);
     }
@@ -94,10 +94,10 @@ static const struct field *find_field(const struct field_table *table, const cha
 
 static bool is_supported(const struct decoder *d, const struct field *f)
 {
-    return f->type != FIELD_IGNORED && f->type != FIELD_REFUSED && (d->is_lenient || !f->is_http_only);
+    return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED && (d->is_lenient || !f->is_http_only);
 }
 
-static int refuse_unknown(struct decoder *d, const struct place *p, const struct field_table *table)
+static int unknown_key_error(struct decoder *d, const struct json_pos *p, const struct field_table *table)
 {
     struct nearest n;
     nearest_init(&n, p->key);
@@ -105,8 +105,8 @@ static int refuse_unknown(struct decoder *d, const struct place *p, const struct
         if (is_supported(d, &table->rows[i]))
             nearest_offer(&n, table->rows[i].key);
     if (nearest_best(&n) != NULL)
-        return decoder_refuse(d, p, "unknown key in %s; did you mean \"%s\"?", table->what, nearest_best(&n));
-    return decoder_refuse(d, p, "unknown key in %s; see rollcall-services(5)", table->what);
+        return decoder_error(d, p, "unknown key in %s; did you mean \"%s\"?", table->name, nearest_best(&n));
+    return decoder_error(d, p, "unknown key in %s; see rollcall-services(5)", table->name);
 }
 
 void field_warn_ignored(struct decoder *d, const struct field_value *v)
@@ -116,10 +116,10 @@ void field_warn_ignored(struct decoder *d, const struct field_value *v)
             return;
     if (d->n_warned < FIELDS_MAX)
         d->warned[d->n_warned++] = v->field;
-    place_warn(&d->text, &v->place, "\"%s\" is not supported and is ignored", v->place.key);
+    json_pos_warn(&d->text, &v->pos, "\"%s\" is not supported and is ignored", v->pos.key);
 }
 
-static bool is_set(const struct decoder *d, const struct field *f, const struct place *p)
+static bool is_set(const struct decoder *d, const struct field *f, const struct json_pos *p)
 {
     const char *text = json_string_value(p->value);
     if (json_is_null(p->value) || (text != NULL && f->allowed != NULL && strcmp(text, f->allowed) == 0))
@@ -129,21 +129,21 @@ static bool is_set(const struct decoder *d, const struct field *f, const struct 
     bool is_number = json_is_number(p->value) && (f->type == FIELD_NUMBER || f->type == FIELD_ANY);
     if (is_supported(d, f) && (d->is_lenient ? is_number : !is_string))
         return true;
-    return !place_is_empty(p);
+    return !json_pos_is_empty(p);
 }
 
-static int decode_field(struct decoder *d, const struct field *f, const struct place *p, void *target)
+static int decode_field(struct decoder *d, const struct field *f, const struct json_pos *p, void *target)
 {
-    struct field_value v = {.field = f, .place = *p};
-    if (f->type == FIELD_REFUSED)
-        return decoder_refuse(d, p, "%s", f->hint);
+    struct field_value v = {.field = f, .pos = *p};
+    if (f->type == FIELD_REJECTED)
+        return decoder_error(d, p, "%s", f->hint);
     if (!is_supported(d, f)) {
         field_warn_ignored(d, &v);
         return 0;
     }
     if (f->type == FIELD_OBJECT)
         return json_is_object(p->value) ? fields_decode(d, p, f->members, target)
-                                        : decoder_refuse(d, p, "expected %s", f->hint);
+                                        : decoder_error(d, p, "expected %s", f->hint);
     if (f->type == FIELD_ANY)
         return f->store(d, &v, target);
     int rc = field_parse(d, f->type, &v);
@@ -155,20 +155,20 @@ static int decode_field(struct decoder *d, const struct field *f, const struct p
     return 0;
 }
 
-int fields_decode(struct decoder *d, const struct place *object, const struct field_table *table, void *target)
+int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table, void *target)
 {
     bool seen[FIELDS_MAX] = {false};
     int rc = 0;
     must(table->n_rows <= FIELDS_MAX);
-    struct place_walk w = place_walk(object);
-    for (struct place p; rc == 0 && place_next(&w, &p);) {
+    struct json_pos_iter w = json_pos_iter(object);
+    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);) {
         const struct field *f = find_field(table, p.key);
         if (d->is_lenient && (f == NULL || seen[f - table->rows] || !is_set(d, f, &p)))
             continue;
         if (f == NULL)
-            return refuse_unknown(d, &p, table);
+            return unknown_key_error(d, &p, table);
         if (seen[f - table->rows])
-            return decoder_refuse(d, &p, "duplicate key: equivalent to \"%s\"", f->key);
+            return decoder_error(d, &p, "duplicate key: equivalent to \"%s\"", f->key);
         seen[f - table->rows] = true;
         rc = is_set(d, f, &p) ? decode_field(d, f, &p, target) : 0;
     }

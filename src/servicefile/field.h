@@ -14,7 +14,7 @@
 #define FIELDS_MAX 64 /* maximum rows in one field table */
 
 struct decoder {
-    struct place_text text;
+    struct json_source text;
     struct arena arena; /* decoded values point into this or into the JSON; the caller frees both */
     bool is_lenient;
     const struct field *warned[FIELDS_MAX]; /* each ignored field is reported only once */
@@ -23,7 +23,7 @@ struct decoder {
 
 enum field_type {
     FIELD_IGNORED,
-    FIELD_REFUSED, /* unsupported: an error unless the value is empty, zero or equal to `allowed` */
+    FIELD_REJECTED, /* unsupported: an error unless the value is empty, zero or equal to `allowed` */
     FIELD_STRING,
     FIELD_NUMBER, /* an integer, or a string that the consumer validates */
     FIELD_FLAG,   /* stored only if it is true */
@@ -34,7 +34,7 @@ enum field_type {
 
 struct field_value {
     const struct field *field;
-    struct place place;
+    struct json_pos pos;
     const char *text; /* a scalar in the syntax of REGISTER; NULL if it is not set */
     uint64_t ms;      /* the value of a duration */
 };
@@ -54,7 +54,7 @@ struct field {
 };
 
 struct field_table {
-    const char *what; /* names the object in error messages, such as "a service" */
+    const char *name; /* names the object in error messages, such as "a service" */
     const struct field *rows;
     size_t n_rows;
 };
@@ -63,7 +63,7 @@ struct field_table {
 /* Compares without regard to case and '_', because Consul's API has ServiceID where its files have service_id. */
 bool field_key_equals(const char *a, const char *b);
 /* Decodes the members of a JSON object into `target`, in source order. */
-int fields_decode(struct decoder *d, const struct place *object, const struct field_table *table,
+int fields_decode(struct decoder *d, const struct json_pos *object, const struct field_table *table,
                   void *target) MUST_CHECK;
 /* Sets v->text and v->ms from the JSON scalar at v->pos. */
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
@@ -71,7 +71,7 @@ int field_parse(struct decoder *d, enum field_type type, struct field_value *v) 
 void field_warn_ignored(struct decoder *d, const struct field_value *v);
 
 /* These set the decoder's error message and return ERR_BADARG and ERR_NOMEM respectively. */
-#define decoder_refuse(d, place, ...) place_refuse(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
+#define decoder_error(d, place, ...) json_pos_error(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
 int decoder_nomem(struct decoder *d);
 /* Copies a string to the arena. */
 int decoder_copy(struct decoder *d, const char *text, const char **out) MUST_CHECK;

@@ -20,90 +20,92 @@ struct service_reader {
 /* ── one instance ── */
 
 /* Validates `in`, and reports any error at source position `p`. */
-static int validate_at(struct service_reader *r, const struct description_input *in, const struct place *p)
+static int validate_at(struct service_reader *r, const struct spec_input *in, const struct json_pos *p)
 {
-    struct description *desc;
-    struct err why;
-    int rc = description_new(in, r->options->limits, &desc, &why);
+    struct instance_spec *desc;
+    struct err cause;
+    int rc = spec_new(in, r->options->limits, &desc, &cause);
     if (rc != 0)
-        return rc == ERR_NOMEM ? decoder_nomem(&r->decoder) : place_refuse(&r->decoder.text, p, rc, "%s", why.text);
-    description_unref(desc);
+        return rc == ERR_NOMEM ? decoder_nomem(&r->decoder) : json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
+    spec_unref(desc);
     return 0;
 }
 
-/* description_new does not say which value is invalid, so this adds one value at a time until validation fails. */
+/* spec_new does not say which value is invalid, so this adds one value at a time until validation fails. */
 static int locate_error(struct service_reader *r, const struct definition *def, uint32_t lease_ms)
 {
-    struct description_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
+    struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
     struct attribute_lists lists;
     int rc = definition_lists(&r->decoder, def, &lists);
-    rc = rc == 0 ? validate_at(r, &in, &def->address.place) : rc;
+    rc = rc == 0 ? validate_at(r, &in, &def->address.pos) : rc;
     in.port = def->port.text;
-    rc = rc == 0 ? validate_at(r, &in, &def->port.place) : rc;
+    rc = rc == 0 ? validate_at(r, &in, &def->port.pos) : rc;
     for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
         for (const struct definition_item *item = def->first[id]; rc == 0 && item != NULL; item = item->next) {
             attribute_add(&in, &lists, id, item->key, item->value);
-            rc = validate_at(r, &in, &item->place);
+            rc = validate_at(r, &in, &item->pos);
         }
     must(rc != 0);
     return rc;
 }
 
-static int describe(struct service_reader *r, const struct place *p, struct definition *def, struct description **out)
+static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
+                      struct instance_spec **out)
 {
     struct decoder *d = &r->decoder;
-    struct description_input in;
-    struct err why;
+    struct spec_input in;
+    struct err cause;
     if (def->address.text == NULL)
-        def->address = (struct field_value){.place = *p, .text = r->options->address};
+        def->address = (struct field_value){.pos = *p, .text = r->options->address};
     if (def->address.text == NULL)
-        return decoder_refuse(d, p, "\"address\" is missing; add it, or set a default with %s",
-                              r->options->address_option);
+        return decoder_error(d, p, "\"address\" is missing; add it, or set a default with %s",
+                             r->options->address_option);
     if (def->port.text == NULL)
-        return decoder_refuse(d, p, "\"port\" is missing; expected a number from 0 to 65535");
+        return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
-        return decoder_refuse(d, &def->lease.place, "expected a duration up to 24h");
+        return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
     int rc = definition_input(d, def, &in);
-    if (r->options->takes_leases)
+    if (r->options->allows_leases)
         in.lease_ms = def->lease.text != NULL ? (uint32_t)def->lease.ms : r->options->lease_default_ms;
-    rc = rc == 0 ? description_new(&in, r->options->limits, out, &why) : rc;
+    rc = rc == 0 ? spec_new(&in, r->options->limits, out, &cause) : rc;
     return rc == 0 ? 0 : rc == ERR_NOMEM ? decoder_nomem(d) : locate_error(r, def, in.lease_ms);
 }
 
 /* Warns about the fields that have no effect in the services directory. */
-static void warn_static(struct service_reader *r, const struct definition *def, const struct description *desc)
+static void warn_static(struct service_reader *r, const struct definition *def, const struct instance_spec *desc)
 {
-    struct place_text *text = &r->decoder.text;
+    struct json_source *text = &r->decoder.text;
     if (def->lease.text != NULL)
-        place_warn(text, &def->lease.place, "ignored: instances in service files are permanent");
+        json_pos_warn(text, &def->lease.pos, "ignored: instances in service files are permanent");
     if (def->draining.text != NULL)
-        place_warn(text, &def->draining.place, "ignored: use DRAIN to drain an instance defined in a service file");
+        json_pos_warn(text, &def->draining.pos, "ignored: use DRAIN to drain an instance defined in a service file");
     const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
     for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
         r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
-            place_warn(text, &check->place,
-                       "automatic removal (deregister_critical_service_after) is ignored: instances in service files "
-                       "are permanent");
+            json_pos_warn(
+                text, &check->pos,
+                "automatic removal (deregister_critical_service_after) is ignored: instances in service files "
+                "are permanent");
     }
 }
 
 /* `service` must be a valid name. On success, this releases the memory of `def`. */
-static int add_instance(struct service_reader *r, const struct place *p, const char *service, struct definition *def)
+static int add_instance(struct service_reader *r, const struct json_pos *p, const char *service, struct definition *def)
 {
     struct service_file_item *items = array_reserve(r->file->items, sizeof(*items), r->file->n, &r->cap, 16);
     if (items == NULL)
         return decoder_nomem(&r->decoder);
     r->file->items = items;
     struct service_file_item *item = &r->file->items[r->file->n];
-    int rc = describe(r, p, def, &item->desc);
+    int rc = build_spec(r, p, def, &item->desc);
     if (rc != 0)
         return rc;
     r->file->n++;
-    item->line = place_line(&r->decoder.text, p);
-    item->is_draining = def->draining.text != NULL && r->options->takes_leases;
+    item->line = json_pos_line(&r->decoder.text, p);
+    item->is_draining = def->draining.text != NULL && r->options->allows_leases;
     memcpy(item->service, service, strlen(service) + 1);
-    if (!r->options->takes_leases)
+    if (!r->options->allows_leases)
         warn_static(r, def, item->desc);
     arena_reset(&r->decoder.arena, 0);
     return 0;
@@ -111,51 +113,50 @@ static int add_instance(struct service_reader *r, const struct place *p, const c
 
 /* ── top-level forms ── */
 
-static int validate_name(struct decoder *d, const struct place *p, const char *name)
+static int validate_name(struct decoder *d, const struct json_pos *p, const char *name)
 {
-    struct err why;
-    return service_name_check(name, &why) == 0 ? 0 : place_refuse(&d->text, p, why.code, "%s", why.text);
+    struct err cause;
+    return service_name_check(name, &cause) == 0 ? 0 : json_pos_error(&d->text, p, cause.code, "%s", cause.text);
 }
 
 static int read_service(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct definition def = {.n_items = 0};
-    if (!json_is_object(v->place.value))
-        return decoder_refuse(d, &v->place, "expected an object; use \"services\" for a list");
-    int rc = definition_decode(d, &v->place, &def);
+    if (!json_is_object(v->pos.value))
+        return decoder_error(d, &v->pos, "expected an object; use \"services\" for a list");
+    int rc = definition_decode(d, &v->pos, &def);
     if (rc == 0 && def.name.text == NULL)
-        return decoder_refuse(d, &v->place, "\"name\" is missing from the service definition");
-    rc = rc == 0 ? validate_name(d, &def.name.place, def.name.text) : rc;
-    return rc == 0 ? add_instance(reader, &v->place, def.name.text, &def) : rc;
+        return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
+    rc = rc == 0 ? validate_name(d, &def.name.pos, def.name.text) : rc;
+    return rc == 0 ? add_instance(reader, &v->pos, def.name.text, &def) : rc;
 }
 
-static int decode_endpoint(struct decoder *d, const struct place *p, struct definition *def)
+static int decode_endpoint(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     if (!json_is_string(p->value))
-        return decoder_refuse(d, p, "expected \"ADDRESS:PORT\" or an object");
+        return decoder_error(d, p, "expected \"ADDRESS:PORT\" or an object");
     const char *text = json_string_value(p->value), *colon = strrchr(text, ':');
     bool is_v6 = text[0] == '[';
     size_t len = colon != NULL ? (size_t)(colon - text) : 0;
     if (len < 3 || is_v6 != (text[len - 1] == ']') || (!is_v6 && memchr(text, ':', len) != NULL))
-        return decoder_refuse(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
-    def->address = (struct field_value){.place = *p, .text = arena_copy(&d->arena, text + is_v6, len - 2 * is_v6)};
-    def->port = (struct field_value){.place = *p, .text = colon + 1};
+        return decoder_error(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
+    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, text + is_v6, len - 2 * is_v6)};
+    def->port = (struct field_value){.pos = *p, .text = colon + 1};
     return def->address.text != NULL ? 0 : decoder_nomem(d);
 }
 
 /* Reads "NAME": [INSTANCE, ...]. */
-static int read_named(struct decoder *d, const struct place *p, struct service_reader *r)
+static int read_named(struct decoder *d, const struct json_pos *p, struct service_reader *r)
 {
     int rc = validate_name(d, p, p->key);
     if (rc == 0 && !json_is_array(p->value))
-        return decoder_refuse(d, p, "expected a list of instances, such as [\"10.0.0.5:8080\"]");
-    struct place_walk w = place_walk(p);
-    for (struct place one; rc == 0 && place_next(&w, &one);) {
+        return decoder_error(d, p, "expected a list of instances, such as [\"10.0.0.5:8080\"]");
+    struct json_pos_iter w = json_pos_iter(p);
+    for (struct json_pos one; rc == 0 && json_pos_next(&w, &one);) {
         struct definition def = {.n_items = 0};
         rc = json_is_object(one.value) ? definition_decode(d, &one, &def) : decode_endpoint(d, &one, &def);
         if (rc == 0 && def.name.text != NULL)
-            return decoder_refuse(d, &def.name.place,
-                                  "the enclosing key already sets the service name; remove this key");
+            return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
         rc = rc == 0 ? add_instance(r, &one, p->key, &def) : rc;
     }
     return rc;
@@ -163,12 +164,12 @@ static int read_named(struct decoder *d, const struct place *p, struct service_r
 
 static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
-    if (!json_is_array(v->place.value) && !json_is_object(v->place.value))
-        return decoder_refuse(d, &v->place, "expected a list of services, or {\"NAME\": [instances]}");
+    if (!json_is_array(v->pos.value) && !json_is_object(v->pos.value))
+        return decoder_error(d, &v->pos, "expected a list of services, or {\"NAME\": [instances]}");
     int rc = 0;
-    struct place_walk w = place_walk(&v->place);
-    for (struct field_value one = *v; rc == 0 && place_next(&w, &one.place);)
-        rc = one.place.key != NULL ? read_named(d, &one.place, reader) : read_service(d, &one, reader);
+    struct json_pos_iter w = json_pos_iter(&v->pos);
+    for (struct field_value one = *v; rc == 0 && json_pos_next(&w, &one.pos);)
+        rc = one.pos.key != NULL ? read_named(d, &one.pos, reader) : read_service(d, &one, reader);
     return rc;
 }
 
@@ -176,7 +177,7 @@ static int store_backup(struct decoder *d, const struct field_value *v, void *re
 {
     struct service_reader *r = reader;
     if (strlen(v->text) >= BACKUP_TEXT_MAX)
-        return decoder_refuse(d, &v->place, "more than %d bytes", BACKUP_TEXT_MAX - 1);
+        return decoder_error(d, &v->pos, "more than %d bytes", BACKUP_TEXT_MAX - 1);
     memcpy((char *)&r->file->backup + v->field->arg, v->text, strlen(v->text) + 1);
     return 0;
 }
@@ -191,8 +192,9 @@ static const struct field file_rows[] = {
     {"service", FIELD_ANY, .store = read_service},
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
-    {"check", FIELD_REFUSED, .hint = "top-level checks are not supported; move the check into its service definition"},
-    {"checks", FIELD_REFUSED, .hint = "top-level checks are not supported; move the check into its service definition"},
+    {"check", FIELD_REJECTED, .hint = "top-level checks are not supported; move the check into its service definition"},
+    {"checks", FIELD_REJECTED,
+     .hint = "top-level checks are not supported; move the check into its service definition"},
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
@@ -213,7 +215,7 @@ static int compare_pointers(const void *a, const void *b)
     return rc != 0 ? rc : (x > y) - (x < y);
 }
 
-static int refuse_twins(struct service_reader *r)
+static int reject_duplicates(struct service_reader *r)
 {
     size_t n = r->file->n;
     const struct service_file_item **sorted =
@@ -237,28 +239,28 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
 {
     struct service_reader r = {
         .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
-    struct place whole;
+    struct json_pos root;
     *out = (struct service_file){.n = 0};
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
-    int rc = place_text_read(&r.decoder.text, len, &whole);
+    int rc = json_source_parse(&r.decoder.text, len, &root);
     if (rc != 0)
         return rc;
-    rc = fields_decode(&r.decoder, &whole, &file_table, &r);
+    rc = fields_decode(&r.decoder, &root, &file_table, &r);
     if (rc == 0)
-        rc = refuse_twins(&r);
+        rc = reject_duplicates(&r);
     if (rc != 0)
         service_file_fini(out);
     arena_fini(&r.decoder.arena);
-    place_text_fini(&r.decoder.text);
+    json_source_fini(&r.decoder.text);
     return rc;
 }
 
 void service_file_fini(struct service_file *f)
 {
     for (size_t i = 0; i < f->n; i++)
-        description_unref(f->items[i].desc);
+        spec_unref(f->items[i].desc);
     free(f->items);
     *f = (struct service_file){.n = 0};
 }

@@ -22,25 +22,25 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "registry/description.h"
+#include "registry/spec.h"
 
 #define BACKUP_TEXT_MAX  40
 #define SERVICE_FILE_MAX (16 * 1024 * 1024) /* default file size limit, in bytes */
 
 struct service_file_options {
     const char *label; /* file name shown in errors and warnings */
-    const struct description_limits *limits;
+    const struct spec_limits *limits;
     size_t size_max;            /* file size limit in bytes, or 0 for SERVICE_FILE_MAX */
     const char *address;        /* default instance address; if NULL, a missing address is an error */
     const char *address_option; /* name of the option that sets the default address, for error messages */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
-    bool takes_leases;
+    bool allows_leases;
     uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
 };
 
 struct service_file_item {
     char service[SERVICE_NAME_MAX + 1]; /* as spelled in the file, not normalised */
-    struct description *desc;           /* counted reference, released by service_file_fini */
+    struct instance_spec *desc;         /* counted reference, released by service_file_fini */
     unsigned line;                      /* line on which the definition begins */
     bool is_draining;                   /* always false unless the options allow leases */
 };

@@ -18,7 +18,7 @@
 
 /* ── skipping values ── */
 
-static const char *skip_blanks(const char *at)
+static const char *skip_space(const char *at)
 {
     while (*at == ' ' || *at == '\t' || *at == '\n' || *at == '\r')
         at++;
@@ -49,32 +49,32 @@ static const char *skip_value(const char *at)
 
 /* ── parsing ── */
 
-static int refuse_json(const struct place_text *t, const json_error_t *j)
+static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set(t->err, ERR_NOMEM, "out of memory");
-    const char *what = json_error_code(j) == json_error_duplicate_key ? "" : "invalid JSON: ";
-    return err_set(t->err, ERR_BADARG, "%s:%d: %s%s", t->label, j->line < 1 ? 1 : j->line, what, j->text);
+    const char *prefix = json_error_code(j) == json_error_duplicate_key ? "" : "invalid JSON: ";
+    return err_set(t->err, ERR_BADARG, "%s:%d: %s%s", t->label, j->line < 1 ? 1 : j->line, prefix, j->text);
 }
 
-int place_text_read(struct place_text *t, size_t len, struct place *out)
+int json_source_parse(struct json_source *t, size_t len, struct json_pos *out)
 {
     json_error_t j = {.text = ""};
     const char *zero = len > 0 ? memchr(t->text, '\0', len) : NULL;
     if (zero != NULL) /* jansson would silently skip a NUL that follows an unquoted token */
-        return place_refuse(t, &(struct place){.at = zero}, ERR_BADARG, "invalid JSON: unexpected NUL byte");
+        return json_pos_error(t, &(struct json_pos){.at = zero}, ERR_BADARG, "invalid JSON: unexpected NUL byte");
     t->root = json_loadb(t->text, len, JSON_REJECT_DUPLICATES, &j);
     if (t->root == NULL)
-        return refuse_json(t, &j);
-    *out = (struct place){.value = t->root, .at = skip_blanks(t->text)};
+        return syntax_error(t, &j);
+    *out = (struct json_pos){.value = t->root, .at = skip_space(t->text)};
     if (json_is_object(t->root))
         return 0;
-    int rc = place_refuse(t, out, ERR_BADARG, "expected {\"service\": {...}} or {\"services\": ...}");
-    place_text_fini(t);
+    int rc = json_pos_error(t, out, ERR_BADARG, "expected {\"service\": {...}} or {\"services\": ...}");
+    json_source_fini(t);
     return rc;
 }
 
-void place_text_fini(struct place_text *t)
+void json_source_fini(struct json_source *t)
 {
     json_decref(t->root);
     t->root = NULL;
@@ -82,31 +82,31 @@ void place_text_fini(struct place_text *t)
 
 /* ── iteration ── */
 
-struct place_walk place_walk(const struct place *in)
+struct json_pos_iter json_pos_iter(const struct json_pos *in)
 {
-    return (struct place_walk){
+    return (struct json_pos_iter){
         .in = in, .at = in->at != NULL ? in->at + 1 : NULL, .member = json_object_iter(in->value)};
 }
 
 /* Returns the start of the next value in the text, and moves past it. */
-static const char *advance_text(struct place_walk *w)
+static const char *advance_text(struct json_pos_iter *w)
 {
-    const char *at = skip_blanks(w->at);
+    const char *at = skip_space(w->at);
     if (*at == ',')
-        at = skip_blanks(at + 1);
+        at = skip_space(at + 1);
     if (json_is_object(w->in->value)) {
-        at = skip_blanks(skip_string(at));
+        at = skip_space(skip_string(at));
         must(*at == ':');
-        at = skip_blanks(at + 1);
+        at = skip_space(at + 1);
     }
     w->at = skip_value(at);
     return at;
 }
 
-bool place_next(struct place_walk *w, struct place *out)
+bool json_pos_next(struct json_pos_iter *w, struct json_pos *out)
 {
     json_t *in = w->in->value;
-    *out = (struct place){.up = w->in, .index = w->index};
+    *out = (struct json_pos){.up = w->in, .index = w->index};
     if (json_is_object(in) ? w->member == NULL : w->index >= json_array_size(in))
         return false;
     if (json_is_object(in)) {
@@ -123,7 +123,7 @@ bool place_next(struct place_walk *w, struct place *out)
 
 /* ── error locations ── */
 
-unsigned place_line(struct place_text *t, const struct place *p)
+unsigned json_pos_line(struct json_source *t, const struct json_pos *p)
 {
     if (t->counted == NULL || t->counted > p->at) {
         t->counted = t->text;
@@ -137,7 +137,7 @@ unsigned place_line(struct place_text *t, const struct place *p)
     return t->line;
 }
 
-bool place_is_empty(const struct place *p)
+bool json_pos_is_empty(const struct json_pos *p)
 {
     const json_t *v = p->value;
     return json_is_null(v) || json_is_false(v) || (json_is_string(v) && json_string_length(v) == 0) ||
@@ -146,9 +146,9 @@ bool place_is_empty(const struct place *p)
 }
 
 /* Formats the value's path, such as "services[1].tags[0]: ". The root yields "". */
-static void write_path(const struct place *p, char out[PATH_MAX_BYTES])
+static void write_path(const struct json_pos *p, char out[PATH_MAX_BYTES])
 {
-    const struct place *chain[DEPTH_MAX];
+    const struct json_pos *chain[DEPTH_MAX];
     size_t n = 0, len = 0;
     for (; p->up != NULL && n < DEPTH_MAX; p = p->up)
         chain[n++] = p;
@@ -164,28 +164,28 @@ static void write_path(const struct place *p, char out[PATH_MAX_BYTES])
         memcpy(out + len, ": ", 3);
 }
 
-int place_refuse(struct place_text *t, const struct place *p, int code, const char *fmt, ...)
+int json_pos_error(struct json_source *t, const struct json_pos *p, int code, const char *fmt, ...)
 {
-    char path[PATH_MAX_BYTES], why[ERR_TEXT_MAX];
+    char path[PATH_MAX_BYTES], message[ERR_TEXT_MAX];
     va_list args;
     va_start(args, fmt);
-    vsnprintf(why, sizeof(why), fmt, args);
+    vsnprintf(message, sizeof(message), fmt, args);
     va_end(args);
     write_path(p, path);
     if (p->at == NULL)
-        return err_set(t->err, code, "%s: %s%s", t->label, path, why);
-    return err_set(t->err, code, "%s:%u: %s%s", t->label, place_line(t, p), path, why);
+        return err_set(t->err, code, "%s: %s%s", t->label, path, message);
+    return err_set(t->err, code, "%s:%u: %s%s", t->label, json_pos_line(t, p), path, message);
 }
 
-void place_warn(struct place_text *t, const struct place *p, const char *fmt, ...)
+void json_pos_warn(struct json_source *t, const struct json_pos *p, const char *fmt, ...)
 {
-    char path[PATH_MAX_BYTES], why[ERR_TEXT_MAX];
+    char path[PATH_MAX_BYTES], message[ERR_TEXT_MAX];
     if (t->warnings == NULL)
         return;
     va_list args;
     va_start(args, fmt);
-    vsnprintf(why, sizeof(why), fmt, args);
+    vsnprintf(message, sizeof(message), fmt, args);
     va_end(args);
     write_path(p, path);
-    buf_printf(t->warnings, "%s:%u: %s%s\n", t->label, place_line(t, p), path, why);
+    buf_printf(t->warnings, "%s:%u: %s%s\n", t->label, json_pos_line(t, p), path, message);
 }

@@ -15,7 +15,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-struct place_text {
+struct json_source {
     const char *label; /* name of the source in messages; borrowed, like `text` */
     const char *text;
     struct buf *warnings; /* NULL to discard warnings */
@@ -26,39 +26,39 @@ struct place_text {
 };
 
 /* A JSON value and its position. Valid as long as the source and the positions of its ancestors are. */
-struct place {
+struct json_pos {
     json_t *value;
-    const char *at;         /* start of the value in the source text */
-    const struct place *up; /* the enclosing array or object, or NULL for the root */
-    const char *key;        /* member name, if the parent is an object */
-    size_t index;           /* element index, if the parent is an array */
+    const char *at;            /* start of the value in the source text */
+    const struct json_pos *up; /* the enclosing array or object, or NULL for the root */
+    const char *key;           /* member name, if the parent is an object */
+    size_t index;              /* element index, if the parent is an array */
 };
 
 /* Parses the source and sets `out` to its root. The caller first sets label, text, warnings and err, and after success
  * calls json_source_fini. Returns 0, ERR_NOMEM, or ERR_BADARG for invalid JSON, a duplicate key or a non-object
  * root. */
-int place_text_read(struct place_text *t, size_t len, struct place *out) MUST_CHECK;
-void place_text_fini(struct place_text *t);
+int json_source_parse(struct json_source *t, size_t len, struct json_pos *out) MUST_CHECK;
+void json_source_fini(struct json_source *t);
 
 /* Iterates over the values of an array or object in source order:
  *
  *     struct json_pos_iter it = json_pos_iter(&list);
  *     for (struct json_pos p; json_pos_next(&it, &p);) */
-struct place_walk {
-    const struct place *in;
+struct json_pos_iter {
+    const struct json_pos *in;
     const char *at;
     void *member; /* jansson iterator for the next member of an object */
     size_t index;
 };
-struct place_walk place_walk(const struct place *in);
-bool place_next(struct place_walk *w, struct place *out);
+struct json_pos_iter json_pos_iter(const struct json_pos *in);
+bool json_pos_next(struct json_pos_iter *w, struct json_pos *out);
 
-unsigned place_line(struct place_text *t, const struct place *p); /* the first line is 1 */
+unsigned json_pos_line(struct json_source *t, const struct json_pos *p); /* the first line is 1 */
 /* Returns true for null, false, 0, "", [] and {}, which programs write for unset fields. */
-bool place_is_empty(const struct place *p);
+bool json_pos_is_empty(const struct json_pos *p);
 /* Sets t->err to the message, prefixed with the file, line and JSON path. Returns `code`. */
-int place_refuse(struct place_text *t, const struct place *p, int code, const char *fmt, ...) PRINTF_LIKE(4, 5);
+int json_pos_error(struct json_source *t, const struct json_pos *p, int code, const char *fmt, ...) PRINTF_LIKE(4, 5);
 /* Appends a line to t->warnings, prefixed with the file, line and JSON path. */
-void place_warn(struct place_text *t, const struct place *p, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void json_pos_warn(struct json_source *t, const struct json_pos *p, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 #endif

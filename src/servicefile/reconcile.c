@@ -10,51 +10,51 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct placed_file {
+struct static_file {
     char *name; /* file name; owned */
-    uint64_t mark;
+    uint64_t hash;
     struct service_file content; /* the last valid contents */
     bool is_bad;                 /* the file was unreadable or invalid in the latest scan */
-    bool is_read;                /* `hash` is set */
-    size_t n_unplaced;           /* instances that could not be added to the registry */
-    bool is_gone;                /* the file was deleted, but applied rows may still point to it */
+    bool has_hash;               /* `hash` is set */
+    size_t n_rejected;           /* instances that could not be added to the registry */
+    bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
 };
 
 /* An instance and the file that defines it. A row in the applied list holds its own reference to item.desc. */
-struct placed_row {
+struct static_row {
     struct service_file_item item;
-    struct placed_file *file;
+    struct static_file *file;
     bool is_done; /* during static_set_apply: the row needs no further action */
 };
 
-struct placed {
-    struct placed_file **files; /* owned, sorted by name */
+struct static_set {
+    struct static_file **files; /* owned, sorted by name */
     size_t n_files;
-    struct placed_row *rows; /* the applied instances; owned, sorted by service and ID */
+    struct static_row *rows; /* the applied instances; owned, sorted by service and ID */
     size_t n_rows;
 };
 
-int placed_new(struct placed **out)
+int static_set_new(struct static_set **out)
 {
     *out = calloc(1, sizeof(**out));
     return *out != NULL ? 0 : ERR_NOMEM;
 }
 
-static void file_free(struct placed_file *f)
+static void file_free(struct static_file *f)
 {
     service_file_fini(&f->content);
     free(f->name);
     free(f);
 }
 
-static void rows_free(struct placed_row *rows, size_t n)
+static void rows_free(struct static_row *rows, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        description_unref(rows[i].item.desc);
+        spec_unref(rows[i].item.desc);
     free(rows);
 }
 
-void placed_free(struct placed *p)
+void static_set_free(struct static_set *p)
 {
     if (p == NULL)
         return;
@@ -68,7 +68,7 @@ void placed_free(struct placed *p)
 /* ── files ── */
 
 /* Binary search: returns the index of the named file, or the index at which to insert it. */
-static size_t file_at(const struct placed *p, const char *name)
+static size_t file_at(const struct static_set *p, const char *name)
 {
     size_t low = 0, high = p->n_files;
     while (low < high) {
@@ -81,18 +81,18 @@ static size_t file_at(const struct placed *p, const char *name)
     return low;
 }
 
-static struct placed_file *file_find(const struct placed *p, const char *name)
+static struct static_file *file_find(const struct static_set *p, const char *name)
 {
     size_t i = file_at(p, name);
     return i < p->n_files && strcmp(p->files[i]->name, name) == 0 ? p->files[i] : NULL;
 }
 
-static struct placed_file *file_make(struct placed *p, const char *name)
+static struct static_file *file_find_or_create(struct static_set *p, const char *name)
 {
-    struct placed_file *f = file_find(p, name);
+    struct static_file *f = file_find(p, name);
     if (f != NULL)
         return f;
-    struct placed_file **files = realloc(p->files, (p->n_files + 1) * sizeof(struct placed_file *));
+    struct static_file **files = realloc(p->files, (p->n_files + 1) * sizeof(struct static_file *));
     if (files == NULL)
         return NULL;
     p->files = files;
@@ -104,88 +104,88 @@ static struct placed_file *file_make(struct placed *p, const char *name)
         return NULL;
     }
     f->name = copy;
-    f->is_gone = true; /* counts as absent until the caller records contents or an error */
+    f->is_deleted = true; /* counts as absent until the caller records contents or an error */
     size_t i = file_at(p, name);
-    memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct placed_file *));
+    memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct static_file *));
     files[i] = f;
     p->n_files++;
     return f;
 }
 
-bool placed_is_read(const struct placed *p, const char *name, uint64_t mark)
+bool static_set_is_unchanged(const struct static_set *p, const char *name, uint64_t hash)
 {
-    const struct placed_file *f = file_find(p, name);
-    return f != NULL && !f->is_gone && f->is_read && f->mark == mark;
+    const struct static_file *f = file_find(p, name);
+    return f != NULL && !f->is_deleted && f->has_hash && f->hash == hash;
 }
 
-int placed_put(struct placed *p, const char *name, uint64_t mark, struct service_file *content, bool *is_new)
+int static_set_put(struct static_set *p, const char *name, uint64_t hash, struct service_file *content, bool *is_new)
 {
-    struct placed_file *f = file_make(p, name);
+    struct static_file *f = file_find_or_create(p, name);
     if (f == NULL) {
         service_file_fini(content);
         return ERR_NOMEM;
     }
-    *is_new = f->is_gone;
+    *is_new = f->is_deleted;
     service_file_fini(&f->content);
     f->content = *content;
     *content = (struct service_file){.n = 0};
-    f->mark = mark;
-    f->is_read = true;
-    f->is_bad = f->is_gone = false;
+    f->hash = hash;
+    f->has_hash = true;
+    f->is_bad = f->is_deleted = false;
     return 0;
 }
 
-int placed_spoil(struct placed *p, const char *name, uint64_t mark)
+int static_set_invalidate(struct static_set *p, const char *name, uint64_t hash)
 {
-    struct placed_file *f = file_make(p, name);
+    struct static_file *f = file_find_or_create(p, name);
     if (f == NULL)
         return ERR_NOMEM;
-    f->mark = mark;
-    f->is_read = true;
+    f->hash = hash;
+    f->has_hash = true;
     f->is_bad = true;
-    f->is_gone = false;
+    f->is_deleted = false;
     return 0;
 }
 
-size_t placed_says(const struct placed *p, const char *name)
+size_t static_set_n_defined(const struct static_set *p, const char *name)
 {
-    const struct placed_file *f = file_find(p, name);
+    const struct static_file *f = file_find(p, name);
     return f != NULL ? f->content.n : 0;
 }
 
-void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), void (*gone)(void *arg, const char *name),
-                 void *arg)
+void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
+                      void (*removed)(void *arg, const char *name), void *arg)
 {
     for (size_t i = 0; i < p->n_files; i++) {
-        struct placed_file *f = p->files[i];
-        if (f->is_gone || has(arg, f->name))
+        struct static_file *f = p->files[i];
+        if (f->is_deleted || exists(arg, f->name))
             continue;
-        f->is_gone = true;
+        f->is_deleted = true;
         f->is_bad = false;
-        f->n_unplaced = 0;
+        f->n_rejected = 0;
         service_file_fini(&f->content);
-        gone(arg, f->name);
+        removed(arg, f->name);
     }
 }
 
 /* Frees the entries of deleted files, which no row references after a successful static_set_apply. */
-static void bury_files(struct placed *p)
+static void free_deleted_files(struct static_set *p)
 {
     size_t n = 0;
     for (size_t i = 0; i < p->n_files; i++)
-        if (p->files[i]->is_gone)
+        if (p->files[i]->is_deleted)
             file_free(p->files[i]);
         else
             p->files[n++] = p->files[i];
     p->n_files = n;
 }
 
-void placed_counts(const struct placed *p, struct placed_counts *out)
+void static_set_counts(const struct static_set *p, struct static_counts *out)
 {
-    *out = (struct placed_counts){.instances = p->n_rows};
+    *out = (struct static_counts){.instances = p->n_rows};
     for (size_t i = 0; i < p->n_files; i++) {
-        out->files += !p->files[i]->is_gone;
-        out->files_bad += !p->files[i]->is_gone && (p->files[i]->is_bad || p->files[i]->n_unplaced > 0);
+        out->files += !p->files[i]->is_deleted;
+        out->files_bad += !p->files[i]->is_deleted && (p->files[i]->is_bad || p->files[i]->n_rejected > 0);
     }
 }
 
@@ -193,126 +193,128 @@ void placed_counts(const struct placed *p, struct placed_counts *out)
 
 static int compare_rows(const void *a, const void *b)
 {
-    const struct placed_row *x = a, *y = b;
+    const struct static_row *x = a, *y = b;
     int rc = service_file_compare(&x->item, &y->item);
     return rc != 0 ? rc : strcmp(x->file->name, y->file->name);
 }
 
-static void tell_clash(const struct placed_row *had, const struct placed_row *row, const struct placed_sink *sink)
+static void report_duplicate(const struct static_row *first, const struct static_row *row,
+                             const struct static_sink *sink)
 {
     struct err e;
     err_set(&e, ERR_BADARG,
             "%.80s:%u: instance \"%s\" of service \"%s\" is already defined in %.80s:%u, which takes precedence",
-            row->file->name, row->item.line, row->item.desc->id, row->item.service, had->file->name, had->item.line);
-    sink->tell(sink->arg, e.text);
+            row->file->name, row->item.line, row->item.desc->id, row->item.service, first->file->name,
+            first->item.line);
+    sink->report(sink->arg, e.text);
 }
 
 /* Builds the sorted list of all defined instances, reporting and dropping duplicates. The rows borrow their specs. */
-static int collect(struct placed *p, const struct placed_sink *sink, struct placed_row **out, size_t *n_out)
+static int collect(struct static_set *p, const struct static_sink *sink, struct static_row **out, size_t *n_out)
 {
     size_t total = 0, n = 0;
     for (size_t i = 0; i < p->n_files; i++)
         total += p->files[i]->content.n;
-    struct placed_row *rows = calloc(total + 1, sizeof(*rows));
+    struct static_row *rows = calloc(total + 1, sizeof(*rows));
     if (rows == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < p->n_files; i++) {
-        p->files[i]->n_unplaced = 0;
+        p->files[i]->n_rejected = 0;
         for (size_t k = 0; k < p->files[i]->content.n; k++)
-            rows[n++] = (struct placed_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
+            rows[n++] = (struct static_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
     }
     qsort(rows, n, sizeof(*rows), compare_rows);
-    size_t kept = 0;
+    size_t n_kept = 0;
     for (size_t i = 0; i < n; i++) {
-        if (kept > 0 && service_file_compare(&rows[kept - 1].item, &rows[i].item) == 0) {
-            rows[i].file->n_unplaced++;
-            tell_clash(&rows[kept - 1], &rows[i], sink);
+        if (n_kept > 0 && service_file_compare(&rows[n_kept - 1].item, &rows[i].item) == 0) {
+            rows[i].file->n_rejected++;
+            report_duplicate(&rows[n_kept - 1], &rows[i], sink);
         } else {
-            rows[kept++] = rows[i];
+            rows[n_kept++] = rows[i];
         }
     }
     *out = rows;
-    *n_out = kept;
+    *n_out = n_kept;
     return 0;
 }
 
 /* ── applying differences ── */
 
 struct apply {
-    const struct placed_sink *sink;
-    struct placed_row *old, *rows;
+    const struct static_sink *sink;
+    struct static_row *old, *rows;
     size_t n_old, n_rows;
     int rc;
 };
 
-static bool is_same(const struct placed_row *a, const struct placed_row *b)
+static bool is_same(const struct static_row *a, const struct static_row *b)
 {
-    return a->file == b->file && description_is_same(a->item.desc, b->item.desc);
+    return a->file == b->file && spec_equal(a->item.desc, b->item.desc);
 }
 
 /* Removes the instances that are no longer defined, and marks unchanged instances as done. */
-static void take_away(struct apply *a)
+static void remove_obsolete(struct apply *a)
 {
     for (size_t i = 0, k = 0; i < a->n_old; i++) {
-        struct placed_row *old = &a->old[i];
+        struct static_row *old = &a->old[i];
         while (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) < 0)
             k++;
         if (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) == 0) {
             a->rows[k].is_done = is_same(&a->rows[k], old);
         } else if (a->rc == 0) {
-            a->rc = a->sink->take(a->sink->arg, old->item.service, old->item.desc->id);
+            a->rc = a->sink->remove(a->sink->arg, old->item.service, old->item.desc->id);
             old->is_done = a->rc == 0;
         }
     }
 }
 
 /* Adds new and changed instances to the registry. Errors are reported only in the last pass. */
-static void place(struct apply *a, bool is_last)
+static void add_pending(struct apply *a, bool is_last)
 {
     for (size_t i = 0; i < a->n_rows && a->rc == 0; i++) {
-        struct placed_row *row = &a->rows[i];
-        struct err why, e;
+        struct static_row *row = &a->rows[i];
+        struct err cause, e;
         if (row->is_done)
             continue;
-        int rc = a->sink->place(a->sink->arg, &row->item, row->file->name, &why);
+        int rc = a->sink->add(a->sink->arg, &row->item, row->file->name, &cause);
         if (rc == ERR_NOMEM)
             a->rc = rc;
         row->is_done = rc == 0;
         if (rc == 0 || rc == ERR_NOMEM || !is_last)
             continue;
-        row->file->n_unplaced++;
-        err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, why.text);
-        a->sink->tell(a->sink->arg, e.text);
+        row->file->n_rejected++;
+        err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, cause.text);
+        a->sink->report(a->sink->arg, e.text);
     }
 }
 
 /* Removes instances that still belong to a deleted file because another file's replacement was rejected. */
-static size_t take_orphans(struct apply *a, struct placed_row *rows, size_t n)
+static size_t remove_orphans(struct apply *a, struct static_row *rows, size_t n)
 {
-    size_t kept = 0;
+    size_t n_kept = 0;
     for (size_t i = 0; i < n; i++) {
-        if (a->rc == 0 && rows[i].file->is_gone)
-            a->rc = a->sink->take(a->sink->arg, rows[i].item.service, rows[i].item.desc->id);
-        if (a->rc == 0 && rows[i].file->is_gone)
-            description_unref(rows[i].item.desc);
+        if (a->rc == 0 && rows[i].file->is_deleted)
+            a->rc = a->sink->remove(a->sink->arg, rows[i].item.service, rows[i].item.desc->id);
+        if (a->rc == 0 && rows[i].file->is_deleted)
+            spec_unref(rows[i].item.desc);
         else
-            rows[kept++] = rows[i];
+            rows[n_kept++] = rows[i];
     }
-    return kept;
+    return n_kept;
 }
 
 /* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed. */
-static size_t merge(const struct apply *a, struct placed_row *out)
+static size_t merge(const struct apply *a, struct static_row *out)
 {
     size_t n = 0, i = 0;
     for (size_t k = 0; k < a->n_rows || i < a->n_old;) {
         int order = k == a->n_rows ? -1 : i == a->n_old ? 1 : service_file_compare(&a->old[i].item, &a->rows[k].item);
-        const struct placed_row *now = order >= 0 && a->rows[k].is_done ? &a->rows[k] : NULL;
-        if (now == NULL && order <= 0 && !a->old[i].is_done)
-            now = &a->old[i];
-        if (now != NULL) {
-            out[n] = *now;
-            description_ref(out[n].item.desc);
+        const struct static_row *applied = order >= 0 && a->rows[k].is_done ? &a->rows[k] : NULL;
+        if (applied == NULL && order <= 0 && !a->old[i].is_done)
+            applied = &a->old[i];
+        if (applied != NULL) {
+            out[n] = *applied;
+            spec_ref(out[n].item.desc);
             out[n++].is_done = false;
         }
         i += order <= 0;
@@ -321,24 +323,24 @@ static size_t merge(const struct apply *a, struct placed_row *out)
     return n;
 }
 
-int placed_apply(struct placed *p, const struct placed_sink *sink)
+int static_set_apply(struct static_set *p, const struct static_sink *sink)
 {
     struct apply a = {.sink = sink, .old = p->rows, .n_old = p->n_rows};
     int rc = collect(p, sink, &a.rows, &a.n_rows);
-    struct placed_row *merged = rc == 0 ? calloc(a.n_rows + a.n_old + 1, sizeof(*merged)) : NULL;
+    struct static_row *merged = rc == 0 ? calloc(a.n_rows + a.n_old + 1, sizeof(*merged)) : NULL;
     if (merged == NULL) {
         free(a.rows);
         return ERR_NOMEM;
     }
-    take_away(&a);
-    place(&a, false);
-    place(&a, true);
-    size_t n = take_orphans(&a, merged, merge(&a, merged));
+    remove_obsolete(&a);
+    add_pending(&a, false);
+    add_pending(&a, true);
+    size_t n = remove_orphans(&a, merged, merge(&a, merged));
     rows_free(p->rows, p->n_rows);
     free(a.rows);
     p->rows = merged;
     p->n_rows = n;
     if (a.rc == 0)
-        bury_files(p);
+        free_deleted_files(p);
     return a.rc;
 }

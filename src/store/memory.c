@@ -11,9 +11,9 @@ struct memory_store {
     struct store base; /* must be first */
     void (*wake)(void *);
     void *wake_arg;
-    struct store_news *ring; /* completions that have not been polled; `cap` is a power of two */
+    struct store_update *ring; /* completions that have not been polled; `cap` is a power of two */
     size_t cap, first, n;
-    struct kept kept;
+    struct kv kv;
 };
 
 static void memory_close(struct store *store)
@@ -21,7 +21,7 @@ static void memory_close(struct store *store)
     struct memory_store *s = (struct memory_store *)store;
     if (s == NULL)
         return;
-    kept_fini(&s->kept);
+    kv_fini(&s->kv);
     free(s->ring);
     free(s);
 }
@@ -35,7 +35,7 @@ static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, s
     s->base.vtable = &store_memory;
     s->wake = wake;
     s->wake_arg = wake_arg;
-    if (kept_init(&s->kept) != 0) {
+    if (kv_init(&s->kv) != 0) {
         memory_close(&s->base);
         return err_set(e, ERR_NOMEM, "out of memory");
     }
@@ -59,7 +59,7 @@ static int memory_load(struct store *s, int (*each)(const struct store_record *r
 static int grow(struct memory_store *s)
 {
     size_t cap = s->cap > 0 ? s->cap * 2 : RING_MIN;
-    struct store_news *ring = malloc(cap * sizeof(*ring));
+    struct store_update *ring = malloc(cap * sizeof(*ring));
     if (ring == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < s->n; i++)
@@ -76,14 +76,14 @@ static int memory_submit(struct store *store, const struct store_op *op)
     struct memory_store *s = (struct memory_store *)store;
     if (s->n == s->cap && grow(s) != 0)
         return ERR_NOMEM;
-    s->ring[(s->first + s->n) & (s->cap - 1)] = (struct store_news){.kind = NEWS_DONE, .ticket = op->ticket};
+    s->ring[(s->first + s->n) & (s->cap - 1)] = (struct store_update){.kind = UPDATE_DONE, .ticket = op->ticket};
     s->n++;
     if (s->n == 1 && s->wake != NULL)
         s->wake(s->wake_arg);
     return 0;
 }
 
-static size_t memory_poll(struct store *store, struct store_news *out, size_t cap)
+static size_t memory_poll(struct store *store, struct store_update *out, size_t cap)
 {
     struct memory_store *s = (struct memory_store *)store;
     size_t n = 0;
@@ -95,20 +95,20 @@ static size_t memory_poll(struct store *store, struct store_news *out, size_t ca
     return n;
 }
 
-static int memory_keep(struct store *store, const char *key, const void *value, size_t len)
+static int memory_kv_set(struct store *store, const char *key, const void *value, size_t len)
 {
     struct memory_store *s = (struct memory_store *)store;
-    int rc = kept_set(&s->kept, key, value, len);
+    int rc = kv_set(&s->kv, key, value, len);
     if (rc == 0 && len == 0)
-        kept_drop(&s->kept, kept_find(&s->kept, key));
+        kv_remove(&s->kv, kv_find(&s->kv, key));
     return rc;
 }
 
-static int memory_kept(struct store *store, kept_visit *each, void *arg, struct err *e)
+static int memory_kv_each(struct store *store, kv_visit_fn *each, void *arg, struct err *e)
 {
     struct memory_store *s = (struct memory_store *)store;
     (void)e;
-    return kept_each(&s->kept, each, arg);
+    return kv_each(&s->kv, each, arg);
 }
 
 const struct store_vtable store_memory = {
@@ -120,6 +120,6 @@ const struct store_vtable store_memory = {
     .load = memory_load,
     .submit = memory_submit,
     .poll = memory_poll,
-    .keep = memory_keep,
-    .kept = memory_kept,
+    .kv_put = memory_kv_set,
+    .kv_load = memory_kv_each,
 };

@@ -34,11 +34,11 @@ void store_collect(const struct store_vtable *vtable, struct store *store, uint6
 {
     char id[17];
     struct store_values v = {
-        .status.registry = default_id, .backend = vtable->name, .id = id, .is_durable = vtable->is_durable};
+        .status.registry_id = default_id, .backend = vtable->name, .id = id, .is_durable = vtable->is_durable};
     if (vtable->status != NULL)
         vtable->status(store, &v.status);
-    (void)snprintf(id, sizeof(id), "%016" PRIx64, v.status.registry);
-    v.error = v.status.failing;
+    (void)snprintf(id, sizeof(id), "%016" PRIx64, v.status.registry_id);
+    v.error = v.status.error;
     v.is_failing = v.error[0] != '\0';
     metrics_emit(sink, &store_metrics, &v);
     if (vtable->status != NULL || sink->prometheus != NULL) /* Dashboards expect the series with every backend. */

@@ -23,7 +23,7 @@ static _Noreturn void wait_for(pid_t child, int fd)
     _exit(EXIT_SUCCESS);
 }
 
-int background_begin(int *fd, struct err *e)
+int daemonize_begin(int *fd, struct err *e)
 {
     int ends[2];
     pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
@@ -39,7 +39,7 @@ int background_begin(int *fd, struct err *e)
     return 0;
 }
 
-void background_ready(int fd)
+void daemonize_ready(int fd)
 {
     (void)!write(fd, "", 1);
     close(fd);

@@ -6,7 +6,7 @@
 
 /* Forks and returns 0 in the child, which has no terminal, or returns ERR_IO. The parent exits with status 0 when the
  * child calls daemonize_ready(*fd), or with the child's status if it exits first. Call before starting threads. */
-int background_begin(int *fd, struct err *e) MUST_CHECK;
-void background_ready(int fd);
+int daemonize_begin(int *fd, struct err *e) MUST_CHECK;
+void daemonize_ready(int fd);
 
 #endif

@@ -28,11 +28,11 @@
 #include "base/list.h"
 #include "sys/exec_child.h"
 
-#define DYING_MAX 64
-#define KEPT_MAX  2048 /* bytes of output that are saved */
-#define SHOWN_MAX 256  /* bytes of the first output line that program_describe shows */
-#define READ_SIZE 4096
-#define REAP_MS   200 /* time to wait at shutdown for a killed program to exit */
+#define DYING_MAX   64
+#define CAPTURE_MAX 2048 /* bytes of output that are saved */
+#define SHOWN_MAX   256  /* bytes of the first output line that program_describe shows */
+#define READ_SIZE   4096
+#define REAP_MS     200 /* time to wait at shutdown for a killed program to exit */
 
 struct child_process {
     struct list link; /* in runner->running or runner->dying */
@@ -46,8 +46,8 @@ struct child_process {
     uint32_t timeout_ms;
     size_t read_len, read_max;
     bool is_dying; /* killed and reported, but not reaped yet */
-    size_t kept_len;
-    char kept[KEPT_MAX];
+    size_t captured_len;
+    char captured[CAPTURE_MAX];
 };
 
 struct program_runner {
@@ -61,7 +61,7 @@ char *program_describe(const struct program_result *r, char *out, size_t cap)
 {
     const char *first = r->output + strspn(r->output, " \t\r\n");
     size_t len = strcspn(first, "\r\n");
-    snprintf(out, cap, "%s%s%.*s", r->how, len > 0 ? ": " : "", (int)(len < SHOWN_MAX ? len : SHOWN_MAX), first);
+    snprintf(out, cap, "%s%s%.*s", r->summary, len > 0 ? ": " : "", (int)(len < SHOWN_MAX ? len : SHOWN_MAX), first);
     for (char *c = out; *c != '\0'; c++)
         if ((unsigned char)*c < ' ' || *c == 0x7f)
             *c = '?';
@@ -96,32 +96,32 @@ static void job_free(struct child_process *j)
     free(j);
 }
 
-static void give(struct child_process *j, int status, const char *how)
+static void report_result(struct child_process *j, int status, const char *summary)
 {
-    char output[KEPT_MAX + 1];
+    char output[CAPTURE_MAX + 1];
     struct program_runner *r = j->runner;
     void *arg = j->arg;
     uint64_t number = j->number;
-    memcpy(output, j->kept, j->kept_len);
-    output[j->kept_len] = '\0'; /* A NUL byte in the output truncates the string earlier. */
+    memcpy(output, j->captured, j->captured_len);
+    output[j->captured_len] = '\0'; /* A NUL byte in the output truncates the string earlier. */
     if (j->is_dying) {
         list_push(&r->dying, &j->link);
         r->n_dying++;
     } else {
         job_free(j);
     }
-    r->done(arg, number, &(struct program_result){.status = status, .how = how, .output = output});
+    r->done(arg, number, &(struct program_result){.status = status, .summary = summary, .output = output});
 }
 
 /* Kills the program and reports the result immediately. on_child_exit reaps it later. */
-static void kill_and_give(struct child_process *j, const char *how)
+static void kill_and_report(struct child_process *j, const char *summary)
 {
     kill_group(j);
     close_pipe(j);
     ev_timer_stop(j->runner->loop, &j->on_timeout);
     list_remove(&j->link);
     j->is_dying = true;
-    give(j, PROGRAM_KILLED, how);
+    report_result(j, PROGRAM_KILLED, summary);
 }
 
 /* ── event handlers ── */
@@ -132,9 +132,9 @@ static bool read_output(struct child_process *j)
     char scratch[READ_SIZE];
     ssize_t n;
     while ((n = read(j->pipe, scratch, sizeof(scratch))) > 0) {
-        size_t room = KEPT_MAX - j->kept_len, take = (size_t)n < room ? (size_t)n : room;
-        memcpy(j->kept + j->kept_len, scratch, take);
-        j->kept_len += take;
+        size_t room = CAPTURE_MAX - j->captured_len, take = (size_t)n < room ? (size_t)n : room;
+        memcpy(j->captured + j->captured_len, scratch, take);
+        j->captured_len += take;
         j->read_len += (size_t)n;
         if (j->read_len > j->read_max)
             return false;
@@ -148,31 +148,31 @@ static void on_output(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct child_process *j = io->data;
     if (!read_output(j)) {
-        char how[64];
-        snprintf(how, sizeof(how), "killed after %zu bytes of output", j->read_max);
-        kill_and_give(j, how);
+        char summary[64];
+        snprintf(summary, sizeof(summary), "killed after %zu bytes of output", j->read_max);
+        kill_and_report(j, summary);
     }
 }
 
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct child_process *j = timer->data;
-    char duration[DURATION_TEXT_MAX], how[64];
-    snprintf(how, sizeof(how), "timeout after %s", duration_format(j->timeout_ms, duration));
-    kill_and_give(j, how);
+    char duration[DURATION_TEXT_MAX], summary[64];
+    snprintf(summary, sizeof(summary), "timeout after %s", duration_format(j->timeout_ms, duration));
+    kill_and_report(j, summary);
 }
 
-static int status_of(const siginfo_t *end, char *how, size_t cap)
+static int decode_status(const siginfo_t *end, char *summary, size_t cap)
 {
     if (end->si_code != CLD_EXITED) {
-        snprintf(how, cap, "killed by signal %d (%s)", end->si_status, strsignal(end->si_status));
+        snprintf(summary, cap, "killed by signal %d (%s)", end->si_status, strsignal(end->si_status));
         return PROGRAM_KILLED;
     }
-    snprintf(how, cap, "exit %d", end->si_status);
+    snprintf(summary, cap, "exit %d", end->si_status);
     return end->si_status;
 }
 
-static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
+static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct child_process *j = io->data;
     kill_group(j); /* Kill leftover descendants before reaping, while the group ID cannot be reused. */
@@ -185,18 +185,18 @@ static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
     }
     if (j->pipe >= 0)
         (void)read_output(j);
-    char how[64] = "exit status unknown: the child process was already reaped";
-    int status = rc == 0 ? status_of(&end, how, sizeof(how)) : PROGRAM_LOST;
-    give(j, status, how);
+    char summary[64] = "exit status unknown: the child process was already reaped";
+    int status = rc == 0 ? decode_status(&end, summary, sizeof(summary)) : PROGRAM_LOST;
+    report_result(j, status, summary);
 }
 
 /* ── job startup ── */
 
-static void watch(struct child_process *j)
+static void start_watchers(struct child_process *j)
 {
     struct ev_loop *loop = j->runner->loop;
     ev_io_init(&j->on_output, on_output, j->pipe, EV_READ);
-    ev_io_init(&j->on_exit, on_exit_of, j->pidfd, EV_READ);
+    ev_io_init(&j->on_exit, on_child_exit, j->pidfd, EV_READ);
     ev_timer_init(&j->on_timeout, on_timeout, (double)j->timeout_ms / 1000.0, 0.0);
     j->on_output.data = j->on_exit.data = j->on_timeout.data = j;
     ev_now_update(loop);
@@ -256,7 +256,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
         return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_dying);
     struct child_process *j = malloc(sizeof(*j));
     if (j == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     *j = (struct child_process){
         .runner = r,
         .arg = job->arg,
@@ -273,7 +273,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
         return err_set(e, ERR_IO, "cannot start a process: %s", strerror(-rc));
     }
     list_push(&r->running, &j->link);
-    watch(j);
+    start_watchers(j);
     return 0;
 }
 
@@ -291,7 +291,7 @@ int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct progr
     return 0;
 }
 
-static void end_all(struct list *jobs)
+static void kill_all(struct list *jobs)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next)
         kill_group(CONTAINER_OF(at, struct child_process, link));
@@ -309,7 +309,7 @@ void program_runner_free(struct program_runner *r)
 {
     if (r == NULL)
         return;
-    end_all(&r->running);
-    end_all(&r->dying);
+    kill_all(&r->running);
+    kill_all(&r->dying);
     free(r);
 }

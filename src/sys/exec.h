@@ -13,9 +13,9 @@ struct program_runner;
 #define PROGRAM_LOST   (-2) /* The exit status could not be retrieved. */
 
 struct program_result {
-    int status;         /* exit status, PROGRAM_KILLED or PROGRAM_LOST */
-    const char *how;    /* how the program ended, such as "exit 1" or "timeout after 10s" */
-    const char *output; /* the start of the program's output, not sanitized */
+    int status;          /* exit status, PROGRAM_KILLED or PROGRAM_LOST */
+    const char *summary; /* how the program ended, such as "exit 1" or "timeout after 10s" */
+    const char *output;  /* the start of the program's output, not sanitized */
 };
 
 /* Formats the summary and the first line of output, with control characters replaced by '?'. Returns `out`. */

@@ -24,7 +24,7 @@
 #define EXIT_CANNOT_RUN 127
 #define FILES_SOFT      1024 /* the usual descriptor limit; the server's own is far higher than programs expect */
 
-static void say(const char *text)
+static void write_stderr(const char *text)
 {
     if (text != NULL && write(STDERR_FILENO, text, strlen(text)) < 0)
         _exit(EXIT_CANNOT_RUN); /* The error message cannot be delivered. */
@@ -32,13 +32,13 @@ static void say(const char *text)
 
 static _Noreturn void fail(const char *what, const char *object)
 {
-    const char *why = strerrordesc_np(errno);
-    say("cannot ");
-    say(what);
-    say(object);
-    say(": ");
-    say(why != NULL ? why : "unknown error");
-    say("\n");
+    const char *reason = strerrordesc_np(errno);
+    write_stderr("cannot ");
+    write_stderr(what);
+    write_stderr(object);
+    write_stderr(": ");
+    write_stderr(reason != NULL ? reason : "unknown error");
+    write_stderr("\n");
     _exit(EXIT_CANNOT_RUN);
 }
 
@@ -63,9 +63,9 @@ static void set_user(const struct program *p)
 
 static void set_signals(void)
 {
-    struct sigaction by_default = {.sa_handler = SIG_DFL};
+    struct sigaction default_action = {.sa_handler = SIG_DFL};
     for (int sig = 1; sig < NSIG; sig++)
-        (void)sigaction(sig, &by_default, NULL); /* fails harmlessly for signals such as SIGKILL */
+        (void)sigaction(sig, &default_action, NULL); /* fails harmlessly for signals such as SIGKILL */
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -81,7 +81,7 @@ static void set_limits(void)
         fail("lower the file descriptor limit", "");
 }
 
-static _Noreturn void child(const struct program *p, char *const *env, int input, int output, pid_t parent)
+static _Noreturn void child_main(const struct program *p, char *const *env, int input, int output, pid_t parent)
 {
     set_descriptors(input, output);
     if (setsid() < 0)
@@ -107,9 +107,9 @@ pid_t program_child_fork(const struct program *p, char *const *env, int input, i
     pthread_sigmask(SIG_SETMASK, &all, &before);
     pid_t parent = getpid(), pid = fork();
     if (pid == 0)
-        child(p, env, input, output, parent);
-    int failure = errno;
+        child_main(p, env, input, output, parent);
+    int saved_errno = errno;
     pthread_sigmask(SIG_SETMASK, &before, NULL);
-    errno = failure;
+    errno = saved_errno;
     return pid;
 }

@@ -24,7 +24,7 @@ void exec_env_put_number(struct exec_env *e, const char *name, const char *suffi
     exec_env_put(e, name, suffix, text);
 }
 
-static char **lay_out(const struct exec_env *e)
+static char **build_array(const struct exec_env *e)
 {
     char **out = malloc((e->n + 1) * sizeof(*out) + e->text.len);
     if (out == NULL)
@@ -48,7 +48,7 @@ void exec_env_init(struct exec_env *e)
 
 char **exec_env_finish(struct exec_env *e)
 {
-    char **out = e->text.failed ? NULL : lay_out(e);
+    char **out = e->text.failed ? NULL : build_array(e);
     buf_fini(&e->text);
     return out;
 }

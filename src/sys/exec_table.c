@@ -15,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BLANKS     " \t"
+#define WHITESPACE " \t"
 #define GROUPS_MAX 1024
 #define PASSWD_MAX 65536 /* buffer size for one passwd entry, in bytes */
 
@@ -27,9 +27,9 @@ struct program_table {
 static size_t count_words(const char *s)
 {
     size_t n = 0;
-    for (s += strspn(s, BLANKS); *s != '\0'; s += strspn(s, BLANKS)) {
+    for (s += strspn(s, WHITESPACE); *s != '\0'; s += strspn(s, WHITESPACE)) {
         n++;
-        s += strcspn(s, BLANKS);
+        s += strcspn(s, WHITESPACE);
     }
     return n;
 }
@@ -42,13 +42,13 @@ static char **split(const char *command)
     if (argv == NULL)
         return NULL;
     char *rest = strcpy((char *)(argv + n + 1), command);
-    for (char *word = strtok_r(rest, BLANKS, &rest); word != NULL; word = strtok_r(NULL, BLANKS, &rest))
+    for (char *word = strtok_r(rest, WHITESPACE, &rest); word != NULL; word = strtok_r(NULL, WHITESPACE, &rest))
         argv[at++] = word;
     argv[at] = NULL;
     return argv;
 }
 
-static int take_groups(struct program *p, const struct passwd *pw)
+static int lookup_groups(struct program *p, const struct passwd *pw)
 {
     int n = GROUPS_MAX;
     p->groups = malloc(GROUPS_MAX * sizeof(*p->groups));
@@ -63,15 +63,15 @@ static int take_groups(struct program *p, const struct passwd *pw)
     return 0;
 }
 
-static int take_user(struct program *p, const char *user, struct err *e)
+static int lookup_user(struct program *p, const char *user, struct err *e)
 {
     struct passwd pw, *found = NULL;
     char *text = malloc(PASSWD_MAX);
     if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     int rc = getpwnam_r(user, &pw, text, PASSWD_MAX, &found), code = 0;
     if (rc == ENOMEM) {
-        code = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        code = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     } else if (found == NULL) {
         code = err_set(e, ERR_BADARG, "[script %s] user: unknown user \"%s\"", p->name, user);
     } else if (pw.pw_uid == geteuid()) {
@@ -83,7 +83,7 @@ static int take_user(struct program *p, const char *user, struct err *e)
         p->switches_user = true;
         p->uid = pw.pw_uid;
         p->gid = pw.pw_gid;
-        code = take_groups(p, &pw);
+        code = lookup_groups(p, &pw);
     }
     free(text);
     return code;
@@ -94,8 +94,8 @@ int program_init(struct program *p, const struct config_script *from, struct err
     *p = (struct program){.timeout_ms = from->timeout_ms, .output_max = from->output_max, .argv = split(from->command)};
     memcpy(p->name, from->name, sizeof(p->name));
     if (p->argv == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    return from->user != NULL ? take_user(p, from->user, e) : 0;
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return from->user != NULL ? lookup_user(p, from->user, e) : 0;
 }
 
 void program_fini(struct program *p)
@@ -108,7 +108,7 @@ int program_table_new(const struct config_script *scripts, size_t n, struct prog
 {
     struct program_table *t = calloc(1, sizeof(*t) + n * sizeof(t->items[0]));
     if (t == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     int rc = 0;
     while (rc == 0 && t->n < n) {
         rc = program_init(&t->items[t->n], &scripts[t->n], e);

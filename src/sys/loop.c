@@ -12,67 +12,67 @@
 #include "base/list.h"
 #include "base/log.h"
 
-#define SLEEP_MAX_MS (LEASE_CLOCK_STEP_MS * 9 / 10)
-#define MINUTE_MS    60000
-#define LONG_MS      1000  /* An iteration that takes longer is logged. */
-#define TOLD_MS      10000 /* minimum interval between warnings about slow iterations */
+#define SLEEP_MAX_MS      (LEASE_CLOCK_STEP_MS * 9 / 10)
+#define MINUTE_MS         60000
+#define SLOW_ITERATION_MS 1000  /* An iteration that takes longer is logged. */
+#define LOG_INTERVAL_MS   10000 /* minimum interval between warnings about slow iterations */
 
-const uint32_t turn_lengths_ms[TURN_LENGTHS] = {1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, UINT32_MAX};
+const uint32_t main_loop_buckets_ms[MAIN_LOOP_BUCKETS] = {1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, UINT32_MAX};
 
-struct turn {
+struct main_loop {
     struct ev_loop *loop;
-    struct turn_hooks hooks;
+    struct main_loop_callbacks callbacks;
     struct ev_prepare prepare;
     struct ev_check check;
     struct ev_timer timer;
     struct ev_async wake;
     struct lease_clock clock;
-    bool is_held;
+    bool is_paused;
     struct loop_time time;
-    uint64_t turns, longest_ms, sum_ms, by_length[TURN_LENGTHS];
+    uint64_t iterations, longest_ms, sum_ms, buckets[MAIN_LOOP_BUCKETS];
     /* Start of the current minute, and the longest iteration in the current and in the previous minute. */
-    uint64_t minute_ms, this_ms, last_ms;
-    uint64_t told_ms; /* time of the last warning about a slow iteration, or 0 */
+    uint64_t minute_ms, cur_max_ms, prev_max_ms;
+    uint64_t logged_ms; /* time of the last warning about a slow iteration, or 0 */
 };
 
-static void read_clocks(struct turn *t)
+static void read_clocks(struct main_loop *t)
 {
     t->time.mono_ms = clock_mono_ms();
-    if (!t->is_held)
+    if (!t->is_paused)
         t->time.now_ms = lease_clock_advance(&t->clock, t->time.mono_ms);
     t->time.wall_us = clock_wall_us();
 }
 
-void turn_begin(struct turn *t)
+void main_loop_begin(struct main_loop *t)
 {
     read_clocks(t);
-    if (t->hooks.begin != NULL)
-        t->hooks.begin(t->hooks.arg);
+    if (t->callbacks.begin != NULL)
+        t->callbacks.begin(t->callbacks.arg);
 }
 
 static void on_check(struct ev_loop *loop, struct ev_check *check, int events)
 {
-    turn_begin(CONTAINER_OF(check, struct turn, check));
+    main_loop_begin(CONTAINER_OF(check, struct main_loop, check));
 }
 
-static void count(struct turn *t, uint64_t spent_ms)
+static void record_duration(struct main_loop *t, uint64_t spent_ms)
 {
     uint64_t now_ms = t->time.mono_ms;
     if (now_ms - t->minute_ms >= MINUTE_MS) {
-        t->last_ms = now_ms - t->minute_ms < 2 * MINUTE_MS ? t->this_ms : 0;
-        t->this_ms = 0;
+        t->prev_max_ms = now_ms - t->minute_ms < 2 * MINUTE_MS ? t->cur_max_ms : 0;
+        t->cur_max_ms = 0;
         t->minute_ms = now_ms;
     }
-    size_t length = 0;
-    while (spent_ms > turn_lengths_ms[length])
-        length++;
-    t->by_length[length]++;
+    size_t bucket = 0;
+    while (spent_ms > main_loop_buckets_ms[bucket])
+        bucket++;
+    t->buckets[bucket]++;
     t->sum_ms += spent_ms;
-    t->turns++;
+    t->iterations++;
     t->longest_ms = spent_ms > t->longest_ms ? spent_ms : t->longest_ms;
-    t->this_ms = spent_ms > t->this_ms ? spent_ms : t->this_ms;
-    if (spent_ms > LONG_MS && (t->told_ms == 0 || now_ms - t->told_ms >= TOLD_MS)) {
-        t->told_ms = now_ms;
+    t->cur_max_ms = spent_ms > t->cur_max_ms ? spent_ms : t->cur_max_ms;
+    if (spent_ms > SLOW_ITERATION_MS && (t->logged_ms == 0 || now_ms - t->logged_ms >= LOG_INTERVAL_MS)) {
+        t->logged_ms = now_ms;
         log_event(
             LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM((long long)spent_ms), "reason",
             "the control thread was busy, which delayed registrations and health checks; DNS workers kept running",
@@ -80,24 +80,24 @@ static void count(struct turn *t, uint64_t spent_ms)
     }
 }
 
-void turn_counts(const struct turn *t, struct turn_counts *out)
+void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out)
 {
-    *out = (struct turn_counts){
-        .turns = t->turns,
+    *out = (struct main_loop_stats){
+        .iterations = t->iterations,
         .sum_ms = t->sum_ms,
         .longest_ms = t->longest_ms,
-        .recent_ms = t->this_ms > t->last_ms ? t->this_ms : t->last_ms,
+        .recent_ms = t->cur_max_ms > t->prev_max_ms ? t->cur_max_ms : t->prev_max_ms,
     };
-    memcpy(out->by_length, t->by_length, sizeof(out->by_length));
+    memcpy(out->buckets, t->buckets, sizeof(out->buckets));
 }
 
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
-    struct turn *t = CONTAINER_OF(prepare, struct turn, prepare);
-    t->hooks.end(t->hooks.arg);
-    uint64_t next_ms = t->hooks.next_ms(t->hooks.arg);
+    struct main_loop *t = CONTAINER_OF(prepare, struct main_loop, prepare);
+    t->callbacks.end(t->callbacks.arg);
+    uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* Deadlines are relative to the iteration's start. */
-    count(t, spent_ms);
+    record_duration(t, spent_ms);
     uint64_t sleep_ms = next_ms > t->time.now_ms ? next_ms - t->time.now_ms : 0;
     if (sleep_ms > SLEEP_MAX_MS)
         sleep_ms = SLEEP_MAX_MS;
@@ -118,13 +118,13 @@ static void on_wake(struct ev_loop *loop, struct ev_async *wake, int events)
     /* The wakeup only interrupts the poll; on_prepare does the work. */
 }
 
-int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn **out)
+int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks, struct main_loop **out)
 {
-    struct turn *t = calloc(1, sizeof(*t));
+    struct main_loop *t = calloc(1, sizeof(*t));
     if (t == NULL)
         return ERR_NOMEM;
     t->loop = loop;
-    t->hooks = *hooks;
+    t->callbacks = *callbacks;
     lease_clock_init(&t->clock, clock_mono_ms());
     read_clocks(t);
     t->minute_ms = t->time.mono_ms;
@@ -140,7 +140,7 @@ int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn *
     return 0;
 }
 
-void turn_free(struct turn *t)
+void main_loop_free(struct main_loop *t)
 {
     if (t == NULL)
         return;
@@ -151,18 +151,18 @@ void turn_free(struct turn *t)
     free(t);
 }
 
-void turn_hold(struct turn *t, bool is_held)
+void main_loop_pause_clock(struct main_loop *t, bool is_paused)
 {
-    t->is_held = is_held;
+    t->is_paused = is_paused;
 }
 
-const struct loop_time *turn_time(const struct turn *t)
+const struct loop_time *main_loop_time(const struct main_loop *t)
 {
     return &t->time;
 }
 
-void turn_wake(void *arg)
+void main_loop_wake(void *arg)
 {
-    struct turn *t = arg;
+    struct main_loop *t = arg;
     ev_async_send(t->loop, &t->wake);
 }

@@ -13,9 +13,9 @@
 #include "base/clock.h"
 #include "base/err.h"
 
-struct turn;
+struct main_loop;
 
-struct turn_hooks {
+struct main_loop_callbacks {
     void *arg;
     void (*begin)(void *arg); /* called before any event of the iteration is handled; may be NULL */
     /* Called at the end of each iteration to process the work that its events have queued. */
@@ -25,26 +25,26 @@ struct turn_hooks {
 };
 
 /* Attaches the callbacks, which are copied, to `loop`. Returns 0 or ERR_NOMEM. */
-int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn **out) MUST_CHECK;
-void turn_free(struct turn *t); /* accepts NULL */
+int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks, struct main_loop **out) MUST_CHECK;
+void main_loop_free(struct main_loop *t); /* accepts NULL */
 /* Reads the clocks and starts an iteration. Call before ev_run, so that the first iteration has the current time. */
-void turn_begin(struct turn *t);
+void main_loop_begin(struct main_loop *t);
 /* Pauses or resumes the lease clock. No lease expires while it is paused. */
-void turn_hold(struct turn *t, bool is_held);
+void main_loop_pause_clock(struct main_loop *t, bool is_paused);
 /* Returns the time of the current iteration. The struct is updated in place and lives as long as `t`. */
-const struct loop_time *turn_time(const struct turn *t);
+const struct loop_time *main_loop_time(const struct main_loop *t);
 
-#define TURN_LENGTHS 11
-extern const uint32_t turn_lengths_ms[TURN_LENGTHS]; /* histogram bounds; the last one is unlimited */
+#define MAIN_LOOP_BUCKETS 11
+extern const uint32_t main_loop_buckets_ms[MAIN_LOOP_BUCKETS]; /* histogram bounds; the last one is unlimited */
 
-struct turn_counts {
-    uint64_t turns, sum_ms;
-    uint64_t by_length[TURN_LENGTHS];
+struct main_loop_stats {
+    uint64_t iterations, sum_ms;
+    uint64_t buckets[MAIN_LOOP_BUCKETS];
     uint64_t longest_ms; /* longest iteration since startup; other requests had to wait this long */
     uint64_t recent_ms;  /* longest iteration in the current and the previous minute */
 };
-void turn_counts(const struct turn *t, struct turn_counts *out);
+void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out);
 /* Requests another iteration. Thread-safe, and usable as the `wake` callback of store_vtable.open. */
-void turn_wake(void *t);
+void main_loop_wake(void *t);
 
 #endif

@@ -14,10 +14,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define FOLDER_MODE 0755
+#define DIR_MODE 0755
 
 /* Copies the directory part of `path` to `out`. Returns false if that part is missing, is "/", or is too long. */
-static bool folder_of(const char *path, char out[PATH_MAX])
+static bool parent_dir(const char *path, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
     size_t len = slash != NULL ? (size_t)(slash - path) : 0;
@@ -28,25 +28,25 @@ static bool folder_of(const char *path, char out[PATH_MAX])
     return true;
 }
 
-bool folder_make(const char *path, const char *user)
+bool parent_dir_create(const char *path, const char *user)
 {
-    char folder[PATH_MAX];
-    if (!folder_of(path, folder) || mkdir(folder, FOLDER_MODE) != 0)
+    char dir[PATH_MAX];
+    if (!parent_dir(path, dir) || mkdir(dir, DIR_MODE) != 0)
         return false;
     const struct passwd *pw = user != NULL ? getpwnam(user) : NULL;
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool is_ready = fd >= 0 && fchmod(fd, FOLDER_MODE) == 0 && /* override the umask */
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    bool is_ready = fd >= 0 && fchmod(fd, DIR_MODE) == 0 && /* override the umask */
                     (pw == NULL || geteuid() != 0 || fchown(fd, pw->pw_uid, pw->pw_gid) == 0);
     if (fd >= 0)
         close(fd);
     if (!is_ready)
-        (void)rmdir(folder);
+        (void)rmdir(dir);
     return is_ready;
 }
 
-void folder_remove(const char *path)
+void parent_dir_remove(const char *path)
 {
-    char folder[PATH_MAX];
-    if (folder_of(path, folder))
-        (void)rmdir(folder);
+    char dir[PATH_MAX];
+    if (parent_dir(path, dir))
+        (void)rmdir(dir);
 }

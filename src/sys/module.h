@@ -74,13 +74,13 @@ struct module_env {
     unsigned n_workers;
     size_t max_probe_connections; /* number of connections that may stay open between probes */
     struct ev_loop *loop;
-    struct turn *turn;
+    struct main_loop *main_loop;
     const struct loop_time *time;
-    struct hosts *hosts;
+    struct host_cache *host_cache;
     struct resolver *resolver;
     const struct store_vtable *store_vtable;
     struct store *store; /* An upgrade replaces it: do not keep a copy of the pointer. */
-    struct answers *answers;
+    struct answer_db *answer_db;
     struct registry *registry;
     struct publisher *publisher;
     struct core *core;

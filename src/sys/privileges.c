@@ -16,7 +16,7 @@
 
 #define DEFAULT_USER "rollcall"
 
-static int find(const char *user, const struct passwd **out, struct err *e)
+static int lookup_user(const char *user, const struct passwd **out, struct err *e)
 {
     errno = 0;
     *out = getpwnam(user);
@@ -30,14 +30,14 @@ static int find(const char *user, const struct passwd **out, struct err *e)
 int privileges_check_user(const char *user, struct err *e)
 {
     const struct passwd *pw;
-    return find(user, &pw, e);
+    return lookup_user(user, &pw, e);
 }
 
-uid_t privileges_user(const char *user)
+uid_t privileges_uid(const char *user)
 {
     const struct passwd *pw;
     struct err e;
-    return user != NULL && find(user, &pw, &e) == 0 ? pw->pw_uid : geteuid();
+    return user != NULL && lookup_user(user, &pw, &e) == 0 ? pw->pw_uid : geteuid();
 }
 
 const char *privileges_default_user(void)
@@ -49,7 +49,7 @@ const char *privileges_default_user(void)
 int privileges_drop(const char *user, struct err *e)
 {
     const struct passwd *pw;
-    int rc = find(user, &pw, e);
+    int rc = lookup_user(user, &pw, e);
     if (rc != 0)
         return rc;
     if (pw->pw_uid == geteuid() && pw->pw_uid == getuid())
@@ -73,18 +73,18 @@ int privileges_seal(struct err *e)
     return 0;
 }
 
-uint64_t privileges_raise_files(uint64_t wanted)
+uint64_t privileges_raise_files(uint64_t target)
 {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
         return 0;
     struct rlimit raised = limit;
-    if (limit.rlim_cur < wanted)
-        raised.rlim_cur = limit.rlim_max < wanted ? limit.rlim_max : wanted;
-    if (raised.rlim_max < wanted) {
-        struct rlimit root = {.rlim_cur = wanted, .rlim_max = wanted}; /* Only root may raise the hard limit. */
+    if (limit.rlim_cur < target)
+        raised.rlim_cur = limit.rlim_max < target ? limit.rlim_max : target;
+    if (raised.rlim_max < target) {
+        struct rlimit root = {.rlim_cur = target, .rlim_max = target}; /* Only root may raise the hard limit. */
         if (setrlimit(RLIMIT_NOFILE, &root) == 0)
-            return wanted;
+            return target;
     }
     return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
 }

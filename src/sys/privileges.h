@@ -16,11 +16,11 @@ const char *privileges_default_user(void);
  * the user does not exist, or ERR_IO if the switch is not permitted. */
 int privileges_drop(const char *user, struct err *e) MUST_CHECK;
 /* Returns the UID of `user`, or the effective UID if `user` is NULL or unknown. */
-uid_t privileges_user(const char *user);
+uid_t privileges_uid(const char *user);
 /* Sets no_new_privs, so that neither the process nor its children can gain privileges. A non-root process also drops
  * its capabilities, such as CAP_NET_BIND_SERVICE. Returns 0 or ERR_IO. */
 int privileges_seal(struct err *e) MUST_CHECK;
 /* Raises the limit of open files towards `target`, as far as permitted. Returns the resulting limit. */
-uint64_t privileges_raise_files(uint64_t wanted);
+uint64_t privileges_raise_files(uint64_t target);
 
 #endif

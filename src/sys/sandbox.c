@@ -35,7 +35,7 @@
 
 /* The system calls that the server needs, grouped by purpose. Names unknown to this architecture or libseccomp version
  * are skipped. clone and socket have separate rules that check their arguments. */
-static const char *const server_calls[] = {
+static const char *const allowed_calls[] = {
     /* process basics: exit, IDs, clocks, random numbers */
     "exit", "exit_group", "getpid", "getppid", "gettid", "getpgrp", "getpgid", "getsid", "getuid", "getuid32",
     "geteuid", "geteuid32", "getgid", "getgid32", "getegid", "getegid32", "getresuid", "getresuid32", "getresgid",
@@ -76,10 +76,10 @@ static const char *const server_calls[] = {
     "mkdir", "mkdirat", "rmdir", "unlink", "unlinkat", "rename", "renameat", "renameat2", "chmod", "fchmodat",
     "fchmodat2", "umask", NULL};
 
-static const int server_families[] = {AF_UNIX, AF_INET, AF_INET6, AF_NETLINK};
+static const int allowed_families[] = {AF_UNIX, AF_INET, AF_INET6, AF_NETLINK};
 
 /* System calls that help an attacker to escape the sandbox, and that no health check needs, even as root. */
-static const char *const hostile_calls[] = {
+static const char *const denied_calls[] = {
     /* kernel and system administration */
     "init_module", "finit_module", "delete_module", "kexec_load", "kexec_file_load", "bpf", "perf_event_open",
     "userfaultfd", "io_uring_setup", "io_uring_enter", "io_uring_register", "reboot", "acct", "iopl", "ioperm",
@@ -95,7 +95,7 @@ static const char *const hostile_calls[] = {
 
 static char *call_names[CALLS_MAX]; /* resolved in advance, because the lookup is not async-signal-safe */
 
-static void find_names(void)
+static void resolve_call_names(void)
 {
     for (int i = 0; i < CALLS_MAX; i++)
         call_names[i] = seccomp_syscall_resolve_num_arch(seccomp_arch_native(), i);
@@ -103,7 +103,7 @@ static void find_names(void)
 
 /* Handles SIGSYS. Logging is safe here, because the denied call raises the signal synchronously, so it does not
  * interrupt the logger. */
-static void on_refused(int number, siginfo_t *info, void *context)
+static void on_sigsys(int number, siginfo_t *info, void *context)
 {
     unsigned call = (unsigned)info->si_syscall;
     char text[24];
@@ -114,10 +114,10 @@ static void on_refused(int number, siginfo_t *info, void *context)
     raise(SIGSYS); /* delivered when this handler returns */
 }
 
-static int watch_refused(void)
+static int install_sigsys_handler(void)
 {
-    struct sigaction action = {.sa_sigaction = on_refused, .sa_flags = SA_SIGINFO};
-    find_names();
+    struct sigaction action = {.sa_sigaction = on_sigsys, .sa_flags = SA_SIGINFO};
+    resolve_call_names();
     return sigaction(SIGSYS, &action, NULL) == 0 ? 0 : -errno;
 }
 
@@ -134,23 +134,23 @@ static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const 
     return rc;
 }
 
-static int allow_what_is_needed(scmp_filter_ctx filter)
+static int add_allowlist(scmp_filter_ctx filter)
 {
-    int rc = add_rules(filter, SCMP_ACT_ALLOW, server_calls);
+    int rc = add_rules(filter, SCMP_ACT_ALLOW, allowed_calls);
     if (rc == 0) {
         rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone), 1,
                               SCMP_CMP(CLONE_FLAGS, SCMP_CMP_MASKED_EQ, NAMESPACES, 0));
     }
-    for (size_t i = 0; rc == 0 && i < sizeof(server_families) / sizeof(server_families[0]); i++) {
+    for (size_t i = 0; rc == 0 && i < sizeof(allowed_families) / sizeof(allowed_families[0]); i++) {
         rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(socket), 1,
-                              SCMP_CMP(0, SCMP_CMP_EQ, (scmp_datum_t)server_families[i], 0));
+                              SCMP_CMP(0, SCMP_CMP_EQ, (scmp_datum_t)allowed_families[i], 0));
     }
     return rc;
 }
 
-static int refuse_what_is_hostile(scmp_filter_ctx filter, uint32_t action)
+static int add_denylist(scmp_filter_ctx filter, uint32_t action)
 {
-    int rc = add_rules(filter, action, hostile_calls);
+    int rc = add_rules(filter, action, denied_calls);
     for (scmp_datum_t flag = 1; rc == 0 && flag <= NAMESPACES; flag <<= 1) {
         if ((flag & NAMESPACES) != 0) {
             rc = seccomp_rule_add(filter, action, SCMP_SYS(clone), 1,
@@ -177,7 +177,7 @@ static int load(scmp_filter_ctx filter, bool is_logged)
 
 /* Makes clone3 fail with ENOSYS, because seccomp cannot inspect its flags, which are passed in memory. libc then falls
  * back to clone. This happens for every new thread, so it is not logged. */
-static int do_without_clone3(void)
+static int disable_clone3(void)
 {
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ALLOW);
     if (filter == NULL)
@@ -191,13 +191,13 @@ static int do_without_clone3(void)
 
 static int filter_calls(const struct sandbox_options *o)
 {
-    const uint32_t refuse = o->is_strict ? SCMP_ACT_TRAP : SCMP_ACT_ERRNO(ENOSYS);
-    scmp_filter_ctx filter = seccomp_init(o->runs_programs ? SCMP_ACT_ALLOW : refuse);
+    const uint32_t deny = o->is_strict ? SCMP_ACT_TRAP : SCMP_ACT_ERRNO(ENOSYS);
+    scmp_filter_ctx filter = seccomp_init(o->runs_programs ? SCMP_ACT_ALLOW : deny);
     if (filter == NULL)
         return -ENOMEM;
-    int rc = o->runs_programs ? refuse_what_is_hostile(filter, refuse) : allow_what_is_needed(filter);
+    int rc = o->runs_programs ? add_denylist(filter, deny) : add_allowlist(filter);
     if (rc == 0 && o->is_strict)
-        rc = watch_refused();
+        rc = install_sigsys_handler();
     if (rc == 0)
         rc = load(filter, true);
     seccomp_release(filter);
@@ -206,7 +206,7 @@ static int filter_calls(const struct sandbox_options *o)
 
 static int load_filter(const struct sandbox_options *o, struct err *e)
 {
-    int rc = do_without_clone3();
+    int rc = disable_clone3();
     if (rc == 0)
         rc = filter_calls(o);
     return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot filter system calls: %s", strerror(-rc));

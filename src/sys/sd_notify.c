@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-void supervisor_tell(const char *state)
+void sd_notify_send(const char *state)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un un = {.sun_family = AF_UNIX};
@@ -29,22 +29,22 @@ void supervisor_tell(const char *state)
     close(fd);
 }
 
-const char *supervisor_name(void)
+const char *sd_notify_socket(void)
 {
     return getenv("NOTIFY_SOCKET");
 }
 
-void supervisor_set_name(const char *name)
+void sd_notify_set_socket(const char *name)
 {
     (void)setenv("NOTIFY_SOCKET", name, 1);
 }
 
-void supervisor_tell_reloading(void)
+void sd_notify_reloading(void)
 {
     struct timespec now;
     char state[64];
     clock_gettime(CLOCK_MONOTONIC, &now);
     snprintf(state, sizeof(state), "RELOADING=1\nMONOTONIC_USEC=%lld",
              (long long)now.tv_sec * 1000000 + now.tv_nsec / 1000);
-    supervisor_tell(state);
+    sd_notify_send(state);
 }

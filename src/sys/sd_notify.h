@@ -4,13 +4,13 @@
 
 /* Sends one or more state lines, such as "READY=1". Errors are ignored, because an unreachable service manager must not
  * stop the server. */
-void supervisor_tell(const char *state);
+void sd_notify_send(const char *state);
 /* Returns the address of the service manager's socket, or NULL if there is none. */
-const char *supervisor_name(void);
+const char *sd_notify_socket(void);
 /* Sets the socket address. In an upgrade it comes from the old process, because systemd does not pass it to the reload
  * command. Call before starting threads. */
-void supervisor_set_name(const char *name);
+void sd_notify_set_socket(const char *name);
 /* Sends RELOADING=1 with the timestamp that Type=notify-reload requires. */
-void supervisor_tell_reloading(void);
+void sd_notify_reloading(void);
 
 #endif

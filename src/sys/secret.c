@@ -29,27 +29,27 @@ static ssize_t read_some(int fd, char *out, size_t cap)
     return (ssize_t)len;
 }
 
-static int fail(const char *path, const char *what, struct err *e)
+static int fail(const char *path, const char *option, struct err *e)
 {
-    return err_set(e, ERR_IO, "%s %s: %s", what, path, strerror(errno));
+    return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
 }
 
-static int load_fd(int fd, const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len,
+static int load_fd(int fd, const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
                    struct err *e)
 {
     struct stat st;
     if (fstat(fd, &st) != 0)
-        return fail(path, what, e);
+        return fail(path, option, e);
     if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
-        return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", what, path, path);
+        return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
     char *text = malloc(max + 2);
     if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     ssize_t n = read_some(fd, text, max + 1);
     text[n > 0 ? n : 0] = '\0';
     if (n < 0 || (size_t)n > max) {
-        int rc =
-            n < 0 ? fail(path, what, e) : err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", what, path, max);
+        int rc = n < 0 ? fail(path, option, e)
+                       : err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
         secret_free(text);
         return rc;
     }
@@ -58,12 +58,13 @@ static int load_fd(int fd, const char *path, const char *what, size_t max, bool 
     return 0;
 }
 
-int secret_load(const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len, struct err *e)
+int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
+                struct err *e)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
     if (fd < 0)
-        return fail(path, what, e);
-    int rc = load_fd(fd, path, what, max, is_private, out, len, e);
+        return fail(path, option, e);
+    int rc = load_fd(fd, path, option, max, is_private, out, len, e);
     close(fd);
     return rc;
 }

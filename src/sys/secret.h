@@ -10,7 +10,7 @@
 /* Reads a file of at most `max` bytes into a NUL-terminated string; free it with secret_free. Error messages start with
  * `option`. With `is_private`, rejects a file that is world-accessible or group-writable. Returns 0, ERR_IO, ERR_BADARG
  * or ERR_NOMEM. */
-int secret_load(const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len,
+int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
                 struct err *e) MUST_CHECK;
 /* Reads a password, which is the first line of a private file; free it with secret_free. Does nothing if `path` is
  * NULL. Returns the errors of secret_load, or ERR_BADARG if the line is empty or too long. */

@@ -30,15 +30,15 @@
 #include "etcd/io/client.h"
 #include "tests/bench/latency.h"
 
-#define PREFIX      "/bench/"
-#define VALUE_BYTES 200 /* Approximate size of a stored instance. */
-#define BATCH       100
-#define ON_ITS_WAY  4
-#define MEMBERS_MAX 5
-#define TIMEOUT_MS  10000
-#define WARM        20 /* Number of initial rounds excluded from the results. */
-#define WORD_MAX    64
-#define ASK_NS      100000 /* Delay before repeating a query that returned no address. */
+#define PREFIX         "/bench/"
+#define VALUE_BYTES    200 /* Approximate size of a stored instance. */
+#define BATCH          100
+#define TXNS_IN_FLIGHT 4
+#define MEMBERS_MAX    5
+#define TIMEOUT_MS     10000
+#define WARMUP         20 /* Number of initial rounds excluded from the results. */
+#define WORD_MAX       64
+#define POLL_NS        100000 /* Delay before repeating a query that returned no address. */
 
 static uint64_t now_ns(void)
 {
@@ -47,9 +47,9 @@ static uint64_t now_ns(void)
     return (uint64_t)t.tv_sec * 1000000000U + (uint64_t)t.tv_nsec;
 }
 
-static _Noreturn void die(const char *what, const char *why)
+static _Noreturn void die(const char *context, const char *reason)
 {
-    fprintf(stderr, "beside_etcd: %s: %s\n", what, why);
+    fprintf(stderr, "beside_etcd: %s: %s\n", context, reason);
     exit(EXIT_FAILURE);
 }
 
@@ -67,20 +67,20 @@ static char value[VALUE_BYTES];
 
 /* ── Propagation latency between nodes ── */
 
-struct visible {
+struct propagation {
     struct ev_loop *loop;
     struct etcd *a;
     int node_a, node_b, dns;
-    char word[WORD_MAX]; /* Unique string that identifies the current write. */
-    bool is_answered, is_seen;
-    bool is_asking; /* Detect the write by polling DNS instead of through the watch. */
+    char marker[WORD_MAX]; /* Unique string that identifies the current write. */
+    bool is_acked, is_seen;
+    bool is_polling_dns; /* Detect the write by polling DNS instead of through the watch. */
     uint64_t begin, seen;
     int64_t revision; /* etcd revision of the latest put. */
 };
 
-static void sees(struct visible *v, const void *bytes, size_t len)
+static void scan_for_marker(struct propagation *v, const void *bytes, size_t len)
 {
-    if (!v->is_seen && memmem(bytes, len, v->word, strlen(v->word)) != NULL) {
+    if (!v->is_seen && memmem(bytes, len, v->marker, strlen(v->marker)) != NULL) {
         v->seen = now_ns();
         v->is_seen = true;
     }
@@ -88,39 +88,39 @@ static void sees(struct visible *v, const void *bytes, size_t len)
 
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
-    struct visible *v = arg;
-    for (size_t i = 0; i < n && !v->is_asking; i++)
-        sees(v, events[i].kv.key, events[i].kv.key_len);
+    struct propagation *v = arg;
+    for (size_t i = 0; i < n && !v->is_polling_dns; i++)
+        scan_for_marker(v, events[i].kv.key, events[i].kv.key_len);
 }
 
-static void on_watch_ended(void *arg, int code, const char *why)
+static void on_watch_ended(void *arg, int code, const char *reason)
 {
-    die("the watch ended", why);
+    die("the watch ended", reason);
 }
 
-static void on_put(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void on_put(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     if (code != 0)
-        die("put", why);
-    struct visible *v = arg;
+        die("put", reason);
+    struct propagation *v = arg;
     v->revision = result->header.revision;
-    v->is_answered = true;
+    v->is_acked = true;
 }
 
 /* Handles input from either node. Watch events and REGISTER replies are far smaller than the buffer. */
 static void on_readable(struct ev_loop *loop, ev_io *w, int events)
 {
-    struct visible *v = w->data;
+    struct propagation *v = w->data;
     char in[65536];
     ssize_t n = recv(w->fd, in, sizeof(in), 0);
     if (n <= 0)
         die("a node closed its connection", n < 0 ? strerror(errno) : "");
     if (w->fd == v->node_b)
-        sees(v, in, (size_t)n);
+        scan_for_marker(v, in, (size_t)n);
     else if (in[0] == '-')
         die("REGISTER", in);
     else
-        v->is_answered = true;
+        v->is_acked = true;
 }
 
 static int connect_to(const char *port, int type)
@@ -141,19 +141,19 @@ static void send_text(int fd, const char *text)
         die("send", strerror(errno));
 }
 
-static void put(struct visible *v, int number)
+static void put(struct propagation *v, int number)
 {
     char key[WORD_MAX];
-    int len = snprintf(key, sizeof(key), PREFIX "%s", v->word);
+    int len = snprintf(key, sizeof(key), PREFIX "%s", v->marker);
     const struct etcd_op op = {
         .type = ETCD_PUT, .key = key, .key_len = (size_t)len, .value = value, .value_len = sizeof(value)};
     v->a->vtable->txn(v->a, &(struct etcd_txn){.then = &op, .n_then = 1}, TIMEOUT_MS, on_put, v);
 }
 
-static void register_one(struct visible *v, int number)
+static void register_one(struct propagation *v, int number)
 {
     char request[2 * WORD_MAX];
-    snprintf(request, sizeof(request), "REGISTER bench 10.0.0.1 %d ID %s TTL 1h\r\n", 1 + number % 65535, v->word);
+    snprintf(request, sizeof(request), "REGISTER bench 10.0.0.1 %d ID %s TTL 1h\r\n", 1 + number % 65535, v->marker);
     send_text(v->node_a, request);
 }
 
@@ -163,16 +163,16 @@ static void on_pause_over(struct ev_loop *loop, ev_timer *timer, int events)
 }
 
 /* Performs one write at A, waits until it is acknowledged and visible at B, records the latency, and pauses. */
-static void turn(struct visible *v, const char *kind, int number, void (*write)(struct visible *v, int number),
-                 struct latency *out, double pause_s)
+static void measure_write(struct propagation *v, const char *kind, int number,
+                          void (*write)(struct propagation *v, int number), struct latency *out, double pause_s)
 {
     ev_timer pause;
     /* Include the process ID, because repeating a registration from an earlier run would produce no watch event. */
-    snprintf(v->word, sizeof(v->word), "%s-%d-%07d", kind, (int)getpid(), number);
-    v->is_answered = v->is_seen = false;
+    snprintf(v->marker, sizeof(v->marker), "%s-%d-%07d", kind, (int)getpid(), number);
+    v->is_acked = v->is_seen = false;
     v->begin = now_ns();
     write(v, number);
-    while (!v->is_answered || !v->is_seen)
+    while (!v->is_acked || !v->is_seen)
         ev_run(v->loop, EVRUN_ONCE);
     latency_add(out, v->seen - v->begin);
     ev_now_update(v->loop);
@@ -182,10 +182,10 @@ static void turn(struct visible *v, const char *kind, int number, void (*write)(
 }
 
 /* Starts a watch on `b` that reports all later writes under PREFIX. */
-static void watch_all(struct visible *v, struct etcd *b)
+static void watch_all(struct propagation *v, struct etcd *b)
 {
     put(v, 0);
-    while (!v->is_answered)
+    while (!v->is_acked)
         ev_run(v->loop, EVRUN_ONCE);
     char end[sizeof(PREFIX)];
     size_t end_len = etcd_prefix_end(PREFIX, strlen(PREFIX), end);
@@ -202,15 +202,15 @@ static void print_latency(const char *name, const struct latency *l, const char 
            (double)l->max_ns / 1000, end);
 }
 
-static int visible(struct ev_loop *loop, char **argv)
+static int bench_propagation(struct ev_loop *loop, char **argv)
 {
-    static struct latency warm, etcd, registry;
+    static struct latency warmup, etcd, registry;
     int count = atoi(argv[0]);
     double pause_s = atof(argv[1]) / 1e6;
-    struct visible v = {.loop = loop,
-                        .a = client(loop, argv[2]),
-                        .node_a = connect_to(argv[4], SOCK_STREAM),
-                        .node_b = connect_to(argv[5], SOCK_STREAM)};
+    struct propagation v = {.loop = loop,
+                            .a = client(loop, argv[2]),
+                            .node_a = connect_to(argv[4], SOCK_STREAM),
+                            .node_b = connect_to(argv[5], SOCK_STREAM)};
     struct etcd *b = client(loop, argv[3]);
     ev_io ios[2];
     for (int i = 0; i < 2; i++) {
@@ -220,11 +220,11 @@ static int visible(struct ev_loop *loop, char **argv)
     }
     watch_all(&v, b);
     send_text(v.node_b, "WATCH bench\r\n");
-    for (int i = 0; i < WARM; i++)
-        turn(&v, "warm", i, register_one, &warm, pause_s);
+    for (int i = 0; i < WARMUP; i++)
+        measure_write(&v, "warm", i, register_one, &warmup, pause_s);
     for (int i = 0; i < count; i++) {
-        turn(&v, "put", i, put, &etcd, pause_s);
-        turn(&v, "reg", i, register_one, &registry, pause_s);
+        measure_write(&v, "put", i, put, &etcd, pause_s);
+        measure_write(&v, "reg", i, register_one, &registry, pause_s);
     }
     printf("{");
     print_latency("etcd", &etcd, ", ");
@@ -237,47 +237,47 @@ static int visible(struct ev_loop *loop, char **argv)
 /* ── Latency from etcd to DNS ── */
 
 /* Sends an A query for <marker>.service.local (message format: RFC 1035 section 4.1). */
-static void ask(struct visible *v)
+static void send_query(struct propagation *v)
 {
     static const uint8_t header[12] = {0, 1, 1, 0, 0, 1}, end[] = "\7service\5local\0\0\1\0\1";
-    uint8_t question[sizeof(header) + 1 + WORD_MAX + sizeof(end)];
-    size_t len = strlen(v->word), at = sizeof(header);
-    memcpy(question, header, sizeof(header));
-    question[at++] = (uint8_t)len;
-    memcpy(question + at, v->word, len);
-    memcpy(question + at + len, end, sizeof(end) - 1);
+    uint8_t query[sizeof(header) + 1 + WORD_MAX + sizeof(end)];
+    size_t len = strlen(v->marker), at = sizeof(header);
+    memcpy(query, header, sizeof(header));
+    query[at++] = (uint8_t)len;
+    memcpy(query + at, v->marker, len);
+    memcpy(query + at + len, end, sizeof(end) - 1);
     at += len + sizeof(end) - 1;
-    if (send(v->dns, question, at, 0) != (ssize_t)at)
+    if (send(v->dns, query, at, 0) != (ssize_t)at)
         die("question", strerror(errno));
 }
 
 static void on_dns(struct ev_loop *loop, ev_io *w, int events)
 {
-    struct visible *v = w->data;
+    struct propagation *v = w->data;
     uint8_t in[512];
     if (recv(w->fd, in, sizeof(in), 0) < 12)
         die("DNS", strerror(errno));
     v->is_seen = (in[6] | in[7]) != 0;
     v->seen = now_ns();
     if (!v->is_seen) {
-        nanosleep(&(struct timespec){.tv_nsec = ASK_NS}, NULL);
-        ask(v);
+        nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+        send_query(v);
     }
 }
 
-static void put_and_ask(struct visible *v, int number)
+static void put_and_query(struct propagation *v, int number)
 {
     put(v, number);
-    ask(v);
+    send_query(v);
 }
 
-static int found(struct ev_loop *loop, char **argv)
+static int bench_dns(struct ev_loop *loop, char **argv)
 {
     static const char address[] = "10.0.0.1:80";
-    static struct latency warm, etcd, dns;
+    static struct latency warmup, etcd, dns;
     int count = atoi(argv[0]);
     double pause_s = atof(argv[1]) / 1e6;
-    struct visible v = {.loop = loop, .a = client(loop, argv[2]), .dns = connect_to(argv[3], SOCK_DGRAM)};
+    struct propagation v = {.loop = loop, .a = client(loop, argv[2]), .dns = connect_to(argv[3], SOCK_DGRAM)};
     struct etcd *b = client(loop, argv[2]);
     ev_io io;
     ev_io_init(&io, on_dns, v.dns, EV_READ);
@@ -287,11 +287,11 @@ static int found(struct ev_loop *loop, char **argv)
     memset(value, ' ', sizeof(value));
     memcpy(value, address, strlen(address));
     watch_all(&v, b);
-    for (int i = 0; i < WARM + count; i++) {
-        v.is_asking = false;
-        turn(&v, "put", i, put, i < WARM ? &warm : &etcd, pause_s);
-        v.is_asking = true;
-        turn(&v, "dns", i, put_and_ask, i < WARM ? &warm : &dns, pause_s);
+    for (int i = 0; i < WARMUP + count; i++) {
+        v.is_polling_dns = false;
+        measure_write(&v, "put", i, put, i < WARMUP ? &warmup : &etcd, pause_s);
+        v.is_polling_dns = true;
+        measure_write(&v, "dns", i, put_and_query, i < WARMUP ? &warmup : &dns, pause_s);
     }
     printf("{");
     print_latency("etcd", &etcd, ", ");
@@ -305,7 +305,7 @@ static int found(struct ev_loop *loop, char **argv)
 
 struct batches {
     struct ev_loop *loop;
-    uint64_t end, written, on_their_way, number;
+    uint64_t end, written, in_flight, number;
     uint64_t count; /* Number of instances to write, or 0 to write filler keys until `end`. */
 };
 
@@ -316,16 +316,16 @@ struct writer {
 
 static void write_batch(struct writer *w);
 
-static void on_batch(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void on_batch(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct writer *w = arg;
     if (code != 0)
-        die("transaction", why);
-    w->all->on_their_way--;
+        die("transaction", reason);
+    w->all->in_flight--;
     w->all->written += BATCH;
     if (w->all->count > 0 ? w->all->number < w->all->count : now_ns() < w->all->end)
         write_batch(w);
-    else if (w->all->on_their_way == 0)
+    else if (w->all->in_flight == 0)
         ev_break(w->all->loop, EVBREAK_ALL);
 }
 
@@ -344,11 +344,11 @@ static void write_batch(struct writer *w)
                 (size_t)snprintf(addresses[i], WORD_MAX, "10.%u.%u.%u:80", n >> 16 & 255, n >> 8 & 255, n & 255);
         }
     }
-    w->all->on_their_way++;
+    w->all->in_flight++;
     w->client->vtable->txn(w->client, &(struct etcd_txn){.then = ops, .n_then = BATCH}, TIMEOUT_MS, on_batch, w);
 }
 
-static int batch(struct ev_loop *loop, int argc, char **argv, bool is_fill)
+static int bench_throughput(struct ev_loop *loop, int argc, char **argv, bool is_fill)
 {
     struct writer writers[MEMBERS_MAX];
     uint64_t begin = now_ns();
@@ -359,7 +359,7 @@ static int batch(struct ev_loop *loop, int argc, char **argv, bool is_fill)
         all.end = begin + (uint64_t)(atof(argv[0]) * 1e9);
     for (int i = 0; i < argc - 1; i++) {
         writers[i] = (struct writer){&all, client(loop, argv[i + 1])};
-        for (int n = 0; n < ON_ITS_WAY && (!is_fill || all.number < all.count); n++)
+        for (int n = 0; n < TXNS_IN_FLIGHT && (!is_fill || all.number < all.count); n++)
             write_batch(&writers[i]);
     }
     ev_run(loop, 0);
@@ -376,13 +376,13 @@ int main(int argc, char **argv)
     log_set_level(LOG_LEVEL_ERROR);
     memset(value, 'v', sizeof(value));
     if (argc == 8 && strcmp(argv[1], "visible") == 0)
-        return visible(loop, argv + 2);
+        return bench_propagation(loop, argv + 2);
     if (argc == 6 && strcmp(argv[1], "found") == 0)
-        return found(loop, argv + 2);
+        return bench_dns(loop, argv + 2);
     if (argc > 3 && argc <= 3 + MEMBERS_MAX && strcmp(argv[1], "batch") == 0)
-        return batch(loop, argc - 2, argv + 2, false);
+        return bench_throughput(loop, argc - 2, argv + 2, false);
     if (argc == 4 && strcmp(argv[1], "fill") == 0)
-        return batch(loop, 2, argv + 2, true);
+        return bench_throughput(loop, 2, argv + 2, true);
     fprintf(stderr, "usage: beside_etcd visible COUNT PAUSE_US ETCD_A ETCD_B NODE_A NODE_B\n"
                     "       beside_etcd found COUNT PAUSE_US ETCD DNS\n"
                     "       beside_etcd batch SECONDS ETCD...\n"

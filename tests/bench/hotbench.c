@@ -14,9 +14,9 @@
 #include "base/rng.h"
 #include "dns/wire.h"
 #include "forward/forward.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-#define TYPICAL "user_service"
+#define DEFAULT_SERVICE "user_service"
 
 struct row {
     const char *name, *service;
@@ -24,9 +24,9 @@ struct row {
     uint32_t n_instances;
     uint16_t type;
     bool has_edns, is_tcp, is_missing, has_cookie, is_cookie_answered;
-    bool is_outside;  /* Query an out-of-zone name that is in the forwarder's cache. */
-    bool has_regions; /* Use four regions with n_instances each. All clients are in one region. */
-    bool is_spilling; /* Half of the instances in the clients' region are unhealthy. */
+    bool is_out_of_zone; /* Query an out-of-zone name that is in the forwarder's cache. */
+    bool has_regions;    /* Use four regions with n_instances each. All clients are in one region. */
+    bool has_spillover;  /* Half of the instances in the clients' region are unhealthy. */
 };
 
 static const struct row rows[] = {
@@ -49,18 +49,18 @@ static const struct row rows[] = {
     {"nodata-edns", .n_instances = 1, .type = DNS_AAAA, .has_edns = true},
     {"nxdomain", .n_instances = 1, .type = DNS_A, .is_missing = true},
     {"nxdomain-edns", .n_instances = 1, .type = DNS_A, .is_missing = true, .has_edns = true},
-    {"outside-hit", .n_instances = 1, .type = DNS_A, .is_outside = true},
-    {"outside-hit-edns", .n_instances = 1, .type = DNS_A, .is_outside = true, .has_edns = true},
+    {"outside-hit", .n_instances = 1, .type = DNS_A, .is_out_of_zone = true},
+    {"outside-hit-edns", .n_instances = 1, .type = DNS_A, .is_out_of_zone = true, .has_edns = true},
     {"a-1-regions", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_regions = true},
     {"a-10-regions", .n_instances = 10, .type = DNS_A, .has_edns = true, .has_regions = true},
     {"srv-10-regions", .n_instances = 10, .type = DNS_SRV, .has_edns = true, .has_regions = true},
-    {"a-10-spilling", .n_instances = 10, .type = DNS_A, .has_edns = true, .has_regions = true, .is_spilling = true},
+    {"a-10-spilling", .n_instances = 10, .type = DNS_A, .has_edns = true, .has_regions = true, .has_spillover = true},
     {"random-a-edns", .n_services = 10000, .n_instances = 2, .type = DNS_A, .has_edns = true},
     {"random-srv-edns", .n_services = 10000, .n_instances = 2, .type = DNS_SRV, .has_edns = true},
     {"huge-a-edns", .n_services = 100000, .n_instances = 10, .type = DNS_A, .has_edns = true},
 };
 
-static struct scene scene;
+static struct dns_fixture fixture;
 static struct rng rng = {.state = 1};
 static struct forward *forward; /* Used only by the out-of-zone cases. */
 static uint16_t sent_id;
@@ -78,7 +78,7 @@ static void service_name(const struct row *row, uint32_t i, char out[64])
     if (row->n_services > 1)
         snprintf(out, 64, "service_%u", i);
     else
-        snprintf(out, 64, "%s", row->service != NULL ? row->service : TYPICAL);
+        snprintf(out, 64, "%s", row->service != NULL ? row->service : DEFAULT_SERVICE);
 }
 
 #define REGIONS 4
@@ -102,23 +102,24 @@ static void populate_regions(const struct row *row)
         char id[16], address[32], region[2] = {(char)('a' + i % REGIONS)};
         snprintf(id, sizeof(id), "%s-%02u", region, i / REGIONS);
         snprintf(address, sizeof(address), "192.0.2.%u", i);
-        bool has_failed = row->is_spilling && i % (2 * REGIONS) == 0;
-        scene_add(&scene, TYPICAL,
-                  &(struct scene_instance){
-                      .id = id, .address = address, .region = region, .check = has_failed ? "ttl 1h" : NULL});
+        bool has_failed = row->has_spillover && i % (2 * REGIONS) == 0;
+        dns_fixture_add(&fixture, DEFAULT_SERVICE,
+                        &(struct test_instance){
+                            .id = id, .address = address, .region = region, .check = has_failed ? "ttl 1h" : NULL});
         if (has_failed) {
-            scene_report(&scene, TYPICAL, id, CHECK_PASSING);
-            scene_report(&scene, TYPICAL, id, CHECK_CRITICAL);
+            dns_fixture_report(&fixture, DEFAULT_SERVICE, id, CHECK_PASSING);
+            dns_fixture_report(&fixture, DEFAULT_SERVICE, id, CHECK_CRITICAL);
         }
     }
 }
 
 static void populate(const struct row *row)
 {
-    scene_init(&scene,
-               &(struct scene_options){
-                   .regions = regions(row),
-                   .policy = {.ttl_s = 5, .answer = ANSWER_ALL, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA}});
+    dns_fixture_init(
+        &fixture,
+        &(struct dns_fixture_options){
+            .regions = regions(row),
+            .policy = {.ttl_s = 5, .answer = ANSWER_ALL, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA}});
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], id[16], address[32];
         service_name(row, s, service);
@@ -127,16 +128,16 @@ static void populate(const struct row *row)
         for (uint32_t i = 0; i < row->n_instances && !row->has_regions; i++) {
             snprintf(id, sizeof(id), "node-%02u", i);
             snprintf(address, sizeof(address), "10.%u.%u.%u", s / 256 % 256, s % 256, i % 256);
-            scene_add(&scene, service, &(struct scene_instance){.id = id, .address = address});
+            dns_fixture_add(&fixture, service, &(struct test_instance){.id = id, .address = address});
         }
     }
-    must(scene_flush(&scene) == 0);
+    must(dns_fixture_flush(&fixture) == 0);
     /* Query each name once, because response templates are built on first use. */
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], name[128];
         service_name(row, s, service);
         snprintf(name, sizeof(name), "%s.service.local", service);
-        scene_query_ask(&scene, &(struct scene_query){.name = name, .type = row->type, .from = "127.0.0.1"});
+        dns_fixture_query(&fixture, &(struct test_query){.name = name, .type = row->type, .from = "127.0.0.1"});
     }
 }
 
@@ -145,26 +146,26 @@ static size_t random_query(const struct row *row, uint8_t *packet)
     char service[64], name[128];
     service_name(row, row->n_services > 1 ? rng_below(&rng, row->n_services) : 0, service);
     snprintf(name, sizeof(name), "%s%s%s", row->is_missing ? "no" : "", service,
-             row->is_outside ? ".example.com" : ".service.local");
-    return scene_query(packet, &(struct scene_query){.name = name,
-                                                     .type = row->type,
-                                                     .has_edns = row->has_edns,
-                                                     .udp_size = 1232,
-                                                     .option = row->has_cookie ? 10 : 0});
+             row->is_out_of_zone ? ".example.com" : ".service.local");
+    return test_query_encode(packet, &(struct test_query){.name = name,
+                                                          .type = row->type,
+                                                          .has_edns = row->has_edns,
+                                                          .udp_size = 1232,
+                                                          .option = row->has_cookie ? 10 : 0});
 }
 
 /* ── Stub upstream for priming the cache ── */
 
-static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+static bool on_open(void *arg, uint32_t socket_id, const struct forward_server *to, bool is_tcp)
 {
     return true;
 }
 
-static void on_close(void *arg, uint32_t path)
+static void on_close(void *arg, uint32_t socket_id)
 {
 }
 
-static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+static void on_send(void *arg, uint32_t socket_id, const uint8_t *query, size_t len)
 {
     sent_id = wire_get16(query);
 }
@@ -173,7 +174,7 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
 }
 
-static uint64_t on_draw(void *arg)
+static uint64_t on_random(void *arg)
 {
     return rng_u64(&rng);
 }
@@ -181,8 +182,8 @@ static uint64_t on_draw(void *arg)
 /* Primes the forwarder's cache with a one-address response to the row's query. */
 static void fill_cache(const struct row *row)
 {
-    static const struct forward_hooks hooks = {
-        .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .draw = on_draw};
+    static const struct forward_callbacks callbacks = {
+        .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .random = on_random};
     static const struct forward_options o = {.table.n_servers = 1,
                                              .table.n_routes = 1,
                                              .timeout_ms = 4000,
@@ -190,20 +191,20 @@ static void fill_cache(const struct row *row)
                                              .cache_bytes = 1 << 20,
                                              .table.routes = {{.domain = {.len = 1}, .servers = 1}}};
     static const uint8_t record[16] = {0xc0, 12, 0, DNS_A, 0, DNS_IN, 0, 0, 0xff, 0, 0, 4, 192, 0, 2, 1};
-    uint8_t packet[DNS_UDP_MAX], answer[DNS_UDP_MAX];
+    uint8_t packet[DNS_UDP_MAX], response[DNS_UDP_MAX];
     uint32_t waiter;
     size_t len = random_query(row, packet), opt_len = row->has_edns ? DNS_OPT_LEN : 0, end = len - opt_len;
-    memcpy(answer, packet, end);
-    memcpy(answer + end, record, sizeof(record));
-    memcpy(answer + end + sizeof(record), packet + end, opt_len);
-    answer[2] |= DNS_QR >> 8;
-    wire_put16(answer + 6, 1);
-    must(forward_new(&hooks, 16, scene.now_ms, &forward) == 0);
-    forward_configure(forward, &o, scene.now_ms);
-    struct forward_question q = {.packet = packet, .len = len, .cap = sizeof(packet)};
-    must(forward_ask(forward, &q, scene.now_ms, &waiter) == 0);
-    wire_put16(answer, sent_id);
-    forward_receive(forward, 0, answer, len + sizeof(record), scene.now_ms);
+    memcpy(response, packet, end);
+    memcpy(response + end, record, sizeof(record));
+    memcpy(response + end + sizeof(record), packet + end, opt_len);
+    response[2] |= DNS_QR >> 8;
+    wire_put16(response + 6, 1);
+    must(forward_new(&callbacks, 16, fixture.now_ms, &forward) == 0);
+    forward_configure(forward, &o, fixture.now_ms);
+    struct forward_request q = {.packet = packet, .len = len, .cap = sizeof(packet)};
+    must(forward_submit(forward, &q, fixture.now_ms, &waiter) == 0);
+    wire_put16(response, sent_id);
+    forward_receive(forward, 0, response, len + sizeof(record), fixture.now_ms);
 }
 
 static void prepare(struct bench *b)
@@ -220,19 +221,19 @@ static void prepare(struct bench *b)
                                  .len = len,
                                  .cap = b->cap,
                                  .client = {b->row->is_cookie_answered ? &cookies : NULL, address, 4},
-                                 .for_outside = b->row->is_outside ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_REFUSED};
+                                 .out_of_zone = b->row->is_out_of_zone ? OUT_OF_ZONE_FORWARDED : OUT_OF_ZONE_REFUSED};
     }
 }
 
 __attribute__((noinline)) void measured(struct bench *b);
 void measured(struct bench *b)
 {
-    answer_batch(answers_reader(scene.answers, 0), &b->rq, b->items, b->n);
-    for (size_t i = 0; b->row->is_outside && i < b->n; i++) {
+    answer_batch(answer_db_reader(fixture.answer_db, 0), &b->rq, b->items, b->n);
+    for (size_t i = 0; b->row->is_out_of_zone && i < b->n; i++) {
         struct answer_item *item = &b->items[i];
-        struct forward_question q = {.packet = item->packet, .len = item->outside, .cap = item->cap};
+        struct forward_request q = {.packet = item->packet, .len = item->forward_len, .cap = item->cap};
         uint32_t waiter;
-        item->len = forward_ask(forward, &q, b->rq.now_ms, &waiter);
+        item->len = forward_submit(forward, &q, b->rq.now_ms, &waiter);
         must(item->len > 0);
     }
 }
@@ -248,10 +249,10 @@ static int run(const struct row *row, unsigned n_batches)
 {
     populate(row);
     struct bench b = {.row = row,
-                      .rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .is_tcp = row->is_tcp},
+                      .rq = {.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = row->is_tcp},
                       .cap = row->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
                       .n = row->is_tcp ? 1 : ANSWER_BATCH};
-    if (row->is_outside)
+    if (row->is_out_of_zone)
         fill_cache(row);
     b.packets = calloc(b.n, b.cap + 64);
     must(b.packets != NULL);
@@ -265,7 +266,7 @@ static int run(const struct row *row, unsigned n_batches)
     printf("%zu %.1f\n", n_batches * b.n, ns / (double)(n_batches * b.n));
     free(b.packets);
     forward_free(forward);
-    scene_fini(&scene);
+    dns_fixture_fini(&fixture);
     return EXIT_SUCCESS;
 }
 

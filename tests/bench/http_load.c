@@ -35,12 +35,12 @@ struct load {
     const char *method, *target, *body;
     int epoll;
     unsigned long sent, done, errors;
-    bool is_once, is_over;
+    bool is_once, is_stopping;
 };
 
-static void die(const char *what)
+static void die(const char *context)
 {
-    fprintf(stderr, "http_load: %s: %s\n", what, strerror(errno));
+    fprintf(stderr, "http_load: %s: %s\n", context, strerror(errno));
     exit(1);
 }
 
@@ -77,7 +77,7 @@ static void send_next(struct load *l, struct connection *c)
 }
 
 /* Parses the complete response header for the status and the body length. */
-static void read_head(struct load *l, struct connection *c)
+static void parse_header(struct load *l, struct connection *c)
 {
     const char *length = strcasestr(c->head, "\r\nContent-Length:");
     c->is_stream = length == NULL && l->is_once;
@@ -93,14 +93,14 @@ static void read_head(struct load *l, struct connection *c)
 
 /* Consumes received bytes and returns true once the response is complete. No bytes can follow it, because requests are
  * not pipelined. */
-static bool take(struct load *l, struct connection *c, const char *data, size_t len)
+static bool consume(struct load *l, struct connection *c, const char *data, size_t len)
 {
     while (!c->in_body && len > 0 && c->head_len < HEAD_MAX) {
         c->head[c->head_len++] = *data++;
         len--;
         if (c->head_len >= 4 && memcmp(c->head + c->head_len - 4, "\r\n\r\n", 4) == 0) {
             c->head[c->head_len] = '\0';
-            read_head(l, c);
+            parse_header(l, c);
         }
     }
     if (!c->in_body)
@@ -120,10 +120,10 @@ static void on_readable(struct load *l, struct connection *c)
     ssize_t n = recv(c->fd, data, sizeof(data), 0);
     if (n <= 0)
         die(n == 0 ? "the server has closed a connection" : "recv");
-    if (!take(l, c, data, (size_t)n))
+    if (!consume(l, c, data, (size_t)n))
         return;
     l->done++;
-    if (!l->is_once && !l->is_over)
+    if (!l->is_once && !l->is_stopping)
         send_next(l, c);
 }
 
@@ -168,7 +168,7 @@ int main(int argc, char **argv)
         int got = epoll_wait(l.epoll, ready, EVENTS, -1);
         for (int i = 0; i < got; i++)
             on_readable(&l, ready[i].data.ptr);
-        l.is_over |= !l.is_once && now_s() - begin >= seconds;
+        l.is_stopping |= !l.is_once && now_s() - begin >= seconds;
     }
     printf("{\"requests\": %lu, \"seconds\": %.6f, \"errors\": %lu}\n", l.done, now_s() - begin, l.errors);
     free(connections);

@@ -1,6 +1,6 @@
 /* A latency histogram in nanoseconds with 16 buckets per power of two, which gives a resolution of 3 to 6 %. */
-#ifndef BENCH_LATENCY_H
-#define BENCH_LATENCY_H
+#ifndef TESTS_BENCH_LATENCY_H
+#define TESTS_BENCH_LATENCY_H
 
 #include <stdint.h>
 #include <string.h>
@@ -27,12 +27,12 @@ static inline void latency_add(struct latency *l, uint64_t ns)
 }
 
 /* Returns the latency at `quantile` (for example 0.99) in microseconds, or 0 if there are no samples. */
-static inline double latency_us(const struct latency *l, double share)
+static inline double latency_us(const struct latency *l, double quantile)
 {
-    uint64_t seen = 0, wanted = (uint64_t)((double)l->n * share);
+    uint64_t seen = 0, rank = (uint64_t)((double)l->n * quantile);
     for (unsigned i = 0; i < LATENCY_BUCKETS; i++) {
         seen += l->counts[i];
-        if (seen > wanted) {
+        if (seen > rank) {
             unsigned power = i < LATENCY_STEPS ? 0 : i / (LATENCY_STEPS / 2) - 1;
             uint64_t step = i - power * LATENCY_STEPS / 2 + 1;
             return (double)(step << power) / 1000;

@@ -30,11 +30,11 @@
 
 #define OUT_MAX         (256 * 1024)
 #define REQUEST_MAX     1024
-#define OPEN_MAX        8192 /* Maximum number of in-flight requests per connection. */
+#define WINDOW_MAX      8192 /* Maximum number of in-flight requests per connection. */
 #define CONNECTIONS_MAX 256
 #define SECOND_NS       1000000000ULL
 #define TICK_NS         1000000ULL
-#define PATIENCE_MS     30000
+#define TIMEOUT_MS      30000
 #define PER_SERVICE     10
 #define CHURN_STAY      500
 #define STRIDE          7919
@@ -56,8 +56,8 @@ struct connection {
     uint64_t sent, replies;
     char out[OUT_MAX], line[512];
     size_t out_len, line_len, skip;
-    uint64_t parts;           /* RESP elements still expected in the current reply. */
-    uint64_t times[OPEN_MAX]; /* Creation times of the in-flight requests, in nanoseconds. */
+    uint64_t n_elements;        /* RESP elements still expected in the current reply. */
+    uint64_t times[WINDOW_MAX]; /* Creation times of the in-flight requests, in nanoseconds. */
 };
 
 static uint64_t now_ns(void)
@@ -73,21 +73,21 @@ static uint64_t now_ns(void)
 #define Y(i) (100 + (unsigned)((i) >> 7 & 127))
 #define Z(i) (100 + (unsigned)((i)&127))
 
-static unsigned long long number(const struct load *l, uint64_t k)
+static unsigned long long instance_number(const struct load *l, uint64_t k)
 {
     return l->first + k % l->n;
 }
 
 static int write_register(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k);
+    unsigned long long i = instance_number(l, k);
     return snprintf(to, REQUEST_MAX, "REGISTER svc-%06llu 10.%u.%u.%u 8080%s\r\n", i / PER_SERVICE, X(i), Y(i), Z(i),
                     l->words);
 }
 
 static int write_renew(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k);
+    unsigned long long i = instance_number(l, k);
     return snprintf(to, REQUEST_MAX, "RENEW svc-%06llu 10-%u-%u-%u-8080\r\n", i / PER_SERVICE, X(i), Y(i), Z(i));
 }
 
@@ -95,7 +95,7 @@ static int write_renew(const struct load *l, char *to, uint64_t k)
  * request is a real change. */
 static int write_replace(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k);
+    unsigned long long i = instance_number(l, k);
     unsigned port = 1024 + (unsigned)((l->epoch + k / l->n) % 60000);
     return snprintf(to, REQUEST_MAX, "REGISTER svc-%06llu 10.%u.%u.%u %u ID 10-%u-%u-%u-8080%s\r\n", i / PER_SERVICE,
                     X(i), Y(i), Z(i), port, X(i), Y(i), Z(i), l->words);
@@ -104,9 +104,9 @@ static int write_replace(const struct load *l, char *to, uint64_t k)
 /* Registers instances and deregisters each one CHURN_STAY instances later. Their services are never queried. */
 static int write_churn(const struct load *l, char *to, uint64_t k)
 {
-    bool goes = k % 2 == 1 && k / 2 >= CHURN_STAY;
-    unsigned long long i = number(l, k / 2 - (goes ? CHURN_STAY : 0));
-    if (goes) {
+    bool is_removal = k % 2 == 1 && k / 2 >= CHURN_STAY;
+    unsigned long long i = instance_number(l, k / 2 - (is_removal ? CHURN_STAY : 0));
+    if (is_removal) {
         return snprintf(to, REQUEST_MAX, "DEREGISTER churn-%06llu 10-%u-%u-%u-8080\r\n", i / PER_SERVICE, X(i), Y(i),
                         Z(i));
     }
@@ -126,13 +126,13 @@ static int write_mix(const struct load *l, char *to, uint64_t k)
 
 static int write_big(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k);
+    unsigned long long i = instance_number(l, k);
     return snprintf(to, REQUEST_MAX, "REGISTER big 10.%u.%u.%u 8080%s\r\n", X(i), Y(i), Z(i), l->words);
 }
 
 static int write_flap(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k / 2);
+    unsigned long long i = instance_number(l, k / 2);
     return snprintf(to, REQUEST_MAX, "REPORT big 10-%u-%u-%u-8080 %s\r\n", X(i), Y(i), Z(i),
                     k % 2 == 0 ? "CRITICAL" : "PASSING");
 }
@@ -145,7 +145,7 @@ static int write_pass(const struct load *l, char *to, uint64_t k)
 /* Registers a health check target with a unique address 127.1.y.z. The first WORD argument is its port. */
 static int write_target(const struct load *l, char *to, uint64_t k)
 {
-    unsigned long long i = number(l, k);
+    unsigned long long i = instance_number(l, k);
     return snprintf(to, REQUEST_MAX, "REGISTER checked-%04llu 127.1.%llu.%llu%s\r\n", i / PER_SERVICE, i / 250 % 250,
                     i % 250 + 1, l->words);
 }
@@ -153,7 +153,7 @@ static int write_target(const struct load *l, char *to, uint64_t k)
 static const struct {
     const char *name;
     int (*write)(const struct load *l, char *to, uint64_t k);
-} kinds[] = {
+} workloads[] = {
     {"register", write_register}, {"renew", write_renew}, {"replace", write_replace},
     {"churn", write_churn},       {"mix", write_mix},     {"big", write_big},
     {"flap", write_flap},         {"pass", write_pass},   {"target", write_target},
@@ -164,13 +164,13 @@ static const struct {
 static void reply_done(struct connection *c)
 {
     struct load *l = c->load;
-    uint64_t waited = now_ns() - c->times[c->replies % OPEN_MAX];
+    uint64_t waited = now_ns() - c->times[c->replies % WINDOW_MAX];
     l->longest_ns = waited > l->longest_ns ? waited : l->longest_ns;
     c->replies++;
     l->replies++;
 }
 
-static void note_error(struct load *l, const char *line)
+static void record_error(struct load *l, const char *line)
 {
     if (l->errors++ > 0)
         return;
@@ -181,20 +181,20 @@ static void note_error(struct load *l, const char *line)
 
 /* Handles one RESP2 line. Each line is one element of a reply; an array header adds further elements, and a bulk string
  * header is followed by a payload to skip. */
-static void take_line(struct connection *c)
+static void handle_line(struct connection *c)
 {
-    c->parts = c->parts > 0 ? c->parts - 1 : 0;
+    c->n_elements = c->n_elements > 0 ? c->n_elements - 1 : 0;
     if (c->line[0] == '*')
-        c->parts += strtoul(c->line + 1, NULL, 10);
+        c->n_elements += strtoul(c->line + 1, NULL, 10);
     else if (c->line[0] == '$' && c->line[1] != '-')
         c->skip = strtoul(c->line + 1, NULL, 10) + 2;
     else if (c->line[0] == '-')
-        note_error(c->load, c->line);
-    if (c->parts == 0)
+        record_error(c->load, c->line);
+    if (c->n_elements == 0)
         reply_done(c);
 }
 
-static void take(struct connection *c, const char *at, size_t len)
+static void consume(struct connection *c, const char *at, size_t len)
 {
     for (const char *end = at + len; at < end;) {
         if (c->skip > 0) {
@@ -205,14 +205,14 @@ static void take(struct connection *c, const char *at, size_t len)
         }
         const char *eol = memchr(at, '\n', (size_t)(end - at));
         size_t n = (size_t)((eol != NULL ? eol + 1 : end) - at);
-        size_t room = sizeof(c->line) - 1 - c->line_len, kept = n < room ? n : room;
-        memcpy(c->line + c->line_len, at, kept);
-        c->line_len += kept;
+        size_t room = sizeof(c->line) - 1 - c->line_len, n_copy = n < room ? n : room;
+        memcpy(c->line + c->line_len, at, n_copy);
+        c->line_len += n_copy;
         at += n;
         if (eol != NULL) {
             c->line[c->line_len] = '\0';
             c->line[strcspn(c->line, "\r\n")] = '\0';
-            take_line(c);
+            handle_line(c);
             c->line_len = 0;
         }
     }
@@ -220,9 +220,9 @@ static void take(struct connection *c, const char *at, size_t len)
 
 /* ── Connections ── */
 
-static void die(const char *what)
+static void die(const char *context)
 {
-    fprintf(stderr, "load: %s: %s\n", what, strerror(errno));
+    fprintf(stderr, "load: %s: %s\n", context, strerror(errno));
     exit(EXIT_FAILURE);
 }
 
@@ -237,7 +237,7 @@ static void make_requests(struct connection *c)
     struct load *l = c->load;
     uint64_t now = now_ns();
     while (l->sent < l->due && has_room(c)) {
-        c->times[c->sent++ % OPEN_MAX] = now;
+        c->times[c->sent++ % WINDOW_MAX] = now;
         c->out_len += (size_t)l->write(l, c->out + c->out_len, l->sent++);
     }
 }
@@ -253,14 +253,14 @@ static void flush(struct connection *c)
     }
 }
 
-static void speak(struct connection *c)
+static void send_requests(struct connection *c)
 {
     make_requests(c);
     flush(c);
 }
 
 /* Reads until the socket is drained, because epoll is edge-triggered. */
-static void hear(struct connection *c)
+static void receive(struct connection *c)
 {
     struct load *l = c->load;
     ssize_t n;
@@ -270,24 +270,24 @@ static void hear(struct connection *c)
             errno = n == 0 ? EPIPE : errno;
             die("receive");
         }
-        take(c, l->in, n > 0 ? (size_t)n : 0);
+        consume(c, l->in, n > 0 ? (size_t)n : 0);
     } while (n == (ssize_t)sizeof(l->in) || (n == -1 && errno == EINTR));
 }
 
 /* Services only the connections that are ready, so that the load generator does not become the bottleneck. */
-static void wait_and_hear(const struct load *l, int wait_ms)
+static void poll_connections(const struct load *l, int wait_ms)
 {
     struct epoll_event events[CONNECTIONS_MAX];
     int ready = epoll_wait(l->epoll_fd, events, CONNECTIONS_MAX, wait_ms);
-    if (ready == 0 && wait_ms == PATIENCE_MS) {
+    if (ready == 0 && wait_ms == TIMEOUT_MS) {
         errno = ETIMEDOUT;
         die("no reply");
     }
     for (int i = 0; i < ready; i++) {
         struct connection *c = events[i].data.ptr;
         if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR))
-            hear(c);
-        speak(c);
+            receive(c);
+        send_requests(c);
     }
 }
 
@@ -296,7 +296,7 @@ static void send_due(struct load *l, struct connection *all, uint64_t due)
 {
     l->due = due;
     for (size_t i = 0; i < l->n_connections && l->sent < due; i++)
-        speak(&all[i]);
+        send_requests(&all[i]);
 }
 
 /* Runs the workload and prints the results. At a fixed rate, requests are sent in one batch per millisecond. */
@@ -315,11 +315,11 @@ static void run(struct load *l, struct connection *all, double rate, double seco
             struct timespec tick = {.tv_nsec = TICK_NS};
             nanosleep(&tick, NULL);
         }
-        wait_and_hear(l, is_early ? 0 : PATIENCE_MS);
+        poll_connections(l, is_early ? 0 : TIMEOUT_MS);
     }
     l->due = l->sent; /* Stop sending, and wait for the outstanding replies. */
     while (l->replies < l->sent)
-        wait_and_hear(l, PATIENCE_MS);
+        poll_connections(l, TIMEOUT_MS);
     printf("{\"seconds\": %.6f, \"requests\": %llu, \"errors\": %llu, \"longest_ms\": %.1f, \"first_error\": \"%s\"}\n",
            (double)(now_ns() - start) / 1e9, (unsigned long long)l->replies, (unsigned long long)l->errors,
            (double)l->longest_ns / 1e6, l->first_error);
@@ -374,10 +374,10 @@ static struct connection *connect_all(struct load *l, const char *to)
         die("memory");
     l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (size_t i = 0; i < l->n_connections; i++) {
-        struct epoll_event changes = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = &all[i]};
+        struct epoll_event interest = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = &all[i]};
         all[i].load = l;
         all[i].fd = to[0] == '/' ? connect_path(to) : connect_port((uint16_t)atoi(to));
-        if (epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, all[i].fd, &changes) != 0)
+        if (epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, all[i].fd, &interest) != 0)
             die("epoll");
     }
     return all;
@@ -385,7 +385,7 @@ static struct connection *connect_all(struct load *l, const char *to)
 
 int main(int argc, char **argv)
 {
-    static struct load l = {.n_connections = 1, .window = OPEN_MAX};
+    static struct load l = {.n_connections = 1, .window = WINDOW_MAX};
     for (int option; (option = getopt(argc, argv, "+c:w:")) != -1;) {
         if (option == '?')
             return usage();
@@ -393,11 +393,11 @@ int main(int argc, char **argv)
     }
     argv += optind;
     argc -= optind;
-    for (size_t i = 0; argc >= 6 && i < sizeof(kinds) / sizeof(kinds[0]); i++)
-        if (strcmp(kinds[i].name, argv[1]) == 0)
-            l.write = kinds[i].write;
+    for (size_t i = 0; argc >= 6 && i < sizeof(workloads) / sizeof(workloads[0]); i++)
+        if (strcmp(workloads[i].name, argv[1]) == 0)
+            l.write = workloads[i].write;
     l.n = argc >= 6 ? strtoull(argv[3], NULL, 10) : 0;
-    if (l.write == NULL || l.n == 0 || l.n_connections - 1 >= CONNECTIONS_MAX || l.window - 1 >= OPEN_MAX)
+    if (l.write == NULL || l.n == 0 || l.n_connections - 1 >= CONNECTIONS_MAX || l.window - 1 >= WINDOW_MAX)
         return usage();
     l.epoch = (uint64_t)time(NULL);
     l.first = strtoull(argv[2], NULL, 10);

@@ -9,27 +9,27 @@
 #include "base/must.h"
 #include "config/option.h"
 #include "notify/notify.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-#define PER_SERVICE 10
-#define GIVE_UP_MS  30000
-#define STORY_MS    (10 * 60 * 1000)
-#define NOTIFIERS   3
+#define PER_SERVICE     10
+#define SEND_TIMEOUT_MS 30000
+#define PHASE_MS        (10 * 60 * 1000)
+#define NOTIFIERS       3
 
 struct row {
     unsigned instances, silences;
 };
 
-struct story {
-    struct scene scene;
-    struct notices *notices;
+struct scenario {
+    struct dns_fixture fixture;
+    struct alert_tracker *alert_events;
     struct notify *notify;
     struct {
         const char *notifier;
-        uint64_t id, ends_ms;
-    } ways[NOTIFIERS]; /* Deliveries in progress. An ID of 0 marks a free slot. */
-    bool is_up;        /* Whether the receivers accept deliveries. */
-    unsigned sent, kept, bytes;
+        uint64_t id, deadline_ms;
+    } deliveries[NOTIFIERS]; /* Deliveries in progress. An ID of 0 marks a free slot. */
+    bool is_up;              /* Whether the receivers accept deliveries. */
+    unsigned sent, saved, bytes;
     double longest_s, change_s; /* CPU time of the longest iteration, and total for all changes. */
 };
 
@@ -40,36 +40,37 @@ static double cpu_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static struct loop_time now(const struct story *s)
+static struct loop_time now(const struct scenario *s)
 {
-    return (struct loop_time){
-        .mono_ms = s->scene.now_ms, .now_ms = s->scene.now_ms, .wall_us = 1700000000000000 + s->scene.now_ms * 1000};
+    return (struct loop_time){.mono_ms = s->fixture.now_ms,
+                              .now_ms = s->fixture.now_ms,
+                              .wall_us = 1700000000000000 + s->fixture.now_ms * 1000};
 }
 
 static void on_change(void *arg, const struct effect *x)
 {
-    struct story *s = arg;
+    struct scenario *s = arg;
     double from = cpu_s();
-    notices_change(s->notices, x, now(s).wall_us);
+    alert_tracker_change(s->alert_events, x, now(s).wall_us);
     s->change_s += cpu_s() - from;
 }
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
 {
-    struct story *s = arg;
+    struct scenario *s = arg;
     size_t i = 0;
-    while (s->ways[i].id != 0)
+    while (s->deliveries[i].id != 0)
         must(++i < NOTIFIERS);
-    s->ways[i].notifier = to->name;
-    s->ways[i].id = m->id;
-    s->ways[i].ends_ms = s->scene.now_ms + GIVE_UP_MS;
+    s->deliveries[i].notifier = to->name;
+    s->deliveries[i].id = m->id;
+    s->deliveries[i].deadline_ms = s->fixture.now_ms + SEND_TIMEOUT_MS;
     s->sent++;
 }
 
-static void on_keep(void *arg, const char *key, const void *value, size_t len)
+static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
-    struct story *s = arg;
-    s->kept++;
+    struct scenario *s = arg;
+    s->saved++;
     s->bytes += (unsigned)len;
 }
 
@@ -78,29 +79,29 @@ static unsigned on_minute(void *arg, uint64_t wall_us)
     return 0;
 }
 
-static void turn(struct story *s)
+static void tick(struct scenario *s)
 {
     struct loop_time t = now(s);
     double from = cpu_s();
     for (size_t i = 0; i < NOTIFIERS; i++) {
-        uint64_t id = s->ways[i].id;
-        s->ways[i].id = id != 0 && s->ways[i].ends_ms <= t.mono_ms ? 0 : id;
-        if (id != s->ways[i].id)
-            notify_sent(s->notify, s->ways[i].notifier, id,
-                        &(struct notify_outcome){.code = s->is_up ? 0 : ERR_IO, .why = "timeout"}, &t);
+        uint64_t id = s->deliveries[i].id;
+        s->deliveries[i].id = id != 0 && s->deliveries[i].deadline_ms <= t.mono_ms ? 0 : id;
+        if (id != s->deliveries[i].id)
+            notify_sent(s->notify, s->deliveries[i].notifier, id,
+                        &(struct notify_outcome){.code = s->is_up ? 0 : ERR_IO, .reason = "timeout"}, &t);
     }
-    notify_turn(s->notify, &t);
-    double took = cpu_s() - from;
-    s->longest_s = took > s->longest_s ? took : s->longest_s;
+    notify_tick(s->notify, &t);
+    double elapsed = cpu_s() - from;
+    s->longest_s = elapsed > s->longest_s ? elapsed : s->longest_s;
 }
 
-static void name(char service[32], char id[32], unsigned i)
+static void instance_name(char service[32], char id[32], unsigned i)
 {
     snprintf(service, 32, "service-%u", i / PER_SERVICE);
     snprintf(id, 32, "10-0-%u-%u-8080", i >> 8, i & 0xff);
 }
 
-static void silence(struct story *s, unsigned count)
+static void silence(struct scenario *s, unsigned count)
 {
     struct loop_time t = now(s);
     char pattern[32];
@@ -111,50 +112,51 @@ static void silence(struct story *s, unsigned count)
     }
 }
 
-static void pass(struct story *s, uint64_t ms)
+static void run_for(struct scenario *s, uint64_t ms)
 {
-    for (uint64_t end_ms = s->scene.now_ms + ms; s->scene.now_ms < end_ms; s->scene.now_ms += 10)
-        turn(s);
+    for (uint64_t end_ms = s->fixture.now_ms + ms; s->fixture.now_ms < end_ms; s->fixture.now_ms += 10)
+        tick(s);
 }
 
 static void run(const struct row *r, const struct config *c)
 {
-    static struct story s;
-    const struct notify_hooks hooks = {.arg = &s, .send = on_send, .keep = on_keep, .minute = on_minute};
+    static struct scenario s;
+    const struct notify_callbacks callbacks = {.arg = &s, .send = on_send, .save = on_save, .minute = on_minute};
     char service[32], id[32];
     memset(&s, 0, sizeof(s));
-    scene_init(&s.scene, &(struct scene_options){0});
-    must(notices_new(1000, 7, s.scene.registry, &s.notices) == 0 &&
-         notify_new(&hooks, s.notices, "node", &s.notify) == 0);
+    dns_fixture_init(&s.fixture, &(struct dns_fixture_options){0});
+    must(alert_tracker_new(1000, 7, s.fixture.registry, &s.alert_events) == 0 &&
+         notify_new(&callbacks, s.alert_events, "node", &s.notify) == 0);
     struct loop_time t = now(&s);
     notify_configure(s.notify, notify_config(c), notify_config_count(c), &t);
-    notify_lead(s.notify, true, &t);
+    notify_set_leader(s.notify, true, &t);
     silence(&s, r->silences);
     for (unsigned i = 0; i < r->instances; i++) {
-        name(service, id, i);
-        scene_add(&s.scene, service, &(struct scene_instance){.id = id, .address = "10.0.0.1", .check = "ttl 1d"});
-        scene_report(&s.scene, service, id, CHECK_PASSING);
+        instance_name(service, id, i);
+        dns_fixture_add(&s.fixture, service,
+                        &(struct test_instance){.id = id, .address = "10.0.0.1", .check = "ttl 1d"});
+        dns_fixture_report(&s.fixture, service, id, CHECK_PASSING);
     }
-    s.scene.change = on_change;
-    s.scene.change_arg = &s;
+    s.fixture.change = on_change;
+    s.fixture.change_arg = &s;
     for (unsigned i = 0; i < r->instances; i++) { /* Fail all instances within one second. */
-        name(service, id, i);
-        scene_report(&s.scene, service, id, CHECK_CRITICAL);
+        instance_name(service, id, i);
+        dns_fixture_report(&s.fixture, service, id, CHECK_CRITICAL);
         if (i % (r->instances / 100) == 0) {
-            s.scene.now_ms += 10;
-            turn(&s);
+            s.fixture.now_ms += 10;
+            tick(&s);
         }
     }
-    pass(&s, STORY_MS);
+    run_for(&s, PHASE_MS);
     s.is_up = true;
-    pass(&s, STORY_MS);
+    run_for(&s, PHASE_MS);
     silence(&s, r->silences + 1);
-    pass(&s, STORY_MS);
+    run_for(&s, PHASE_MS);
     printf("%10u %9u %13.2f %12.2f %8u %7u %9u\n", r->instances, r->silences, s.longest_s * 1e3,
-           s.change_s * 1e6 / r->instances, s.sent, s.kept, s.bytes / 1024);
+           s.change_s * 1e6 / r->instances, s.sent, s.saved, s.bytes / 1024);
     notify_free(s.notify);
-    notices_free(s.notices);
-    scene_fini(&s.scene);
+    alert_tracker_free(s.alert_events);
+    dns_fixture_fini(&s.fixture);
 }
 
 int main(void)

@@ -19,7 +19,7 @@
 #define REPEATS     20
 
 static struct registry *registry;
-static struct answers *answers;
+static struct answer_db *db;
 static struct publisher *publisher;
 static struct effects effects;
 static uint64_t instances;
@@ -39,7 +39,7 @@ static size_t heap_bytes(void)
 
 static bool is_publishing; /* While false, changes are skipped; the publisher does a full sync later. */
 
-static void carry_out(void)
+static void apply_effects(void)
 {
     for (size_t i = 0; i < effects.n && is_publishing; i++)
         if (effects.items[i].type == EFFECT_CHANGE)
@@ -51,31 +51,31 @@ static void step(const struct event *ev)
     int rc = registry_step(registry, ev, NOW_MS, &effects);
     must(rc == 0);
     uint64_t ticket = effects.n > 0 && effects.items[0].type == EFFECT_PERSIST ? effects.items[0].u.persist.ticket : 0;
-    carry_out();
+    apply_effects();
     effects_clear(&effects);
     if (ticket == 0)
         return;
-    const struct store_news news = {.kind = NEWS_DONE, .ticket = ticket};
-    struct event done = {.type = EVENT_STORE, .u.news = &news};
+    const struct store_update update = {.kind = UPDATE_DONE, .ticket = ticket};
+    struct event done = {.type = EVENT_STORE, .u.update = &update};
     rc = registry_step(registry, &done, NOW_MS, &effects);
     must(rc == 0);
-    carry_out();
+    apply_effects();
     effects_clear(&effects);
 }
 
 static void add(const char *service, uint64_t n)
 {
-    static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+    static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
     char id[32], address[32];
-    struct description *d;
+    struct instance_spec *d;
     snprintf(id, sizeof(id), "i%" PRIu64, n);
     snprintf(address, sizeof(address), "10.%u.%u.%u", (unsigned)(n >> 16) & 255, (unsigned)(n >> 8) & 255,
              (unsigned)n & 255);
-    struct description_input in = {.id = id, .address = address, .port = "8080", .lease_ms = 600000};
-    int rc = description_new(&in, &limits, &d, NULL);
+    struct spec_input in = {.id = id, .address = address, .port = "8080", .lease_ms = 600000};
+    int rc = spec_new(&in, &limits, &d, NULL);
     must(rc == 0);
     step(&(struct event){.type = EVENT_REGISTER, .service = service, .u.reg.desc = d});
-    description_unref(d);
+    spec_unref(d);
 }
 
 static void flush(void)
@@ -84,7 +84,7 @@ static void flush(void)
     must(rc == 0);
 }
 
-static size_t query(uint8_t *packet, const char *text)
+static size_t build_query(uint8_t *packet, const char *text)
 {
     struct dns_name name;
     int rc = dns_name_parse(text, &name, NULL);
@@ -101,17 +101,17 @@ static size_t query(uint8_t *packet, const char *text)
 }
 
 /* Queries `name`. Returns true if the response was cached, or false if the query was deferred. */
-static bool ask(const char *name)
+static bool query_is_cached(const char *name)
 {
     uint8_t packet[DNS_UDP_MAX];
     struct answer_request rq = {.now_ms = NOW_MS};
-    struct answer_item item = {.packet = packet, .len = query(packet, name), .cap = sizeof(packet)};
-    struct answer_reader *r = answers_reader(answers, 0);
+    struct answer_item item = {.packet = packet, .len = build_query(packet, name), .cap = sizeof(packet)};
+    struct answer_reader *r = answer_db_reader(db, 0);
     answer_reader_online(r);
     answer_batch(r, &rq, &item, 1);
     answer_reader_offline(r);
-    must(item.again > 0 || (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR);
-    return item.again == 0;
+    must(item.deferred_len > 0 || (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR);
+    return item.deferred_len == 0;
 }
 
 static void configure(uint32_t ttl_s)
@@ -127,17 +127,17 @@ static void configure(uint32_t ttl_s)
     flush(); /* Frees retired data that no reader references. */
 }
 
-static void tell_bytes(const char *what, size_t bytes)
+static void print_bytes(const char *label, size_t bytes)
 {
-    printf("%-52s %9.0f bytes\n", what, (double)bytes / (double)instances);
+    printf("%-52s %9.0f bytes\n", label, (double)bytes / (double)instances);
 }
 
-static void tell_ms(const char *what, double took)
+static void print_ms(const char *label, double elapsed_s)
 {
-    printf("%-52s %9.2f ms\n", what, took * 1000);
+    printf("%-52s %9.2f ms\n", label, elapsed_s * 1000);
 }
 
-static void bench_cold(void)
+static void bench_uncached(void)
 {
     char service[32];
     size_t before = heap_bytes();
@@ -146,29 +146,29 @@ static void bench_cold(void)
         add(service, n);
     }
     printf("%-52s %9" PRIu64 " in %" PRIu64 "\n", "instances, in services of 10", instances, instances / PER_SERVICE);
-    tell_bytes("registry, per instance", heap_bytes() - before);
+    print_bytes("registry, per instance", heap_bytes() - before);
     is_publishing = publisher->needs_sync = true;
     before = heap_bytes();
     double from = seconds();
     flush();
-    tell_ms("first flush", seconds() - from);
+    print_ms("first flush", seconds() - from);
     flush();
-    tell_bytes("publisher, per instance, all cold", heap_bytes() - before);
+    print_bytes("publisher, per instance, all cold", heap_bytes() - before);
 }
 
 /* Times a reload that changes the NS record TTL, which forces a new snapshot, and then a reload without changes. */
-static void bench_reload(const char *what)
+static void bench_reload(const char *label)
 {
     static uint32_t ttl_s = 5;
     double from = seconds();
     configure(++ttl_s);
-    tell_ms(what, seconds() - from);
+    print_ms(label, seconds() - from);
     from = seconds();
     configure(ttl_s);
-    tell_ms("the same again", seconds() - from);
+    print_ms("the same again", seconds() - from);
 }
 
-static void bench_hot(const char *what, bool is_id)
+static void bench_cache_fill(const char *label, bool is_id)
 {
     size_t before = heap_bytes();
     uint64_t step_by = is_id ? 1 : PER_SERVICE, n = 0;
@@ -180,13 +180,13 @@ static void bench_hot(const char *what, bool is_id)
             if (is_id)
                 snprintf(id, sizeof(id), "i%" PRIu64 ".", end);
             snprintf(name, sizeof(name), "%sservice-%" PRIu64 ".service.local", id, end / PER_SERVICE);
-            must(!ask(name));
+            must(!query_is_cached(name));
             n++;
         }
         first = end;
         flush();
     }
-    printf("%-52s %9.2f us each, %.0f bytes each\n", what, (seconds() - from) * 1e6 / (double)n,
+    printf("%-52s %9.2f us each, %.0f bytes each\n", label, (seconds() - from) * 1e6 / (double)n,
            (double)(heap_bytes() - before) / (double)n);
 }
 
@@ -195,11 +195,11 @@ static void bench_big(void)
     for (uint64_t n = 0; n < BIG; n++)
         add("big", n);
     flush();
-    must(!ask("big.service.local"));
+    must(!query_is_cached("big.service.local"));
     double from = seconds(), best = 1;
     flush();
-    tell_ms("service of 50,000: first build", seconds() - from);
-    must(ask("big.service.local"));
+    print_ms("service of 50,000: first build", seconds() - from);
+    must(query_is_cached("big.service.local"));
     for (unsigned i = 0; i < REPEATS; i++) {
         char id[32];
         snprintf(id, sizeof(id), "i%u", i);
@@ -208,7 +208,7 @@ static void bench_big(void)
         flush();
         best = seconds() - from < best ? seconds() - from : best;
     }
-    tell_ms("service of 50,000: built again, best of 20", best);
+    print_ms("service of 50,000: built again, best of 20", best);
 }
 
 int main(int argc, char **argv)
@@ -224,16 +224,16 @@ int main(int argc, char **argv)
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 100000;
     effects_init(&effects);
     int rc = registry_new(&options, &policy, 1, 7, NOW_MS, &registry);
-    must(rc == 0 && answers_new(1, 1, &answers) == 0 && publisher_new(answers, registry, &publisher) == 0);
+    must(rc == 0 && answer_db_new(1, 1, &db) == 0 && publisher_new(db, registry, &publisher) == 0);
     configure(5);
-    bench_cold();
+    bench_uncached();
     bench_reload("reload, all cold");
-    bench_hot("services become hot", false);
-    bench_hot("ids become hot", true);
+    bench_cache_fill("services become hot", false);
+    bench_cache_fill("ids become hot", true);
     bench_reload("reload, all hot");
     bench_big();
     publisher_free(publisher);
-    answers_free(answers);
+    answer_db_free(db);
     registry_free(registry);
     effects_fini(&effects);
     return 0;

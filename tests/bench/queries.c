@@ -72,15 +72,15 @@ void queries_read(struct queries *q, const char *path)
     rewind(f);
     for (size_t i = 0; i < q->n; i++) {
         char line[QUERY_MAX], name[NAME_MAX_TEXT + 1], type[8];
-        unsigned expect;
+        unsigned n_expected;
         struct query *to = (struct query *)(q->first + i * q->stride);
         if (q->first == NULL || fgets(line, sizeof(line), f) == NULL ||
-            sscanf(line, "%253s %7s %u", name, type, &expect) != 3 || type_number(type) == 0 ||
+            sscanf(line, "%253s %7s %u", name, type, &n_expected) != 3 || type_number(type) == 0 ||
             (to->len = query_write(to->bytes, name, type_number(type))) == 0) {
             fprintf(stderr, "generator: %s:%zu: not \"NAME TYPE COUNT\", or no memory\n", path, i + 1);
             exit(EXIT_FAILURE);
         }
-        to->expect = (uint16_t)expect;
+        to->n_expected = (uint16_t)n_expected;
     }
     fclose(f);
     if (q->n == 0) {

@@ -4,8 +4,8 @@
  *
  * TYPE is A, AAAA, SRV or TXT. COUNT is the expected number of answer records. All queries use EDNS with a UDP size of
  * 1232 bytes. */
-#ifndef BENCH_QUERIES_H
-#define BENCH_QUERIES_H
+#ifndef TESTS_BENCH_QUERIES_H
+#define TESTS_BENCH_QUERIES_H
 
 #include <stddef.h>
 #include <stdint.h>
@@ -14,7 +14,7 @@
 
 /* One encoded query. `bytes` is a DNS message with ID 0. Entries are stored queries.stride bytes apart. */
 struct query {
-    uint16_t len, expect;
+    uint16_t len, n_expected;
     uint8_t bytes[];
 };
 

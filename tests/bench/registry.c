@@ -15,7 +15,7 @@
 #include "registry/registry.h"
 
 #define PER_SERVICE  10
-#define SESSION_OF   100000
+#define SESSION_SIZE 100000
 #define LEASE_MS     30000
 #define AHEAD        16
 #define EXPIRY_SLICE 256 /* Same value as in config/options.c. */
@@ -28,7 +28,7 @@ static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                 .max_instances = 1000000,
                                                 .expiry_slice = EXPIRY_SLICE};
 static const struct service_policy policy = {.ttl_s = 5};
-static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
 
 static struct registry *registry;
 static struct effects effects;
@@ -52,15 +52,15 @@ static double seconds(void)
 
 /* Starts timing one uninterrupted slice of work. Uses CPU time, because the maximum wall time would mostly reflect
  * preemption by other processes. */
-static double stretch_begin(void)
+static double slice_begin(void)
 {
     return seconds_of(CLOCK_THREAD_CPUTIME_ID);
 }
 
-static void stretch_end(double from)
+static void slice_end(double from)
 {
-    double took = seconds_of(CLOCK_THREAD_CPUTIME_ID) - from;
-    longest_s = took > longest_s ? took : longest_s;
+    double elapsed = seconds_of(CLOCK_THREAD_CPUTIME_ID) - from;
+    longest_s = elapsed > longest_s ? elapsed : longest_s;
 }
 
 static size_t heap_bytes(void)
@@ -78,10 +78,11 @@ static size_t resident_bytes(void)
     return pages * (size_t)sysconf(_SC_PAGESIZE);
 }
 
-static void tell(const char *what, uint64_t n, double from)
+static void report(const char *label, uint64_t n, double from)
 {
-    double took = seconds() - from;
-    printf("%-46s %9" PRIu64 "  %6.2f s  %9.0f /s  %6.0f ns", what, n, took, (double)n / took, took * 1e9 / (double)n);
+    double elapsed = seconds() - from;
+    printf("%-46s %9" PRIu64 "  %6.2f s  %9.0f /s  %6.0f ns", label, n, elapsed, (double)n / elapsed,
+           elapsed * 1e9 / (double)n);
     if (longest_s > 0)
         printf("  longest slice %7.3f ms", longest_s * 1e3);
     printf("\n");
@@ -99,7 +100,7 @@ static void step(const struct event *ev, uint64_t now_ms)
 static uint64_t commit(uint64_t now_ms)
 {
     static uint64_t tickets[EXPIRY_SLICE + 1];
-    uint64_t n = 0, gone = 0;
+    uint64_t n = 0, n_removed = 0;
     for (size_t i = 0; i < effects.n; i++) {
         must(n <= EXPIRY_SLICE);
         if (effects.items[i].type == EFFECT_PERSIST)
@@ -107,14 +108,14 @@ static uint64_t commit(uint64_t now_ms)
     }
     effects_clear(&effects);
     for (uint64_t i = 0; i < n; i++) {
-        const struct store_news news = {.kind = NEWS_DONE, .ticket = tickets[i]};
-        struct event ev = {.type = EVENT_STORE, .u.news = &news};
+        const struct store_update update = {.kind = UPDATE_DONE, .ticket = tickets[i]};
+        struct event ev = {.type = EVENT_STORE, .u.update = &update};
         step(&ev, now_ms);
         for (size_t k = 0; k < effects.n; k++)
-            gone += effects.items[k].type == EFFECT_CHANGE && effects.items[k].u.change.gone;
+            n_removed += effects.items[k].type == EFFECT_CHANGE && effects.items[k].u.change.is_removed;
         effects_clear(&effects);
     }
-    return gone;
+    return n_removed;
 }
 
 static void make_names(void)
@@ -129,11 +130,11 @@ static void make_names(void)
     }
 }
 
-static struct description *describe(uint64_t n)
+static struct instance_spec *make_spec(uint64_t n)
 {
-    struct description *d;
-    struct description_input in = {.address = names[n].address, .port = "8080", .lease_ms = LEASE_MS};
-    int rc = description_new(&in, &limits, &d, NULL);
+    struct instance_spec *d;
+    struct spec_input in = {.address = names[n].address, .port = "8080", .lease_ms = LEASE_MS};
+    int rc = spec_new(&in, &limits, &d, NULL);
     must(rc == 0 && strcmp(d->id, names[n].id) == 0);
     return d;
 }
@@ -141,11 +142,11 @@ static struct description *describe(uint64_t n)
 static void add(uint64_t n, uint64_t session, uint64_t now_ms)
 {
     struct event ev = {.type = EVENT_REGISTER, .request = n + 1, .service = names[n].service};
-    ev.u.reg.desc = describe(n);
+    ev.u.reg.desc = make_spec(n);
     ev.u.reg.session = session;
     step(&ev, now_ms);
     commit(now_ms);
-    description_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.desc);
 }
 
 static void make_registry(uint64_t now_ms)
@@ -161,12 +162,12 @@ static void bench_register(void)
     double from = seconds();
     for (uint64_t n = 0; n < instances; n++)
         add(n, 0, 0);
-    tell("REGISTER, built and committed", instances, from);
+    report("REGISTER, built and committed", instances, from);
     printf("%-46s %9zu bytes of the heap, %zu resident\n", "memory of an instance with its share of a service",
            (heap_bytes() - heap) / instances, (resident_bytes() - resident) / instances);
 }
 
-static void bench_renew(const char *what, bool is_random, uint64_t now_ms)
+static void bench_renew(const char *label, bool is_random, uint64_t now_ms)
 {
     struct rng rng = {.state = 1};
     const uint64_t rounds = 2 * instances;
@@ -185,7 +186,7 @@ static void bench_renew(const char *what, bool is_random, uint64_t now_ms)
         must(rc == 0 && effects.items[effects.n - 1].u.reply.code == 0);
         effects_clear(&effects);
     }
-    tell(what, rounds, from);
+    report(label, rounds, from);
 }
 
 /* Renewals have extended all leases, so every timer fires at its original deadline and is rearmed. */
@@ -194,56 +195,56 @@ static void bench_timers(uint64_t now_ms)
     const struct event tick = {.type = EVENT_TIME};
     double from = seconds();
     while (registry_next_ms(registry) <= now_ms) {
-        double begin = stretch_begin();
+        double begin = slice_begin();
         step(&tick, now_ms);
-        stretch_end(begin);
+        slice_end(begin);
         must(effects.n == 0);
     }
-    tell("timers of instances that have renewed", instances, from);
+    report("timers of instances that have renewed", instances, from);
 }
 
 /* Expires all leases at the same time. */
-static void bench_flood(uint64_t now_ms)
+static void bench_mass_expiry(uint64_t now_ms)
 {
     const struct event tick = {.type = EVENT_TIME};
     double from = seconds();
-    uint64_t gone = 0;
-    while (gone < instances) {
-        double begin = stretch_begin();
+    uint64_t n_removed = 0;
+    while (n_removed < instances) {
+        double begin = slice_begin();
         step(&tick, now_ms);
-        gone += commit(now_ms);
-        stretch_end(begin);
+        n_removed += commit(now_ms);
+        slice_end(begin);
     }
-    tell("end of all leases at once, committed", instances, from);
+    report("end of all leases at once, committed", instances, from);
 }
 
 static void bench_session(uint64_t now_ms)
 {
     const struct event tick = {.type = EVENT_TIME};
     struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
-    for (uint64_t n = 0; n < SESSION_OF; n++)
+    for (uint64_t n = 0; n < SESSION_SIZE; n++)
         add(n, 7, now_ms);
     const struct event *ev = &close;
     double from = seconds();
     uint64_t n = 0;
     for (; ev == &close || registry_next_ms(registry) <= now_ms; ev = &tick) {
-        double begin = stretch_begin();
+        double begin = slice_begin();
         step(ev, now_ms);
-        stretch_end(begin);
+        slice_end(begin);
         n += effects.n;
         effects_clear(&effects);
     }
-    must(n == SESSION_OF);
-    tell("end of a session, leases cut", n, from);
+    must(n == SESSION_SIZE);
+    report("end of a session, leases cut", n, from);
     registry_free(registry);
 }
 
 static void bench_restore(void)
 {
-    struct description **descs = malloc(instances * sizeof(struct description *));
+    struct instance_spec **descs = malloc(instances * sizeof(struct instance_spec *));
     must(descs != NULL);
     for (uint64_t n = 0; n < instances; n++)
-        descs[n] = describe(n);
+        descs[n] = make_spec(n);
     make_registry(0);
     double from = seconds();
     for (uint64_t n = 0; n < instances; n++) {
@@ -252,26 +253,26 @@ static void bench_restore(void)
         int rc = registry_restore(registry, &rec, 0, &effects);
         must(rc == 0);
         effects_clear(&effects);
-        description_unref(descs[n]);
+        spec_unref(descs[n]);
     }
-    tell("registry_restore", instances, from);
+    report("registry_restore", instances, from);
     from = seconds();
     registry_free(registry);
-    tell("registry_free", instances, from);
+    report("registry_free", instances, from);
     free(descs);
 }
 
 int main(int argc, char **argv)
 {
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 1000000;
-    must(instances >= SESSION_OF && instances <= UINT64_C(1) << 24);
+    must(instances >= SESSION_SIZE && instances <= UINT64_C(1) << 24);
     effects_init(&effects);
     make_names();
     bench_register();
     bench_renew("RENEW in order", false, 1000);
     bench_renew("RENEW at random", true, 1000);
     bench_timers(LEASE_MS);
-    bench_flood(100000);
+    bench_mass_expiry(100000);
     bench_session(100000);
     bench_restore();
     effects_fini(&effects);

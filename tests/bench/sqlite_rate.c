@@ -21,9 +21,9 @@ struct rows {
     int columns;
 };
 
-static void die(sqlite3 *db, const char *what)
+static void die(sqlite3 *db, const char *context)
 {
-    fprintf(stderr, "sqlite_rate: %s: %s\n", what, db != NULL ? sqlite3_errmsg(db) : "out of memory");
+    fprintf(stderr, "sqlite_rate: %s: %s\n", context, db != NULL ? sqlite3_errmsg(db) : "out of memory");
     exit(EXIT_FAILURE);
 }
 

@@ -22,9 +22,9 @@
 
 static uint64_t connections, requests;
 
-static void die(const char *what)
+static void die(const char *context)
 {
-    perror(what);
+    perror(context);
     exit(EXIT_FAILURE);
 }
 
@@ -59,7 +59,7 @@ static void accept_all(int epoll, int listener)
 }
 
 /* A probe sends one small request at a time, so each read is treated as one request and is not parsed. */
-static void answer(int fd)
+static void respond(int fd)
 {
     static const char ok[] = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
     char in[2048];
@@ -94,7 +94,7 @@ int main(void)
             if (events[i].data.fd == listener)
                 accept_all(epoll, listener);
             else
-                answer(events[i].data.fd);
+                respond(events[i].data.fd);
         }
     }
 }

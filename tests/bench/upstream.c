@@ -27,7 +27,7 @@ uint16_t upstream_open(struct upstream *u)
 }
 
 /* Converts a query, with or without an OPT record, into its response in place. Returns the new length. */
-static size_t answer(uint8_t *packet, size_t len)
+static size_t make_response(uint8_t *packet, size_t len)
 {
     static const uint8_t address[16] = {0xc0, 12, 0, 1, 0, 1, 0, 0, 14, 16, 0, 4, 192, 0, 2, 1};
     size_t end = len - (packet[11] != 0 ? OPT_LEN : 0);
@@ -53,7 +53,7 @@ void upstream_serve(const struct upstream *u)
     }
     n = u->fd > 0 ? recvmmsg(u->fd, msgs, BATCH, 0, NULL) : 0;
     for (int i = 0; i < n; i++)
-        iov[i].iov_len = answer(slots[i], msgs[i].msg_len);
+        iov[i].iov_len = make_response(slots[i], msgs[i].msg_len);
     for (int at = 0; at < n;) {
         int sent = sendmmsg(u->fd, msgs + at, (unsigned)(n - at), 0);
         at += sent > 0 ? sent : 1;

@@ -1,7 +1,7 @@
 /* A stub upstream that resolves every name. It runs in the load generator's loop, so it takes no CPU time from the
  * server under test and needs no core of its own. Each A query gets one address with a TTL of one hour. */
-#ifndef BENCH_UPSTREAM_H
-#define BENCH_UPSTREAM_H
+#ifndef TESTS_BENCH_UPSTREAM_H
+#define TESTS_BENCH_UPSTREAM_H
 
 #include <stdint.h>
 

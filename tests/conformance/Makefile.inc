@@ -14,14 +14,14 @@ tests_conformance_test_etcd_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 
 check_PROGRAMS += tests/conformance/test_etcd_faults
 TESTS += tests/conformance/test_etcd_faults
-etcd_bench = tests/conformance/etcd_bench.c tests/conformance/etcd_bench.h $(etcd_members)
-tests_conformance_test_etcd_faults_SOURCES = tests/conformance/test_etcd_faults.c $(etcd_bench)
+etcd_fixture = tests/conformance/etcd_fixture.c tests/conformance/etcd_fixture.h $(etcd_members)
+tests_conformance_test_etcd_faults_SOURCES = tests/conformance/test_etcd_faults.c $(etcd_fixture)
 tests_conformance_test_etcd_faults_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 
 check_PROGRAMS += tests/conformance/test_etcd_auth
 TESTS += tests/conformance/test_etcd_auth
 tests_conformance_test_etcd_auth_SOURCES = tests/conformance/test_etcd_auth.c tests/conformance/certificates.c tests/conformance/certificates.h \
-	tests/conformance/etcd_admin.c tests/conformance/etcd_admin.h $(etcd_bench)
+	tests/conformance/etcd_admin.c tests/conformance/etcd_admin.h $(etcd_fixture)
 tests_conformance_test_etcd_auth_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 
 check_PROGRAMS += tests/conformance/test_etcd_model

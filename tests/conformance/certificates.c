@@ -10,17 +10,17 @@
 #define PATHS 16
 
 struct certificates {
-    char folder[64], *paths[PATHS];
+    char directory[64], *paths[PATHS];
     unsigned n;
 };
 
-static int make(const struct certificates *c, const char *name, const char *more)
+static int generate(const struct certificates *c, const char *name, const char *extra_args)
 {
     char command[512];
     snprintf(command, sizeof(command),
              "cd %s && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=%s "
              "-keyout %s.key -out %s.pem %s 2>log || { cat log >&2; false; }",
-             c->folder, name, name, name, more);
+             c->directory, name, name, name, extra_args);
     return system(command);
 }
 
@@ -28,11 +28,12 @@ struct certificates *certificates_new(void)
 {
     struct certificates *c = calloc(1, sizeof(*c));
     must(c != NULL);
-    strcpy(c->folder, "/tmp/rollcall-certificates-XXXXXX");
-    must(mkdtemp(c->folder) != NULL);
-    if (make(c, "ca", "") == 0 && make(c, "other", "") == 0 &&
-        make(c, "server", "-CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1,DNS:localhost") == 0 &&
-        make(c, "rollcall", "-CA ca.pem -CAkey ca.key") == 0 && make(c, "root", "-CA ca.pem -CAkey ca.key") == 0)
+    strcpy(c->directory, "/tmp/rollcall-certificates-XXXXXX");
+    must(mkdtemp(c->directory) != NULL);
+    if (generate(c, "ca", "") == 0 && generate(c, "other", "") == 0 &&
+        generate(c, "server", "-CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1,DNS:localhost") == 0 &&
+        generate(c, "rollcall", "-CA ca.pem -CAkey ca.key") == 0 &&
+        generate(c, "root", "-CA ca.pem -CAkey ca.key") == 0)
         return c;
     certificates_free(c);
     return NULL;
@@ -43,7 +44,7 @@ void certificates_free(struct certificates *c)
     if (c == NULL)
         return;
     char command[96];
-    snprintf(command, sizeof(command), "rm -r %s", c->folder);
+    snprintf(command, sizeof(command), "rm -r %s", c->directory);
     must(system(command) == 0);
     for (unsigned i = 0; i < PATHS; i++)
         free(c->paths[i]);
@@ -54,6 +55,6 @@ const char *certificates_file(struct certificates *c, const char *name)
 {
     char **path = &c->paths[c->n++ % PATHS];
     free(*path);
-    must(asprintf(path, "%s/%s", c->folder, name) > 0);
+    must(asprintf(path, "%s/%s", c->directory, name) > 0);
     return *path;
 }

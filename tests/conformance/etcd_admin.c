@@ -11,7 +11,7 @@
 
 struct admin {
     struct grpc *grpc;
-    bool is_open, has_answer, is_done;
+    bool is_open, has_response, is_done;
 };
 
 static void on_opened(void *arg)
@@ -19,9 +19,9 @@ static void on_opened(void *arg)
     ((struct admin *)arg)->is_open = true;
 }
 
-static void on_closed(void *arg, int code, const char *why)
+static void on_closed(void *arg, int code, const char *reason)
 {
-    fprintf(stderr, "%s\n", why);
+    fprintf(stderr, "%s\n", reason);
     abort();
 }
 
@@ -30,44 +30,44 @@ static void on_closed(void *arg, int code, const char *why)
 static void on_ended(void *arg, const struct grpc_end *end)
 {
     struct admin *a = arg;
-    a->has_answer = true;
-    a->is_done = end->status == GRPC_OK || strstr(end->why, "already exists") != NULL;
+    a->has_response = true;
+    a->is_done = end->status == GRPC_OK || strstr(end->reason, "already exists") != NULL;
     if (!a->is_done)
-        fprintf(stderr, "%s\n", end->why);
+        fprintf(stderr, "%s\n", end->reason);
     must(a->is_done || end->status == GRPC_UNAVAILABLE);
 }
 
-static void add(struct buf *m, unsigned field, const void *bytes, size_t len)
+static void add_field(struct buf *m, unsigned field, const void *bytes, size_t len)
 {
     buf_putc(m, (char)(field << 3 | 2));
     buf_putc(m, (char)len);
     buf_append(m, bytes, len);
 }
 
-static void call(struct etcd_bench *b, struct admin *a, const char *path, struct buf *m)
+static void call(struct etcd_fixture *b, struct admin *a, const char *path, struct buf *m)
 {
-    struct grpc_request r = {.path = path, .message = m->data, .len = m->len, .timeout_ms = BENCH_WAIT_MS};
+    struct grpc_request r = {.path = path, .message = m->data, .len = m->len, .timeout_ms = FIXTURE_WAIT_MS};
     do {
-        a->has_answer = false;
+        a->has_response = false;
         must(grpc_call(a->grpc, &r, &(struct grpc_handler){.arg = a, .ended = on_ended}) != NULL);
-        while (!a->has_answer)
+        while (!a->has_response)
             ev_run(b->loop, EVRUN_ONCE);
     } while (!a->is_done);
     buf_reset(m);
 }
 
-static void call_with(struct etcd_bench *b, struct admin *a, const char *path, const char *first, const char *second)
+static void call_with(struct etcd_fixture *b, struct admin *a, const char *path, const char *first, const char *second)
 {
     struct buf m;
     buf_init(&m, 0);
-    add(&m, 1, first, strlen(first));
+    add_field(&m, 1, first, strlen(first));
     if (second != NULL)
-        add(&m, 2, second, strlen(second));
+        add_field(&m, 2, second, strlen(second));
     call(b, a, path, &m);
     buf_fini(&m);
 }
 
-void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *files)
+void etcd_admin_enable(struct etcd_fixture *b, const struct tls_files *files)
 {
     /* Protobuf encoding of a Permission message: type READWRITE, key and range end. */
     static const char permission[] = "\x08\x02\x12\x09rollcall/\x1a\x09rollcall0";
@@ -82,9 +82,9 @@ void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *files)
                              .host = host,
                              .port = (uint16_t)port,
                              .tls = tls,
-                             .open_ms = BENCH_WAIT_MS,
-                             .hold_max = 1 << 20};
-    must(grpc_new(&o, &(struct grpc_hooks){.arg = &a, .opened = on_opened, .closed = on_closed}, &a.grpc) == 0);
+                             .open_ms = FIXTURE_WAIT_MS,
+                             .buffer_max = 1 << 20};
+    must(grpc_new(&o, &(struct grpc_callbacks){.arg = &a, .opened = on_opened, .closed = on_closed}, &a.grpc) == 0);
     while (!a.is_open)
         ev_run(b->loop, EVRUN_ONCE);
     call_with(b, &a, "/etcdserverpb.Auth/UserAdd", "root", "root");
@@ -94,8 +94,8 @@ void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *files)
     call_with(b, &a, "/etcdserverpb.Auth/RoleAdd", "rollcall", NULL);
     call_with(b, &a, "/etcdserverpb.Auth/UserGrantRole", "rollcall", "rollcall");
     buf_init(&m, 0);
-    add(&m, 1, "rollcall", 8);
-    add(&m, 2, permission, sizeof(permission) - 1);
+    add_field(&m, 1, "rollcall", 8);
+    add_field(&m, 2, permission, sizeof(permission) - 1);
     call(b, &a, "/etcdserverpb.Auth/RoleGrantPermission", &m);
     call(b, &a, "/etcdserverpb.Auth/AuthEnable", &m);
     buf_fini(&m);

@@ -1,7 +1,7 @@
 /* Interface between test_etcd.c and the etcd under test. Each test program links one driver: etcd_server_driver.c uses
  * a real server and client in real time, and etcd_model_driver.c uses the model on virtual time. */
-#ifndef CONFORMANCE_ETCD_DRIVER_H
-#define CONFORMANCE_ETCD_DRIVER_H
+#ifndef TESTS_CONFORMANCE_ETCD_DRIVER_H
+#define TESTS_CONFORMANCE_ETCD_DRIVER_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -15,8 +15,8 @@ struct etcd_driver {
     void *(*open)(struct etcd **client);
     /* Processes events until is_done(arg) is true. Returns false if timeout_ms passes first. Calls is_done before the
      * first event and after each one. */
-    bool (*run)(void *bench, bool (*is_done)(void *arg), void *arg, uint32_t most_ms);
-    void (*close)(void *bench);
+    bool (*run)(void *fixture, bool (*is_done)(void *arg), void *arg, uint32_t timeout_ms);
+    void (*close)(void *fixture);
 };
 
 extern const struct etcd_driver etcd_driver;

@@ -25,10 +25,10 @@
 
 struct etcd_members {
     unsigned n;
-    const char *const *more;
-    int held[2 * ETCD_MEMBERS_MAX]; /* Sockets that reserve the members' ports; see reserve_port. */
-    unsigned n_held;
-    char program[512], folder[64], cluster[256];
+    const char *const *extra_args;
+    int port_locks[2 * ETCD_MEMBERS_MAX]; /* Sockets that reserve the members' ports; see reserve_port. */
+    unsigned n_port_locks;
+    char program[512], directory[64], cluster[256];
     struct {
         pid_t pid; /* 0 if the member is not running. */
         char client[32], peer[32];
@@ -38,9 +38,9 @@ struct etcd_members {
 static bool find_program(char *out, size_t cap)
 {
     const char *tools = getenv("ROLLCALL_TEST_TOOLS");
-    const char *const folders[] = {tools != NULL ? tools : "", ""};
+    const char *const roots[] = {tools != NULL ? tools : "", ""};
     for (int i = 0; i < 2; i++) {
-        snprintf(out, cap, "%s/usr/bin/etcd", folders[i]);
+        snprintf(out, cap, "%s/usr/bin/etcd", roots[i]);
         if (access(out, X_OK) == 0)
             return true;
     }
@@ -49,17 +49,18 @@ static bool find_program(char *out, size_t cap)
 
 static bool can_bind(int type, uint16_t port)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
     int fd = socket(AF_INET, type | SOCK_CLOEXEC, 0);
     must(fd >= 0);
-    int rc = bind(fd, (struct sockaddr *)&at, sizeof(at));
+    int rc = bind(fd, (struct sockaddr *)&address, sizeof(address));
     close(fd);
     return rc == 0;
 }
 
 /* Reserves a port by binding a Unix socket named after it. Returns the socket, or -1 if another test has reserved the
  * port. */
-static int hold(uint16_t port)
+static int reserve_port(uint16_t port)
 {
     /* The leading '\0' in sun_path selects the abstract namespace. */
     struct sockaddr_un name = {.sun_family = AF_UNIX};
@@ -75,13 +76,13 @@ static int hold(uint16_t port)
 
 /* Picks a free port and reserves it, so that no other test takes it while a member restarts. tests/lib/python/ports.py
  * describes the scheme. */
-static void free_address(struct etcd_members *m, struct rng *rng, char out[32])
+static void pick_address(struct etcd_members *m, struct rng *rng, char out[32])
 {
     for (;;) {
         uint16_t port = (uint16_t)(PORT_FIRST + rng_below(rng, PORT_LAST - PORT_FIRST + 1));
-        int fd = hold(port);
+        int fd = reserve_port(port);
         if (fd >= 0 && can_bind(SOCK_STREAM, port)) {
-            m->held[m->n_held++] = fd;
+            m->port_locks[m->n_port_locks++] = fd;
             snprintf(out, 32, "127.0.0.1:%u", port);
             return;
         }
@@ -92,7 +93,7 @@ static void free_address(struct etcd_members *m, struct rng *rng, char out[32])
 
 static bool has_tls(const struct etcd_members *m)
 {
-    for (const char *const *a = m->more; a != NULL && *a != NULL; a++)
+    for (const char *const *a = m->extra_args; a != NULL && *a != NULL; a++)
         if (strcmp(*a, "--cert-file") == 0)
             return true;
     return false;
@@ -100,12 +101,12 @@ static bool has_tls(const struct etcd_members *m)
 
 /* Executes etcd in the child process, with errors logged to DIRECTORY/log. fsync is disabled because other processes
  * may keep the disk busy; data written by a killed process survives without it. */
-static _Noreturn void run(const struct etcd_members *m, unsigned i, pid_t parent)
+static _Noreturn void exec_member(const struct etcd_members *m, unsigned i, pid_t parent)
 {
     char name[8], data[80], client[48], peer[48], log[80];
     snprintf(name, sizeof(name), "m%u", i);
-    snprintf(data, sizeof(data), "%s/%s", m->folder, name);
-    snprintf(log, sizeof(log), "%s/log", m->folder);
+    snprintf(data, sizeof(data), "%s/%s", m->directory, name);
+    snprintf(log, sizeof(log), "%s/log", m->directory);
     snprintf(client, sizeof(client), "%s://%s", has_tls(m) ? "https" : "http", m->members[i].client);
     snprintf(peer, sizeof(peer), "http://%s", m->members[i].peer);
     const char *arguments[ARGUMENTS_MAX] = {m->program, "--name",
@@ -123,7 +124,7 @@ static _Noreturn void run(const struct etcd_members *m, unsigned i, pid_t parent
     size_t n = 0;
     while (arguments[n] != NULL)
         n++;
-    for (const char *const *a = m->more; a != NULL && *a != NULL; a++) {
+    for (const char *const *a = m->extra_args; a != NULL && *a != NULL; a++) {
         must(n < ARGUMENTS_MAX - 1);
         arguments[n++] = *a;
     }
@@ -142,7 +143,7 @@ void etcd_members_start(struct etcd_members *m, unsigned i)
     m->members[i].pid = fork();
     must(m->members[i].pid >= 0);
     if (m->members[i].pid == 0)
-        run(m, i, parent);
+        exec_member(m, i, parent);
 }
 
 struct etcd_members *etcd_members_new(unsigned n, const char *const *arguments)
@@ -150,18 +151,18 @@ struct etcd_members *etcd_members_new(unsigned n, const char *const *arguments)
     struct etcd_members *m = calloc(1, sizeof(*m));
     must(m != NULL && n <= ETCD_MEMBERS_MAX);
     m->n = n;
-    m->more = arguments;
+    m->extra_args = arguments;
     if (!find_program(m->program, sizeof(m->program))) {
         free(m);
         return NULL;
     }
-    strcpy(m->folder, "/tmp/rollcall-etcd-XXXXXX");
-    must(mkdtemp(m->folder) != NULL);
+    strcpy(m->directory, "/tmp/rollcall-etcd-XXXXXX");
+    must(mkdtemp(m->directory) != NULL);
     struct rng rng = {.state = clock_wall_us() ^ ((uint64_t)getpid() << 40)};
     for (unsigned i = 0; i < n; i++) {
         size_t len = strlen(m->cluster);
-        free_address(m, &rng, m->members[i].client);
-        free_address(m, &rng, m->members[i].peer);
+        pick_address(m, &rng, m->members[i].client);
+        pick_address(m, &rng, m->members[i].peer);
         snprintf(m->cluster + len, sizeof(m->cluster) - len, "%sm%u=http://%s", i > 0 ? "," : "", i,
                  m->members[i].peer);
     }
@@ -185,7 +186,7 @@ void etcd_members_signal(struct etcd_members *m, unsigned i, int signal)
     }
 }
 
-void etcd_members_end(struct etcd_members *m, unsigned i, int signal)
+void etcd_members_terminate(struct etcd_members *m, unsigned i, int signal)
 {
     etcd_members_signal(m, i, signal);
     waitpid(m->members[i].pid, NULL, 0);
@@ -203,9 +204,9 @@ void etcd_members_free(struct etcd_members *m)
         return;
     for (unsigned i = 0; i < m->n; i++)
         if (m->members[i].pid > 0)
-            etcd_members_end(m, i, SIGKILL);
-    while (m->n_held > 0)
-        close(m->held[--m->n_held]);
-    nftw(m->folder, delete_one, 16, FTW_DEPTH | FTW_PHYS);
+            etcd_members_terminate(m, i, SIGKILL);
+    while (m->n_port_locks > 0)
+        close(m->port_locks[--m->n_port_locks]);
+    nftw(m->directory, delete_one, 16, FTW_DEPTH | FTW_PHYS);
     free(m);
 }

@@ -24,7 +24,7 @@ void etcd_members_free(struct etcd_members *m); /* Kills the members and deletes
 const char *etcd_members_endpoint(const struct etcd_members *m, unsigned i);
 void etcd_members_signal(struct etcd_members *m, unsigned i, int signal);
 /* Sends the signal to member i and waits for the process to exit. */
-void etcd_members_end(struct etcd_members *m, unsigned i, int signal);
+void etcd_members_terminate(struct etcd_members *m, unsigned i, int signal);
 /* Restarts a terminated member with the same data and ports. */
 void etcd_members_start(struct etcd_members *m, unsigned i);
 

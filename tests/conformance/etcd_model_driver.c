@@ -6,7 +6,7 @@
 
 #include "tests/conformance/etcd_driver.h"
 
-struct bench {
+struct fixture {
     struct vtime time;
     struct etcd_model *model;
     struct etcd *client;
@@ -14,7 +14,7 @@ struct bench {
 
 static void *model_open(struct etcd **client)
 {
-    struct bench *b = calloc(1, sizeof(*b));
+    struct fixture *b = calloc(1, sizeof(*b));
     must(b != NULL);
     vtime_init(&b->time);
     b->model = etcd_model_new(&b->time, 1, 1);
@@ -23,20 +23,20 @@ static void *model_open(struct etcd **client)
     return b;
 }
 
-static bool model_run(void *bench, bool (*is_done)(void *arg), void *arg, uint32_t most_ms)
+static bool model_run(void *fixture, bool (*is_done)(void *arg), void *arg, uint32_t timeout_ms)
 {
-    struct bench *b = bench;
-    uint64_t end_us = b->time.now_us + most_ms * UINT64_C(1000);
+    struct fixture *b = fixture;
+    uint64_t end_us = b->time.now_us + timeout_ms * UINT64_C(1000);
     while (!is_done(arg))
         if (!vtime_step(&b->time, end_us))
             return is_done(arg);
     return true;
 }
 
-static void model_close(void *bench)
+static void model_close(void *fixture)
 {
-    struct bench *b = bench;
-    etcd_model_end(b->client);
+    struct fixture *b = fixture;
+    etcd_model_shutdown(b->client);
     etcd_model_disconnect(b->client);
     while (vtime_step(&b->time, UINT64_MAX)) /* Let requests that are still in flight finish, which frees them. */
         ;

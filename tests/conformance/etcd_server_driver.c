@@ -8,19 +8,19 @@
 #include "etcd/io/client.h"
 #include "tests/conformance/etcd_members.h"
 
-struct bench {
+struct fixture {
     struct ev_loop *loop;
     struct etcd_members *members;
     struct etcd *client;
-    bool is_late;
+    bool has_timed_out;
 };
 
-static void *bench_open(struct etcd **client)
+static void *driver_open(struct etcd **client)
 {
     struct etcd_members *members = etcd_members_new(1, NULL);
     if (members == NULL)
         return NULL;
-    struct bench *b = calloc(1, sizeof(*b));
+    struct fixture *b = calloc(1, sizeof(*b));
     must(b != NULL);
     b->members = members;
     b->loop = ev_loop_new(EVFLAG_AUTO);
@@ -31,30 +31,30 @@ static void *bench_open(struct etcd **client)
     return b;
 }
 
-static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
+static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
-    ((struct bench *)timer->data)->is_late = true;
+    ((struct fixture *)timer->data)->has_timed_out = true;
 }
 
-static bool bench_run(void *bench, bool (*is_done)(void *arg), void *arg, uint32_t most_ms)
+static bool driver_run(void *fixture, bool (*is_done)(void *arg), void *arg, uint32_t timeout_ms)
 {
-    struct bench *b = bench;
-    struct ev_timer late;
-    ev_timer_init(&late, on_late, most_ms / 1e3, 0.);
-    late.data = b;
-    b->is_late = false;
+    struct fixture *b = fixture;
+    struct ev_timer timeout;
+    ev_timer_init(&timeout, on_timeout, timeout_ms / 1e3, 0.);
+    timeout.data = b;
+    b->has_timed_out = false;
     ev_now_update(b->loop);
-    ev_timer_start(b->loop, &late);
-    bool is_there;
-    while (!(is_there = is_done(arg)) && !b->is_late)
+    ev_timer_start(b->loop, &timeout);
+    bool done;
+    while (!(done = is_done(arg)) && !b->has_timed_out)
         ev_run(b->loop, EVRUN_ONCE);
-    ev_timer_stop(b->loop, &late);
-    return is_there;
+    ev_timer_stop(b->loop, &timeout);
+    return done;
 }
 
-static void bench_close(void *bench)
+static void driver_close(void *fixture)
 {
-    struct bench *b = bench;
+    struct fixture *b = fixture;
     etcd_client_free(b->client);
     etcd_members_free(b->members);
     ev_loop_destroy(b->loop);
@@ -62,4 +62,4 @@ static void bench_close(void *bench)
 }
 
 const struct etcd_driver etcd_driver = {
-    .name = "etcd-server", .open = bench_open, .run = bench_run, .close = bench_close};
+    .name = "etcd-server", .open = driver_open, .run = driver_run, .close = driver_close};

@@ -12,33 +12,33 @@
 
 #include "tests/conformance/etcd_driver.h"
 
-#define WAIT_MS  10000 /* Maximum time that a test waits for any result. */
-#define CALL_MS  5000
-#define KEPT_MAX 256
-#define TEXT_MAX 64
+#define WAIT_MS   10000 /* Maximum time that a test waits for any result. */
+#define CALL_MS   5000
+#define SAVED_MAX 256
+#define TEXT_MAX  64
 
 static struct {
-    void *bench;
+    void *fixture;
     struct etcd *etcd;
     char prefix[16]; /* Key prefix of the current test, such as "t1/". */
     unsigned n_tests;
     bool is_calling; /* Set while the test is inside a client function, which must not invoke callbacks. */
-} on;
+} suite;
 
 /* ── recording responses ── */
 
-struct kept_kv {
+struct saved_kv {
     char key[TEXT_MAX], value[TEXT_MAX]; /* Truncated to fit; the key excludes the test's prefix. */
     int64_t create_revision, mod_revision, lease;
 };
 
-struct answer {
+struct response {
     unsigned n_calls;
     int code;
-    char why[256];
+    char reason[256];
     struct etcd_header header;
     /* Result of a range read. */
-    struct kept_kv kvs[KEPT_MAX];
+    struct saved_kv kvs[SAVED_MAX];
     size_t n;
     int64_t count;
     bool more;
@@ -47,15 +47,15 @@ struct answer {
     struct {
         enum etcd_op_type type;
         bool has_kv, succeeded;
-        struct kept_kv kv;
+        struct saved_kv kv;
         size_t n;
-    } ops[KEPT_MAX];
+    } ops[SAVED_MAX];
     /* Results of lease and status calls. */
     int64_t lease, ttl_s;
     bool has_leader, has_version, has_size, has_no_space;
 };
 
-static void keep_text(char out[TEXT_MAX], const char *text, size_t len)
+static void save_text(char out[TEXT_MAX], const char *text, size_t len)
 {
     len = len < TEXT_MAX ? len : TEXT_MAX - 1;
     if (len > 0)
@@ -63,31 +63,31 @@ static void keep_text(char out[TEXT_MAX], const char *text, size_t len)
     out[len] = '\0';
 }
 
-static void keep_kv(struct kept_kv *out, const struct etcd_kv *kv)
+static void save_kv(struct saved_kv *out, const struct etcd_kv *kv)
 {
-    size_t skip = strlen(on.prefix);
-    assert_true(kv->key_len >= skip && memcmp(kv->key, on.prefix, skip) == 0);
-    keep_text(out->key, kv->key + skip, kv->key_len - skip);
-    keep_text(out->value, kv->value, kv->value_len);
+    size_t skip = strlen(suite.prefix);
+    assert_true(kv->key_len >= skip && memcmp(kv->key, suite.prefix, skip) == 0);
+    save_text(out->key, kv->key + skip, kv->key_len - skip);
+    save_text(out->value, kv->value, kv->value_len);
     out->create_revision = kv->create_revision;
     out->mod_revision = kv->mod_revision;
     out->lease = kv->lease;
 }
 
-static void keep_end(struct answer *a, int code, const char *why)
+static void save_status(struct response *a, int code, const char *reason)
 {
-    assert_false(on.is_calling);
-    assert_non_null(why);
-    assert_true(code == 0 ? why[0] == '\0' : why[0] != '\0');
+    assert_false(suite.is_calling);
+    assert_non_null(reason);
+    assert_true(code == 0 ? reason[0] == '\0' : reason[0] != '\0');
     a->n_calls++;
     a->code = code;
-    snprintf(a->why, sizeof(a->why), "%s", why);
+    snprintf(a->reason, sizeof(a->reason), "%s", reason);
 }
 
-static void ranged(void *arg, int code, const char *why, const struct etcd_range_result *r)
+static void on_range(void *arg, int code, const char *reason, const struct etcd_range_result *r)
 {
-    struct answer *a = arg;
-    keep_end(a, code, why);
+    struct response *a = arg;
+    save_status(a, code, reason);
     assert_int_equal(r != NULL, code == 0);
     if (r == NULL)
         return;
@@ -95,21 +95,21 @@ static void ranged(void *arg, int code, const char *why, const struct etcd_range
     a->n = r->n;
     a->count = r->count;
     a->more = r->more;
-    for (size_t i = 0; i < r->n && i < KEPT_MAX; i++)
-        keep_kv(&a->kvs[i], &r->kvs[i]);
+    for (size_t i = 0; i < r->n && i < SAVED_MAX; i++)
+        save_kv(&a->kvs[i], &r->kvs[i]);
 }
 
-static void txned(void *arg, int code, const char *why, const struct etcd_txn_result *r)
+static void on_txn(void *arg, int code, const char *reason, const struct etcd_txn_result *r)
 {
-    struct answer *a = arg;
-    keep_end(a, code, why);
+    struct response *a = arg;
+    save_status(a, code, reason);
     assert_int_equal(r != NULL, code == 0);
     if (r == NULL)
         return;
     a->header = r->header;
     a->succeeded = r->succeeded;
     a->n = r->n;
-    for (size_t i = 0; i < r->n && i < KEPT_MAX; i++) {
+    for (size_t i = 0; i < r->n && i < SAVED_MAX; i++) {
         const struct etcd_op_result *op = &r->ops[i];
         const struct etcd_kv *kv = op->kv;
         a->ops[i].type = op->type;
@@ -121,27 +121,27 @@ static void txned(void *arg, int code, const char *why, const struct etcd_txn_re
         }
         a->ops[i].has_kv = kv != NULL;
         if (kv != NULL)
-            keep_kv(&a->ops[i].kv, kv);
+            save_kv(&a->ops[i].kv, kv);
     }
 }
 
-static void leased(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+static void on_lease(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
-    struct answer *a = arg;
-    keep_end(a, code, why);
+    struct response *a = arg;
+    save_status(a, code, reason);
     a->lease = lease;
     a->ttl_s = ttl_s;
 }
 
-static void simply_done(void *arg, int code, const char *why)
+static void on_done(void *arg, int code, const char *reason)
 {
-    keep_end(arg, code, why);
+    save_status(arg, code, reason);
 }
 
-static void told_status(void *arg, int code, const char *why, const struct etcd_status *s)
+static void on_status(void *arg, int code, const char *reason, const struct etcd_status *s)
 {
-    struct answer *a = arg;
-    keep_end(a, code, why);
+    struct response *a = arg;
+    save_status(a, code, reason);
     assert_int_equal(s != NULL, code == 0);
     if (s == NULL)
         return;
@@ -152,23 +152,23 @@ static void told_status(void *arg, int code, const char *why, const struct etcd_
     a->has_no_space = s->has_no_space;
 }
 
-static bool has_answer(void *arg)
+static bool has_response(void *arg)
 {
-    return ((struct answer *)arg)->n_calls > 0;
+    return ((struct response *)arg)->n_calls > 0;
 }
 
-static const struct answer *await(struct answer *a)
+static const struct response *await(struct response *a)
 {
-    on.is_calling = false;
-    assert_true(etcd_driver.run(on.bench, has_answer, a, WAIT_MS));
+    suite.is_calling = false;
+    assert_true(etcd_driver.run(suite.fixture, has_response, a, WAIT_MS));
     return a;
 }
 
 /* Clears `a` for a new call. A callback that runs before await() fails the test. */
-static struct answer *begin(struct answer *a)
+static struct response *begin(struct response *a)
 {
     memset(a, 0, sizeof(*a));
-    on.is_calling = true;
+    suite.is_calling = true;
     return a;
 }
 
@@ -179,28 +179,28 @@ static const char *key(const char *name)
     static char keys[8][2 * TEXT_MAX];
     static unsigned n;
     char *out = keys[n++ % 8];
-    snprintf(out, sizeof(keys[0]), "%s%s", on.prefix, name);
+    snprintf(out, sizeof(keys[0]), "%s%s", suite.prefix, name);
     return out;
 }
 
 /* Reads all keys with the prefix `name`. `r` supplies the other range options. */
-static const struct answer *range(struct answer *a, const char *name, struct etcd_range r)
+static const struct response *range(struct response *a, const char *name, struct etcd_range r)
 {
     char end[TEXT_MAX];
     r.key = key(name);
     r.key_len = strlen(r.key);
     r.end_len = etcd_prefix_end(r.key, r.key_len, end);
     r.end = end;
-    on.etcd->vtable->range(on.etcd, &r, CALL_MS, ranged, begin(a));
+    suite.etcd->vtable->range(suite.etcd, &r, CALL_MS, on_range, begin(a));
     memset(end, 0, sizeof(end)); /* Overwrite the buffer to verify that the client has copied it. */
     return await(a);
 }
 
-static const struct answer *get(struct answer *a, const char *name)
+static const struct response *get(struct response *a, const char *name)
 {
     struct etcd_range r = {.key = key(name)};
     r.key_len = strlen(r.key);
-    on.etcd->vtable->range(on.etcd, &r, CALL_MS, ranged, begin(a));
+    suite.etcd->vtable->range(suite.etcd, &r, CALL_MS, on_range, begin(a));
     return await(a);
 }
 
@@ -217,21 +217,21 @@ static struct etcd_op op_of(enum etcd_op_type type, const char *name)
     return (struct etcd_op){.type = type, .key = k, .key_len = strlen(k)};
 }
 
-static struct etcd_compare compare(enum etcd_target target, const char *name, int64_t is)
+static struct etcd_compare compare(enum etcd_target target, const char *name, int64_t expected)
 {
     const char *k = key(name);
-    return (struct etcd_compare){.target = target, .key = k, .key_len = strlen(k), .is = is};
+    return (struct etcd_compare){.target = target, .key = k, .key_len = strlen(k), .expected = expected};
 }
 
-static const struct answer *txn(struct answer *a, struct etcd_txn t)
+static const struct response *txn(struct response *a, struct etcd_txn t)
 {
-    on.etcd->vtable->txn(on.etcd, &t, CALL_MS, txned, begin(a));
+    suite.etcd->vtable->txn(suite.etcd, &t, CALL_MS, on_txn, begin(a));
     return await(a);
 }
 
 static int64_t write_one(struct etcd_op op)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     assert_int_equal(txn(a, (struct etcd_txn){.then = &op, .n_then = 1})->code, 0);
     assert_true(a->succeeded && a->n == 1 && a->ops[0].type == op.type);
     int64_t revision = a->header.revision;
@@ -246,11 +246,11 @@ static int64_t put(const char *name, const char *value)
 
 /* ── recording watch events ── */
 
-struct seen {
+struct watch_log {
     struct etcd_watcher *watcher;
-    struct kept_kv kvs[KEPT_MAX];
-    bool is_delete[KEPT_MAX];
-    size_t n, n_wanted;
+    struct saved_kv kvs[SAVED_MAX];
+    bool is_delete[SAVED_MAX];
+    size_t n, n_expected;
     int64_t last_revision; /* Highest revision received. Later callbacks must deliver only higher ones. */
     unsigned n_calls, n_ended, cancel_at;
     int code;
@@ -258,88 +258,88 @@ struct seen {
 
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
-    struct seen *s = arg;
-    assert_false(on.is_calling);
+    struct watch_log *s = arg;
+    assert_false(suite.is_calling);
     assert_true(s->n_ended == 0 && s->watcher != NULL && n > 0);
     /* The events of one revision must not be split across callbacks. */
     assert_true(events[0].kv.mod_revision > s->last_revision);
     for (size_t i = 0; i < n; i++) {
         assert_true(events[i].kv.mod_revision >= s->last_revision && header->revision >= events[i].kv.mod_revision);
         s->last_revision = events[i].kv.mod_revision;
-        if (s->n < KEPT_MAX) {
-            keep_kv(&s->kvs[s->n], &events[i].kv);
+        if (s->n < SAVED_MAX) {
+            save_kv(&s->kvs[s->n], &events[i].kv);
             s->is_delete[s->n] = events[i].is_delete;
         }
         s->n++;
     }
     if (++s->n_calls == s->cancel_at) {
-        on.etcd->vtable->cancel(s->watcher);
+        suite.etcd->vtable->cancel(s->watcher);
         s->watcher = NULL;
     }
 }
 
-static void on_ended(void *arg, int code, const char *why)
+static void on_ended(void *arg, int code, const char *reason)
 {
-    struct seen *s = arg;
-    assert_false(on.is_calling);
-    assert_true(s->n_ended == 0 && s->watcher != NULL && code != 0 && why != NULL && why[0] != '\0');
+    struct watch_log *s = arg;
+    assert_false(suite.is_calling);
+    assert_true(s->n_ended == 0 && s->watcher != NULL && code != 0 && reason != NULL && reason[0] != '\0');
     s->n_ended++;
     s->code = code;
 }
 
 /* Watches all keys that begin with `name`. */
-static struct seen *watch(const char *name, int64_t from)
+static struct watch_log *watch(const char *name, int64_t from)
 {
-    struct seen *s = calloc(1, sizeof(*s));
+    struct watch_log *s = calloc(1, sizeof(*s));
     char end[TEXT_MAX];
     const char *k = key(name);
     struct etcd_watch w = {.key = k, .key_len = strlen(k), .end = end, .from = from};
     w.end_len = etcd_prefix_end(w.key, w.key_len, end);
-    on.is_calling = true;
-    s->watcher = on.etcd->vtable->watch(on.etcd, &w,
-                                        &(struct etcd_watch_handler){.arg = s, .events = on_events, .ended = on_ended});
-    on.is_calling = false;
+    suite.is_calling = true;
+    s->watcher = suite.etcd->vtable->watch(
+        suite.etcd, &w, &(struct etcd_watch_handler){.arg = s, .events = on_events, .ended = on_ended});
+    suite.is_calling = false;
     assert_non_null(s->watcher);
     return s;
 }
 
-static bool has_seen(void *arg)
+static bool has_events_or_ended(void *arg)
 {
-    const struct seen *s = arg;
-    return s->n >= s->n_wanted || s->n_ended > 0;
+    const struct watch_log *s = arg;
+    return s->n >= s->n_expected || s->n_ended > 0;
 }
 
-static void await_events(struct seen *s, size_t n)
+static void await_events(struct watch_log *s, size_t n)
 {
-    s->n_wanted = n;
-    assert_true(etcd_driver.run(on.bench, has_seen, s, WAIT_MS));
+    s->n_expected = n;
+    assert_true(etcd_driver.run(suite.fixture, has_events_or_ended, s, WAIT_MS));
     assert_int_equal(s->n_ended, 0);
     assert_int_equal(s->n, n);
 }
 
-static void await_end(struct seen *s, int code)
+static void await_end(struct watch_log *s, int code)
 {
-    s->n_wanted = SIZE_MAX;
-    assert_true(etcd_driver.run(on.bench, has_seen, s, WAIT_MS));
+    s->n_expected = SIZE_MAX;
+    assert_true(etcd_driver.run(suite.fixture, has_events_or_ended, s, WAIT_MS));
     assert_int_equal(s->n_ended, 1);
     assert_int_equal(s->code, code);
     free(s);
 }
 
-static void unwatch(struct seen *s)
+static void unwatch(struct watch_log *s)
 {
-    on.is_calling = true;
+    suite.is_calling = true;
     if (s->watcher != NULL)
-        on.etcd->vtable->cancel(s->watcher);
-    on.is_calling = false;
+        suite.etcd->vtable->cancel(s->watcher);
+    suite.is_calling = false;
     free(s);
 }
 
 /* ── reading and writing ── */
 
-static void a_put_is_read_back(void **state)
+static void put_can_be_read_back(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t first = put("a", "one"), second = put("a", "two");
     assert_true(first > 0 && second == first + 1);
     assert_int_equal(get(a, "a")->code, 0);
@@ -353,17 +353,17 @@ static void a_put_is_read_back(void **state)
     free(a);
 }
 
-static void an_empty_value_is_one(void **state)
+static void empty_value_is_stored(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     put("a", "");
     assert_true(get(a, "a")->n == 1 && a->kvs[0].value[0] == '\0');
     free(a);
 }
 
-static void pages_are_of_one_revision(void **state)
+static void range_supports_limit_and_past_revision(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     char name[TEXT_MAX];
     int64_t revision = 0;
     for (int i = 0; i < 25; i++) {
@@ -386,9 +386,9 @@ static void pages_are_of_one_revision(void **state)
     free(a);
 }
 
-static void ranges_can_be_narrowed(void **state)
+static void range_options_filter_the_result(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     put("a", "1");
     int64_t second = put("b", "2");
     put("c", "3");
@@ -403,9 +403,9 @@ static void ranges_can_be_narrowed(void **state)
     free(a);
 }
 
-static void a_future_revision_is_refused(void **state)
+static void future_revision_is_rejected(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t revision = put("a", "1");
     assert_int_equal(range(a, "", (struct etcd_range){.revision = revision + 1000})->code, ERR_BADARG);
     free(a);
@@ -413,36 +413,36 @@ static void a_future_revision_is_refused(void **state)
 
 /* ── transactions ── */
 
-static void compares_decide(void **state)
+static void comparisons_select_the_branch(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t created = put("a", "1"), changed = put("a", "2");
     struct etcd_op then[] = {put_op("a", "3"), put_op("b", "3")},
                    otherwise[] = {op_of(ETCD_GET, "a"), op_of(ETCD_GET, "none")};
     struct etcd_txn t = {.then = then, .n_then = 2, .otherwise = otherwise, .n_otherwise = 2, .n_compares = 2};
-    struct etcd_compare wrong[] = {compare(ETCD_MOD, "a", created), compare(ETCD_MOD, "b", 0)};
-    t.compares = wrong;
+    struct etcd_compare failing[] = {compare(ETCD_MOD, "a", created), compare(ETCD_MOD, "b", 0)};
+    t.compares = failing;
     txn(a, t);
     assert_true(a->code == 0 && !a->succeeded && a->n == 2 && a->header.revision == changed);
     assert_true(a->ops[0].type == ETCD_GET && a->ops[0].has_kv && a->ops[0].kv.mod_revision == changed);
     assert_string_equal(a->ops[0].kv.value, "2");
     assert_true(a->ops[1].type == ETCD_GET && !a->ops[1].has_kv);
-    struct etcd_compare right[] = {compare(ETCD_MOD, "a", changed), compare(ETCD_CREATE, "b", 0)};
-    t.compares = right;
+    struct etcd_compare matching[] = {compare(ETCD_MOD, "a", changed), compare(ETCD_CREATE, "b", 0)};
+    t.compares = matching;
     txn(a, t);
     assert_true(a->code == 0 && a->succeeded && a->n == 2 && a->header.revision == changed + 1);
     assert_true(a->ops[0].type == ETCD_PUT && a->ops[1].type == ETCD_PUT && !a->ops[0].has_kv);
     /* Both puts of the transaction share one revision. */
     assert_int_equal(get(a, "b")->kvs[0].mod_revision, changed + 1);
-    right[0] = compare(ETCD_CREATE, "a", created);
-    right[1] = compare(ETCD_CREATE, "b", changed + 1);
+    matching[0] = compare(ETCD_CREATE, "a", created);
+    matching[1] = compare(ETCD_CREATE, "b", changed + 1);
     assert_true(txn(a, t)->succeeded);
     free(a);
 }
 
-static void transactions_without_effect_take_no_revision(void **state)
+static void noop_transaction_creates_no_revision(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t revision = put("a", "1");
     struct etcd_op nothing = op_of(ETCD_DELETE, "none");
     assert_int_equal(write_one(nothing), revision);
@@ -452,9 +452,9 @@ static void transactions_without_effect_take_no_revision(void **state)
 }
 
 /* The cluster writes in this form: an outer transaction checks the session, and a nested one checks each instance. */
-static void nested_transactions_decide_each_for_itself(void **state)
+static void nested_transactions_are_independent(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t mod = put("b", "theirs");
     struct etcd_compare compares[] = {compare(ETCD_MOD, "a", 0), compare(ETCD_MOD, "b", mod - 1)};
     struct etcd_op then[] = {put_op("a", "ours"), put_op("b", "ours")},
@@ -479,14 +479,14 @@ static void nested_transactions_decide_each_for_itself(void **state)
     free(a);
 }
 
-static void impossible_transactions_are_refused(void **state)
+static void invalid_transactions_are_rejected(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     struct etcd_op twice[] = {put_op("a", "1"), put_op("a", "2")}, many[ETCD_TXN_OPS + 1];
     assert_int_equal(txn(a, (struct etcd_txn){.then = twice, .n_then = 2})->code, ERR_BADARG);
     char names[ETCD_TXN_OPS + 1][TEXT_MAX];
     for (int i = 0; i <= ETCD_TXN_OPS; i++) {
-        snprintf(names[i], TEXT_MAX, "%sm%d", on.prefix, i);
+        snprintf(names[i], TEXT_MAX, "%sm%d", suite.prefix, i);
         many[i] = (struct etcd_op){.type = ETCD_PUT, .key = names[i], .key_len = strlen(names[i])};
     }
     assert_int_equal(txn(a, (struct etcd_txn){.then = many, .n_then = ETCD_TXN_OPS + 1})->code, ERR_BADARG);
@@ -498,10 +498,10 @@ static void impossible_transactions_are_refused(void **state)
 
 /* ── watches ── */
 
-static void a_watch_tells_what_happens(void **state)
+static void watch_delivers_puts_and_deletes(void **state)
 {
     int64_t before = put("w/old", "0");
-    struct seen *s = watch("w/", before + 1);
+    struct watch_log *s = watch("w/", before + 1);
     int64_t first = put("w/a", "1");
     put("x", "outside");
     int64_t second = put("w/a", "2");
@@ -516,12 +516,12 @@ static void a_watch_tells_what_happens(void **state)
     unwatch(s);
 }
 
-static void a_watch_begins_in_the_past(void **state)
+static void watch_starts_at_past_revision(void **state)
 {
     int64_t first = put("a", "1");
     for (int i = 0; i < 20; i++)
         put("a", "more");
-    struct seen *s = watch("", first);
+    struct watch_log *s = watch("", first);
     await_events(s, 21);
     assert_true(s->kvs[0].mod_revision == first && s->kvs[20].mod_revision == first + 20);
     put("b", "now");
@@ -529,10 +529,10 @@ static void a_watch_begins_in_the_past(void **state)
     unwatch(s);
 }
 
-static void a_watch_begins_in_the_future(void **state)
+static void watch_starts_at_future_revision(void **state)
 {
     int64_t now = put("a", "0");
-    struct seen *s = watch("", now + 3), *all = watch("", now + 1);
+    struct watch_log *s = watch("", now + 3), *all = watch("", now + 1);
     put("a", "1");
     put("a", "2");
     await_events(all, 2);
@@ -544,14 +544,14 @@ static void a_watch_begins_in_the_future(void **state)
     unwatch(all);
 }
 
-static void a_transaction_is_told_at_once(void **state)
+static void transaction_is_delivered_in_one_callback(void **state)
 {
     int64_t before = put("a", "1");
-    struct seen *live = watch("", before + 1);
+    struct watch_log *live = watch("", before + 1);
     struct etcd_op ops[] = {put_op("b", "2"), op_of(ETCD_DELETE, "a"), put_op("c", "3")};
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     txn(a, (struct etcd_txn){.then = ops, .n_then = 3});
-    struct seen *replay = watch("", before + 1);
+    struct watch_log *replay = watch("", before + 1);
     await_events(live, 3); /* on_events fails the test if a revision is split across callbacks. */
     await_events(replay, 3);
     assert_true(live->n_calls == 1 && replay->n_calls == 1);
@@ -565,31 +565,31 @@ static void a_transaction_is_told_at_once(void **state)
 #define BIG_OPS  80 /* A nested transaction may have ETCD_TXN_OPS operations minus those of the outer one. */
 
 /* Writes 3,200 keys (600 KB) in one revision, then deletes them in one revision by revoking their lease. */
-static void a_large_revision_is_told_at_once(void **state)
+static void large_revision_is_delivered_in_one_callback(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
-    on.etcd->vtable->grant(on.etcd, 60, CALL_MS, leased, begin(a));
+    struct response *a = malloc(sizeof(*a));
+    suite.etcd->vtable->grant(suite.etcd, 60, CALL_MS, on_lease, begin(a));
     int64_t lease = await(a)->lease;
     char(*names)[24] = calloc(BIG_TXNS * BIG_OPS, sizeof(*names)), value[150];
     struct etcd_op *puts = calloc(BIG_TXNS * BIG_OPS, sizeof(*puts)), outer[BIG_TXNS];
     struct etcd_txn inner[BIG_TXNS];
     memset(value, 'v', sizeof(value));
     for (size_t i = 0; i < BIG_TXNS * BIG_OPS; i++) {
-        snprintf(names[i], sizeof(names[i]), "%sbig/%zu", on.prefix, i);
+        snprintf(names[i], sizeof(names[i]), "%sbig/%zu", suite.prefix, i);
         puts[i] = (struct etcd_op){ETCD_PUT, names[i], strlen(names[i]), value, sizeof(value), lease, NULL};
     }
     for (size_t i = 0; i < BIG_TXNS; i++) {
         inner[i] = (struct etcd_txn){.then = &puts[i * BIG_OPS], .n_then = BIG_OPS};
         outer[i] = (struct etcd_op){.type = ETCD_TXN, .txn = &inner[i]};
     }
-    struct seen *s = watch("big/", put("a", "1") + 1);
+    struct watch_log *s = watch("big/", put("a", "1") + 1);
     txn(a, (struct etcd_txn){.then = outer, .n_then = BIG_TXNS});
-    assert_string_equal(a->why, "");
+    assert_string_equal(a->reason, "");
     await_events(s, BIG_TXNS * BIG_OPS);
     assert_int_equal(s->n_calls, 1);
     range(a, "big/", (struct etcd_range){.limit = 0});
     assert_true(a->code == 0 && a->n == BIG_TXNS * BIG_OPS);
-    on.etcd->vtable->revoke(on.etcd, lease, CALL_MS, simply_done, begin(a));
+    suite.etcd->vtable->revoke(suite.etcd, lease, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, 0);
     await_events(s, 2 * BIG_TXNS * BIG_OPS);
     assert_int_equal(s->n_calls, 2);
@@ -599,10 +599,10 @@ static void a_large_revision_is_told_at_once(void **state)
     free(a);
 }
 
-static void a_watch_can_be_cancelled_from_within(void **state)
+static void watch_can_be_cancelled_from_its_callback(void **state)
 {
     int64_t revision = put("a", "1");
-    struct seen *s = watch("", revision), *other = watch("", revision), *unused = watch("", revision);
+    struct watch_log *s = watch("", revision), *other = watch("", revision), *unused = watch("", revision);
     unwatch(unused); /* Cancel a watch before its first callback. */
     s->cancel_at = 1;
     await_events(s, 1);
@@ -613,21 +613,21 @@ static void a_watch_can_be_cancelled_from_within(void **state)
     unwatch(other);
 }
 
-static void what_is_compacted_is_not_found(void **state)
+static void compacted_revision_is_not_found(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     int64_t first = put("a", "1");
     put("a", "2");
     int64_t third = put("a", "3");
-    struct seen *s = watch("", third);
-    on.etcd->vtable->compact(on.etcd, third, CALL_MS, simply_done, begin(a));
+    struct watch_log *s = watch("", third);
+    suite.etcd->vtable->compact(suite.etcd, third, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, 0);
     assert_int_equal(range(a, "", (struct etcd_range){.revision = first})->code, ERR_NOTFOUND);
     assert_int_equal(range(a, "", (struct etcd_range){.revision = third})->code, 0);
     await_end(watch("", first), ERR_NOTFOUND);
     put("a", "4");
     await_events(s, 2); /* This watch needs no compacted revision, so it continues. */
-    on.etcd->vtable->compact(on.etcd, first, CALL_MS, simply_done, begin(a));
+    suite.etcd->vtable->compact(suite.etcd, first, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, ERR_NOTFOUND);
     unwatch(s);
     free(a);
@@ -635,10 +635,10 @@ static void what_is_compacted_is_not_found(void **state)
 
 /* ── leases and members ── */
 
-static void a_lease_holds_its_keys(void **state)
+static void revoked_lease_deletes_its_keys(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
-    on.etcd->vtable->grant(on.etcd, 60, CALL_MS, leased, begin(a));
+    struct response *a = malloc(sizeof(*a));
+    suite.etcd->vtable->grant(suite.etcd, 60, CALL_MS, on_lease, begin(a));
     assert_int_equal(await(a)->code, 0);
     assert_true(a->lease != 0 && a->ttl_s == 60);
     int64_t lease = a->lease;
@@ -648,82 +648,83 @@ static void a_lease_holds_its_keys(void **state)
     assert_int_equal(get(a, "a")->kvs[0].lease, lease);
     struct etcd_compare is_ours = compare(ETCD_LEASE, "a", lease);
     assert_true(txn(a, (struct etcd_txn){.compares = &is_ours, .n_compares = 1})->succeeded);
-    on.etcd->vtable->keepalive(on.etcd, lease, CALL_MS, leased, begin(a));
+    suite.etcd->vtable->keepalive(suite.etcd, lease, CALL_MS, on_lease, begin(a));
     assert_true(await(a)->code == 0 && a->ttl_s == 60 && a->lease == lease);
-    struct seen *s = watch("", revision + 1);
-    on.etcd->vtable->revoke(on.etcd, lease, CALL_MS, simply_done, begin(a));
+    struct watch_log *s = watch("", revision + 1);
+    suite.etcd->vtable->revoke(suite.etcd, lease, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, 0);
     await_events(s, 1);
     assert_true(s->is_delete[0]);
     /* The comparison fails because the revoke has deleted the key. */
     assert_false(txn(a, (struct etcd_txn){.compares = &is_ours, .n_compares = 1})->succeeded);
-    on.etcd->vtable->keepalive(on.etcd, lease, CALL_MS, leased, begin(a));
+    suite.etcd->vtable->keepalive(suite.etcd, lease, CALL_MS, on_lease, begin(a));
     assert_true(await(a)->code == 0 && a->ttl_s == 0);
-    on.etcd->vtable->revoke(on.etcd, lease, CALL_MS, simply_done, begin(a));
+    suite.etcd->vtable->revoke(suite.etcd, lease, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, ERR_NOTFOUND);
     assert_int_equal(txn(a, (struct etcd_txn){.then = &op, .n_then = 1})->code, ERR_NOTFOUND);
     unwatch(s);
     free(a);
 }
 
-static void a_lease_ends_with_its_time(void **state)
+static void lease_expires_after_its_ttl(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
-    on.etcd->vtable->grant(on.etcd, 2, CALL_MS, leased, begin(a));
+    struct response *a = malloc(sizeof(*a));
+    suite.etcd->vtable->grant(suite.etcd, 2, CALL_MS, on_lease, begin(a));
     assert_int_equal(await(a)->code, 0);
     struct etcd_op op = put_op("a", "1");
     op.lease = a->lease;
-    struct seen *s = watch("", write_one(op));
+    struct watch_log *s = watch("", write_one(op));
     await_events(s, 2);
     assert_true(s->is_delete[1]);
     unwatch(s);
     free(a);
 }
 
-static void members_tell_their_status(void **state)
+static void member_reports_its_status(void **state)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct response *a = malloc(sizeof(*a));
     put("a", "1");
-    on.etcd->vtable->status(on.etcd, 0, CALL_MS, told_status, begin(a));
+    suite.etcd->vtable->status(suite.etcd, 0, CALL_MS, on_status, begin(a));
     assert_int_equal(await(a)->code, 0);
     assert_true(a->has_leader && a->has_version && a->has_size && !a->has_no_space);
     assert_true(a->header.cluster != 0 && a->header.member != 0 && a->header.revision > 0);
-    on.etcd->vtable->status(on.etcd, 1, CALL_MS, told_status, begin(a));
+    suite.etcd->vtable->status(suite.etcd, 1, CALL_MS, on_status, begin(a));
     assert_int_equal(await(a)->code, ERR_BADARG);
     free(a);
 }
 
 /* ── concurrent calls ── */
 
-static bool has_all(void *arg)
+static bool is_all_done(void *arg)
 {
     return *(const unsigned *)arg == 0;
 }
 
-static void count_down(void *arg, int code, const char *why, const struct etcd_txn_result *r)
+static void count_down(void *arg, int code, const char *reason, const struct etcd_txn_result *r)
 {
     assert_int_equal(code, 0);
     --*(unsigned *)arg;
 }
 
-static void calls_may_overlap(void **state)
+static void concurrent_calls_all_complete(void **state)
 {
-    unsigned left = 500;
+    unsigned remaining = 500;
     for (unsigned i = 0; i < 500; i++) {
         char name[TEXT_MAX];
         snprintf(name, sizeof(name), "many/%u", i);
         struct etcd_op op = put_op(name, "x");
-        on.etcd->vtable->txn(on.etcd, &(struct etcd_txn){.then = &op, .n_then = 1}, CALL_MS, count_down, &left);
+        suite.etcd->vtable->txn(suite.etcd, &(struct etcd_txn){.then = &op, .n_then = 1}, CALL_MS, count_down,
+                                &remaining);
     }
-    assert_true(etcd_driver.run(on.bench, has_all, &left, WAIT_MS));
-    struct answer *a = malloc(sizeof(*a));
+    assert_true(etcd_driver.run(suite.fixture, is_all_done, &remaining, WAIT_MS));
+    struct response *a = malloc(sizeof(*a));
     assert_int_equal(range(a, "many/", (struct etcd_range){.count_only = true})->count, 500);
     free(a);
 }
 
 static int begin_test(void **state)
 {
-    snprintf(on.prefix, sizeof(on.prefix), "t%u/", ++on.n_tests);
+    snprintf(suite.prefix, sizeof(suite.prefix), "t%u/", ++suite.n_tests);
     return 0;
 }
 
@@ -731,33 +732,33 @@ int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup(f, begin_test)
     const struct CMUnitTest tests[] = {
-        TEST(a_put_is_read_back),
-        TEST(an_empty_value_is_one),
-        TEST(pages_are_of_one_revision),
-        TEST(ranges_can_be_narrowed),
-        TEST(a_future_revision_is_refused),
-        TEST(compares_decide),
-        TEST(transactions_without_effect_take_no_revision),
-        TEST(nested_transactions_decide_each_for_itself),
-        TEST(impossible_transactions_are_refused),
-        TEST(a_watch_tells_what_happens),
-        TEST(a_watch_begins_in_the_past),
-        TEST(a_watch_begins_in_the_future),
-        TEST(a_transaction_is_told_at_once),
-        TEST(a_large_revision_is_told_at_once),
-        TEST(a_watch_can_be_cancelled_from_within),
-        TEST(what_is_compacted_is_not_found),
-        TEST(a_lease_holds_its_keys),
-        TEST(a_lease_ends_with_its_time),
-        TEST(members_tell_their_status),
-        TEST(calls_may_overlap),
+        TEST(put_can_be_read_back),
+        TEST(empty_value_is_stored),
+        TEST(range_supports_limit_and_past_revision),
+        TEST(range_options_filter_the_result),
+        TEST(future_revision_is_rejected),
+        TEST(comparisons_select_the_branch),
+        TEST(noop_transaction_creates_no_revision),
+        TEST(nested_transactions_are_independent),
+        TEST(invalid_transactions_are_rejected),
+        TEST(watch_delivers_puts_and_deletes),
+        TEST(watch_starts_at_past_revision),
+        TEST(watch_starts_at_future_revision),
+        TEST(transaction_is_delivered_in_one_callback),
+        TEST(large_revision_is_delivered_in_one_callback),
+        TEST(watch_can_be_cancelled_from_its_callback),
+        TEST(compacted_revision_is_not_found),
+        TEST(revoked_lease_deletes_its_keys),
+        TEST(lease_expires_after_its_ttl),
+        TEST(member_reports_its_status),
+        TEST(concurrent_calls_all_complete),
     };
-    on.bench = etcd_driver.open(&on.etcd);
-    if (on.bench == NULL) {
+    suite.fixture = etcd_driver.open(&suite.etcd);
+    if (suite.fixture == NULL) {
         printf("skipped: there is no %s on this host\n", etcd_driver.name);
         return getenv("ROLLCALL_TESTS_REQUIRED") != NULL ? 1 : 77;
     }
     int failed = cmocka_run_group_tests_name(etcd_driver.name, tests, NULL, NULL);
-    etcd_driver.close(on.bench);
+    etcd_driver.close(suite.fixture);
     return failed;
 }

@@ -13,20 +13,20 @@
 #include "base/io/clock.h"
 #include "tests/conformance/certificates.h"
 #include "tests/conformance/etcd_admin.h"
-#include "tests/conformance/etcd_bench.h"
+#include "tests/conformance/etcd_fixture.h"
 
 static struct certificates *certs;
 
 /* ── TLS ── */
 
-static struct etcd_bench *open_tls(const struct tls_files *files, const char *server_name)
+static struct etcd_fixture *open_tls(const struct tls_files *files, const char *server_name)
 {
     const char *const arguments[] = {"--cert-file",        certificates_file(certs, "server.pem"),
                                      "--key-file",         certificates_file(certs, "server.key"),
                                      "--trusted-ca-file",  certificates_file(certs, "ca.pem"),
                                      "--client-cert-auth", NULL};
-    return bench_open(
-        &(struct etcd_bench_options){.n = 1, .arguments = arguments, .tls = files, .server_name = server_name});
+    return fixture_open(
+        &(struct etcd_fixture_options){.n = 1, .arguments = arguments, .tls = files, .server_name = server_name});
 }
 
 static struct tls_files files_of(const char *name)
@@ -39,45 +39,45 @@ static struct tls_files files_of(const char *name)
                               .key = certificates_file(certs, key)};
 }
 
-static void certificates_introduce_both(void **state)
+static void mutual_tls_succeeds(void **state)
 {
     struct tls_files files = files_of("rollcall");
-    struct etcd_bench *b = open_tls(&files, NULL);
-    struct bench_watch *w = bench_watch(b, "", 0);
-    const struct bench_answer *a = bench_write(b, "a", "1");
+    struct etcd_fixture *b = open_tls(&files, NULL);
+    struct fixture_watch *w = fixture_watch(b, "", 0);
+    const struct fixture_result *a = fixture_write(b, "a", "1");
     assert_int_equal(a->code, 0);
-    bench_await_revision(w, a->revision);
-    bench_unwatch(b, w);
-    bench_close(b);
+    fixture_await_revision(w, a->revision);
+    fixture_unwatch(b, w);
+    fixture_close(b);
 }
 
-static void expect_refusal(const struct tls_files *files, const char *server_name, const char *why)
+static void expect_tls_error(const struct tls_files *files, const char *server_name, const char *reason)
 {
-    struct etcd_bench *b = open_tls(files, server_name);
-    const struct bench_answer *a;
-    uint64_t end_ms = clock_mono_ms() + BENCH_WAIT_MS;
+    struct etcd_fixture *b = open_tls(files, server_name);
+    const struct fixture_result *a;
+    uint64_t end_ms = clock_mono_ms() + FIXTURE_WAIT_MS;
     do /* Retry until etcd is listening and the handshake fails with the expected error. */
-        a = bench_put(b, "a", "1", 1500);
-    while (a->code == ERR_UNAVAILABLE && strstr(a->why, why) == NULL && clock_mono_ms() < end_ms);
+        a = fixture_put(b, "a", "1", 1500);
+    while (a->code == ERR_UNAVAILABLE && strstr(a->reason, reason) == NULL && clock_mono_ms() < end_ms);
     assert_int_equal(a->code, ERR_UNAVAILABLE);
-    if (strstr(a->why, why) == NULL)
-        fail_msg("%s", a->why);
-    bench_close(b);
+    if (strstr(a->reason, reason) == NULL)
+        fail_msg("%s", a->reason);
+    fixture_close(b);
 }
 
-static void what_is_wrong_with_a_certificate_is_said(void **state)
+static void certificate_errors_are_reported(void **state)
 {
     struct tls_files files = files_of("rollcall");
-    expect_refusal(&files, "etcd.example.org", "hostname mismatch");
+    expect_tls_error(&files, "etcd.example.org", "hostname mismatch");
     files.ca = certificates_file(certs, "other.pem");
-    expect_refusal(&files, NULL, "invalid peer certificate: ");
+    expect_tls_error(&files, NULL, "invalid peer certificate: ");
     files.ca = certificates_file(certs, "ca.pem");
     files.cert = files.key = NULL;
     /* etcd 3.4 reports "bad certificate", and 3.5 reports "certificate required". */
-    expect_refusal(&files, NULL, "certificate");
+    expect_tls_error(&files, NULL, "certificate");
 }
 
-static void wrong_files_are_named(void **state)
+static void error_names_the_invalid_tls_file(void **state)
 {
     const char *endpoint = "127.0.0.1:1";
     struct tls_files files = files_of("rollcall");
@@ -96,53 +96,53 @@ static void wrong_files_are_named(void **state)
 
 /* ── users ── */
 
-static void a_common_name_is_a_user(void **state)
+static void common_name_selects_the_user(void **state)
 {
     struct tls_files files = files_of("rollcall");
-    struct etcd_bench *b = open_tls(&files, NULL);
-    assert_int_equal(bench_write(b, "rollcall/a", "1")->code, 0);
+    struct etcd_fixture *b = open_tls(&files, NULL);
+    assert_int_equal(fixture_write(b, "rollcall/a", "1")->code, 0);
     etcd_admin_enable(b, &files);
-    assert_int_equal(bench_write(b, "rollcall/a", "2")->code, 0);
-    assert_int_equal(bench_write(b, "other/a", "2")->code, ERR_NOAUTH);
-    bench_close(b);
+    assert_int_equal(fixture_write(b, "rollcall/a", "2")->code, 0);
+    assert_int_equal(fixture_write(b, "other/a", "2")->code, ERR_NOAUTH);
+    fixture_close(b);
 }
 
 /* Tokens expire after 1 s. The bcrypt cost is lowered because, at the default cost, a busy host takes longer than that
  * to issue one. */
 static const char *const short_tokens[] = {"--auth-token-ttl", "1", "--bcrypt-cost", "4", NULL};
 
-static void a_password_gives_tokens_and_they_are_renewed(void **state)
+static void password_login_renews_expired_tokens(void **state)
 {
-    struct etcd_bench_options o = {.n = 1, .arguments = short_tokens, .user = "rollcall", .password = "sesame"};
-    struct etcd_bench *b = bench_open(&o);
+    struct etcd_fixture_options o = {.n = 1, .arguments = short_tokens, .user = "rollcall", .password = "sesame"};
+    struct etcd_fixture *b = fixture_open(&o);
     /* Authentication is still disabled, so no token is needed. */
-    assert_int_equal(bench_write(b, "rollcall/a", "1")->code, 0);
+    assert_int_equal(fixture_write(b, "rollcall/a", "1")->code, 0);
     etcd_admin_enable(b, NULL);
-    assert_int_equal(bench_write(b, "rollcall/a", "2")->code, 0);
-    struct bench_watch *w = bench_watch(b, "rollcall/", 0);
-    bench_pass(b, 2500); /* Let the token expire. */
-    const struct bench_answer *a = bench_write(b, "rollcall/a", "3");
+    assert_int_equal(fixture_write(b, "rollcall/a", "2")->code, 0);
+    struct fixture_watch *w = fixture_watch(b, "rollcall/", 0);
+    fixture_run_for(b, 2500); /* Let the token expire. */
+    const struct fixture_result *a = fixture_write(b, "rollcall/a", "3");
     assert_int_equal(a->code, 0);
-    bench_await_revision(w, a->revision); /* An established watch survives the expiry of its token. */
-    bench_unwatch(b, w);
-    bench_pass(b, 2500);
-    w = bench_watch(b, "rollcall/", 0); /* A new watch obtains a new token. */
-    bench_unwatch(b, w);
-    etcd_members_end(b->members, 0, SIGKILL); /* Restarting etcd invalidates its tokens. */
+    fixture_await_revision(w, a->revision); /* An established watch survives the expiry of its token. */
+    fixture_unwatch(b, w);
+    fixture_run_for(b, 2500);
+    w = fixture_watch(b, "rollcall/", 0); /* A new watch obtains a new token. */
+    fixture_unwatch(b, w);
+    etcd_members_terminate(b->members, 0, SIGKILL); /* Restarting etcd invalidates its tokens. */
     etcd_members_start(b->members, 0);
-    assert_int_equal(bench_read(b, "rollcall/a", BENCH_WAIT_MS)->code, 0);
-    assert_int_equal(bench_write(b, "other/a", "2")->code, ERR_NOAUTH);
+    assert_int_equal(fixture_read(b, "rollcall/a", FIXTURE_WAIT_MS)->code, 0);
+    assert_int_equal(fixture_write(b, "other/a", "2")->code, ERR_NOAUTH);
     int code;
     do
-        code = bench_await_end(bench_watch(b, "other/", 1));
+        code = fixture_await_end(fixture_watch(b, "other/", 1));
     while (code == ERR_UNAVAILABLE);
     assert_int_equal(code, ERR_NOAUTH);
     o.password = "guess";
-    bench_reopen(b, &o);
-    a = bench_write(b, "rollcall/a", "4");
+    fixture_reopen(b, &o);
+    a = fixture_write(b, "rollcall/a", "4");
     assert_int_equal(a->code, ERR_NOAUTH);
-    assert_non_null(strstr(a->why, "invalid user ID or password"));
-    bench_close(b);
+    assert_non_null(strstr(a->reason, "invalid user ID or password"));
+    fixture_close(b);
 }
 
 static int make_certificates(void **state)
@@ -160,11 +160,11 @@ static int drop_certificates(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(certificates_introduce_both),
-        cmocka_unit_test(what_is_wrong_with_a_certificate_is_said),
-        cmocka_unit_test(wrong_files_are_named),
-        cmocka_unit_test(a_common_name_is_a_user),
-        cmocka_unit_test(a_password_gives_tokens_and_they_are_renewed),
+        cmocka_unit_test(mutual_tls_succeeds),
+        cmocka_unit_test(certificate_errors_are_reported),
+        cmocka_unit_test(error_names_the_invalid_tls_file),
+        cmocka_unit_test(common_name_selects_the_user),
+        cmocka_unit_test(password_login_renews_expired_tokens),
     };
-    return bench_can_run() ? cmocka_run_group_tests(tests, make_certificates, drop_certificates) : BENCH_SKIPPED;
+    return fixture_can_run() ? cmocka_run_group_tests(tests, make_certificates, drop_certificates) : FIXTURE_SKIPPED;
 }

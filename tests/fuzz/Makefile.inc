@@ -40,7 +40,7 @@ tests_fuzz_fuzz_forward_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 tests_fuzz_fuzz_grpc_SOURCES = tests/fuzz/fuzz_grpc.c $(fuzz_main)
 tests_fuzz_fuzz_grpc_LDADD = $(IO_LIBS) $(FUZZ_ENGINE)
 
-tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c $(http_world) $(fuzz_main)
+tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c $(http_fixture) $(fuzz_main)
 tests_fuzz_fuzz_http_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(fuzz_main)
@@ -49,10 +49,10 @@ tests_fuzz_fuzz_name_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 tests_fuzz_fuzz_passed_SOURCES = tests/fuzz/fuzz_passed.c $(fuzz_main)
 tests_fuzz_fuzz_passed_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
-tests_fuzz_fuzz_protocol_SOURCES = tests/fuzz/fuzz_protocol.c $(protocol_world) $(fuzz_main)
+tests_fuzz_fuzz_protocol_SOURCES = tests/fuzz/fuzz_protocol.c $(protocol_fixture) $(fuzz_main)
 tests_fuzz_fuzz_protocol_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
-tests_fuzz_fuzz_query_SOURCES = tests/fuzz/fuzz_query.c $(scene) $(fuzz_main)
+tests_fuzz_fuzz_query_SOURCES = tests/fuzz/fuzz_query.c $(dns_fixture) $(fuzz_main)
 tests_fuzz_fuzz_query_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_record_SOURCES = tests/fuzz/fuzz_record.c $(fuzz_main)

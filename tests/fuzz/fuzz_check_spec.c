@@ -28,7 +28,7 @@ static bool is_same(const struct check_spec *a, const struct check_spec *b)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct check_spec *s, *again;
+    struct check_spec *s, *reparsed;
     struct err e = {.text = ""};
     char text[2048];
     if (size >= sizeof(text))
@@ -40,9 +40,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     check_bounds(s);
-    int rc = check_spec_new(s->text, &again, NULL);
-    must(rc == 0 && is_same(s, again));
+    int rc = check_spec_new(s->text, &reparsed, NULL);
+    must(rc == 0 && is_same(s, reparsed));
     free(s);
-    free(again);
+    free(reparsed);
     return 0;
 }

@@ -39,7 +39,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct etcd_bytes in = {data + 1, size - 1};
     struct etcd_range_result range;
     struct etcd_txn_result txn;
-    struct etcd_news news;
+    struct etcd_watch_response update;
     struct etcd_lease lease;
     struct etcd_status status;
     const char *token;
@@ -56,10 +56,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             read_txn(&txn, 0);
         break;
     case 2:
-        if (etcd_decode_news(&s, in, &news) == 0) {
-            read_bytes(news.reason, strlen(news.reason));
-            for (size_t i = 0; i < news.n; i++)
-                read_kv(&news.events[i].kv);
+        if (etcd_decode_watch(&s, in, &update) == 0) {
+            read_bytes(update.reason, strlen(update.reason));
+            for (size_t i = 0; i < update.n; i++)
+                read_kv(&update.events[i].kv);
         }
         break;
     case 3:

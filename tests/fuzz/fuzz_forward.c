@@ -19,40 +19,40 @@
 #include "dns/wire.h"
 #include "forward/forward.h"
 
-static const uint8_t question[] =
+static const uint8_t client_query[] =
     "\x12\x34\1\0\0\1\0\0\0\0\0\1\3wWw\7eXample\0\0\1\0\1\0\0\x29\4\xd0\0\0\0\0\0\14\0\12\0\10"
     "1234567"; /* The string's terminating NUL is the eighth byte of the client cookie. */
 
-struct world {
+struct fixture {
     uint16_t ids[2]; /* Message ids of the upstream queries: [0] for UDP, [1] for TCP. */
-    uint32_t paths[2], replies;
+    uint32_t socket_ids[2], replies;
     uint64_t random;
     bool is_tcp, is_cluster;
 };
 
-static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+static bool on_open(void *arg, uint32_t socket_id, const struct forward_server *to, bool is_tcp)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     w->is_tcp = is_tcp;
-    w->paths[is_tcp] = path;
+    w->socket_ids[is_tcp] = socket_id;
     return true;
 }
 
-static void on_close(void *arg, uint32_t path)
+static void on_close(void *arg, uint32_t socket_id)
 {
 }
 
-static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+static void on_send(void *arg, uint32_t socket_id, const uint8_t *query, size_t len)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     w->ids[w->is_tcp] = wire_get16(query);
 }
 
 static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
-    struct world *w = arg;
+    struct fixture *w = arg;
     w->replies++;
-    must(len >= 29 && memcmp(packet, question, 2) == 0 && memcmp(packet + 12, question + 12, 17) == 0);
+    must(len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0);
 }
 
 static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
@@ -61,13 +61,13 @@ static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool
     return len;
 }
 
-static uint64_t on_draw(void *arg)
+static uint64_t on_random(void *arg)
 {
-    return ((struct world *)arg)->random += 77;
+    return ((struct fixture *)arg)->random += 77;
 }
 
 /* Passes the response to the forwarder in an allocation of its exact size, so that a sanitizer detects any overread. */
-static void receive(struct forward *f, const struct world *w, const uint8_t *data, size_t size)
+static void receive(struct forward *f, const struct fixture *w, const uint8_t *data, size_t size)
 {
     size_t len = size - 1, which = data[0] & 1;
     uint8_t *packet = malloc(len != 0 ? len : 1);
@@ -76,28 +76,29 @@ static void receive(struct forward *f, const struct world *w, const uint8_t *dat
     if ((data[0] & 2) != 0 && len >= 2)
         wire_put16(packet, w->ids[which]);
     if ((data[0] & 4) != 0 && len >= 29)
-        memcpy(packet + 12, question + 12, 17);
-    forward_receive(f, w->paths[which], packet, len, 2);
+        memcpy(packet + 12, client_query + 12, 17);
+    forward_receive(f, w->socket_ids[which], packet, len, 2);
     free(packet);
 }
 
 /* Submits the client query. Returns true if the response is pending, and false if it was immediate. */
-static bool ask(struct forward *f, const struct world *w, bool is_tcp, uint64_t now_ms)
+static bool send_query(struct forward *f, const struct fixture *w, bool is_tcp, uint64_t now_ms)
 {
-    static const struct elsewhere elsewhere = {.clusters = {1}, .ttl_s = 5, .apex_len = 9};
+    static const struct failover_list failover = {.clusters = {1}, .ttl_s = 5, .apex_len = 9};
     static const struct cookies cookies = {.secrets = {.n = 1}};
     static const uint8_t address[] = {192, 0, 2, 1};
     static uint8_t packet[DNS_TCP_MAX];
     uint32_t waiter;
-    memcpy(packet, question, sizeof(question));
-    struct forward_question q = {.packet = packet,
-                                 .len = sizeof(question),
-                                 .cap = sizeof(packet),
-                                 .is_tcp = is_tcp,
-                                 .elsewhere = w->is_cluster ? &elsewhere : NULL,
-                                 .address = {is_tcp ? NULL : &cookies, address, sizeof(address)}};
-    size_t len = forward_ask(f, &q, now_ms, &waiter);
-    must(len == 0 || (len >= 29 && memcmp(packet, question, 2) == 0 && memcmp(packet + 12, question + 12, 17) == 0));
+    memcpy(packet, client_query, sizeof(client_query));
+    struct forward_request q = {.packet = packet,
+                                .len = sizeof(client_query),
+                                .cap = sizeof(packet),
+                                .is_tcp = is_tcp,
+                                .failover = w->is_cluster ? &failover : NULL,
+                                .address = {is_tcp ? NULL : &cookies, address, sizeof(address)}};
+    size_t len = forward_submit(f, &q, now_ms, &waiter);
+    must(len == 0 ||
+         (len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0));
     return len == 0;
 }
 
@@ -111,36 +112,36 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                 .stale_ms = 1000000000,
                                 .table.routes = {{.domain = {.len = 1}, .servers = 1}}};
     static const struct dns_name example = {.len = 9, .wire = "\7example"};
-    struct world w = {.random = 1};
-    const struct forward_hooks hooks = {.arg = &w,
-                                        .open = on_open,
-                                        .close = on_close,
-                                        .send = on_send,
-                                        .reply = on_reply,
-                                        .answer = on_answer,
-                                        .draw = on_draw};
+    struct fixture w = {.random = 1};
+    const struct forward_callbacks callbacks = {.arg = &w,
+                                                .open = on_open,
+                                                .close = on_close,
+                                                .send = on_send,
+                                                .reply = on_reply,
+                                                .answer_locally = on_answer,
+                                                .random = on_random};
     struct forward *f;
     if (size == 0 || size - 1 > DNS_TCP_MAX)
         return 0;
     w.is_cluster = (data[0] & 16) != 0;
     if ((data[0] & 24) != 0)
         o.table.routes[0] = (struct forward_route){
-            .domain = example, .as = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};
-    must(forward_new(&hooks, 8, 1, &f) == 0);
+            .domain = example, .remote_domain = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};
+    must(forward_new(&callbacks, 8, 1, &f) == 0);
     forward_configure(f, &o, 1);
-    must(ask(f, &w, false, 1) && ask(f, &w, true, 1));
+    must(send_query(f, &w, false, 1) && send_query(f, &w, true, 1));
     receive(f, &w, data, size);
-    uint32_t wanted = 2 + ask(f, &w, false, 3);
-    forward_turn(f, 10000);
-    forward_turn(f, 20000);
-    must(w.replies == wanted);
-    wanted += ask(f, &w, true, 200000000); /* Query again after any cached response has gone stale. */
-    forward_turn(f, 200010000);
-    forward_turn(f, 200020000);
-    wanted += ask(f, &w, false, 200020001);
-    forward_turn(f, 200030000);
-    forward_turn(f, 200040000);
-    must(w.replies == wanted);
+    uint32_t expected = 2 + send_query(f, &w, false, 3);
+    forward_tick(f, 10000);
+    forward_tick(f, 20000);
+    must(w.replies == expected);
+    expected += send_query(f, &w, true, 200000000); /* Query again after any cached response has gone stale. */
+    forward_tick(f, 200010000);
+    forward_tick(f, 200020000);
+    expected += send_query(f, &w, false, 200020001);
+    forward_tick(f, 200030000);
+    forward_tick(f, 200040000);
+    must(w.replies == expected);
     forward_free(f);
     return 0;
 }

@@ -8,7 +8,7 @@
 #include "base/must.h"
 #include "net/grpc_private.h"
 
-struct end {
+struct completion_count {
     unsigned n;
 };
 
@@ -22,20 +22,20 @@ static void on_message(void *arg, const uint8_t *message, size_t len)
 
 static void on_ended(void *arg, const struct grpc_end *end)
 {
-    must(++((struct end *)arg)->n == 1 && strlen(end->why) < ERR_TEXT_MAX);
-    if (end->answer != NULL)
-        on_message(NULL, end->answer, end->len);
+    must(++((struct completion_count *)arg)->n == 1 && strlen(end->reason) < ERR_TEXT_MAX);
+    if (end->response != NULL)
+        on_message(NULL, end->response, end->len);
 }
 
 static void on_opened(void *arg)
 {
 }
 
-static void on_closed(void *arg, int code, const char *why)
+static void on_closed(void *arg, int code, const char *reason)
 {
 }
 
-static void speak(struct grpc *g)
+static void discard_output(struct grpc *g)
 {
     const uint8_t *bytes;
     while (nghttp2_session_mem_send(g->h2, &bytes) > 0)
@@ -46,30 +46,31 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct ev_loop *loop;
     struct grpc *g;
-    struct end ends[2] = {{0}, {0}};
+    struct completion_count completions[2] = {{0}, {0}};
     if (size == 0)
         return 0;
     if (loop == NULL)
         loop = ev_loop_new(0);
-    struct grpc_options o = {.loop = loop, .host = "127.0.0.1", .port = 1, .open_ms = 1000, .hold_max = 100000};
-    must(grpc_new(&o, &(struct grpc_hooks){.opened = on_opened, .closed = on_closed}, &g) == 0);
+    struct grpc_options o = {.loop = loop, .host = "127.0.0.1", .port = 1, .open_ms = 1000, .buffer_max = 100000};
+    must(grpc_new(&o, &(struct grpc_callbacks){.opened = on_opened, .closed = on_closed}, &g) == 0);
     g->state = GRPC_OPEN;
     for (int i = 0; i < 2; i++) {
         struct grpc_request r = {.path = "/a/b", .message = "m", .len = 1, .is_stream = i == 1};
-        must(grpc_call(g, &r, &(struct grpc_handler){.arg = &ends[i], .message = on_message, .ended = on_ended}) !=
+        must(grpc_call(g, &r,
+                       &(struct grpc_handler){.arg = &completions[i], .message = on_message, .ended = on_ended}) !=
              NULL);
     }
-    speak(g);
-    size_t piece = data[0] < 128 ? data[0] + 1u : size;
-    for (size_t at = 1; at < size; at += piece) {
-        if (grpc_receive(g, data + at, size - at < piece ? size - at : piece) != 0)
+    discard_output(g);
+    size_t chunk = data[0] < 128 ? data[0] + 1u : size;
+    for (size_t at = 1; at < size; at += chunk) {
+        if (grpc_receive(g, data + at, size - at < chunk ? size - at : chunk) != 0)
             break;
-        grpc_tell(g);
-        speak(g);
+        grpc_dispatch(g);
+        discard_output(g);
     }
     grpc_end_all(g);
-    grpc_tell(g);
-    must(ends[0].n == 1 && ends[1].n == 1 && g->held == 0);
+    grpc_dispatch(g);
+    must(completions[0].n == 1 && completions[1].n == 1 && g->buffered == 0);
     grpc_free(g);
     return 0;
 }

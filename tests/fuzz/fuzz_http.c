@@ -9,11 +9,11 @@
 
 #include "base/must.h"
 #include "http/consul/ids.h"
-#include "tests/lib/c/http_world.h"
+#include "tests/lib/c/http_fixture.h"
 
 #define TOKENS "ci 12345678 read=* write=web\neverybody - read=web\n"
 
-static void check_reply(const struct http_world *w, int status)
+static void check_reply(const struct http_fixture *w, int status)
 {
     must(status >= 200 && status < 600);
     if (w->reply->type == NULL || strcmp(w->reply->type, "application/json") != 0)
@@ -23,7 +23,7 @@ static void check_reply(const struct http_world *w, int status)
     json_decref(json);
 }
 
-static void check_ids(struct http_world *w)
+static void check_ids(struct http_fixture *w)
 {
     char id[HTTP_ID_MAX];
     uint16_t check;
@@ -39,14 +39,14 @@ static void check_ids(struct http_world *w)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct http_world w;
+    struct http_fixture w;
     char *text = size > 0 ? malloc(size) : NULL;
     if (text == NULL)
         return 0;
     memcpy(text, data + 1, size - 1);
     text[size - 1] = '\0';
     bool has_tokens = data[0] == 't';
-    http_world_init(&w, has_tokens ? TOKENS : NULL);
+    http_fixture_init(&w, has_tokens ? TOKENS : NULL);
     for (char *line = text; line != NULL;) {
         char *next = strchr(line, '\n');
         if (next != NULL)
@@ -54,11 +54,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         char *target = strchr(line, ' '), *body = target != NULL ? strchr(target + 1, ' ') : NULL;
         if (body != NULL)
             *body++ = '\0';
-        check_reply(&w, http_ask_as(&w, has_tokens ? "12345678" : NULL, line, body != NULL ? body : ""));
+        check_reply(&w, http_fetch_as(&w, has_tokens ? "12345678" : NULL, line, body != NULL ? body : ""));
         line = next;
     }
     check_ids(&w);
-    http_world_fini(&w);
+    http_fixture_fini(&w);
     free(text);
     return 0;
 }

@@ -10,9 +10,9 @@
 static void check_name(const struct dns_name *n)
 {
     char text[DNS_NAME_TEXT_MAX];
-    struct dns_name again, folded = *n;
-    int rc = dns_name_parse(dns_name_text(n->wire, text), &again, NULL);
-    must(rc == 0 && dns_name_is_equal(n, &again));
+    struct dns_name reparsed, folded = *n;
+    int rc = dns_name_parse(dns_name_text(n->wire, text), &reparsed, NULL);
+    must(rc == 0 && dns_name_is_equal(n, &reparsed));
     must(dns_name_len(n->wire, n->len) == n->len);
     dns_name_fold_loose(&folded);
     must(folded.len == n->len && dns_name_is_under(n, n));

@@ -7,32 +7,32 @@
 #include "base/must.h"
 #include "protocol/peer_codec.h"
 
-static bool is_same(const struct passed_answer *a, const struct passed_answer *b)
+static bool is_same(const struct proxy_reply *a, const struct proxy_reply *b)
 {
     return a->is_token == b->is_token && a->number == b->number && a->lease_ms == b->lease_ms &&
-           a->refused.code == b->refused.code && strcmp(a->text, b->text) == 0;
+           a->error.code == b->error.code && strcmp(a->text, b->text) == 0;
 }
 
-static void check_bounds(const struct passed_answer *a)
+static void check_bounds(const struct proxy_reply *a)
 {
-    must(strlen(a->text) < sizeof(a->text) && strlen(a->refused.text) < sizeof(a->refused.text));
-    must(a->refused.code <= 0 && (a->refused.code == 0 || a->lease_ms == 0));
-    must(!a->is_token || a->refused.code == 0);
+    must(strlen(a->text) < sizeof(a->text) && strlen(a->error.text) < sizeof(a->error.text));
+    must(a->error.code <= 0 && (a->error.code == 0 || a->lease_ms == 0));
+    must(!a->is_token || a->error.code == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct passed_answer a, again;
+    struct proxy_reply a, reparsed;
     const char *text = (const char *)data;
     for (size_t at = 0; at < size;) {
-        int n = passed_read(text + at, size - at, &a);
+        int n = proxy_parse_reply(text + at, size - at, &a);
         if (n <= 0) {
             must(n == ERR_MORE || n == ERR_FORMAT);
             break;
         }
         must((size_t)n <= size - at);
         check_bounds(&a);
-        must(passed_read(text + at, (size_t)n, &again) == n && is_same(&a, &again));
+        must(proxy_parse_reply(text + at, (size_t)n, &reparsed) == n && is_same(&a, &reparsed));
         at += (size_t)n;
     }
     return 0;

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "tests/lib/c/protocol_world.h"
+#include "tests/lib/c/protocol_fixture.h"
 
-static void check_counts(const struct protocol_world *w)
+static void check_counts(const struct protocol_fixture *w)
 {
     struct registry_counts n;
     uint64_t states = 0;
@@ -20,7 +20,7 @@ static void check_counts(const struct protocol_world *w)
 }
 
 /* Stubs for a cluster in which every node has the authentication token "t". */
-static bool knows_token(void *arg, const char *token)
+static bool is_valid_token(void *arg, const char *token)
 {
     return strcmp(token, "t") == 0;
 }
@@ -30,21 +30,21 @@ static const char *token_of(void *arg, const char *node)
     return "t";
 }
 
-static const struct command_cluster cluster = {.knows_token = knows_token, .token_of = token_of};
+static const struct command_cluster cluster = {.knows_token = is_valid_token, .token_of = token_of};
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct protocol_world w;
-    size_t piece;
+    struct protocol_fixture w;
+    size_t chunk;
 
     if (size == 0)
         return 0;
-    piece = (data[0] & 0x7f) + (data[0] % 8 == 0 ? size : 1);
-    protocol_world_init(&w, data[0] >= 0x80 ? "sesame" : NULL);
+    chunk = (data[0] & 0x7f) + (data[0] % 8 == 0 ? size : 1);
+    protocol_fixture_init(&w, data[0] >= 0x80 ? "sesame" : NULL);
     w.server.cluster = &cluster;
-    for (size_t at = 1; at < size && !w.is_closed; at += piece) {
-        protocol_feed(&w, data + at, size - at < piece ? size - at : piece);
-        must(reply_fifo_is_empty(&w.owed) && w.owed.kept == 0);
+    for (size_t at = 1; at < size && !w.is_closed; at += chunk) {
+        protocol_feed(&w, data + at, size - at < chunk ? size - at : chunk);
+        must(reply_fifo_is_empty(&w.pending_replies) && w.pending_replies.buffered == 0);
         buf_reset(&w.out);
         protocol_advance(&w, 100);
     }
@@ -52,6 +52,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     protocol_reconnect(&w);
     protocol_advance(&w, 7000);
     check_counts(&w);
-    protocol_world_fini(&w);
+    protocol_fixture_fini(&w);
     return 0;
 }

@@ -10,57 +10,57 @@
 
 #include "base/must.h"
 #include "dns/query.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-static struct scene s;
+static struct dns_fixture s;
 
-static void end(void)
+static void free_fixture(void)
 {
-    scene_fini(&s);
+    dns_fixture_fini(&s);
 }
 
-static struct scene *world(void)
+static struct dns_fixture *get_fixture(void)
 {
-    static const struct config_network everybody = {0};
+    static const struct config_network any_network = {0};
     static const struct config_region regions[] = {
         {.name = "a", .subnets = {{.prefix_len = 9, .address = {10, 128}}}, .n_subnets = 1},
         {.name = "b",
          .subnets = {{.is_v6 = true, .prefix_len = 33, .address = {0x20, 1, 0xd, 0xb8, 0x80}}},
          .n_subnets = 1},
     };
-    static const struct scene_options o = {
+    static const struct dns_fixture_options o = {
         .failover = 1,
         .zones = {"www IN CNAME web\nold IN CNAME db\n@ IN MX 10 mail\nmail IN A 192.0.2.1\n"},
-        .regions = {.regions = regions, .n = 2, .threshold = 70, .resolvers = &everybody, .n_resolvers = 1}};
-    if (s.answers != NULL)
+        .regions = {.regions = regions, .n = 2, .threshold = 70, .resolvers = &any_network, .n_resolvers = 1}};
+    if (s.answer_db != NULL)
         return &s;
-    scene_init(&s, &o);
-    must(atexit(end) == 0);
+    dns_fixture_init(&s, &o);
+    must(atexit(free_fixture) == 0);
     for (unsigned i = 0; i < 30; i++) {
         char id[16] = {'n', (char)('a' + i % 26), (char)('a' + i / 26)};
-        scene_add(&s, i % 3 == 0 ? "user_service" : "web",
-                  &(struct scene_instance){.id = id,
-                                           .address = i % 2 == 0 ? "10.0.0.1,2001:db8::1" : "10.0.0.2",
-                                           .weight = 1 + i % 4,
-                                           .priority = i % 2,
-                                           .region = i % 3 == 0   ? NULL
-                                                     : i % 2 == 0 ? "a"
-                                                                  : "b",
-                                           .tags = {"blue"},
-                                           .ports = {{"http", "8080"}},
-                                           .meta = {{"k", "v"}}});
+        dns_fixture_add(&s, i % 3 == 0 ? "user_service" : "web",
+                        &(struct test_instance){.id = id,
+                                                .address = i % 2 == 0 ? "10.0.0.1,2001:db8::1" : "10.0.0.2",
+                                                .weight = 1 + i % 4,
+                                                .priority = i % 2,
+                                                .region = i % 3 == 0   ? NULL
+                                                          : i % 2 == 0 ? "a"
+                                                                       : "b",
+                                                .tags = {"blue"},
+                                                .ports = {{"http", "8080"}},
+                                                .meta = {{"k", "v"}}});
     }
-    must(scene_flush(&s) == 0);
+    must(dns_fixture_flush(&s) == 0);
     return &s;
 }
 
 /* Returns a rate limiter that allows one response, which this client has already used. */
-static struct limiter *used_up(const struct answer_item *item, uint64_t now_ms)
+static struct rrl *exhausted_rrl(const struct answer_item *item, uint64_t now_ms)
 {
-    static struct limited_networks limited;
-    struct limiter *l;
-    must(limiter_new(1, &limited, &l) == 0);
-    must(limiter_permits(l, item->client.address, item->client.len, now_ms));
+    static struct rrl_networks limited;
+    struct rrl *l;
+    must(rrl_new(1, &limited, &l) == 0);
+    must(rrl_permits(l, item->client.address, item->client.len, now_ms));
     return l;
 }
 
@@ -70,7 +70,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     static const struct cookies cookies = {.secrets = {.n = 1}, .now_s = 1559731985};
     static const uint8_t address[] = {192, 0, 2, 1};
-    struct scene *w = world();
+    struct dns_fixture *w = get_fixture();
     bool is_tcp = (data[0] & 1) != 0;
     const uint8_t *query = data + 1;
     size_t len = size - 1, cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX;
@@ -79,21 +79,21 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (packet == NULL)
         return 0;
     memcpy(packet, query, len);
-    struct answer_request rq = {.now_ms = w->now_ms + SCENE_LAG_MS, .is_tcp = is_tcp, .tcp_keepalive = 100};
+    struct answer_request rq = {.now_ms = w->now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = is_tcp, .tcp_keepalive = 100};
     struct answer_item item = {.packet = packet,
                                .len = len,
                                .cap = cap,
-                               .is_stranger = (data[0] & 2) != 0,
+                               .is_unverified = (data[0] & 2) != 0,
                                .client = {&cookies, address, sizeof(address)}};
-    rq.limiter = item.is_stranger ? used_up(&item, rq.now_ms) : NULL;
-    answer_batch(answers_reader(w->answers, 0), &rq, &item, 1);
-    limiter_free(rq.limiter);
-    item.is_stranger = false;
-    scene_ask_again(w, answers_reader(w->answers, 0), &rq, &item, query, len);
+    rq.rrl = item.is_unverified ? exhausted_rrl(&item, rq.now_ms) : NULL;
+    answer_batch(answer_db_reader(w->answer_db, 0), &rq, &item, 1);
+    rrl_free(rq.rrl);
+    item.is_unverified = false;
+    dns_fixture_retry_deferred(w, answer_db_reader(w->answer_db, 0), &rq, &item, query, len);
     size_t n = item.len;
-    if (item.elsewhere != NULL) {
-        struct question q;
-        question_read(&q, packet, item.outside, cap);
+    if (item.failover != NULL) {
+        struct parsed_query q;
+        query_parse(&q, packet, item.forward_len, cap);
         must(n == 0 && q.end != 0 && !q.is_malformed);
         free(packet);
         return 0;

@@ -7,7 +7,7 @@
 #include "base/must.h"
 #include "cluster/record.h"
 
-static void write_again(struct record_reader *reader, const char *path, const struct record *r)
+static void check_round_trip(struct record_reader *reader, const char *path, const struct record *r)
 {
     const struct store_op op = {.kind = STORE_PUT,
                                 .service = r->service,
@@ -16,30 +16,30 @@ static void write_again(struct record_reader *reader, const char *path, const st
                                 .state = r->state,
                                 .is_draining = r->is_draining,
                                 .has_passed = r->has_passed};
-    struct record again;
+    struct record reparsed;
     struct buf value;
     buf_init(&value, 0);
     record_write(&op, r->owner, 0, &value);
     must(!value.failed);
     struct record first = *r; /* The next record_read invalidates the strings in this record. */
-    int rc = record_read(reader, path, (const char *)value.data, value.len, &again, NULL);
-    must(rc == 0 && description_is_same(again.desc, first.desc) && again.state == first.state &&
-         again.is_draining == first.is_draining && again.has_passed == first.has_passed);
-    description_unref(again.desc);
+    int rc = record_read(reader, path, (const char *)value.data, value.len, &reparsed, NULL);
+    must(rc == 0 && spec_equal(reparsed.desc, first.desc) && reparsed.state == first.state &&
+         reparsed.is_draining == first.is_draining && reparsed.has_passed == first.has_passed);
+    spec_unref(reparsed.desc);
     buf_fini(&value);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const char path[] = "web/x";
+    static const char socket_id[] = "web/x";
     struct record_reader reader = {0};
     struct record r;
     struct err e = {.text = ""};
-    int rc = record_read(&reader, path, (const char *)data, size, &r, &e);
+    int rc = record_read(&reader, socket_id, (const char *)data, size, &r, &e);
     must(rc == 0 || (r.desc == NULL && e.text[0] != '\0'));
     if (rc == 0 && r.desc != NULL)
-        write_again(&reader, path, &r);
-    description_unref(r.desc);
+        check_round_trip(&reader, socket_id, &r);
+    spec_unref(r.desc);
     record_reader_fini(&reader);
     return 0;
 }

@@ -7,30 +7,30 @@
 #include "base/must.h"
 #include "servicefile/file.h"
 
-static const struct description_limits limits = {.tags = 8, .meta = 8, .ports = 4, .checks = 4, .meta_bytes = 1024};
+static const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 4, .checks = 4, .meta_bytes = 1024};
 
-static void check_items(const struct service_file *f, bool takes_leases)
+static void check_items(const struct service_file *f, bool allows_leases)
 {
-    struct err why;
+    struct err error;
     unsigned line = 1;
     for (size_t i = 0; i < f->n; i++) {
         const struct service_file_item *it = &f->items[i];
-        must(service_name_check(it->service, &why) == 0 && instance_id_check(it->desc->id, &why) == 0);
+        must(service_name_check(it->service, &error) == 0 && instance_id_check(it->desc->id, &error) == 0);
         must(it->line >= line && it->desc->refs == 1);
-        must(takes_leases || it->desc->lease_ms == 0);
+        must(allows_leases || it->desc->lease_ms == 0);
         line = it->line;
         if (i > 0)
             must(service_file_compare(it, it - 1) != 0);
     }
 }
 
-static void parse(const char *text, size_t size, bool takes_leases)
+static void parse(const char *text, size_t size, bool allows_leases)
 {
     const struct service_file_options o = {.label = "f",
                                            .limits = &limits,
-                                           .address = takes_leases ? NULL : "10.0.0.1",
+                                           .address = allows_leases ? NULL : "10.0.0.1",
                                            .address_option = "--address",
-                                           .takes_leases = takes_leases};
+                                           .allows_leases = allows_leases};
     struct service_file f;
     struct err e = {.text = ""};
     struct buf warnings;
@@ -39,7 +39,7 @@ static void parse(const char *text, size_t size, bool takes_leases)
     must(rc == 0 || (rc == e.code && rc != ERR_NOMEM && strncmp(e.text, "f:", 2) == 0 && f.n == 0));
     must(warnings.len == 0 || warnings.data[warnings.len - 1] == '\n');
     if (rc == 0)
-        check_items(&f, takes_leases);
+        check_items(&f, allows_leases);
     service_file_fini(&f);
     buf_fini(&warnings);
 }

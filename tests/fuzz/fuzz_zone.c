@@ -7,7 +7,7 @@
 #include "base/must.h"
 #include "dns/zone.h"
 
-static void check_set(const struct zone *z, const struct zone_rrset *set)
+static void check_rrset(const struct zone *z, const struct zone_rrset *set)
 {
     struct dns_name owner = set->owner;
     must(dns_name_len(owner.wire, owner.len) == owner.len);
@@ -31,7 +31,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     for (size_t i = 0; i < z->n; i++)
-        check_set(z, &z->rrsets[i]);
+        check_rrset(z, &z->rrsets[i]);
     zone_free(z);
     return 0;
 }

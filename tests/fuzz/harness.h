@@ -2,8 +2,8 @@
  * with must(). The input ends at the end of its allocation, so that a sanitizer detects any overread.
  *
  * With --enable-fuzzing, libFuzzer calls it. Otherwise replay.c calls it for each corpus file during `make check`. */
-#ifndef FUZZ_HARNESS_H
-#define FUZZ_HARNESS_H
+#ifndef TESTS_FUZZ_HARNESS_H
+#define TESTS_FUZZ_HARNESS_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,11 +1,11 @@
 # Fixtures (c/) and fake peers (fakes/) that several features use. A test adds them to its _SOURCES.
-http_world = tests/lib/c/http_world.c tests/lib/c/http_world.h
-protocol_world = tests/lib/c/protocol_world.c tests/lib/c/protocol_world.h
-scene = tests/lib/c/scene.c tests/lib/c/scene.h
+http_fixture = tests/lib/c/http_fixture.c tests/lib/c/http_fixture.h
+protocol_fixture = tests/lib/c/protocol_fixture.c tests/lib/c/protocol_fixture.h
+dns_fixture = tests/lib/c/dns_fixture.c tests/lib/c/dns_fixture.h
 source_file = tests/lib/c/source_file.c tests/lib/c/source_file.h
 grpc_target = tests/lib/fakes/grpc_target.c tests/lib/fakes/grpc_target.h
 http_target = tests/lib/fakes/http_target.c tests/lib/fakes/http_target.h
-world = tests/lib/c/world.c tests/lib/c/world.h tests/lib/c/world_private.h tests/lib/c/world_shared.c
+registry_fixture = tests/lib/c/registry_fixture.c tests/lib/c/registry_fixture.h tests/lib/c/registry_fixture_private.h tests/lib/c/registry_fixture_shared.c
 etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
 	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \

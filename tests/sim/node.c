@@ -9,13 +9,13 @@
 #include "answer/db/db.h"
 #include "base/must.h"
 
-#define BOOT_MS    UINT64_C(5000000)
-#define WALL_US    UINT64_C(1700000000000000)
-#define TURN_US    1000    /* Maximum duration of an event loop iteration. */
-#define RESTART_US 1000000 /* Delay before the simulated supervisor restarts a process that has exited. */
-#define SLEEP_US   900000
-#define HISTORY    100
-#define PROBES_MAX 100
+#define BOOT_MS          UINT64_C(5000000)
+#define WALL_US          UINT64_C(1700000000000000)
+#define ITERATION_MAX_US 1000    /* Maximum duration of an event loop iteration. */
+#define RESTART_US       1000000 /* Delay before the simulated supervisor restarts a process that has exited. */
+#define SLEEP_US         900000
+#define HISTORY          100
+#define PROBES_MAX       100
 
 uint64_t node_boot_ms(const struct node *n)
 {
@@ -29,7 +29,7 @@ static void on_reply(void *arg, const struct effect *reply)
 {
     struct node *n = arg;
     if (!node_peers_reply(n, reply))
-        n->all->hooks.reply(n->all->hooks.arg, n, reply);
+        n->all->callbacks.reply(n->all->callbacks.arg, n, reply);
 }
 
 static void on_probe(void *arg, const struct probe_job *job)
@@ -47,30 +47,30 @@ static void on_changed(void *arg)
 static void on_change(void *arg, const struct effect *change)
 {
     struct node *n = arg;
-    n->all->hooks.change(n->all->hooks.arg, n, change);
+    n->all->callbacks.change(n->all->callbacks.arg, n, change);
 }
 
-static bool is_outrun(void *arg)
+static bool is_stalled(void *arg)
 {
     const struct node *n = arg;
-    return cluster_is_outrun(n->cluster, node_boot_ms(n));
+    return cluster_is_stalled(n->cluster, node_boot_ms(n));
 }
 
-static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
+static void on_log(void *arg, int level, const char *event, const char *subject, const char *reason)
 {
     struct node *n = arg;
     (void)level;
-    n->all->hooks.log(n->all->hooks.arg, n, event, what, why);
+    n->all->callbacks.log(n->all->callbacks.arg, n, event, subject, reason);
 }
 
 /* ── event loop ── */
 
 /* Schedules another event loop iteration as soon as possible. May be called during an iteration. */
-static void on_news(void *arg)
+static void request_wakeup(void *arg)
 {
     struct node *n = arg;
-    n->is_awoken = true;
-    if (!n->is_turning)
+    n->is_wake_pending = true;
+    if (!n->is_in_iteration)
         vtimer_arm(&n->wake, 0);
 }
 
@@ -81,23 +81,23 @@ static void read_clocks(struct node *n)
     n->time.wall_us = WALL_US + n->all->time->now_us;
 }
 
-static void begin_turn(struct vhost *h)
+static void begin_iteration(struct vhost *h)
 {
     struct node *n = CONTAINER_OF(h, struct node, host);
-    if (n->is_turning || !n->is_up)
+    if (n->is_in_iteration || !n->is_up)
         return;
-    n->is_turning = true;
-    n->is_awoken = false;
-    n->n_turns++;
+    n->is_in_iteration = true;
+    n->is_wake_pending = false;
+    n->n_iterations++;
     read_clocks(n);
     cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
     if (cluster_is_superseded(n->cluster))
-        vtimer_arm(&n->last, 0); /* A newer process has taken the node name; exit, as the daemon does. */
+        vtimer_arm(&n->exit_timer, 0); /* A newer process has taken the node name; exit, as the daemon does. */
     core_begin(n->core, &n->time);
-    vtimer_arm(&n->end, rng_below(&n->all->rng, TURN_US));
-    if (n->is_to_stop)
+    vtimer_arm(&n->end, rng_below(&n->all->rng, ITERATION_MAX_US));
+    if (n->is_stop_pending)
         vhost_stop(h);
-    n->is_to_stop = false;
+    n->is_stop_pending = false;
 }
 
 static void on_wake(struct vtimer *t)
@@ -105,26 +105,26 @@ static void on_wake(struct vtimer *t)
     (void)t; /* Nothing to do: firing this timer has already called begin_iteration. */
 }
 
-static uint64_t until(uint64_t next_ms, uint64_t now_ms)
+static uint64_t ms_until(uint64_t next_ms, uint64_t now_ms)
 {
     return next_ms > now_ms ? next_ms - now_ms : 0;
 }
 
-static void end_turn(struct vtimer *t)
+static void end_iteration(struct vtimer *t)
 {
     struct node *n = CONTAINER_OF(t, struct node, end);
-    core_turn(n->core, &n->time);
-    n->is_turning = false;
-    uint64_t in_ms = until(core_next_ms(n->core), n->time.now_ms),
-             cluster_in_ms = until(cluster_next_ms(n->cluster), n->time.mono_ms);
-    in_ms = n->is_awoken ? 0 : cluster_in_ms < in_ms ? cluster_in_ms : in_ms;
-    vtimer_arm(&n->wake, in_ms < SLEEP_US / 1000 ? in_ms * 1000 + 10 : SLEEP_US);
+    core_tick(n->core, &n->time);
+    n->is_in_iteration = false;
+    uint64_t wait_ms = ms_until(core_next_ms(n->core), n->time.now_ms),
+             cluster_wait_ms = ms_until(cluster_next_ms(n->cluster), n->time.mono_ms);
+    wait_ms = n->is_wake_pending ? 0 : cluster_wait_ms < wait_ms ? cluster_wait_ms : wait_ms;
+    vtimer_arm(&n->wake, wait_ms < SLEEP_US / 1000 ? wait_ms * 1000 + 10 : SLEEP_US);
 }
 
-void node_ask(struct node *n, const struct event *ev)
+void node_submit(struct node *n, const struct event *ev)
 {
-    must(n->is_up && n->is_turning);
-    n->all->hooks.asked(n->all->hooks.arg, n, ev);
+    must(n->is_up && n->is_in_iteration);
+    n->all->callbacks.request(n->all->callbacks.arg, n, ev);
     core_event(n->core, ev, &n->time);
 }
 
@@ -141,7 +141,7 @@ static void configure(struct publisher *p, uint64_t now_ms)
                                       .negative_ttl_s = 5,
                                       .ttl_min_s = 1,
                                       .ttl_s = 5,
-                                      .limits = {.version = "", .server_id = ""}};
+                                      .answer = {.version = "", .server_id = ""}};
     rc = publish_configure(p, &o, now_ms);
     must(rc == 0);
 }
@@ -149,30 +149,30 @@ static void configure(struct publisher *p, uint64_t now_ms)
 static void make_core(struct node *n)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    const struct core_hooks hooks = {
-        .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .is_outrun = is_outrun};
+    const struct core_callbacks callbacks = {
+        .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .is_stalled = is_stalled};
     uint64_t seed = rng_u64(&n->all->rng), now_ms = n->clock.now_ms;
     int rc = registry_new(&n->all->registry, &policy, 0, seed, now_ms, &n->registry);
     must(rc == 0);
-    rc = answers_new(1, seed, &n->answers);
+    rc = answer_db_new(1, seed, &n->answer_db);
     must(rc == 0);
-    rc = publisher_new(n->answers, n->registry, &n->publisher);
+    rc = publisher_new(n->answer_db, n->registry, &n->publisher);
     must(rc == 0);
     configure(n->publisher, now_ms);
     rc = health_new(PROBES_MAX, seed, now_ms, &n->health);
     must(rc == 0);
-    rc = changes_new(HISTORY, 0, &n->changes);
+    rc = changelog_new(HISTORY, 0, &n->changelog);
     must(rc == 0);
     node_store_init(n);
-    const struct core_parts parts = {
+    const struct core_deps deps = {
         .registry = n->registry,
         .publisher = n->publisher,
         .health = n->health,
-        .changes = n->changes,
+        .changelog = n->changelog,
         .store_vtable = n->store.vtable,
         .store = (struct store *)(void *)&n->store,
     };
-    rc = core_new(&parts, &hooks, &n->core);
+    rc = core_new(&deps, &callbacks, &n->core);
     if (rc == 0)
         core_add_reply_handler(n->core, on_reply, n);
     must(rc == 0);
@@ -184,97 +184,97 @@ void node_start(struct node *n)
     must(!n->is_up);
     n->is_up = true;
     n->is_leaving = false;
-    n->copied_us = 0;
-    n->life = ++n->all->n_processes;
+    n->synced_us = 0;
+    n->process_id = ++n->all->n_processes;
     n->etcd = etcd_model_connect(n->all->etcd, &n->host);
     n->peers = (struct node_peers){{&node_peers_vtable}, n};
     lease_clock_init(&n->clock, node_boot_ms(n));
     o.node = n->name;
     o.address = n->address;
     o.seed = rng_u64(&n->all->rng);
-    const struct cluster_parts parts = {.etcd = n->etcd,
-                                        .peers = &n->peers.peers,
-                                        .wake = on_news,
-                                        .wake_arg = n,
-                                        .log = n->all->hooks.log != NULL ? on_log : NULL,
-                                        .log_arg = n};
-    int rc = cluster_new(&o, &parts, &n->cluster, NULL);
+    const struct cluster_deps deps = {.etcd = n->etcd,
+                                      .peers = &n->peers.peers,
+                                      .wake = request_wakeup,
+                                      .wake_arg = n,
+                                      .log = n->all->callbacks.log != NULL ? on_log : NULL,
+                                      .log_arg = n};
+    int rc = cluster_new(&o, &deps, &n->cluster, NULL);
     must(rc == 0);
     make_core(n);
     vtimer_arm(&n->wake, 0);
 }
 
 /* Moves a running process, if any, to the head of the list of processes that share a node name. */
-static void put_first(struct node **first)
+static void move_running_to_front(struct node **first)
 {
     struct node **at = first;
     while (*at != NULL && !(*at)->is_up)
-        at = &(*at)->before;
+        at = &(*at)->previous;
     struct node *n = *at;
     if (n == NULL || n == *first)
         return;
-    *at = n->before;
-    n->before = *first;
+    *at = n->previous;
+    n->previous = *first;
     *first = n;
 }
 
 void node_kill(struct node *n)
 {
     must(n->is_up);
-    n->is_up = n->is_turning = n->is_to_stop = false;
+    n->is_up = n->is_in_iteration = n->is_stop_pending = false;
     vtimer_disarm(&n->wake);
     vtimer_disarm(&n->end);
-    vtimer_disarm(&n->last);
-    etcd_model_end(n->etcd);
-    node_peers_end(n);
-    vhost_go_on(&n->host);
+    vtimer_disarm(&n->exit_timer);
+    etcd_model_shutdown(n->etcd);
+    node_peers_abort(n);
+    vhost_resume(&n->host);
     core_free(n->core);
-    changes_free(n->changes);
+    changelog_free(n->changelog);
     health_free(n->health);
     publisher_free(n->publisher);
-    answers_free(n->answers);
+    answer_db_free(n->answer_db);
     registry_free(n->registry);
     cluster_free(n->cluster);
     etcd_model_disconnect(n->etcd);
     vtimer_disarm(&n->wake); /* Callbacks during the teardown may have rearmed the timer. */
-    put_first(&n->all->node[n->index]);
+    move_running_to_front(&n->all->node[n->index]);
 }
 
 void node_stop(struct node *n)
 {
-    n->is_to_stop = rng_chance(&n->all->rng, 500);
-    if (!n->is_to_stop)
+    n->is_stop_pending = rng_chance(&n->all->rng, 500);
+    if (!n->is_stop_pending)
         vhost_stop(&n->host);
 }
 
 /* Simulates SIGCONT. A process that was stopped in mid-iteration may handle the events queued since then in that same
  * iteration, with outdated clock readings. */
-void node_go_on(struct node *n)
+void node_resume(struct node *n)
 {
-    n->is_to_stop = false;
-    vhost_go_on(&n->host);
-    if (n->is_turning && rng_chance(&n->all->rng, 500))
+    n->is_stop_pending = false;
+    vhost_resume(&n->host);
+    if (n->is_in_iteration && rng_chance(&n->all->rng, 500))
         vtimer_arm(&n->end, 0);
 }
 
 static void on_left(void *arg)
 {
     struct node *n = arg;
-    vtimer_arm(&n->last, 0);
+    vtimer_arm(&n->exit_timer, 0);
 }
 
-static void on_last(struct vtimer *t)
+static void on_exit_timer(struct vtimer *t)
 {
-    struct node *n = CONTAINER_OF(t, struct node, last);
+    struct node *n = CONTAINER_OF(t, struct node, exit_timer);
     bool is_leaving = n->is_leaving;
     node_kill(n);
     if (!is_leaving)
-        vtimer_arm(&n->again, RESTART_US);
+        vtimer_arm(&n->restart_timer, RESTART_US);
 }
 
-static void on_again(struct vtimer *t)
+static void on_restart_timer(struct vtimer *t)
 {
-    struct node *n = CONTAINER_OF(t, struct node, again);
+    struct node *n = CONTAINER_OF(t, struct node, restart_timer);
     if (!n->all->node[n->index]->is_up)
         node_start(n->all->node[n->index]);
 }
@@ -285,7 +285,7 @@ void node_leave(struct node *n)
     cluster_leave(n->cluster, on_left, n);
 }
 
-static struct node *make(struct nodes *all, unsigned i)
+static struct node *create_node(struct nodes *all, unsigned i)
 {
     struct node *n = calloc(1, sizeof(*n));
     must(n != NULL);
@@ -294,12 +294,12 @@ static struct node *make(struct nodes *all, unsigned i)
     snprintf(n->name, sizeof(n->name), "%c", 'a' + (int)i);
     snprintf(n->address, sizeof(n->address), "10.9.0.%u:5380", i + 1);
     vhost_init(&n->host);
-    n->host.awake = begin_turn;
+    n->host.on_wake = begin_iteration;
     vtimer_init(&n->wake, all->time, &n->host, on_wake);
-    vtimer_init(&n->end, all->time, &n->host, end_turn);
-    vtimer_init(&n->last, all->time, NULL, on_last);
-    vtimer_init(&n->again, all->time, NULL, on_again);
-    n->before = all->node[i];
+    vtimer_init(&n->end, all->time, &n->host, end_iteration);
+    vtimer_init(&n->exit_timer, all->time, NULL, on_exit_timer);
+    vtimer_init(&n->restart_timer, all->time, NULL, on_restart_timer);
+    n->previous = all->node[i];
     all->node[i] = n;
     return n;
 }
@@ -308,10 +308,10 @@ struct node *node_replace(struct node *former)
 {
     /* `former` may not be the newest process with this node name. */
     const struct node *n = former->all->node[former->index];
-    struct node *own = make(former->all, former->index);
-    own->drift_ppm = n->drift_ppm;
-    node_start(own);
-    return own;
+    struct node *replacement = create_node(former->all, former->index);
+    replacement->drift_ppm = n->drift_ppm;
+    node_start(replacement);
+    return replacement;
 }
 
 void nodes_init(struct nodes *all, unsigned n, uint64_t seed)
@@ -319,9 +319,9 @@ void nodes_init(struct nodes *all, unsigned n, uint64_t seed)
     must(n <= NODES_MAX);
     all->n = n;
     all->rng.state = seed;
-    list_init(&all->questions);
+    list_init(&all->peer_calls);
     for (unsigned i = 0; i < n; i++)
-        (void)make(all, i);
+        (void)create_node(all, i);
 }
 
 void nodes_fini(struct nodes *all)
@@ -331,9 +331,9 @@ void nodes_fini(struct nodes *all)
             node_kill(all->node[i]);
     node_peers_fini(all);
     for (unsigned i = 0; i < all->n; i++)
-        for (struct node *n = all->node[i], *before; n != NULL; n = before) {
-            before = n->before;
-            vtimer_disarm(&n->again);
+        for (struct node *n = all->node[i], *previous; n != NULL; n = previous) {
+            previous = n->previous;
+            vtimer_disarm(&n->restart_timer);
             free(n);
         }
 }

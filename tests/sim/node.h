@@ -17,25 +17,25 @@
 
 struct node;
 
-struct node_hooks { /* Called during a node's event loop iteration. */
+struct node_callbacks { /* Called during a node's event loop iteration. */
     void *arg;
     /* The node has received a request from a client or another node. */
-    void (*asked)(void *arg, struct node *n, const struct event *ev);
+    void (*request)(void *arg, struct node *n, const struct event *ev);
     void (*reply)(void *arg, struct node *n, const struct effect *reply); /* The node replies to a client. */
     void (*change)(void *arg, struct node *n, const struct effect *change);
-    void (*log)(void *arg, struct node *n, const char *event, const char *what, const char *why);
+    void (*log)(void *arg, struct node *n, const char *event, const char *subject, const char *reason);
 };
 
 /* Safeguards of the lease protocol that a test can disable, to verify that the invariant checker detects the resulting
  * violations. */
-enum node_broken {
-    BROKEN_NONE,
-    BROKEN_FRESHNESS, /* The registry is not paused when its view of etcd is stale. */
-    BROKEN_SLACK,     /* The owner expires an instance at its deadline, without a safety margin. */
-    BROKEN_SWAP,      /* etcd skips the compare-and-swap on the instance's revision. */
-    BROKEN_FENCE,     /* etcd accepts a write even if the writer's session has ended. */
-    BROKEN_UNDECIDED, /* A delete that is still in flight is reported to the registry as failed. */
-    N_BROKEN,
+enum disabled_rule {
+    DISABLE_NONE,
+    DISABLE_FRESHNESS, /* The registry is not paused when its view of etcd is stale. */
+    DISABLE_SLACK,     /* The owner expires an instance at its deadline, without a safety margin. */
+    DISABLE_CAS,       /* etcd skips the compare-and-swap on the instance's revision. */
+    DISABLE_FENCE,     /* etcd accepts a write even if the writer's session has ended. */
+    DISABLE_UNDECIDED, /* A delete that is still in flight is reported to the registry as failed. */
+    N_DISABLED_RULES,
 };
 
 struct node_links { /* Delay and loss of messages between nodes; see struct etcd_faults. */
@@ -47,17 +47,17 @@ struct nodes {
     struct vtime *time;
     struct rng rng;
     struct etcd_model *etcd;
-    struct node_hooks hooks;
+    struct node_callbacks callbacks;
     struct node_links links;
-    enum node_broken broken;
+    enum disabled_rule disabled_rule;
     struct cluster_options options; /* Common options; node_start fills in the name, address and seed. */
     struct registry_options registry;
     struct node *node[NODES_MAX];
     unsigned n;
-    bool is_cut[NODES_MAX][NODES_MAX]; /* Element [a][b] drops messages from node a to node b. */
-    struct list questions;             /* Requests in flight between nodes. */
-    struct node *deleting; /* Node that most recently submitted a delete; the test clears it after reading. */
-    uint64_t n_questions;
+    bool is_blocked[NODES_MAX][NODES_MAX]; /* Element [a][b] drops messages from node a to node b. */
+    struct list peer_calls;                /* Requests in flight between nodes. */
+    struct node *last_deleter; /* Node that most recently submitted a delete; the test clears it after reading. */
+    uint64_t n_peer_calls;
     unsigned n_processes; /* Total number of node processes started so far. */
 };
 
@@ -66,20 +66,20 @@ struct node_peers {
     struct node *node;
 };
 
-#define NODE_LIES 16
+#define FAKE_FAILURES_MAX 16
 
 /* Wrapper between a node's registry and its cluster store. It is transparent unless the test has disabled a safeguard
  * (tests/sim/node_store.c). */
 struct node_store {
     const struct store_vtable *vtable; /* Must be the first member, because the struct is cast to struct store. */
     struct node *node;
-    struct node_lie {    /* A delete that is reported as failed although it is still in flight. */
-        uint64_t ticket; /* Ticket of the store operation, or 0 if the slot is free. */
-        bool is_told;
+    struct fake_failure { /* A delete that is reported as failed although it is still in flight. */
+        uint64_t ticket;  /* Ticket of the store operation, or 0 if the slot is free. */
+        bool is_reported;
         char service[64], id[64];
         uint8_t reason;
-    } lies[NODE_LIES];
-    unsigned n_lies;
+    } fakes[FAKE_FAILURES_MAX];
+    unsigned n_fakes;
     struct store_record record;
 };
 
@@ -87,20 +87,21 @@ struct node {
     struct nodes *all;
     unsigned index;
     char name[8], address[24];
-    bool is_up;          /* The node's process is running. The fields below describe that process. */
-    unsigned life;       /* Unique within the simulation; changes on each restart. */
-    struct node *before; /* Earlier process with the same node name, which may still be running. */
-    int drift_ppm;       /* Drift of the node's clock, in parts per million. */
+    bool is_up;            /* The node's process is running. The fields below describe that process. */
+    unsigned process_id;   /* Unique within the simulation; changes on each restart. */
+    struct node *previous; /* Earlier process with the same node name, which may still be running. */
+    int drift_ppm;         /* Drift of the node's clock, in parts per million. */
     struct vhost host;
-    struct vtimer wake, end; /* Timers that begin and end an event loop iteration. */
-    struct vtimer last;      /* Ends the process after a clean shutdown, or when a newer one has taken its name. */
-    struct vtimer again;     /* Restarts a process that exited on its own, as a supervisor would. */
+    struct vtimer wake, end;     /* Timers that begin and end an event loop iteration. */
+    struct vtimer exit_timer;    /* Ends the process after a clean shutdown, or when a newer one has taken its name. */
+    struct vtimer restart_timer; /* Restarts a process that exited on its own, as a supervisor would. */
     bool is_leaving;
-    bool is_turning;
-    bool is_awoken;           /* Another event loop iteration must follow immediately. */
-    bool is_to_stop;          /* The process will be stopped (SIGSTOP) during its next iteration. */
-    uint64_t n_turns, n_seen; /* Number of event loop iterations, and its value at the last check for a busy loop. */
-    uint64_t copied_us;       /* Time of the first full sync since startup or an etcd restore; 0 if not yet. */
+    bool is_in_iteration;
+    bool is_wake_pending; /* Another event loop iteration must follow immediately. */
+    bool is_stop_pending; /* The process will be stopped (SIGSTOP) during its next iteration. */
+    uint64_t n_iterations,
+        n_iterations_checked; /* Number of event loop iterations, and its value at the last check for a busy loop. */
+    uint64_t synced_us;       /* Time of the first full sync since startup or an etcd restore; 0 if not yet. */
     uint64_t n_pauses;        /* Number of times the registry was paused because its view of etcd was stale. */
     struct lease_clock clock;
     struct loop_time time; /* Clock readings of the current event loop iteration. */
@@ -109,10 +110,10 @@ struct node {
     struct etcd *etcd;
     struct cluster *cluster;
     struct registry *registry;
-    struct answers *answers;
+    struct answer_db *answer_db;
     struct publisher *publisher;
     struct health *health;
-    struct changes *changes;
+    struct changelog *changelog;
     struct core *core;
 };
 
@@ -127,12 +128,12 @@ void node_kill(struct node *n);
 struct node *node_replace(struct node *n);
 /* Simulates SIGSTOP, either now or during the next event loop iteration. The node's clock keeps running. */
 void node_stop(struct node *n);
-void node_go_on(struct node *n);
+void node_resume(struct node *n);
 /* Simulates SIGTERM: the node revokes its etcd session and exits when that has completed. */
 void node_leave(struct node *n);
 /* Submits a request to the node. Must be called from a timer of n->host. The pointers in `ev` need not outlive the
  * call. */
-void node_ask(struct node *n, const struct event *ev);
+void node_submit(struct node *n, const struct event *ev);
 /* Returns the node's simulated CLOCK_BOOTTIME. */
 uint64_t node_boot_ms(const struct node *n);
 
@@ -145,7 +146,7 @@ extern const struct peers_vtable node_peers_vtable;
  * instead. */
 bool node_peers_reply(struct node *n, const struct effect *reply);
 /* Called when the node's process exits. Fails its pending requests to and from other nodes. */
-void node_peers_end(struct node *n);
+void node_peers_abort(struct node *n);
 void node_peers_fini(struct nodes *all);
 
 #endif

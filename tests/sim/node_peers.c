@@ -9,119 +9,119 @@
 #include "tests/sim/node.h"
 
 /* Request id bit that marks a request as coming from another node instead of a client. */
-#define PASSED     (UINT64_C(1) << (CORE_REQUEST_BITS - 1))
-#define TEXT_MAX   256
-#define ROUNDS_MAX 10000 /* Limit on the requests aborted at exit, since their callbacks can send new requests. */
+#define PROXIED_BIT (UINT64_C(1) << (CORE_REQUEST_BITS - 1))
+#define TEXT_MAX    256
+#define ROUNDS_MAX  10000 /* Limit on the requests aborted at exit, since their callbacks can send new requests. */
 
-struct question {
+struct simulated_call {
     struct list link;
     uint64_t request;
     struct node *from, *to; /* `to` is NULL if no node has the destination address. */
-    unsigned to_life;       /* Process that ran on the destination node when the request was sent. */
+    unsigned to_process_id; /* Process that ran on the destination node when the request was sent. */
     char service[64], id[64], note[TEXT_MAX];
     /* Mutual authentication: the request carries the receiver's token, and the reply carries the sender's token as
      * `proof`. */
     char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
     uint8_t status;
     bool has_note;
-    struct vtimer travel, deadline;
-    bool is_answered; /* The reply has been sent, or the request was lost and will get none. */
-    peer_done *done;  /* Completion callback; NULL once the sender has timed out or exited. */
+    struct vtimer delivery, deadline;
+    bool is_answered;   /* The reply has been sent, or the request was lost and will get none. */
+    peer_done_fn *done; /* Completion callback; NULL once the sender has timed out or exited. */
     void *arg;
     int code;
     uint32_t lease_ms;
     char text[ERR_TEXT_MAX];
 };
 
-static uint64_t travel_us(struct nodes *all)
+static uint64_t latency_us(struct nodes *all)
 {
-    uint32_t most = rng_chance(&all->rng, all->links.late_permille) ? all->links.late_us : all->links.delay_us;
-    return 50 + (most > 0 ? rng_below(&all->rng, most) : 0);
+    uint32_t max_us = rng_chance(&all->rng, all->links.late_permille) ? all->links.late_us : all->links.delay_us;
+    return 50 + (max_us > 0 ? rng_below(&all->rng, max_us) : 0);
 }
 
-static void release(struct question *q)
+static void release(struct simulated_call *call)
 {
-    vtimer_disarm(&q->travel);
-    vtimer_disarm(&q->deadline);
-    list_remove(&q->link);
-    free(q);
+    vtimer_disarm(&call->delivery);
+    vtimer_disarm(&call->deadline);
+    list_remove(&call->link);
+    free(call);
 }
 
-static void tell(struct question *q, int code, const char *text)
+static void complete_call(struct simulated_call *call, int code, const char *text)
 {
-    peer_done *done = q->done;
-    q->done = NULL;
-    vtimer_disarm(&q->deadline);
+    peer_done_fn *done = call->done;
+    call->done = NULL;
+    vtimer_disarm(&call->deadline);
     if (done != NULL)
-        done(q->arg, code, q->lease_ms, text);
+        done(call->arg, code, call->lease_ms, text);
 }
 
 static void on_deadline(struct vtimer *t)
 {
-    struct question *q = CONTAINER_OF(t, struct question, deadline);
-    q->lease_ms = 0;
-    tell(q, ERR_UNAVAILABLE, "request timed out");
-    if (q->is_answered && !vtimer_is_armed(&q->travel))
-        release(q);
+    struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, deadline);
+    call->lease_ms = 0;
+    complete_call(call, ERR_UNAVAILABLE, "request timed out");
+    if (call->is_answered && !vtimer_is_armed(&call->delivery))
+        release(call);
 }
 
-static void on_answer(struct vtimer *t)
+static void on_reply(struct vtimer *t)
 {
-    struct question *q = CONTAINER_OF(t, struct question, travel);
-    if (q->done != NULL && q->proof[0] != '\0' && !cluster_knows_token(q->from->cluster, q->proof))
-        q->code = ERR_UNAVAILABLE;
-    tell(q, q->code, q->code != 0 ? q->text : "");
-    release(q);
+    struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, delivery);
+    if (call->done != NULL && call->proof[0] != '\0' && !cluster_verify_token(call->from->cluster, call->proof))
+        call->code = ERR_UNAVAILABLE;
+    complete_call(call, call->code, call->code != 0 ? call->text : "");
+    release(call);
 }
 
 /* Sends the reply. If the simulated network drops it, the requesting node times out. */
-static void answer(struct question *q, int code, uint32_t lease_ms, const char *text)
+static void send_reply(struct simulated_call *call, int code, uint32_t lease_ms, const char *text)
 {
-    struct nodes *all = q->from->all;
-    q->is_answered = true;
-    q->code = code;
-    q->lease_ms = lease_ms;
-    snprintf(q->text, sizeof(q->text), "%s", text != NULL ? text : "");
-    if (q->done == NULL)
-        release(q);
-    else if (q->to == NULL ||
-             !(all->is_cut[q->to->index][q->from->index] || rng_chance(&all->rng, all->links.lost_permille))) {
-        vtimer_init(&q->travel, all->time, &q->from->host, on_answer);
-        vtimer_arm(&q->travel, travel_us(all));
+    struct nodes *all = call->from->all;
+    call->is_answered = true;
+    call->code = code;
+    call->lease_ms = lease_ms;
+    snprintf(call->text, sizeof(call->text), "%s", text != NULL ? text : "");
+    if (call->done == NULL)
+        release(call);
+    else if (call->to == NULL || !(all->is_blocked[call->to->index][call->from->index] ||
+                                   rng_chance(&all->rng, all->links.lost_permille))) {
+        vtimer_init(&call->delivery, all->time, &call->from->host, on_reply);
+        vtimer_arm(&call->delivery, latency_us(all));
     }
 }
 
 /* Authenticates the two nodes with tokens that only cluster members can read from etcd. */
-static bool is_trusted(struct question *q)
+static bool authenticate(struct simulated_call *call)
 {
-    const char *token = cluster_token_of(q->to->cluster, q->from->name);
-    if (token == NULL || !cluster_knows_token(q->to->cluster, q->token))
+    const char *token = cluster_token_of(call->to->cluster, call->from->name);
+    if (token == NULL || !cluster_verify_token(call->to->cluster, call->token))
         return false;
-    snprintf(q->proof, sizeof(q->proof), "%s", token);
+    snprintf(call->proof, sizeof(call->proof), "%s", token);
     return true;
 }
 
-static void on_question(struct vtimer *t)
+static void on_request(struct vtimer *t)
 {
-    struct question *q = CONTAINER_OF(t, struct question, travel);
-    if (q->to == NULL || !q->to->is_up || q->to->life != q->to_life) {
-        answer(q, ERR_UNAVAILABLE, 0, "connection refused");
+    struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, delivery);
+    if (call->to == NULL || !call->to->is_up || call->to->process_id != call->to_process_id) {
+        send_reply(call, ERR_UNAVAILABLE, 0, "connection refused");
         return;
     }
-    if (!is_trusted(q)) {
-        answer(q, ERR_UNAVAILABLE, 0, "it is somebody else");
+    if (!authenticate(call)) {
+        send_reply(call, ERR_UNAVAILABLE, 0, "it is somebody else");
         return;
     }
-    struct event ev = {.type = q->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
-                       .request = q->request,
-                       .service = q->service,
-                       .id = q->id,
-                       .is_passed = true};
+    struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
+                       .request = call->request,
+                       .service = call->service,
+                       .id = call->id,
+                       .is_proxied = true};
     if (ev.type == EVENT_REPORT) {
-        ev.u.report.status = (enum check_status)q->status;
-        ev.u.report.note = q->has_note ? q->note : NULL;
+        ev.u.report.status = (enum check_status)call->status;
+        ev.u.report.note = call->has_note ? call->note : NULL;
     }
-    node_ask(q->to, &ev);
+    node_submit(call->to, &ev);
 }
 
 static struct node *find_node(struct nodes *all, const char *address)
@@ -132,47 +132,47 @@ static struct node *find_node(struct nodes *all, const char *address)
     return NULL;
 }
 
-static void node_peers_ask(struct peers *p, const struct peer_address *to, const struct peer_question *asked,
-                           uint32_t timeout_ms, peer_done *done, void *arg)
+static void node_peers_send(struct peers *p, const struct peer_address *to, const struct proxy_request *request,
+                            uint32_t timeout_ms, peer_done_fn *done, void *arg)
 {
     struct node *from = ((struct node_peers *)(void *)p)->node;
     struct nodes *all = from->all;
-    struct question *q = calloc(1, sizeof(*q));
-    must(q != NULL);
-    q->request = PASSED | ++all->n_questions;
-    q->from = from;
-    q->to = find_node(all, to->address);
-    q->to_life = q->to != NULL ? q->to->life : 0;
-    snprintf(q->service, sizeof(q->service), "%s", asked->service);
-    snprintf(q->id, sizeof(q->id), "%s", asked->id);
-    snprintf(q->note, sizeof(q->note), "%s", asked->note != NULL ? asked->note : "");
-    snprintf(q->token, sizeof(q->token), "%s", to->token);
-    q->has_note = asked->note != NULL;
-    q->status = asked->status;
-    q->done = done;
-    q->arg = arg;
-    list_push(&all->questions, &q->link);
-    vtimer_init(&q->deadline, all->time, &from->host, on_deadline);
-    vtimer_init(&q->travel, all->time, q->to != NULL ? &q->to->host : &from->host, on_question);
-    vtimer_arm(&q->deadline, (uint64_t)timeout_ms * 1000);
-    bool is_lost =
-        q->to != NULL && (all->is_cut[from->index][q->to->index] || rng_chance(&all->rng, all->links.lost_permille));
-    q->is_answered = is_lost;
+    struct simulated_call *call = calloc(1, sizeof(*call));
+    must(call != NULL);
+    call->request = PROXIED_BIT | ++all->n_peer_calls;
+    call->from = from;
+    call->to = find_node(all, to->address);
+    call->to_process_id = call->to != NULL ? call->to->process_id : 0;
+    snprintf(call->service, sizeof(call->service), "%s", request->service);
+    snprintf(call->id, sizeof(call->id), "%s", request->id);
+    snprintf(call->note, sizeof(call->note), "%s", request->note != NULL ? request->note : "");
+    snprintf(call->token, sizeof(call->token), "%s", to->token);
+    call->has_note = request->note != NULL;
+    call->status = request->status;
+    call->done = done;
+    call->arg = arg;
+    list_push(&all->peer_calls, &call->link);
+    vtimer_init(&call->deadline, all->time, &from->host, on_deadline);
+    vtimer_init(&call->delivery, all->time, call->to != NULL ? &call->to->host : &from->host, on_request);
+    vtimer_arm(&call->deadline, (uint64_t)timeout_ms * 1000);
+    bool is_lost = call->to != NULL &&
+                   (all->is_blocked[from->index][call->to->index] || rng_chance(&all->rng, all->links.lost_permille));
+    call->is_answered = is_lost;
     if (!is_lost)
-        vtimer_arm(&q->travel, travel_us(all));
+        vtimer_arm(&call->delivery, latency_us(all));
 }
 
-const struct peers_vtable node_peers_vtable = {.ask = node_peers_ask};
+const struct peers_vtable node_peers_vtable = {.request = node_peers_send};
 
 bool node_peers_reply(struct node *n, const struct effect *reply)
 {
-    if ((reply->u.reply.request & PASSED) == 0)
+    if ((reply->u.reply.request & PROXIED_BIT) == 0)
         return false;
-    for (struct list *at = n->all->questions.next; at != &n->all->questions; at = at->next) {
-        struct question *q = CONTAINER_OF(at, struct question, link);
-        if (q->request == reply->u.reply.request) {
-            must(q->to == n && !q->is_answered);
-            answer(q, reply->u.reply.code, reply->u.reply.lease_ms, reply->u.reply.text);
+    for (struct list *at = n->all->peer_calls.next; at != &n->all->peer_calls; at = at->next) {
+        struct simulated_call *call = CONTAINER_OF(at, struct simulated_call, link);
+        if (call->request == reply->u.reply.request) {
+            must(call->to == n && !call->is_answered);
+            send_reply(call, reply->u.reply.code, reply->u.reply.lease_ms, reply->u.reply.text);
             return true;
         }
     }
@@ -180,36 +180,36 @@ bool node_peers_reply(struct node *n, const struct effect *reply)
     return false;
 }
 
-static struct question *asked_by(struct node *n)
+static struct simulated_call *find_pending_call(struct node *n)
 {
-    for (struct list *at = n->all->questions.next; at != &n->all->questions; at = at->next) {
-        struct question *q = CONTAINER_OF(at, struct question, link);
-        if (q->from == n && q->done != NULL)
-            return q;
+    for (struct list *at = n->all->peer_calls.next; at != &n->all->peer_calls; at = at->next) {
+        struct simulated_call *call = CONTAINER_OF(at, struct simulated_call, link);
+        if (call->from == n && call->done != NULL)
+            return call;
     }
     return NULL;
 }
 
-void node_peers_end(struct node *n)
+void node_peers_abort(struct node *n)
 {
-    struct question *q;
-    for (unsigned rounds = 0; (q = asked_by(n)) != NULL; rounds++) {
+    struct simulated_call *call;
+    for (unsigned rounds = 0; (call = find_pending_call(n)) != NULL; rounds++) {
         must(rounds < ROUNDS_MAX);
         /* The request may still reach its destination after the sender has exited. */
-        tell(q, ERR_UNAVAILABLE, "the node ends");
-        if (q->is_answered)
-            release(q);
+        complete_call(call, ERR_UNAVAILABLE, "the node ends");
+        if (call->is_answered)
+            release(call);
     }
-    for (struct list *at = n->all->questions.next, *next; at != &n->all->questions; at = next) {
-        q = CONTAINER_OF(at, struct question, link);
+    for (struct list *at = n->all->peer_calls.next, *next; at != &n->all->peer_calls; at = next) {
+        call = CONTAINER_OF(at, struct simulated_call, link);
         next = at->next;
-        if (q->to == n && !q->is_answered && !vtimer_is_armed(&q->travel))
-            answer(q, ERR_UNAVAILABLE, 0, "connection reset");
+        if (call->to == n && !call->is_answered && !vtimer_is_armed(&call->delivery))
+            send_reply(call, ERR_UNAVAILABLE, 0, "connection reset");
     }
 }
 
 void node_peers_fini(struct nodes *all)
 {
-    while (!list_is_empty(&all->questions))
-        release(CONTAINER_OF(all->questions.next, struct question, link));
+    while (!list_is_empty(&all->peer_calls))
+        release(CONTAINER_OF(all->peer_calls.next, struct simulated_call, link));
 }

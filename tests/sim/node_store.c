@@ -14,62 +14,64 @@ static struct node_store *store_of(struct store *s)
 
 static int submit(struct store *s, const struct store_op *op)
 {
-    struct node_store *own = store_of(s);
-    int rc = store_cluster.submit(cluster_store(own->node->cluster), op);
+    struct node_store *wrapper = store_of(s);
+    int rc = store_cluster.submit(cluster_store(wrapper->node->cluster), op);
     if (op->kind == STORE_DELETE)
-        own->node->all->deleting = own->node;
-    if (rc != 0 || own->node->all->broken != BROKEN_UNDECIDED || op->kind != STORE_DELETE)
+        wrapper->node->all->last_deleter = wrapper->node;
+    if (rc != 0 || wrapper->node->all->disabled_rule != DISABLE_UNDECIDED || op->kind != STORE_DELETE)
         return rc;
-    struct node_lie *lie = &own->lies[own->n_lies++ % NODE_LIES];
-    *lie = (struct node_lie){.ticket = op->ticket, .reason = op->reason};
-    (void)snprintf(lie->service, sizeof(lie->service), "%s", op->service);
-    (void)snprintf(lie->id, sizeof(lie->id), "%s", op->id);
+    struct fake_failure *fake = &wrapper->fakes[wrapper->n_fakes++ % FAKE_FAILURES_MAX];
+    *fake = (struct fake_failure){.ticket = op->ticket, .reason = op->reason};
+    (void)snprintf(fake->service, sizeof(fake->service), "%s", op->service);
+    (void)snprintf(fake->id, sizeof(fake->id), "%s", op->id);
     return 0;
 }
 
 /* Handles the real result of a delete that was falsely reported as failed. If the delete committed, rewrites the update
  * to look like another node's delete. Returns false if the update must be dropped. */
-static bool admit(struct node_store *own, struct store_news *news)
+static bool rewrite_real_result(struct node_store *wrapper, struct store_update *update)
 {
-    for (unsigned i = 0; i < NODE_LIES; i++) {
-        struct node_lie *lie = &own->lies[i];
-        if (lie->ticket == 0 || lie->ticket != news->ticket)
+    for (unsigned i = 0; i < FAKE_FAILURES_MAX; i++) {
+        struct fake_failure *fake = &wrapper->fakes[i];
+        if (fake->ticket == 0 || fake->ticket != update->ticket)
             continue;
-        lie->ticket = 0;
-        own->record = (struct store_record){
-            .service = lie->service, .id = lie->id, .reason = lie->reason, .revision = news->revision};
-        bool is_done = news->kind == NEWS_DONE;
-        *news = (struct store_news){.kind = NEWS_COPIED, .revision = news->revision, .record = &own->record};
+        fake->ticket = 0;
+        wrapper->record = (struct store_record){
+            .service = fake->service, .id = fake->id, .reason = fake->reason, .revision = update->revision};
+        bool is_done = update->kind == UPDATE_DONE;
+        *update =
+            (struct store_update){.kind = UPDATE_REPLICATED, .revision = update->revision, .record = &wrapper->record};
         return is_done;
     }
     return true;
 }
 
-static bool deny(struct node_store *own, struct store_news *out)
+static bool report_fake_failure(struct node_store *wrapper, struct store_update *out)
 {
-    for (unsigned i = 0; i < NODE_LIES; i++)
-        if (own->lies[i].ticket != 0 && !own->lies[i].is_told) {
-            own->lies[i].is_told = true;
-            *out = (struct store_news){.kind = NEWS_FAILED,
-                                       .ticket = own->lies[i].ticket,
-                                       .code = ERR_UNAVAILABLE,
-                                       .text = "that is not true"};
+    for (unsigned i = 0; i < FAKE_FAILURES_MAX; i++)
+        if (wrapper->fakes[i].ticket != 0 && !wrapper->fakes[i].is_reported) {
+            wrapper->fakes[i].is_reported = true;
+            *out = (struct store_update){.kind = UPDATE_FAILED,
+                                         .ticket = wrapper->fakes[i].ticket,
+                                         .code = ERR_UNAVAILABLE,
+                                         .text = "that is not true"};
             return true;
         }
     return false;
 }
 
-static size_t poll(struct store *s, struct store_news *out, size_t cap)
+static size_t poll(struct store *s, struct store_update *out, size_t cap)
 {
-    struct node_store *own = store_of(s);
-    enum node_broken broken = own->node->all->broken;
+    struct node_store *wrapper = store_of(s);
+    enum disabled_rule disabled_rule = wrapper->node->all->disabled_rule;
     if (cap == 0)
         return 0;
-    if (deny(own, out))
+    if (report_fake_failure(wrapper, out))
         return 1;
-    while (store_cluster.poll(cluster_store(own->node->cluster), out, 1) == 1) {
-        own->node->n_pauses += out->kind == NEWS_PAUSED;
-        if (broken == BROKEN_UNDECIDED ? admit(own, out) : broken != BROKEN_FRESHNESS || out->kind != NEWS_PAUSED)
+    while (store_cluster.poll(cluster_store(wrapper->node->cluster), out, 1) == 1) {
+        wrapper->node->n_pauses += out->kind == UPDATE_PAUSED;
+        if (disabled_rule == DISABLE_UNDECIDED ? rewrite_real_result(wrapper, out)
+                                               : disabled_rule != DISABLE_FRESHNESS || out->kind != UPDATE_PAUSED)
             return 1;
     }
     return 0;

@@ -13,14 +13,14 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "tests/sim/trial.h"
+#include "tests/sim/simulation.h"
 
-#define CHAOS   (45 * SECOND)
-#define HEALING (45 * SECOND) /* Time allowed for the cluster to converge after the faults end. */
+#define CHAOS_US    (45 * SECOND)
+#define RECOVERY_US (45 * SECOND) /* Time allowed for the cluster to converge after the faults end. */
 /* Time allowed to converge if watches lose events. Nodes detect that only by auditing their replicas, about once a
  * minute. */
-#define AUDITS (150 * SECOND)
-#define STEADY (10 * SECOND)
+#define AUDIT_RECOVERY_US (150 * SECOND)
+#define STEADY_US         (10 * SECOND)
 
 /* Sanitizer builds are slow, and fewer seeds are enough to find memory errors. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -30,36 +30,36 @@
 #define SEEDS    500
 #define IS_SHORT false
 #endif
-#define BROKEN_SEEDS 2000
+#define DISABLED_RULE_SEEDS 2000
 
 struct run {
-    struct trial trial;
-    struct vtimer client, fault, strike;
-    struct node *struck;
-    struct lazy {
+    struct simulation sim;
+    struct vtimer client, fault, delete_fault;
+    struct node *victim;
+    struct late_renewal {
         struct vtimer timer;
         struct run *run;
-    } lazy[TRUTH_CELLS];
-    uint32_t pause_us; /* Mean interval between injected faults. */
+    } late_renewals[TRACKED_INSTANCES];
+    uint32_t fault_interval_us; /* Mean interval between injected faults. */
     bool has_restores;
-    bool is_lazy; /* Clients renew just before or just after their leases expire. */
+    bool renews_late; /* Clients renew just before or just after their leases expire. */
 };
 
 /* ── clients ── */
 
-static void ask(struct run *r, enum event_type type, unsigned cell)
+static void send_request(struct run *r, enum event_type type, unsigned instance)
 {
-    struct rng *rng = &r->trial.rng;
-    const struct trial_request request = {
+    struct rng *rng = &r->sim.rng;
+    const struct simulation_request request = {
         .type = type,
-        .cell = cell,
-        .node = trial_any_node(&r->trial),
-        .variant = rng_below(rng, TRUTH_VARIANTS),
+        .instance = instance,
+        .node = simulation_random_node(&r->sim),
+        .variant = rng_below(rng, TRACKED_VARIANTS),
         .is_off = rng_chance(rng, 500),
         .hold_ms = rng_chance(rng, 200) ? 3000 : 0,
         .status = (enum check_status)(CHECK_PASSING + rng_below(rng, 3)),
     };
-    (void)trial_ask(&r->trial, &request);
+    (void)simulation_send(&r->sim, &request);
 }
 
 static void on_client(struct vtimer *t)
@@ -68,16 +68,16 @@ static void on_client(struct vtimer *t)
                                             EVENT_RENEW,      EVENT_RENEW,    EVENT_RENEW,    EVENT_RENEW,
                                             EVENT_DEREGISTER, EVENT_DRAIN,    EVENT_SYNC,     EVENT_REPORT};
     struct run *r = CONTAINER_OF(t, struct run, client);
-    struct rng *rng = &r->trial.rng;
-    bool is_calm = r->trial.is_healed;
-    unsigned cell = rng_below(rng, is_calm ? 2 : TRUTH_CELLS);
-    enum event_type type = is_calm ? EVENT_RENEW : types[rng_below(rng, 12)];
-    if (type == EVENT_REPORT && cell % 3 != 2)
+    struct rng *rng = &r->sim.rng;
+    bool is_fault_free = r->sim.is_healed;
+    unsigned instance = rng_below(rng, is_fault_free ? 2 : TRACKED_INSTANCES);
+    enum event_type type = is_fault_free ? EVENT_RENEW : types[rng_below(rng, 12)];
+    if (type == EVENT_REPORT && instance % 3 != 2)
         type = EVENT_RENEW;
-    if (r->is_lazy && !is_calm && type == EVENT_RENEW)
+    if (r->renews_late && !is_fault_free && type == EVENT_RENEW)
         type = EVENT_SYNC;
-    ask(r, type, cell);
-    uint32_t pause_us = r->is_lazy && !is_calm ? 2000000 : 500000;
+    send_request(r, type, instance);
+    uint32_t pause_us = r->renews_late && !is_fault_free ? 2000000 : 500000;
     vtimer_arm(t, rng_below(rng, rng_chance(rng, 300) ? 5000 : pause_us));
 }
 
@@ -86,111 +86,113 @@ static void on_client(struct vtimer *t)
 static void on_fault(struct vtimer *t)
 {
     struct run *r = CONTAINER_OF(t, struct run, fault);
-    struct rng *rng = &r->trial.rng;
+    struct rng *rng = &r->sim.rng;
     uint32_t n = r->has_restores && rng_chance(rng, 300) ? N_FAULTS : FAULT_RESTORE;
-    if (r->trial.is_healed)
+    if (r->sim.is_healed)
         return;
-    trial_strike(&r->trial, (enum fault)rng_below(rng, n), trial_any_node(&r->trial),
-                 rng_chance(rng, 500) ? 1500000 : 15000000);
-    vtimer_arm(t, rng_below(rng, 2 * r->pause_us));
+    simulation_inject(&r->sim, (enum fault)rng_below(rng, n), simulation_random_node(&r->sim),
+                      rng_chance(rng, 500) ? 1500000 : 15000000);
+    vtimer_arm(t, rng_below(rng, 2 * r->fault_interval_us));
 }
 
 /* Sends renewals to random nodes, and sometimes injects a fault at the owner, around the time a lease expires. This
  * race depends on all rules of the lease protocol. */
-static void on_lazy(struct vtimer *t)
+static void on_late_renewal(struct vtimer *t)
 {
-    static const enum fault strikes[] = {FAULT_CUT, FAULT_CUT_BACK, FAULT_ALONE, FAULT_KILL, FAULT_KILL, FAULT_STOP};
-    struct lazy *l = CONTAINER_OF(t, struct lazy, timer);
+    static const enum fault faults[] = {
+        FAULT_ETCD_PARTITION, FAULT_ETCD_NO_RESPONSES, FAULT_ISOLATE, FAULT_KILL, FAULT_KILL, FAULT_STOP};
+    struct late_renewal *l = CONTAINER_OF(t, struct late_renewal, timer);
     struct run *r = l->run;
-    struct rng *rng = &r->trial.rng;
-    const struct nodes *nodes = &r->trial.nodes;
-    const struct truth_cell *c = &r->trial.truth.cells[l - r->lazy];
-    uint64_t end_us = c->until_us + nodes->registry.lease_slack_ms * MS + SECOND / 5;
-    uint64_t in_us = end_us > r->trial.time.now_us ? end_us - r->trial.time.now_us : 0;
-    if (r->trial.is_healed)
+    struct rng *rng = &r->sim.rng;
+    const struct nodes *nodes = &r->sim.nodes;
+    const struct tracked_instance *c = &r->sim.invariants.instances[l - r->late_renewals];
+    uint64_t end_us = c->lease_end_us + nodes->registry.lease_slack_ms * MS + SECOND / 5;
+    uint64_t delay_us = end_us > r->sim.time.now_us ? end_us - r->sim.time.now_us : 0;
+    if (r->sim.is_healed)
         return;
-    if (in_us < SECOND / 2) {
+    if (delay_us < SECOND / 2) {
         if (rng_chance(rng, 200))
-            trial_strike(&r->trial, strikes[rng_below(rng, 6)], nodes->node[c->owner], SECOND);
-        ask(r, rng_chance(rng, 800) ? EVENT_RENEW : EVENT_REGISTER, (unsigned)(l - r->lazy));
-        in_us = rng_below(rng, 2 * nodes->options.freshness_ms) * MS;
+            simulation_inject(&r->sim, faults[rng_below(rng, 6)], nodes->node[c->owner], SECOND);
+        send_request(r, rng_chance(rng, 800) ? EVENT_RENEW : EVENT_REGISTER, (unsigned)(l - r->late_renewals));
+        delay_us = rng_below(rng, 2 * nodes->options.max_staleness_ms) * MS;
     } else {
-        in_us -= rng_below(rng, SECOND / 2);
+        delay_us -= rng_below(rng, SECOND / 2);
     }
-    vtimer_arm(t, in_us);
+    vtimer_arm(t, delay_us);
 }
 
 /* Kills, stops or partitions a node that has just sent a delete, while the outcome is still unknown. */
-static void on_strike(struct vtimer *t)
+static void on_delete_fault(struct vtimer *t)
 {
-    static const enum fault strikes[] = {FAULT_KILL, FAULT_KILL, FAULT_KILL, FAULT_ALONE, FAULT_CUT_BACK, FAULT_STOP};
-    struct run *r = CONTAINER_OF(t, struct run, strike);
-    if (!r->trial.is_healed)
-        trial_strike(&r->trial, strikes[rng_below(&r->trial.rng, 6)], r->struck, SECOND);
+    static const enum fault faults[] = {FAULT_KILL, FAULT_KILL, FAULT_KILL, FAULT_ISOLATE, FAULT_ETCD_NO_RESPONSES,
+                                        FAULT_STOP};
+    struct run *r = CONTAINER_OF(t, struct run, delete_fault);
+    if (!r->sim.is_healed)
+        simulation_inject(&r->sim, faults[rng_below(&r->sim.rng, 6)], r->victim, SECOND);
 }
 
-static void look_for_deletes(struct run *r)
+static void schedule_delete_fault(struct run *r)
 {
-    struct node *n = r->trial.nodes.deleting;
-    r->trial.nodes.deleting = NULL;
-    if (n == NULL || !r->is_lazy || !rng_chance(&r->trial.rng, 200))
+    struct node *n = r->sim.nodes.last_deleter;
+    r->sim.nodes.last_deleter = NULL;
+    if (n == NULL || !r->renews_late || !rng_chance(&r->sim.rng, 200))
         return;
-    r->struck = n;
-    vtimer_arm(&r->strike, rng_below(&r->trial.rng, 2000));
+    r->victim = n;
+    vtimer_arm(&r->delete_fault, rng_below(&r->sim.rng, 2000));
 }
 
 /* ── running one seed ── */
 
-static void begin(struct run *r, uint64_t seed, enum node_broken broken)
+static void run_init(struct run *r, uint64_t seed, enum disabled_rule disabled)
 {
     struct rng rng = {seed};
-    const struct trial_options o = {
+    const struct simulation_options o = {
         .n_nodes = 3 + rng_below(&rng, 5),
         .session_ms = 2000 + 1000 * rng_below(&rng, 5),
-        .freshness_ms = 1000 + 500 * rng_below(&rng, 3),
+        .max_staleness_ms = 1000 + 500 * rng_below(&rng, 3),
         .compact_ms = rng_chance(&rng, 500) ? 10000 : 0,
         /* With so few instances, a threshold of 1 enables rebalancing and 100 disables it. */
-        .uneven = rng_chance(&rng, 500) ? 1 : 100,
-        .broken = broken,
-        .is_lossy = rng_chance(&rng, 50),
+        .rebalance_threshold = rng_chance(&rng, 500) ? 1 : 100,
+        .disabled_rule = disabled,
+        .has_lossy_watches = rng_chance(&rng, 50),
     };
-    trial_init(&r->trial, &o, rng_u64(&rng));
-    r->pause_us = 300000 + rng_below(&rng, 6000000);
+    simulation_init(&r->sim, &o, rng_u64(&rng));
+    r->fault_interval_us = 300000 + rng_below(&rng, 6000000);
     r->has_restores = rng_chance(&rng, 250);
-    r->is_lazy = rng_chance(&rng, 500);
-    vtimer_init(&r->client, &r->trial.time, NULL, on_client);
-    vtimer_init(&r->fault, &r->trial.time, NULL, on_fault);
-    vtimer_init(&r->strike, &r->trial.time, NULL, on_strike);
+    r->renews_late = rng_chance(&rng, 500);
+    vtimer_init(&r->client, &r->sim.time, NULL, on_client);
+    vtimer_init(&r->fault, &r->sim.time, NULL, on_fault);
+    vtimer_init(&r->delete_fault, &r->sim.time, NULL, on_delete_fault);
     vtimer_arm(&r->client, SECOND);
     vtimer_arm(&r->fault, rng_below(&rng, 5 * SECOND));
-    for (unsigned c = 0; c < TRUTH_CELLS; c++) {
-        r->lazy[c].run = r;
-        vtimer_init(&r->lazy[c].timer, &r->trial.time, NULL, on_lazy);
-        if (r->is_lazy)
-            vtimer_arm(&r->lazy[c].timer, 2 * SECOND);
+    for (unsigned c = 0; c < TRACKED_INSTANCES; c++) {
+        r->late_renewals[c].run = r;
+        vtimer_init(&r->late_renewals[c].timer, &r->sim.time, NULL, on_late_renewal);
+        if (r->renews_late)
+            vtimer_arm(&r->late_renewals[c].timer, 2 * SECOND);
     }
 }
 
-static void end(struct run *r)
+static void run_fini(struct run *r)
 {
-    for (unsigned c = 0; c < TRUTH_CELLS; c++)
-        vtimer_disarm(&r->lazy[c].timer);
+    for (unsigned c = 0; c < TRACKED_INSTANCES; c++)
+        vtimer_disarm(&r->late_renewals[c].timer);
     vtimer_disarm(&r->client);
     vtimer_disarm(&r->fault);
-    vtimer_disarm(&r->strike);
-    trial_fini(&r->trial);
+    vtimer_disarm(&r->delete_fault);
+    simulation_fini(&r->sim);
 }
 
-static void pass(struct run *r, uint64_t us)
+static void advance(struct run *r, uint64_t us)
 {
-    uint64_t end_us = r->trial.time.now_us + us;
-    while (trial_step(&r->trial, end_us))
-        look_for_deletes(r);
+    uint64_t end_us = r->sim.time.now_us + us;
+    while (simulation_step(&r->sim, end_us))
+        schedule_delete_fault(r);
 }
 
-static struct truth_counts all; /* Sums over all runs, used to verify that each case is exercised. */
+static struct invariants_counts totals; /* Sums over all runs, used to verify that each case is exercised. */
 
-static void add(struct truth_counts *to, const struct truth_counts *c)
+static void add_counts(struct invariants_counts *to, const struct invariants_counts *c)
 {
     to->acknowledged += c->acknowledged;
     to->refused += c->refused;
@@ -198,9 +200,9 @@ static void add(struct truth_counts *to, const struct truth_counts *c)
     to->expired += c->expired;
     to->adopted += c->adopted;
     to->reads += c->reads;
-    to->waited_us = c->waited_us > to->waited_us ? c->waited_us : to->waited_us;
-    to->late_us = c->late_us > to->late_us ? c->late_us : to->late_us;
-    to->alone_us = c->alone_us > to->alone_us ? c->alone_us : to->alone_us;
+    to->max_wait_us = c->max_wait_us > to->max_wait_us ? c->max_wait_us : to->max_wait_us;
+    to->max_overdue_us = c->max_overdue_us > to->max_overdue_us ? c->max_overdue_us : to->max_overdue_us;
+    to->max_orphan_us = c->max_orphan_us > to->max_orphan_us ? c->max_orphan_us : to->max_orphan_us;
 }
 
 static void print_counts(void)
@@ -208,75 +210,75 @@ static void print_counts(void)
     printf("%u requests acknowledged, %u refused, %u lost; %u consistent reads; %u leases ended, %u instances changed "
            "owners\n"
            "longest: %" PRIu64 " ms for a reply, %" PRIu64 " ms past a lease, %" PRIu64 " ms without an owner\n",
-           all.acknowledged, all.refused, all.lost, all.reads, all.expired, all.adopted, all.waited_us / MS,
-           all.late_us / MS, all.alone_us / MS);
+           totals.acknowledged, totals.refused, totals.lost, totals.reads, totals.expired, totals.adopted,
+           totals.max_wait_us / MS, totals.max_overdue_us / MS, totals.max_orphan_us / MS);
 }
 
-enum telling { TELL_RESULT, TELL_WRONG, TELL_ALL };
+enum verbosity { TRACE_NEVER, TRACE_ON_FAILURE, TRACE_ALWAYS };
 
 /* Runs the simulation for one seed. Returns true if no invariant was violated. */
-static bool run(uint64_t seed, enum node_broken broken, enum telling telling)
+static bool run(uint64_t seed, enum disabled_rule disabled, enum verbosity verbosity)
 {
     struct run *r = calloc(1, sizeof(*r));
     must(r != NULL);
-    struct truth *truth = &r->trial.truth;
-    begin(r, seed, broken);
-    trial_start(&r->trial);
-    pass(r, CHAOS);
-    trial_heal(&r->trial);
-    pass(r, r->trial.options.is_lossy ? AUDITS : HEALING);
-    size_t n = etcd_model_store(r->trial.nodes.etcd)->n;
-    truth_tell(truth, "!", "nothing is written any more");
-    pass(r, STEADY);
-    truth_steady(truth, n);
-    truth_settled(truth);
-    bool is_good = truth->wrong[0] == '\0';
-    if (telling == TELL_ALL || (!is_good && telling == TELL_WRONG))
-        printf("%s", buf_cstr(&truth->story));
-    if (!is_good)
-        printf("seed %" PRIu64 ": %s\n", seed, truth->wrong);
-    add(&all, &truth->counts);
-    end(r);
+    struct invariants *invariants = &r->sim.invariants;
+    run_init(r, seed, disabled);
+    simulation_start(&r->sim);
+    advance(r, CHAOS_US);
+    simulation_heal(&r->sim);
+    advance(r, r->sim.options.has_lossy_watches ? AUDIT_RECOVERY_US : RECOVERY_US);
+    size_t n = etcd_model_store(r->sim.nodes.etcd)->n;
+    invariants_trace(invariants, "!", "nothing is written any more");
+    advance(r, STEADY_US);
+    invariants_check_no_writes(invariants, n);
+    invariants_check_converged(invariants);
+    bool ok = invariants->violation[0] == '\0';
+    if (verbosity == TRACE_ALWAYS || (!ok && verbosity == TRACE_ON_FAILURE))
+        printf("%s", buf_cstr(&invariants->trace));
+    if (!ok)
+        printf("seed %" PRIu64 ": %s\n", seed, invariants->violation);
+    add_counts(&totals, &invariants->counts);
+    run_fini(r);
     free(r);
-    return is_good;
+    return ok;
 }
 
-static const char *const rules[N_BROKEN] = {"", "freshness", "slack", "swap", "fence", "undecided"};
+static const char *const rules[N_DISABLED_RULES] = {"", "freshness", "slack", "swap", "fence", "undecided"};
 
 /* Returns true if some seed fails with the given rule disabled, which proves that the simulation can detect the
  * violation. */
-static bool is_noticed(enum node_broken broken)
+static bool is_detected(enum disabled_rule disabled)
 {
-    for (uint64_t seed = 1; seed <= BROKEN_SEEDS; seed++)
-        if (!run(seed, broken, TELL_RESULT)) {
-            printf("as it must, without %s\n", rules[broken]);
+    for (uint64_t seed = 1; seed <= DISABLED_RULE_SEEDS; seed++)
+        if (!run(seed, disabled, TRACE_NEVER)) {
+            printf("as it must, without %s\n", rules[disabled]);
             return true;
         }
-    printf("without %s: nobody notices\n", rules[broken]);
+    printf("without %s: nobody notices\n", rules[disabled]);
     return false;
 }
 
 static int run_without(const char *rule, const char *seed)
 {
-    for (enum node_broken broken = BROKEN_NONE + 1; broken < N_BROKEN; broken++)
-        if (strcmp(rule, rules[broken]) == 0)
-            return seed != NULL ? !run(strtoull(seed, NULL, 10), broken, TELL_ALL) : !is_noticed(broken);
+    for (enum disabled_rule disabled = DISABLE_NONE + 1; disabled < N_DISABLED_RULES; disabled++)
+        if (strcmp(rule, rules[disabled]) == 0)
+            return seed != NULL ? !run(strtoull(seed, NULL, 10), disabled, TRACE_ALWAYS) : !is_detected(disabled);
     fprintf(stderr, "there is no rule \"%s\"\n", rule);
     return 2;
 }
 
 static int run_all(void)
 {
-    bool is_good = true;
-    for (uint64_t seed = 1; is_good && seed <= SEEDS; seed++)
-        is_good = run(seed, BROKEN_NONE, TELL_WRONG);
+    bool ok = true;
+    for (uint64_t seed = 1; ok && seed <= SEEDS; seed++)
+        ok = run(seed, DISABLE_NONE, TRACE_ON_FAILURE);
     print_counts();
     if (IS_SHORT)
-        return !is_good;
-    is_good = is_good && all.reads > 1000 && all.expired > 1000 && all.adopted > 1000;
-    for (enum node_broken broken = BROKEN_NONE + 1; is_good && broken < N_BROKEN; broken++)
-        is_good = is_noticed(broken);
-    return !is_good;
+        return !ok;
+    ok = ok && totals.reads > 1000 && totals.expired > 1000 && totals.adopted > 1000;
+    for (enum disabled_rule disabled = DISABLE_NONE + 1; ok && disabled < N_DISABLED_RULES; disabled++)
+        ok = is_detected(disabled);
+    return !ok;
 }
 
 int main(int argc, char **argv)
@@ -287,7 +289,7 @@ int main(int argc, char **argv)
         return run_without(argv[2], argv[3]);
     uint64_t from = strtoull(argv[1], NULL, 10), to = argc > 2 ? strtoull(argv[2], NULL, 10) : from;
     for (uint64_t seed = from; seed <= to; seed++)
-        if (!run(seed, BROKEN_NONE, from == to ? TELL_ALL : TELL_WRONG))
+        if (!run(seed, DISABLE_NONE, from == to ? TRACE_ALWAYS : TRACE_ON_FAILURE))
             return 1;
     print_counts();
     return 0;

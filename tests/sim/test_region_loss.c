@@ -14,48 +14,49 @@
 
 #include "base/rng.h"
 #include "dns/wire.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-#define REGIONS   3
-#define INSTANCES 6    /* Instances per region. */
-#define CLIENTS   3600 /* Clients per region. */
-#define NORMAL    (CLIENTS / INSTANCES)
-#define LOAD_MAX  (1.5 * 1.1)
-#define LEASE_MS  3000
-#define TURN_S    10 /* Time between successive instance failures or recoveries; exceeds lease plus TTL. */
+#define REGIONS     3
+#define INSTANCES   6    /* Instances per region. */
+#define CLIENTS     3600 /* Clients per region. */
+#define NORMAL_LOAD (CLIENTS / INSTANCES)
+#define LOAD_MAX    (1.5 * 1.1)
+#define LEASE_MS    3000
+#define PHASE_S     10 /* Time between successive instance failures or recoveries; exceeds lease plus TTL. */
 
 enum { AP, EU, US }; /* The server numbers regions alphabetically. EU is the region that fails. */
 static const char *const names[REGIONS] = {"ap", "eu", "us"};
 
 struct client {
-    uint64_t ask_ms;
+    uint64_t next_query_ms;
     uint8_t region, used_region, used_instance; /* The client's own region, and the instance that it currently uses. */
 };
 
-static struct scene scene;
+static struct dns_fixture fixture;
 static struct client clients[REGIONS * CLIENTS];
 static unsigned alive = INSTANCES; /* Number of running instances in the region "eu". */
 static int status;
 
-static void complain(const char *what, unsigned s)
+static void report_failure(const char *message, unsigned s)
 {
     if (status == 0)
-        printf("%s at %u s\n", what, s);
+        printf("%s at %u s\n", message, s);
     status = 1;
 }
 
 /* ── regions and instances ── */
 
 /* Region r uses the subnet 10.r.0.0/16. Its instances are at 10.r.0.i and its clients at 10.r.1.0. */
-static void begin(void)
+static void setup(void)
 {
     static struct config_region regions[REGIONS];
     for (uint8_t r = 0; r < REGIONS; r++) {
         strcpy(regions[r].name, names[r]);
         regions[r].subnets[regions[r].n_subnets++] = (struct config_network){.address = {10, r}, .prefix_len = 16};
     }
-    strcpy(regions[EU].near[regions[EU].n_near++], "us");
-    scene_init(&scene, &(struct scene_options){.regions = {.regions = regions, .n = REGIONS, .threshold = 70}});
+    strcpy(regions[EU].fallback[regions[EU].n_fallback++], "us");
+    dns_fixture_init(&fixture,
+                     &(struct dns_fixture_options){.regions = {.regions = regions, .n = REGIONS, .threshold = 70}});
 }
 
 static void add(unsigned region, unsigned i)
@@ -63,8 +64,8 @@ static void add(unsigned region, unsigned i)
     char id[16], address[32];
     snprintf(id, sizeof(id), "%s%u", names[region], i);
     snprintf(address, sizeof(address), "10.%u.0.%u", region, i);
-    scene_add(&scene, "web",
-              &(struct scene_instance){.id = id, .address = address, .lease_ms = region == EU ? LEASE_MS : 0});
+    dns_fixture_add(&fixture, "web",
+                    &(struct test_instance){.id = id, .address = address, .lease_ms = region == EU ? LEASE_MS : 0});
 }
 
 /* Renews the leases of the running "eu" instances. The leases of the failed ones are left to expire. */
@@ -73,7 +74,7 @@ static void renew(void)
     for (unsigned i = 0; i < alive; i++) {
         char id[16];
         snprintf(id, sizeof(id), "%s%u", names[EU], i);
-        scene_renew(&scene, "web", id);
+        dns_fixture_renew(&fixture, "web", id);
     }
 }
 
@@ -82,7 +83,7 @@ static void renew(void)
 /* Points the client at the first address in the response. Returns false if the response has no address. */
 static bool read_first(size_t len, struct client *c, uint32_t *ttl_s)
 {
-    struct wire_reader r = wire_reader(scene.packet, len);
+    struct wire_reader r = wire_reader(fixture.packet, len);
     wire_take(&r, DNS_HEADER_LEN);
     wire_skip_name(&r);
     wire_take(&r, 4);
@@ -91,92 +92,92 @@ static bool read_first(size_t len, struct client *c, uint32_t *ttl_s)
     *ttl_s = wire_u32(&r);
     wire_take(&r, 2);
     const uint8_t *address = wire_take(&r, 4);
-    if (r.failed || scene_header(scene.packet).an == 0)
+    if (r.failed || test_header_parse(fixture.packet).an == 0)
         return false;
     c->used_region = address[1];
     c->used_instance = address[3];
     return true;
 }
 
-static void ask(struct client *c, unsigned s)
+static void resolve(struct client *c, unsigned s)
 {
     char from[32];
     uint32_t ttl_s = 1;
     snprintf(from, sizeof(from), "10.%u.1.0", c->region);
     size_t len =
-        scene_query_ask(&scene, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .from = from});
+        dns_fixture_query(&fixture, &(struct test_query){.name = "web.service.local", .type = DNS_A, .from = from});
     if (!read_first(len, c, &ttl_s))
-        complain("a question is not answered", s);
-    c->ask_ms += ttl_s * 1000;
+        report_failure("a question is not answered", s);
+    c->next_query_ms += ttl_s * 1000;
 }
 
 /* ── load measurement ── */
 
 struct loads {
-    double of[REGIONS], most; /* Instance load relative to normal: the mean per region, and the overall maximum. */
-    double at_home;           /* Fraction of the "eu" clients that use an instance in their own region. */
+    double mean[REGIONS], max; /* Instance load relative to normal: the mean per region, and the overall maximum. */
+    double local;              /* Fraction of the "eu" clients that use an instance in their own region. */
 };
 
 static struct loads measure(void)
 {
-    unsigned load[REGIONS][INSTANCES] = {{0}}, n[REGIONS] = {INSTANCES, alive, INSTANCES}, at_home = 0;
-    struct loads out = {.most = 0};
+    unsigned load[REGIONS][INSTANCES] = {{0}}, n[REGIONS] = {INSTANCES, alive, INSTANCES}, local = 0;
+    struct loads out = {.max = 0};
     for (size_t i = 0; i < REGIONS * CLIENTS; i++) {
         load[clients[i].used_region][clients[i].used_instance]++;
-        at_home += clients[i].region == EU && clients[i].used_region == EU;
+        local += clients[i].region == EU && clients[i].used_region == EU;
     }
     for (unsigned r = 0; r < REGIONS; r++) {
         for (unsigned i = 0; i < n[r]; i++) {
-            double one = (double)load[r][i] / NORMAL;
-            out.of[r] += one / n[r];
-            out.most = one > out.most ? one : out.most;
+            double relative = (double)load[r][i] / NORMAL_LOAD;
+            out.mean[r] += relative / n[r];
+            out.max = relative > out.max ? relative : out.max;
         }
     }
-    out.at_home = (double)at_home / CLIENTS;
+    out.local = (double)local / CLIENTS;
     return out;
 }
 
 static void print_row(unsigned s, const struct loads *l)
 {
-    printf("%4u %9u   %5.2f %5.2f %5.2f   %5.2f %8.0f %%\n", s, alive, l->of[EU], l->of[US], l->of[AP], l->most,
-           100 * l->at_home);
+    printf("%4u %9u   %5.2f %5.2f %5.2f   %5.2f %8.0f %%\n", s, alive, l->mean[EU], l->mean[US], l->mean[AP], l->max,
+           100 * l->local);
 }
 
 /* ── scenario ── */
 
 /* Simulates all clients second by second until *s reaches `end`, checking the loads. */
-static void live(unsigned *s, unsigned end)
+static void simulate_until(unsigned *s, unsigned end)
 {
-    struct loads l = {.most = 0};
+    struct loads l = {.max = 0};
     for (; *s < end; ++*s) {
         renew();
-        scene_advance(&scene, 1000);
+        dns_fixture_advance(&fixture, 1000);
         for (size_t i = 0; i < REGIONS * CLIENTS; i++)
-            if (clients[i].ask_ms <= scene.now_ms)
-                ask(&clients[i], *s);
+            if (clients[i].next_query_ms <= fixture.now_ms)
+                resolve(&clients[i], *s);
         l = measure();
-        if (l.most > LOAD_MAX)
-            complain("an instance has too much load", *s);
+        if (l.max > LOAD_MAX)
+            report_failure("an instance has too much load", *s);
     }
-    if (l.at_home < (double)alive / INSTANCES - 0.03)
-        complain("clients leave home though it has room", *s);
+    if (l.local < (double)alive / INSTANCES - 0.03)
+        report_failure("clients leave home though it has room", *s);
     print_row(*s, &l);
 }
 
 /* Simulates a long period cheaply: only one client per region sends queries. */
-static void sleep_long(unsigned *s, unsigned minutes)
+static void fast_forward(unsigned *s, unsigned minutes)
 {
-    const unsigned turn_s = 30, end = *s + minutes * 60;
-    for (; *s < end; *s += turn_s) {
-        for (unsigned k = 0; k < turn_s; k++) {
+    const unsigned step_s = 30, end = *s + minutes * 60;
+    for (; *s < end; *s += step_s) {
+        for (unsigned k = 0; k < step_s; k++) {
             renew();
-            scene_advance(&scene, 1000);
+            dns_fixture_advance(&fixture, 1000);
         }
         for (size_t i = 0; i < REGIONS * CLIENTS; i++) {
-            struct client one = clients[i];
+            struct client client = clients[i];
             if (i % CLIENTS == 0)
-                ask(&one, *s);
-            clients[i].ask_ms += turn_s * 1000;
+                resolve(&client, *s);
+            clients[i].next_query_ms += step_s * 1000;
         }
     }
 }
@@ -185,32 +186,32 @@ int main(void)
 {
     struct rng rng = {5};
     unsigned s = 0;
-    begin();
+    setup();
     for (unsigned i = 0; i < REGIONS * INSTANCES; i++)
         add(i / INSTANCES, i % INSTANCES);
-    if (scene_flush(&scene) != 0)
-        complain("out of memory", s);
+    if (dns_fixture_flush(&fixture) != 0)
+        report_failure("out of memory", s);
     for (size_t i = 0; i < REGIONS * CLIENTS; i++) {
         clients[i] = (struct client){.region = (uint8_t)(i / CLIENTS)};
-        ask(&clients[i], 0);
-        clients[i].ask_ms = scene.now_ms + rng_below(&rng, 5000);
+        resolve(&clients[i], 0);
+        clients[i].next_query_ms = fixture.now_ms + rng_below(&rng, 5000);
     }
     printf("                  load of an instance         eu's clients\n");
     printf("   s  eu alive      eu    us    ap    most   at home\n");
-    sleep_long(&s, 10); /* Let the server learn each region's normal capacity. */
-    live(&s, s + TURN_S);
-    for (; alive > 0; live(&s, s + TURN_S))
+    fast_forward(&s, 10); /* Let the server learn each region's normal capacity. */
+    simulate_until(&s, s + PHASE_S);
+    for (; alive > 0; simulate_until(&s, s + PHASE_S))
         alive--;
-    sleep_long(&s, 120);
-    live(&s, s + TURN_S);
+    fast_forward(&s, 120);
+    simulate_until(&s, s + PHASE_S);
     add(EU, alive++);
-    sleep_long(&s, 10); /* Run for ten minutes with only one "eu" instance recovered. */
-    live(&s, s + TURN_S);
-    for (; alive < INSTANCES; live(&s, s + TURN_S))
+    fast_forward(&s, 10); /* Run for ten minutes with only one "eu" instance recovered. */
+    simulate_until(&s, s + PHASE_S);
+    for (; alive < INSTANCES; simulate_until(&s, s + PHASE_S))
         add(EU, alive++);
     struct loads end = measure();
-    if (end.at_home < 1 || end.most > 1.05)
-        complain("not everybody is at home again", s);
-    scene_fini(&scene);
+    if (end.local < 1 || end.max > 1.05)
+        report_failure("not everybody is at home again", s);
+    dns_fixture_fini(&fixture);
     return status;
 }

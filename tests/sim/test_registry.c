@@ -8,55 +8,55 @@
 #include <string.h>
 
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/world.h"
+#include "tests/lib/c/registry_fixture.h"
 #include "tests/sim/transcript.h"
 
 static void command(void *arg, const char *line)
 {
-    world_command(arg, line);
+    registry_fixture_command(arg, line);
 }
 
 /* Compares the output with the transcript. A mismatch is accepted if an injected allocation failure made a queued
  * request fail, because all later output then differs. */
-static bool is_same_story(const struct world *w, const char *want)
+static bool matches_transcript(const struct registry_fixture *w, const char *expected)
 {
-    const char *got = buf_cstr((struct buf *)(uintptr_t)&w->out);
-    return strcmp(want, got) == 0 || (w->is_sweeping && strstr(got, "out of memory") != NULL);
+    const char *actual = buf_cstr((struct buf *)(uintptr_t)&w->out);
+    return strcmp(expected, actual) == 0 || (w->injects_oom && strstr(actual, "out of memory") != NULL);
 }
 
-static bool replay(const char *path, bool is_sweeping)
+static bool replay(const char *path, bool injects_oom)
 {
-    struct world w;
+    struct registry_fixture w;
     char *text = transcript_read(path);
     long live = heap_live();
-    world_init(&w);
-    w.is_sweeping = is_sweeping;
+    registry_fixture_init(&w);
+    w.injects_oom = injects_oom;
     transcript_play(text, &w.out, command, &w);
-    bool ok = is_same_story(&w, text);
+    bool ok = matches_transcript(&w, text);
     if (!ok)
-        transcript_difference(path, text, buf_cstr(&w.out));
-    if (is_sweeping && w.n_failures == 0) {
+        transcript_print_diff(path, text, buf_cstr(&w.out));
+    if (injects_oom && w.n_failures == 0) {
         fprintf(stderr, "%s: no allocation failed\n", path);
         ok = false;
     }
-    world_fini(&w);
+    registry_fixture_fini(&w);
     if (heap_live() != live) {
         fprintf(stderr, "%s: %ld blocks leaked%s\n", path, heap_live() - live,
-                is_sweeping ? " when memory was short" : "");
+                injects_oom ? " when memory was short" : "");
         ok = false;
     }
     free(text);
     return ok;
 }
 
-static int write_story(const char *path)
+static int write_transcript(const char *path)
 {
-    struct world w;
+    struct registry_fixture w;
     char *text = transcript_read(path);
-    world_init(&w);
+    registry_fixture_init(&w);
     transcript_play(text, &w.out, command, &w);
     fputs(buf_cstr(&w.out), stdout);
-    world_fini(&w);
+    registry_fixture_fini(&w);
     free(text);
     return 0;
 }
@@ -69,6 +69,6 @@ static bool replay_twice(const char *path)
 int main(int argc, char **argv)
 {
     if (argc == 3 && strcmp(argv[1], "--write") == 0)
-        return write_story(argv[2]);
+        return write_transcript(argv[2]);
     return transcript_each("tests/sim/registry", replay_twice);
 }

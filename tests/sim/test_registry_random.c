@@ -28,86 +28,86 @@
 
 #define SERVICES     2
 #define IDS          4
-#define CELLS        (SERVICES * IDS)
+#define INSTANCES    (SERVICES * IDS)
 #define REQUESTS_MAX 4096
 #define STEPS        1500
 #define VARIANTS     3
 
 /* Model of one instance id: its state according to the change events, and its state in the store. */
-struct cell {
-    bool is_there;
+struct model_instance {
+    bool exists;
     enum instance_state state;
-    struct description *desc; /* The registry's instance spec; not owned, used only for comparison. */
+    struct instance_spec *desc; /* The registry's instance spec; not owned, used only for comparison. */
     bool is_stored;
     enum instance_state stored_state;
-    unsigned on_their_way;
+    unsigned n_pending;
     uint64_t last_answered; /* Id of the latest request that got a reply, excluding RENEW. */
-    bool is_refused;        /* The store rejected the latest operation for this instance. */
+    bool is_rejected;       /* The store rejected the latest operation for this instance. */
     bool has_passed;
     uint64_t held_since_ms;
     bool has_file;  /* A service file defines this instance. */
-    bool is_placed; /* After the last step, the registry listed this instance as file-defined. */
+    bool is_static; /* After the last step, the registry listed this instance as file-defined. */
 };
 
 /* Model of a service's protection mode. */
-struct watch {
-    bool is_on, is_low;
+struct model_protection {
+    bool is_active, is_below_threshold;
     /* Total time in protection mode since the last lasting recovery; when that total was last updated; and when the
      * service last became healthy. */
-    uint64_t on_ms, since_ms, well_ms;
+    uint64_t active_ms, updated_ms, healthy_since_ms;
 };
 
 struct pending {
     struct store_op op;
-    struct cell *cell;
+    struct model_instance *instance;
     bool is_done;
 };
 
-struct asked {
+struct tracked_request {
     enum event_type type;
-    struct cell *cell;
+    struct model_instance *instance;
     bool is_answered;
 };
 
 static struct model {
     struct registry *registry;
     struct effects effects;
-    struct description *descs[IDS][VARIANTS], *file_descs[IDS][VARIANTS];
-    struct cell cells[CELLS];
-    struct watch guards[SERVICES];
+    struct instance_spec *descs[IDS][VARIANTS], *file_descs[IDS][VARIANTS];
+    struct model_instance instances[INSTANCES];
+    struct model_protection protections[SERVICES];
     struct service_policy policy;
     struct registry_options options;
-    bool may_fail; /* Protection mode may start: a served instance failed, or the policy was reloaded. */
+    bool may_protect; /* Protection mode may start: a served instance failed, or the policy was reloaded. */
     struct pending ops[REQUESTS_MAX * 4];
     size_t first_op, n_ops;
-    struct asked asked[REQUESTS_MAX];
-    uint64_t n_asked, n_answered, now_ms, revision;
-    uint64_t seed, n_guards, n_holds;
+    struct tracked_request requests[REQUESTS_MAX];
+    uint64_t n_requests, n_answered, now_ms, revision;
+    uint64_t seed, n_protections, n_suppressions;
     struct rng rng;
 } * m;
 
 /* Seeds outside the default range that have exposed bugs. */
-static const uint64_t found[] = {1286, 3909, 23113};
+static const uint64_t regression_seeds[] = {1286, 3909, 23113};
 
 /* Totals over all runs, used to verify that the test exercises protection mode and flap suppression. */
-static uint64_t all_guards, all_holds;
+static uint64_t total_protections, total_suppressions;
 
 #define expect(x) ((x) ? (void)0 : fail(#x, __LINE__))
 
-static _Noreturn void fail(const char *what, int line)
+static _Noreturn void fail(const char *condition, int line)
 {
-    fprintf(stderr, "seed %" PRIu64 ", at %" PRIu64 " ms, line %d: %s\n", m->seed, m->now_ms, line, what);
+    fprintf(stderr, "seed %" PRIu64 ", at %" PRIu64 " ms, line %d: %s\n", m->seed, m->now_ms, line, condition);
     abort();
 }
 
 static const char *const services[SERVICES] = {"web", "db"};
 static const char *const ids[IDS] = {"a", "b", "c", "d"};
 
-static struct cell *cell_of(const char *service, const char *id)
+static struct model_instance *find_instance(const char *service, const char *id)
 {
-    for (size_t i = 0; i < CELLS; i++)
+    for (size_t i = 0; i < INSTANCES; i++)
         if (strcmp(services[i / IDS], service) == 0 && strcmp(ids[i % IDS], id) == 0)
-            return &m->cells[i];
+            return &m->instances[i];
     fail("a known instance", __LINE__);
 }
 
@@ -116,76 +116,77 @@ static struct cell *cell_of(const char *service, const char *id)
 static void on_reply(const struct effect *x)
 {
     uint64_t request = x->u.reply.request;
-    expect(request >= 1 && request <= m->n_asked);
-    struct asked *a = &m->asked[request - 1];
+    expect(request >= 1 && request <= m->n_requests);
+    struct tracked_request *a = &m->requests[request - 1];
     expect(!a->is_answered);
     a->is_answered = true;
     m->n_answered++;
     if (a->type != EVENT_RENEW) {
-        expect(request > a->cell->last_answered);
-        a->cell->last_answered = request;
+        expect(request > a->instance->last_answered);
+        a->instance->last_answered = request;
     }
     if (x->u.reply.code == ERR_NOLEASE)
-        expect(!a->cell->is_there);
+        expect(!a->instance->exists);
     if (x->u.reply.code != 0)
         return;
     if (a->type == EVENT_DEREGISTER)
-        expect(!a->cell->is_there);
+        expect(!a->instance->exists);
     else
-        expect(a->cell->is_there);
+        expect(a->instance->exists);
     if (a->type == EVENT_RENEW || a->type == EVENT_REGISTER)
-        expect(a->cell->state != STATE_LOST);
+        expect(a->instance->state != STATE_LOST);
 }
 
 static void on_persist(const struct effect *x)
 {
-    struct cell *c = cell_of(x->u.persist.service, x->u.persist.id);
-    expect(c->on_their_way == 0);
+    struct model_instance *c = find_instance(x->u.persist.service, x->u.persist.id);
+    expect(c->n_pending == 0);
     expect(m->n_ops < sizeof(m->ops) / sizeof(m->ops[0]));
     expect(m->n_ops == 0 || x->u.persist.ticket > m->ops[m->n_ops - 1].op.ticket);
     expect((x->u.persist.desc != NULL) == (x->u.persist.kind == STORE_PUT));
-    c->on_their_way++;
-    m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .cell = c};
+    c->n_pending++;
+    m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .instance = c};
 }
 
 /* Records the start or end of protection mode. check_protection accumulates its duration between steps. */
-static void on_guard(const struct effect *x)
+static void on_protection(const struct effect *x)
 {
-    struct watch *w = &m->guards[strcmp(x->u.change.service->name, services[1]) == 0];
-    expect(x->u.change.instance == NULL && (x->u.change.kind == CHANGE_GUARD_BEGAN) != w->is_on);
-    w->on_ms += w->is_on ? m->now_ms - w->since_ms : 0;
-    w->since_ms = m->now_ms;
-    w->is_on = !w->is_on;
-    m->n_guards += w->is_on;
-    expect(!w->is_on || m->may_fail);
-    expect(!w->is_on || x->u.change.service->policy.protect_threshold > 0);
+    struct model_protection *w = &m->protections[strcmp(x->u.change.service->name, services[1]) == 0];
+    expect(x->u.change.instance == NULL && (x->u.change.kind == CHANGE_PROTECTION_STARTED) != w->is_active);
+    w->active_ms += w->is_active ? m->now_ms - w->updated_ms : 0;
+    w->updated_ms = m->now_ms;
+    w->is_active = !w->is_active;
+    m->n_protections += w->is_active;
+    expect(!w->is_active || m->may_protect);
+    expect(!w->is_active || x->u.change.service->policy.protect_threshold > 0);
 }
 
 static void on_change(const struct effect *x, bool is_completion)
 {
-    if (x->u.change.kind == CHANGE_GUARD_BEGAN || x->u.change.kind == CHANGE_GUARD_ENDED) {
-        on_guard(x);
+    if (x->u.change.kind == CHANGE_PROTECTION_STARTED || x->u.change.kind == CHANGE_PROTECTION_ENDED) {
+        on_protection(x);
         return;
     }
     if (x->u.change.kind == CHANGE_POLICY)
         return;
-    const struct description *d =
-        x->u.change.new_desc != NULL && !x->u.change.gone ? x->u.change.new_desc : x->u.change.old_desc;
-    struct cell *c = cell_of(x->u.change.service->name, d->id);
-    expect(is_completion || (!c->is_stored && c->on_their_way == 0));
+    const struct instance_spec *d =
+        x->u.change.new_desc != NULL && !x->u.change.is_removed ? x->u.change.new_desc : x->u.change.old_desc;
+    struct model_instance *c = find_instance(x->u.change.service->name, d->id);
+    expect(is_completion || (!c->is_stored && c->n_pending == 0));
     expect(x->u.change.revision > m->revision);
     m->revision = x->u.change.revision;
-    expect(c->is_there == (x->u.change.kind != CHANGE_REGISTERED));
+    expect(c->exists == (x->u.change.kind != CHANGE_REGISTERED));
     expect(c->state == x->u.change.old_state);
-    expect(x->u.change.gone == (x->u.change.new_state == STATE_NONE));
-    c->is_there = !x->u.change.gone;
-    m->may_fail |= instance_state_is_served(c->state) && !instance_state_is_served(x->u.change.new_state);
+    expect(x->u.change.is_removed == (x->u.change.new_state == STATE_NONE));
+    c->exists = !x->u.change.is_removed;
+    m->may_protect |= instance_state_is_served(c->state) && !instance_state_is_served(x->u.change.new_state);
     if (x->u.change.new_state == STATE_HELD && c->state != STATE_HELD) {
         c->held_since_ms = m->now_ms;
-        m->n_holds++;
+        m->n_suppressions++;
     }
-    if (x->u.change.service_gone)
-        m->guards[strcmp(x->u.change.service->name, services[1]) == 0] = (struct watch){.since_ms = m->now_ms};
+    if (x->u.change.is_service_removed)
+        m->protections[strcmp(x->u.change.service->name, services[1]) == 0] =
+            (struct model_protection){.updated_ms = m->now_ms};
     c->state = x->u.change.new_state;
     if (c->state == STATE_STARTING || c->state == STATE_NONE)
         c->has_passed = false;
@@ -210,7 +211,7 @@ static void step(const struct event *ev)
 {
     int rc = registry_step(m->registry, ev, m->now_ms, &m->effects);
     expect(rc == 0);
-    m->may_fail = false;
+    m->may_protect = false;
     on_effects(ev->type == EVENT_STORE);
 }
 
@@ -218,41 +219,41 @@ static void step(const struct event *ev)
 
 static bool counts_as_failed(const struct instance *i)
 {
-    const struct cell *c = cell_of(i->service->name, i->desc->id);
+    const struct model_instance *c = find_instance(i->service->name, i->desc->id);
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
     return c->has_passed && has_failed && !i->is_draining;
 }
 
-static void check_guard(const struct service *s, uint64_t n_failed)
+static void check_protection(const struct service *s, uint64_t n_failed)
 {
-    struct watch *w = &m->guards[strcmp(s->name, services[1]) == 0];
+    struct model_protection *w = &m->protections[strcmp(s->name, services[1]) == 0];
     const struct service_policy *p = &s->policy;
-    bool is_low = n_failed > 0 && s->n_served * 100ULL < (s->n_served + n_failed) * p->protect_threshold;
-    expect(s->n_failed == n_failed && s->is_guarded == w->is_on);
-    expect(!w->is_on || is_low);
-    if (w->is_low && !is_low)
-        w->well_ms = m->now_ms;
-    if (!w->is_low && is_low && m->now_ms - w->well_ms >= p->protect_time_ms)
-        w->on_ms = 0;
-    w->is_low = is_low;
-    if (w->is_on)
-        w->on_ms += m->now_ms - w->since_ms;
-    w->since_ms = m->now_ms;
-    expect(!w->is_on || w->on_ms <= p->protect_time_ms + WHEEL_TICK_MS);
+    bool is_below_threshold = n_failed > 0 && s->n_served * 100ULL < (s->n_served + n_failed) * p->protect_threshold;
+    expect(s->n_failed == n_failed && s->is_protected == w->is_active);
+    expect(!w->is_active || is_below_threshold);
+    if (w->is_below_threshold && !is_below_threshold)
+        w->healthy_since_ms = m->now_ms;
+    if (!w->is_below_threshold && is_below_threshold && m->now_ms - w->healthy_since_ms >= p->protect_time_ms)
+        w->active_ms = 0;
+    w->is_below_threshold = is_below_threshold;
+    if (w->is_active)
+        w->active_ms += m->now_ms - w->updated_ms;
+    w->updated_ms = m->now_ms;
+    expect(!w->is_active || w->active_ms <= p->protect_time_ms + WHEEL_TICK_MS);
 }
 
 static void check_instance(const struct instance *i, uint64_t counted[3])
 {
-    struct cell *c = cell_of(i->service->name, i->desc->id);
-    c->is_placed = registry_file(m->registry, i) != NULL;
-    expect(c->is_there && c->state == i->state);
-    expect(!c->is_placed || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->on_their_way == 0));
+    struct model_instance *c = find_instance(i->service->name, i->desc->id);
+    c->is_static = registry_file(m->registry, i) != NULL;
+    expect(c->exists && c->state == i->state);
+    expect(!c->is_static || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->n_pending == 0));
     expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms || i->state == STATE_LOST ||
-           c->on_their_way > 0);
-    expect(i->state != STATE_LOST || instance_end_ms(i) + WHEEL_TICK_MS > m->now_ms || c->on_their_way > 0 ||
-           c->is_refused);
+           c->n_pending > 0);
+    expect(i->state != STATE_LOST || instance_end_ms(i) + WHEEL_TICK_MS > m->now_ms || c->n_pending > 0 ||
+           c->is_rejected);
     expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + m->options.flap_hold_max_ms + WHEEL_TICK_MS ||
-           c->on_their_way > 0);
+           c->n_pending > 0);
     expect(i->is_failed == counts_as_failed(i));
     expect(!instance_is_served(i) || c->has_passed);
     counted[2] += counts_as_failed(i);
@@ -261,10 +262,10 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
     counted[1] += instance_state_is_served(i->state);
 }
 
-static void check_world(void)
+static void check_invariants(void)
 {
     struct registry_counts counts;
-    uint64_t all[2] = {0}, there = 0, n_services = 0;
+    uint64_t all[2] = {0}, n_existing = 0, n_services = 0;
     struct service *s = NULL;
     registry_counts(m->registry, &counts);
     while ((s = registry_each(m->registry, s)) != NULL) {
@@ -272,16 +273,17 @@ static void check_world(void)
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
             check_instance(CONTAINER_OF(at, struct instance, link), counted);
         expect(s->n_registered == counted[0] && s->n_served == counted[1]);
-        check_guard(s, counted[2]);
+        check_protection(s, counted[2]);
         all[0] += counted[0];
         all[1] += counted[1];
         n_services++;
     }
-    for (size_t i = 0; i < CELLS; i++) {
-        there += m->cells[i].is_there;
-        m->cells[i].is_placed = m->cells[i].is_placed && m->cells[i].is_there;
+    for (size_t i = 0; i < INSTANCES; i++) {
+        n_existing += m->instances[i].exists;
+        m->instances[i].is_static = m->instances[i].is_static && m->instances[i].exists;
     }
-    expect(counts.instances == all[0] && counts.served == all[1] && counts.services == n_services && there == all[0]);
+    expect(counts.instances == all[0] && counts.served == all[1] && counts.services == n_services &&
+           n_existing == all[0]);
     expect(registry_revision(m->registry) == m->revision);
 }
 
@@ -292,38 +294,39 @@ static void complete(bool ok)
     if (m->first_op == m->n_ops)
         return;
     struct pending *p = &m->ops[m->first_op++];
-    struct cell *c = p->cell;
-    c->on_their_way--;
-    c->is_refused = !ok;
+    struct model_instance *c = p->instance;
+    c->n_pending--;
+    c->is_rejected = !ok;
     if (ok) {
         c->is_stored = p->op.kind != STORE_DELETE;
         c->stored_state = (enum instance_state)p->op.state;
     }
-    struct store_news news = {.kind = ok ? NEWS_DONE : NEWS_FAILED, .ticket = p->op.ticket};
-    const struct event ev = {.type = EVENT_STORE, .u.news = &news};
+    struct store_update update = {.kind = ok ? UPDATE_DONE : UPDATE_FAILED, .ticket = p->op.ticket};
+    const struct event ev = {.type = EVENT_STORE, .u.update = &update};
     if (ok && rng_below(&m->rng, 4) == 0)
         /* Simulate a store that assigns its own revisions, sometimes out of order. */
-        news.revision = m->revision - 2 + rng_below(&m->rng, 6);
+        update.revision = m->revision - 2 + rng_below(&m->rng, 6);
     step(&ev);
 }
 
-static void work_off(void)
+static void run_timers(void)
 {
     const struct event tick = {.type = EVENT_TIME};
     while (registry_next_ms(m->registry) <= m->now_ms)
         step(&tick);
 }
 
-static void ask(void)
+static void send_request(void)
 {
     static const enum event_type types[] = {EVENT_REGISTER, EVENT_REGISTER,   EVENT_REGISTER, EVENT_RENEW,
                                             EVENT_RENEW,    EVENT_DEREGISTER, EVENT_DRAIN,    EVENT_REPORT};
     uint32_t id = rng_below(&m->rng, IDS), service = rng_below(&m->rng, SERVICES);
     struct event ev = {.type = types[rng_below(&m->rng, 8)], .service = services[service], .id = ids[id]};
-    if (m->n_asked == REQUESTS_MAX)
+    if (m->n_requests == REQUESTS_MAX)
         return;
-    m->asked[m->n_asked] = (struct asked){.type = ev.type, .cell = &m->cells[service * IDS + id]};
-    ev.request = ++m->n_asked;
+    m->requests[m->n_requests] =
+        (struct tracked_request){.type = ev.type, .instance = &m->instances[service * IDS + id]};
+    ev.request = ++m->n_requests;
     if (ev.type == EVENT_REGISTER) {
         ev.u.reg.desc = m->descs[id][rng_below(&m->rng, VARIANTS)];
         ev.u.reg.session = rng_below(&m->rng, 3);
@@ -353,12 +356,13 @@ static void probe(void)
 }
 
 /* Gives both health checks of an instance the same random result, so that its state flaps often. */
-static void swing(void)
+static void flap_instance(void)
 {
-    uint32_t cell = rng_below(&m->rng, CELLS / 4);
+    uint32_t instance = rng_below(&m->rng, INSTANCES / 4);
     enum check_status status = rng_below(&m->rng, 2) == 0 ? CHECK_PASSING : CHECK_CRITICAL;
-    struct event report = {.type = EVENT_REPORT, .service = services[0], .id = ids[cell], .u.report.status = status};
-    struct event ev = {.type = EVENT_PROBE_RESULT, .service = services[0], .id = ids[cell]};
+    struct event report = {
+        .type = EVENT_REPORT, .service = services[0], .id = ids[instance], .u.report.status = status};
+    struct event ev = {.type = EVENT_PROBE_RESULT, .service = services[0], .id = ids[instance]};
     const struct service *s = registry_service(m->registry, ev.service);
     const struct instance *i = s != NULL ? registry_instance(s, ev.id) : NULL;
     ev.u.probe.check = 1;
@@ -377,43 +381,43 @@ static void reload(void)
     m->options.flap_changes = rng_below(&m->rng, 2);
     int rc = registry_configure(m->registry, &m->options, &m->policy, NULL, 0, m->now_ms, &m->effects);
     expect(rc == 0);
-    m->may_fail = true;
+    m->may_protect = true;
     on_effects(false);
     for (size_t i = 0; i < SERVICES && m->policy.protect_threshold == 0; i++)
-        m->guards[i] = (struct watch){.since_ms = m->now_ms};
-    work_off();
+        m->protections[i] = (struct model_protection){.updated_ms = m->now_ms};
+    run_timers();
 }
 
 static void change_file(void)
 {
     uint32_t id = rng_below(&m->rng, IDS), service = rng_below(&m->rng, SERVICES);
-    struct cell *c = &m->cells[service * IDS + id];
+    struct model_instance *c = &m->instances[service * IDS + id];
     int rc;
     if (rng_below(&m->rng, 2) == 0) {
         c->has_file = true;
-        rc = registry_place(m->registry, services[service], m->file_descs[id][rng_below(&m->rng, VARIANTS)], "f.json",
-                            m->now_ms, &m->effects, NULL);
+        rc = registry_add_static(m->registry, services[service], m->file_descs[id][rng_below(&m->rng, VARIANTS)],
+                                 "f.json", m->now_ms, &m->effects, NULL);
     } else {
         c->has_file = false;
-        rc = registry_unplace(m->registry, services[service], ids[id], m->now_ms, &m->effects);
+        rc = registry_remove_static(m->registry, services[service], ids[id], m->now_ms, &m->effects);
     }
     expect(rc == 0);
     on_effects(false);
 }
 
-static void one_event(void)
+static void random_event(void)
 {
     uint32_t dice = rng_below(&m->rng, 100);
     if (dice < 4) {
         change_file();
     } else if (dice < 40) {
-        ask();
+        send_request();
     } else if (dice < 75) {
         complete(rng_below(&m->rng, 4) != 0);
     } else if (dice < 80) {
         probe();
     } else if (dice < 85) {
-        swing();
+        flap_instance();
     } else if (dice < 86) {
         reload();
     } else if (dice < 88) {
@@ -421,34 +425,34 @@ static void one_event(void)
         step(&ev);
     } else {
         m->now_ms += rng_below(&m->rng, 700);
-        work_off();
+        run_timers();
     }
 }
 
 /* ── running one seed ── */
 
-static struct description *describe(uint32_t id, uint32_t variant, bool is_of_file)
+static struct instance_spec *make_spec(uint32_t id, uint32_t variant, bool is_static)
 {
-    static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+    static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
     static const char *const checks[] = {"ttl 5s remove=3s", "tcp://:80 rise=1 fall=1"};
     static const char *const tags[] = {"blue", "green"};
-    struct description_input in = {.id = ids[id],
-                                   .address = "10.0.0.1",
-                                   .port = "80",
-                                   .lease_ms = is_of_file    ? 0
-                                               : variant < 2 ? 2000 + 1000 * variant
-                                                             : 60000,
-                                   .tags = tags,
-                                   .n_tags = variant,
-                                   .checks = checks,
-                                   .n_checks = variant};
-    struct description *d;
-    int rc = description_new(&in, &limits, &d, NULL);
+    struct spec_input in = {.id = ids[id],
+                            .address = "10.0.0.1",
+                            .port = "80",
+                            .lease_ms = is_static     ? 0
+                                        : variant < 2 ? 2000 + 1000 * variant
+                                                      : 60000,
+                            .tags = tags,
+                            .n_tags = variant,
+                            .checks = checks,
+                            .n_checks = variant};
+    struct instance_spec *d;
+    int rc = spec_new(&in, &limits, &d, NULL);
     must(rc == 0);
     return d;
 }
 
-static void begin(uint64_t seed)
+static void setup(uint64_t seed)
 {
     static const struct registry_options o = {.lease_default_ms = 2000,
                                               .lease_min_ms = 1000,
@@ -471,56 +475,56 @@ static void begin(uint64_t seed)
     effects_init(&m->effects);
     for (uint32_t i = 0; i < IDS; i++)
         for (uint32_t v = 0; v < VARIANTS; v++) {
-            m->descs[i][v] = describe(i, v, false);
-            m->file_descs[i][v] = describe(i, v, true);
+            m->descs[i][v] = make_spec(i, v, false);
+            m->file_descs[i][v] = make_spec(i, v, true);
         }
 }
 
-static void end(void)
+static void teardown(void)
 {
-    all_guards += m->n_guards;
-    all_holds += m->n_holds;
+    total_protections += m->n_protections;
+    total_suppressions += m->n_suppressions;
     registry_free(m->registry);
     effects_fini(&m->effects);
     for (uint32_t i = 0; i < IDS; i++)
         for (uint32_t v = 0; v < VARIANTS; v++) {
             expect(m->descs[i][v]->refs == 1 && m->file_descs[i][v]->refs == 1);
-            description_unref(m->descs[i][v]);
-            description_unref(m->file_descs[i][v]);
+            spec_unref(m->descs[i][v]);
+            spec_unref(m->file_descs[i][v]);
         }
     free(m);
 }
 
 /* Commits all remaining writes, then verifies that every request has a reply and that the store matches the
  * registry. */
-static void check_end(void)
+static void check_final_state(void)
 {
     while (m->first_op < m->n_ops)
         complete(true);
     m->now_ms += 1000 + WHEEL_TICK_MS; /* Wait for the registry to retry the rejected writes. */
-    work_off();
+    run_timers();
     while (m->first_op < m->n_ops)
         complete(true);
-    check_world();
-    expect(m->n_answered == m->n_asked);
-    for (size_t i = 0; i < CELLS; i++) {
-        const struct cell *c = &m->cells[i];
-        expect(c->has_file == c->is_placed);
-        expect(c->is_stored == (c->is_there && !c->is_placed));
+    check_invariants();
+    expect(m->n_answered == m->n_requests);
+    for (size_t i = 0; i < INSTANCES; i++) {
+        const struct model_instance *c = &m->instances[i];
+        expect(c->has_file == c->is_static);
+        expect(c->is_stored == (c->exists && !c->is_static));
         expect(!c->is_stored || c->stored_state == c->state);
     }
 }
 
 static void run(uint64_t seed, bool is_cut_short)
 {
-    begin(seed);
+    setup(seed);
     for (int n = 0; n < STEPS; n++) {
-        one_event();
-        check_world();
+        random_event();
+        check_invariants();
     }
     if (!is_cut_short) /* A run that is cut short frees the registry with operations pending, to check for leaks. */
-        check_end();
-    end();
+        check_final_state();
+    teardown();
 }
 
 int main(int argc, char **argv)
@@ -531,8 +535,8 @@ int main(int argc, char **argv)
     }
     for (uint64_t seed = 1; seed <= 150; seed++)
         run(seed, seed % 10 == 0);
-    for (size_t i = 0; i < sizeof(found) / sizeof(found[0]); i++)
-        run(found[i], false);
-    printf("%" PRIu64 " guards, %" PRIu64 " holds\n", all_guards, all_holds);
-    return all_guards < 100 || all_holds < 100;
+    for (size_t i = 0; i < sizeof(regression_seeds) / sizeof(regression_seeds[0]); i++)
+        run(regression_seeds[i], false);
+    printf("%" PRIu64 " guards, %" PRIu64 " holds\n", total_protections, total_suppressions);
+    return total_protections < 100 || total_suppressions < 100;
 }

@@ -36,7 +36,7 @@ static void start(struct node *n)
                                                     .max_instances = 100,
                                                     .expiry_slice = 100,
                                                     .is_shared = true,
-                                                    .lease_slack_ms = FRESH_MS};
+                                                    .lease_slack_ms = MAX_STALENESS_MS};
     static const struct service_policy policy = {.ttl_s = 5, .protect_threshold = 50, .protect_time_ms = 1000};
     int rc = registry_new(&options, &policy, 1, m->seed, m->now_ms, &n->registry);
     expect(rc == 0);
@@ -46,8 +46,8 @@ static void start(struct node *n)
         n->others[i].name = names[i];
     n->revision = 0;
     n->is_paused = true;
-    n->cut_until_ms = 0;
-    copy_all(n);
+    n->partitioned_until_ms = 0;
+    full_resync(n);
 }
 
 /* Crashes the node. Its pending requests get no reply, and its pending store operations are discarded. */
@@ -59,55 +59,56 @@ static void stop(struct node *n)
     n->down_ms = m->now_ms;
     for (size_t i = 0; i < OPS_MAX; i++)
         m->ops[i].is_used = m->ops[i].is_used && m->ops[i].node != self;
-    for (size_t i = 0; i < m->n_asked; i++)
-        m->asked[i].is_answered |= m->asked[i].node == self;
+    for (size_t i = 0; i < m->n_requests; i++)
+        m->requests[i].is_answered |= m->requests[i].node == self;
 }
 
 /* Begins a node's event loop iteration: delivers log entries, and pauses or resumes the registry depending on whether
  * it is up to date. */
-static void begin(struct node *n)
+static void begin_iteration(struct node *n)
 {
     /* A stale node must pause before it processes its backlog of updates. */
-    bool must_pause = m->now_ms - n->fresh_ms > FRESH_MS;
+    bool must_pause = m->now_ms - n->fresh_ms > MAX_STALENESS_MS;
     if (must_pause && !n->is_paused)
-        tell(n, &(struct store_news){.kind = NEWS_PAUSED});
+        deliver_update(n, &(struct store_update){.kind = UPDATE_PAUSED});
     n->is_paused |= must_pause;
-    if (!is_cut(n)) {
-        size_t end = chance(3) ? n->told + rng_below(&m->rng, (uint32_t)(m->n_log - n->told + 1)) : m->n_log;
+    if (!is_unreachable(n)) {
+        size_t end =
+            chance(3) ? n->n_delivered + rng_below(&m->rng, (uint32_t)(m->n_log - n->n_delivered + 1)) : m->n_log;
         deliver(n, end);
         if (end < m->n_log)
             return;
         n->fresh_ms = m->now_ms;
         if (n->is_paused)
-            tell(n, &(struct store_news){.kind = NEWS_RESUMED});
+            deliver_update(n, &(struct store_update){.kind = UPDATE_RESUMED});
         n->is_paused = false;
     }
 }
 
-static void adopt(const struct node *gone, struct node *by)
+static void adopt(const struct node *dead, struct node *adopter)
 {
     for (unsigned id = 0; id < IDS; id++) {
         const struct store_record rec = {.service = "web", .id = ids[id]};
-        const struct instance *i = find(by, id);
-        if (i != NULL && i->owner == &by->others[gone - m->nodes])
-            tell(by, &(struct store_news){.kind = NEWS_ORPHANED, .record = &rec});
+        const struct instance *i = find_instance(adopter, id);
+        if (i != NULL && i->owner == &adopter->others[dead - m->nodes])
+            deliver_update(adopter, &(struct store_update){.kind = UPDATE_ORPHANED, .record = &rec});
     }
 }
 
-static void trouble(struct node *n)
+static void inject_faults(struct node *n)
 {
     struct node *other = &m->nodes[rng_below(&m->rng, NODES)];
     if (n->registry == NULL) {
-        if (m->now_ms - n->down_ms > ORPHAN_MS && !is_cut(other))
+        if (m->now_ms - n->down_ms > ORPHAN_MS && !is_unreachable(other))
             adopt(n, other);
         if (chance(15))
             start(n);
     } else if (chance(100)) {
         stop(n);
     } else if (chance(60)) {
-        n->cut_until_ms = m->now_ms + rng_below(&m->rng, 3000);
-    } else if (chance(100) && !is_cut(n)) {
-        copy_all(n);
+        n->partitioned_until_ms = m->now_ms + rng_below(&m->rng, 3000);
+    } else if (chance(100) && !is_unreachable(n)) {
+        full_resync(n);
     }
 }
 
@@ -119,10 +120,10 @@ static void request(struct node *n)
                                             EVENT_RENEW,    EVENT_DEREGISTER, EVENT_DRAIN, EVENT_REPORT};
     unsigned id = rng_below(&m->rng, IDS);
     struct event ev = {.type = types[rng_below(&m->rng, 8)], .service = "web", .id = ids[id]};
-    if (m->n_asked >= REQUESTS_MAX - 1)
+    if (m->n_requests >= REQUESTS_MAX - 1)
         return;
-    (void)ask_slot(n, ev.type, id);
-    ev.request = m->n_asked;
+    (void)track_request(n, ev.type, id);
+    ev.request = m->n_requests;
     if (ev.type == EVENT_REGISTER)
         ev.u.reg.desc = m->descs[id][rng_below(&m->rng, VARIANTS)];
     else if (ev.type == EVENT_DEREGISTER)
@@ -134,7 +135,7 @@ static void request(struct node *n)
     step(n, &ev);
 }
 
-static void work_off(struct node *n)
+static void run_timers(struct node *n)
 {
     const struct event tick = {.type = EVENT_TIME};
     while (registry_next_ms(n->registry) <= m->now_ms)
@@ -143,34 +144,34 @@ static void work_off(struct node *n)
 
 /* ── invariants ── */
 
-static void check_follower(const struct node *n)
+static void check_subscriber(const struct node *n)
 {
     for (unsigned id = 0; id < IDS && !n->is_paused; id++)
-        expect(n->seen[id] == (find(n, id) != NULL ? find(n, id)->state : STATE_NONE));
+        expect(n->seen[id] == (find_instance(n, id) != NULL ? find_instance(n, id)->state : STATE_NONE));
 }
 
 /* Returns true if no operation is pending, and every node has received the whole log and is not paused. */
-static bool is_quiet(void)
+static bool is_idle(void)
 {
-    bool is_so = true;
+    bool idle = true;
     for (size_t i = 0; i < OPS_MAX; i++)
-        is_so = is_so && !m->ops[i].is_used;
+        idle = idle && !m->ops[i].is_used;
     for (size_t i = 0; i < NODES; i++)
-        is_so = is_so && m->nodes[i].told == m->n_log && !m->nodes[i].is_paused;
-    return is_so;
+        idle = idle && m->nodes[i].n_delivered == m->n_log && !m->nodes[i].is_paused;
+    return idle;
 }
 
-static void check_same(const struct node *n)
+static void check_matches_store(const struct node *n)
 {
     uint64_t owned[NODES] = {0};
     for (unsigned id = 0; id < IDS; id++) {
         const struct row *row = &m->rows[id];
-        const struct instance *i = find(n, id);
+        const struct instance *i = find_instance(n, id);
         expect((i != NULL) == (row->desc != NULL));
         if (i == NULL)
             continue;
         const struct owner *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
-        expect(description_is_same(i->desc, row->desc) && i->state == row->state && i->is_draining == row->is_draining);
+        expect(spec_equal(i->desc, row->desc) && i->state == row->state && i->is_draining == row->is_draining);
         expect(i->revision == row->revision && i->owner == owner && i->has_passed == row->has_passed);
         owned[row->owner]++;
     }
@@ -180,33 +181,33 @@ static void check_same(const struct node *n)
 
 /* ── running one seed ── */
 
-static void describe(void)
+static void make_specs(void)
 {
-    static const struct description_limits limits = {.tags = 1, .checks = 1};
+    static const struct spec_limits limits = {.tags = 1, .checks = 1};
     static const char *const ports[VARIANTS] = {"1", "2", "3"}, *const check = "ttl 3s";
     for (size_t i = 0; i < IDS * VARIANTS; i++) {
         size_t variant = i % VARIANTS;
-        struct description_input in = {.id = ids[i / VARIANTS],
-                                       .address = "10.0.0.1",
-                                       .port = ports[variant],
-                                       .lease_ms = LEASE_MS,
-                                       .checks = &check,
-                                       .n_checks = variant == 2};
-        int rc = description_new(&in, &limits, &m->descs[i / VARIANTS][variant], NULL);
+        struct spec_input in = {.id = ids[i / VARIANTS],
+                                .address = "10.0.0.1",
+                                .port = ports[variant],
+                                .lease_ms = LEASE_MS,
+                                .checks = &check,
+                                .n_checks = variant == 2};
+        int rc = spec_new(&in, &limits, &m->descs[i / VARIANTS][variant], NULL);
         must(rc == 0);
     }
 }
 
-static void turn(bool is_calm)
+static void simulate_step(bool is_settling)
 {
     m->step++;
     m->now_ms += 1 + rng_below(&m->rng, STEP_MS);
     for (size_t i = 0; i < NODES; i++) {
         struct node *n = &m->nodes[i];
-        if (!is_calm)
-            trouble(n);
+        if (!is_settling)
+            inject_faults(n);
         if (n->registry != NULL)
-            begin(n);
+            begin_iteration(n);
     }
     run_ops();
     for (size_t i = 0; i < NODES; i++) {
@@ -214,33 +215,33 @@ static void turn(bool is_calm)
         if (n->registry == NULL)
             continue;
         /* The request rate depends on the seed, so that some runs are busy and others let leases expire. */
-        if (!is_calm && chance(1 + (uint32_t)m->seed % 8))
+        if (!is_settling && chance(1 + (uint32_t)m->seed % 8))
             request(n);
-        work_off(n);
-        check_follower(n);
+        run_timers(n);
+        check_subscriber(n);
     }
 }
 
 static void finish(void)
 {
-    size_t n_quiet = 0;
+    size_t n_idle = 0;
     for (size_t i = 0; i < NODES; i++) {
-        m->nodes[i].cut_until_ms = 0;
+        m->nodes[i].partitioned_until_ms = 0;
         if (m->nodes[i].registry == NULL)
             start(&m->nodes[i]);
     }
     for (unsigned n = 0; n < 400; n++) {
-        turn(true);
-        bool is_same = is_quiet();
-        for (size_t i = 0; i < NODES && is_same; i++)
-            check_same(&m->nodes[i]);
-        n_quiet += is_same;
+        simulate_step(true);
+        bool idle = is_idle();
+        for (size_t i = 0; i < NODES && idle; i++)
+            check_matches_store(&m->nodes[i]);
+        n_idle += idle;
     }
-    expect(n_quiet > 0);
+    expect(n_idle > 0);
     for (size_t i = 0; i < IDS; i++)
         expect(m->rows[i].desc == NULL);
-    for (size_t i = 0; i < m->n_asked; i++)
-        expect(m->asked[i].is_answered);
+    for (size_t i = 0; i < m->n_requests; i++)
+        expect(m->requests[i].is_answered);
 }
 
 static void run(uint64_t seed)
@@ -249,18 +250,18 @@ static void run(uint64_t seed)
     must(m != NULL);
     m->seed = seed;
     m->rng.state = seed;
-    describe();
+    make_specs();
     for (size_t i = 0; i < NODES; i++)
         start(&m->nodes[i]);
     for (unsigned n = 0; n < STEPS; n++)
-        turn(false);
+        simulate_step(false);
     finish();
     for (size_t i = 0; i < NODES; i++) {
         registry_free(m->nodes[i].registry);
         effects_fini(&m->nodes[i].effects);
     }
     for (size_t i = 0; i < IDS * VARIANTS; i++)
-        description_unref(m->descs[i / VARIANTS][i % VARIANTS]);
+        spec_unref(m->descs[i / VARIANTS][i % VARIANTS]);
     free(m);
 }
 
@@ -270,7 +271,7 @@ int main(int argc, char **argv)
     uint64_t last = argc > 2 ? strtoull(argv[2], NULL, 10) : argc > 1 ? first : 200;
     for (uint64_t seed = first; seed <= last; seed++)
         run(seed);
-    printf("%" PRIu64 " taken over, %" PRIu64 " expired, %" PRIu64 " writes refused, %" PRIu64 " gaps\n", all_taken,
-           all_expired, all_refused, all_gaps);
-    return argc == 1 && (all_taken < 100 || all_expired < 100 || all_refused < 100 || all_gaps < 100);
+    printf("%" PRIu64 " taken over, %" PRIu64 " expired, %" PRIu64 " writes refused, %" PRIu64 " gaps\n",
+           total_takeovers, total_expired, total_conflicts, total_gaps);
+    return argc == 1 && (total_takeovers < 100 || total_expired < 100 || total_conflicts < 100 || total_gaps < 100);
 }

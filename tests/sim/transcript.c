@@ -40,34 +40,35 @@ void transcript_play(char *text, struct buf *out, void (*command)(void *arg, con
     }
 }
 
-void transcript_difference(const char *path, const char *want, const char *got)
+void transcript_print_diff(const char *path, const char *expected, const char *actual)
 {
     size_t line = 1, begin = 0;
-    for (size_t i = 0; want[i] != '\0' && want[i] == got[i]; i++)
-        if (want[i] == '\n') {
+    for (size_t i = 0; expected[i] != '\0' && expected[i] == actual[i]; i++)
+        if (expected[i] == '\n') {
             line++;
             begin = i + 1;
         }
-    fprintf(stderr, "%s:%zu: expected: %.*s\n%s:%zu: happened: %.*s\n", path, line, (int)strcspn(want + begin, "\n"),
-            want + begin, path, line, (int)strcspn(got + begin, "\n"), got + begin);
+    fprintf(stderr, "%s:%zu: expected: %.*s\n%s:%zu: happened: %.*s\n", path, line,
+            (int)strcspn(expected + begin, "\n"), expected + begin, path, line, (int)strcspn(actual + begin, "\n"),
+            actual + begin);
 }
 
-int transcript_each(const char *folder, bool (*replay)(const char *path))
+int transcript_each(const char *directory, bool (*replay)(const char *path))
 {
-    char at_top[512], path[1024];
-    const char *top = getenv("srcdir");
+    char dir_path[512], path[1024];
+    const char *srcdir = getenv("srcdir");
     int n = 0, failed = 0;
-    snprintf(at_top, sizeof(at_top), "%s/%s", top != NULL ? top : ".", folder);
-    DIR *d = opendir(at_top);
+    snprintf(dir_path, sizeof(dir_path), "%s/%s", srcdir != NULL ? srcdir : ".", directory);
+    DIR *d = opendir(dir_path);
     if (d == NULL) {
-        fprintf(stderr, "cannot read %s\n", at_top);
+        fprintf(stderr, "cannot read %s\n", dir_path);
         return 99;
     }
-    for (struct dirent *at; (at = readdir(d)) != NULL;) {
-        const char *dot = strrchr(at->d_name, '.');
+    for (struct dirent *entry; (entry = readdir(d)) != NULL;) {
+        const char *dot = strrchr(entry->d_name, '.');
         if (dot == NULL || strcmp(dot, ".txt") != 0)
             continue;
-        snprintf(path, sizeof(path), "%s/%s", at_top, at->d_name);
+        snprintf(path, sizeof(path), "%s/%s", dir_path, entry->d_name);
         n++;
         failed += !replay(path);
     }

@@ -11,9 +11,9 @@ char *transcript_read(const char *path);
 /* Calls `command` for each command line in `text`. The callback appends its output to `out`. */
 void transcript_play(char *text, struct buf *out, void (*command)(void *arg, const char *line), void *arg);
 /* Prints the first line that differs to stderr. */
-void transcript_difference(const char *path, const char *want, const char *got);
+void transcript_print_diff(const char *path, const char *expected, const char *actual);
 /* Calls `replay` for each .txt file in `directory`, which is relative to $srcdir. `replay` returns true if the output
  * matched. Returns the exit status for the test program. */
-int transcript_each(const char *folder, bool (*replay)(const char *path));
+int transcript_each(const char *directory, bool (*replay)(const char *path));
 
 #endif

@@ -14,14 +14,14 @@
 
 #define KEY_BITS     19 /* Hash bits stored in a word; the other bits select the shard. */
 #define POINTER_BITS 45 /* A 48-bit pointer without its 3 low bits; malloc aligns to 16 bytes. */
-#define IS_CROWD     1U /* The unused lowest pointer bit marks a pointer to an overflow block. */
+#define IS_OVERFLOW  1U /* The unused lowest pointer bit marks a pointer to an overflow block. */
 #define EMPTY        0
 #define TOMBSTONE    1
-#define WORDS_SPARE  64 /* Blocks of at least this many words shrink when seven eighths empty. */
+#define SHRINK_MIN   64 /* Blocks of at least this many words shrink when seven eighths empty. */
 
-_Static_assert(ADDRESSES_SHARDS == 1U << (32 - KEY_BITS), "shard and key are the whole hash");
+_Static_assert(ADDR_INDEX_SHARDS == 1U << (32 - KEY_BITS), "shard and key are the whole hash");
 
-struct address_words {
+struct addr_block {
     struct retired retired;
     uint32_t cap, n_live, n_used; /* n_used includes tombstones. Readers may access only cap. */
     _Atomic uint64_t words[];
@@ -29,11 +29,11 @@ struct address_words {
 
 /* ── packing a key and a pointer into a word ── */
 
-static uint64_t word_of(uint32_t key, const void *to, unsigned is_crowd)
+static uint64_t word_of(uint32_t key, const void *to, unsigned is_overflow)
 {
     uint64_t pointer = (uintptr_t)to;
     must((pointer & 15) == 0 && pointer >> (POINTER_BITS + 3) == 0);
-    return (uint64_t)key << POINTER_BITS | pointer >> 3 | is_crowd;
+    return (uint64_t)key << POINTER_BITS | pointer >> 3 | is_overflow;
 }
 
 static uint32_t key_of(uint64_t word)
@@ -43,7 +43,7 @@ static uint32_t key_of(uint64_t word)
 
 static void *pointer_of(uint64_t word)
 {
-    return (void *)(uintptr_t)((word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_CROWD) << 3);
+    return (void *)(uintptr_t)((word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_OVERFLOW) << 3);
 }
 
 static uint64_t load(const _Atomic uint64_t *word)
@@ -53,72 +53,72 @@ static uint64_t load(const _Atomic uint64_t *word)
 
 /* ── hash table blocks ── */
 
-static uint32_t home_of(const struct address_words *b, uint32_t key)
+static uint32_t home_slot(const struct addr_block *b, uint32_t key)
 {
     return (uint32_t)((uint64_t)key * b->cap >> KEY_BITS);
 }
 
-static uint32_t after(const struct address_words *b, uint32_t at)
+static uint32_t next_slot(const struct addr_block *b, uint32_t at)
 {
     return at + 1 < b->cap ? at + 1 : 0;
 }
 
 /* Returns the next word with this key and advances `*at`, or returns NULL. Start at first_of(). `b` may be NULL. */
-static _Atomic uint64_t *next_of(struct address_words *b, uint32_t key, uint32_t *at)
+static _Atomic uint64_t *next_of(struct addr_block *b, uint32_t key, uint32_t *at)
 {
     uint64_t word;
     while (b != NULL && (word = load(&b->words[*at])) != EMPTY) {
         _Atomic uint64_t *found = &b->words[*at];
-        *at = after(b, *at);
+        *at = next_slot(b, *at);
         if (word != TOMBSTONE && key_of(word) == key)
             return found;
     }
     return NULL;
 }
 
-static uint32_t first_of(const struct address_words *b, uint32_t key)
+static uint32_t first_of(const struct addr_block *b, uint32_t key)
 {
-    return b != NULL ? home_of(b, key) : 0;
+    return b != NULL ? home_slot(b, key) : 0;
 }
 
 /* Inserts a word. The block must have an empty slot or a tombstone. */
-static void place(struct address_words *b, uint64_t word)
+static void block_insert(struct addr_block *b, uint64_t word)
 {
-    uint32_t at = home_of(b, key_of(word));
-    uint64_t was;
-    while ((was = load(&b->words[at])) > TOMBSTONE)
-        at = after(b, at);
+    uint32_t at = home_slot(b, key_of(word));
+    uint64_t previous;
+    while ((previous = load(&b->words[at])) > TOMBSTONE)
+        at = next_slot(b, at);
     atomic_store_explicit(&b->words[at], word, memory_order_release);
     b->n_live++;
-    b->n_used += was == EMPTY;
+    b->n_used += previous == EMPTY;
 }
 
 /* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. NULL if out of memory. */
-static struct address_words *copy(struct address_words *old, uint32_t n, struct retire_batch *batch)
+static struct addr_block *block_copy(struct addr_block *old, uint32_t n, struct retire_batch *batch)
 {
     size_t cap = (size_t)n + (size_t)n * 3 / 5 + 1;
-    struct address_words *b = calloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
+    struct addr_block *b = calloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
     if (b == NULL)
         return NULL;
     b->cap = (uint32_t)cap;
     for (uint32_t i = 0; old != NULL && i < old->cap; i++)
         if (load(&old->words[i]) > TOMBSTONE)
-            place(b, load(&old->words[i]));
+            block_insert(b, load(&old->words[i]));
     if (old != NULL)
         retire(batch, &old->retired);
     return b;
 }
 
 /* Returns `b` or a replacement that has room for one more word, or NULL if out of memory. */
-static struct address_words *with_room(struct address_words *b, struct retire_batch *batch)
+static struct addr_block *block_reserve(struct addr_block *b, struct retire_batch *batch)
 {
     if (b != NULL && 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap)
         return b;
-    return copy(b, b != NULL ? b->n_live + 1 : 1, batch);
+    return block_copy(b, b != NULL ? b->n_live + 1 : 1, batch);
 }
 
 /* Removes a word. Returns the block to use from now on: `b`, a smaller copy, or NULL if no words remain. */
-static struct address_words *drop(struct address_words *b, _Atomic uint64_t *word, struct retire_batch *batch)
+static struct addr_block *block_remove(struct addr_block *b, _Atomic uint64_t *word, struct retire_batch *batch)
 {
     atomic_store_explicit(word, TOMBSTONE, memory_order_release);
     b->n_live--;
@@ -126,9 +126,9 @@ static struct address_words *drop(struct address_words *b, _Atomic uint64_t *wor
         retire(batch, &b->retired);
         return NULL;
     }
-    if (b->cap < WORDS_SPARE || 8 * (uint64_t)b->n_live > b->cap)
+    if (b->cap < SHRINK_MIN || 8 * (uint64_t)b->n_live > b->cap)
         return b;
-    struct address_words *next = copy(b, b->n_live, batch);
+    struct addr_block *next = block_copy(b, b->n_live, batch);
     return next != NULL ? next : b; /* Keep the large block if allocation fails. */
 }
 
@@ -140,72 +140,72 @@ static uint64_t member_of(const struct instance *i)
     return word_of((uint32_t)(hash >> (64 - KEY_BITS)), i, 0);
 }
 
-static _Atomic uint64_t *member_find(struct address_words *crowd, uint64_t member)
+static _Atomic uint64_t *member_find(struct addr_block *overflow, uint64_t member)
 {
-    uint32_t at = first_of(crowd, key_of(member));
+    uint32_t at = first_of(overflow, key_of(member));
     _Atomic uint64_t *word;
-    while ((word = next_of(crowd, key_of(member), &at)) != NULL && load(word) != member)
+    while ((word = next_of(overflow, key_of(member), &at)) != NULL && load(word) != member)
         ;
     return word;
 }
 
 /* Adds an instance to the overflow block that `word` points to. */
-static int crowd_add(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
+static int overflow_add(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
 {
-    struct address_words *crowd = pointer_of(load(word));
+    struct addr_block *overflow = pointer_of(load(word));
     uint64_t member = member_of(i);
-    if (member_find(crowd, member) != NULL)
+    if (member_find(overflow, member) != NULL)
         return 0;
-    crowd = with_room(crowd, batch);
-    if (crowd == NULL)
+    overflow = block_reserve(overflow, batch);
+    if (overflow == NULL)
         return ERR_NOMEM;
-    place(crowd, member);
-    atomic_store_explicit(word, word_of(key_of(load(word)), crowd, IS_CROWD), memory_order_release);
+    block_insert(overflow, member);
+    atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
     return 0;
 }
 
 /* Removes an instance from the overflow block. Returns false if the block became empty and was retired. */
-static bool crowd_remove(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
+static bool overflow_remove(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
 {
-    struct address_words *crowd = pointer_of(load(word));
-    _Atomic uint64_t *member = member_find(crowd, member_of(i));
+    struct addr_block *overflow = pointer_of(load(word));
+    _Atomic uint64_t *member = member_find(overflow, member_of(i));
     if (member == NULL)
         return true;
-    crowd = drop(crowd, member, batch);
-    if (crowd != NULL)
-        atomic_store_explicit(word, word_of(key_of(load(word)), crowd, IS_CROWD), memory_order_release);
-    return crowd != NULL;
+    overflow = block_remove(overflow, member, batch);
+    if (overflow != NULL)
+        atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
+    return overflow != NULL;
 }
 
 /* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
-static int crowd_begin(struct address_words *b, _Atomic uint64_t *const together[ADDRESSES_TOGETHER])
+static int overflow_create(struct addr_block *b, _Atomic uint64_t *const matches[ADDR_INDEX_INLINE_MAX])
 {
-    struct address_words *crowd = copy(NULL, ADDRESSES_TOGETHER + 1, NULL);
-    if (crowd == NULL)
+    struct addr_block *overflow = block_copy(NULL, ADDR_INDEX_INLINE_MAX + 1, NULL);
+    if (overflow == NULL)
         return ERR_NOMEM;
-    for (int k = 0; k < ADDRESSES_TOGETHER; k++)
-        place(crowd, member_of(pointer_of(load(together[k]))));
-    atomic_store_explicit(together[0], word_of(key_of(load(together[0])), crowd, IS_CROWD), memory_order_release);
-    for (int k = 1; k < ADDRESSES_TOGETHER; k++)
-        atomic_store_explicit(together[k], TOMBSTONE, memory_order_release);
-    b->n_live -= ADDRESSES_TOGETHER - 1;
+    for (int k = 0; k < ADDR_INDEX_INLINE_MAX; k++)
+        block_insert(overflow, member_of(pointer_of(load(matches[k]))));
+    atomic_store_explicit(matches[0], word_of(key_of(load(matches[0])), overflow, IS_OVERFLOW), memory_order_release);
+    for (int k = 1; k < ADDR_INDEX_INLINE_MAX; k++)
+        atomic_store_explicit(matches[k], TOMBSTONE, memory_order_release);
+    b->n_live -= ADDR_INDEX_INLINE_MAX - 1;
     return 0;
 }
 
 /* ── public interface ── */
 
-void addresses_fini(struct addresses *a)
+void addr_index_fini(struct addr_index *a)
 {
-    for (size_t s = 0; s < ADDRESSES_SHARDS; s++) {
-        struct address_words *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
+    for (size_t s = 0; s < ADDR_INDEX_SHARDS; s++) {
+        struct addr_block *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
         for (uint32_t i = 0; b != NULL && i < b->cap; i++)
-            if (load(&b->words[i]) > TOMBSTONE && (load(&b->words[i]) & IS_CROWD) != 0)
+            if (load(&b->words[i]) > TOMBSTONE && (load(&b->words[i]) & IS_OVERFLOW) != 0)
                 free(pointer_of(load(&b->words[i])));
         free(b);
     }
 }
 
-uint32_t addresses_hash(const void *address, size_t len, uint64_t key)
+uint32_t addr_index_hash(const void *address, size_t len, uint64_t key)
 {
     return (uint32_t)hash_bytes(address, len, key);
 }
@@ -215,69 +215,69 @@ static uint32_t key_in_shard(uint32_t hash)
     return hash & ((1U << KEY_BITS) - 1);
 }
 
-int addresses_add(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
+int addr_index_add(struct addr_index *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
 {
-    _Atomic(struct address_words *) *shard = &a->shards[hash >> KEY_BITS];
-    struct address_words *b = atomic_load_explicit(shard, memory_order_relaxed);
+    _Atomic(struct addr_block *) *shard = &a->shards[hash >> KEY_BITS];
+    struct addr_block *b = atomic_load_explicit(shard, memory_order_relaxed);
     uint64_t added = word_of(key_in_shard(hash), i, 0);
-    _Atomic uint64_t *together[ADDRESSES_TOGETHER], *word;
+    _Atomic uint64_t *matches[ADDR_INDEX_INLINE_MAX], *word;
     size_t n = 0;
     for (uint32_t at = first_of(b, key_of(added)); (word = next_of(b, key_of(added), &at)) != NULL;) {
-        if ((load(word) & IS_CROWD) != 0)
-            return crowd_add(word, i, batch);
+        if ((load(word) & IS_OVERFLOW) != 0)
+            return overflow_add(word, i, batch);
         if (load(word) == added)
             return 0;
-        together[n++] = word;
+        matches[n++] = word;
     }
-    if (n == ADDRESSES_TOGETHER)
-        return crowd_begin(b, together) == 0 ? crowd_add(together[0], i, batch) : ERR_NOMEM;
-    b = with_room(b, batch);
+    if (n == ADDR_INDEX_INLINE_MAX)
+        return overflow_create(b, matches) == 0 ? overflow_add(matches[0], i, batch) : ERR_NOMEM;
+    b = block_reserve(b, batch);
     if (b == NULL)
         return ERR_NOMEM;
     atomic_store_explicit(shard, b, memory_order_release);
-    place(b, added);
+    block_insert(b, added);
     return 0;
 }
 
-void addresses_remove(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
+void addr_index_remove(struct addr_index *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
 {
-    _Atomic(struct address_words *) *shard = &a->shards[hash >> KEY_BITS];
-    struct address_words *b = atomic_load_explicit(shard, memory_order_relaxed);
+    _Atomic(struct addr_block *) *shard = &a->shards[hash >> KEY_BITS];
+    struct addr_block *b = atomic_load_explicit(shard, memory_order_relaxed);
     uint64_t removed = word_of(key_in_shard(hash), i, 0);
     _Atomic uint64_t *word;
     for (uint32_t at = first_of(b, key_of(removed)); (word = next_of(b, key_of(removed), &at)) != NULL;) {
-        bool is_crowd = (load(word) & IS_CROWD) != 0;
-        if (is_crowd ? crowd_remove(word, i, batch) : load(word) != removed)
+        bool is_overflow = (load(word) & IS_OVERFLOW) != 0;
+        if (is_overflow ? overflow_remove(word, i, batch) : load(word) != removed)
             continue;
-        atomic_store_explicit(shard, drop(b, word, batch), memory_order_release);
+        atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
         return;
     }
 }
 
 /* Calls `each` for the instances of an overflow block. Returns false if the callback stopped the iteration. */
-static bool crowd_each(const struct address_words *crowd, bool (*each)(void *arg, struct instance *i), void *arg)
+static bool overflow_each(const struct addr_block *overflow, bool (*each)(void *arg, struct instance *i), void *arg)
 {
-    for (uint32_t i = 0; i < crowd->cap; i++)
-        if (load(&crowd->words[i]) > TOMBSTONE && !each(arg, pointer_of(load(&crowd->words[i]))))
+    for (uint32_t i = 0; i < overflow->cap; i++)
+        if (load(&overflow->words[i]) > TOMBSTONE && !each(arg, pointer_of(load(&overflow->words[i]))))
             return false;
     return true;
 }
 
-void addresses_each(const struct addresses *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg)
+void addr_index_each(const struct addr_index *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg)
 {
-    struct address_words *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_relaxed);
+    struct addr_block *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_relaxed);
     uint32_t key = key_in_shard(hash);
     _Atomic uint64_t *word;
     for (uint32_t at = first_of(b, key); (word = next_of(b, key, &at)) != NULL;) {
         void *to = pointer_of(load(word));
-        if ((load(word) & IS_CROWD) != 0 ? !crowd_each(to, each, arg) : !each(arg, to))
+        if ((load(word) & IS_OVERFLOW) != 0 ? !overflow_each(to, each, arg) : !each(arg, to))
             return;
     }
 }
 
-bool addresses_has(const struct addresses *a, uint32_t hash)
+bool addr_index_has(const struct addr_index *a, uint32_t hash)
 {
-    struct address_words *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
+    struct addr_block *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
     uint32_t key = key_in_shard(hash), at = first_of(b, key);
     return next_of(b, key, &at) != NULL;
 }

@@ -19,27 +19,28 @@
 #include "base/err.h"
 #include "base/rcu_retire.h"
 
-#define ADDRESSES_SHARDS   8192
-#define ADDRESSES_TOGETHER 8
+#define ADDR_INDEX_SHARDS     8192
+#define ADDR_INDEX_INLINE_MAX 8
 
 struct instance;
-struct address_words;
+struct addr_block;
 
-struct addresses {
-    _Atomic(struct address_words *) shards[ADDRESSES_SHARDS]; /* NULL for an empty shard. */
+struct addr_index {
+    _Atomic(struct addr_block *) shards[ADDR_INDEX_SHARDS]; /* NULL for an empty shard. */
 };
 
 /* Frees the index's memory. All readers must have stopped. */
-void addresses_fini(struct addresses *a);
+void addr_index_fini(struct addr_index *a);
 /* Hashes a binary IPv4 or IPv6 address for the functions below. */
-uint32_t addresses_hash(const void *address, size_t len, uint64_t key);
+uint32_t addr_index_hash(const void *address, size_t len, uint64_t key);
 /* Adds the instance unless it is present. Replaced blocks go to `batch`. On ERR_NOMEM the index is unchanged. */
-int addresses_add(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch) MUST_CHECK;
+int addr_index_add(struct addr_index *a, uint32_t hash, const struct instance *i,
+                   struct retire_batch *batch) MUST_CHECK;
 /* Removes the instance if it is present. Replaced blocks go to `batch`. */
-void addresses_remove(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch);
+void addr_index_remove(struct addr_index *a, uint32_t hash, const struct instance *i, struct retire_batch *batch);
 /* Calls `each` for every instance with this address hash, in unspecified order, until it returns false. */
-void addresses_each(const struct addresses *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg);
+void addr_index_each(const struct addr_index *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg);
 /* Returns true if any instance has this address hash. Workers may call this. */
-bool addresses_has(const struct addresses *a, uint32_t hash);
+bool addr_index_has(const struct addr_index *a, uint32_t hash);
 
 #endif

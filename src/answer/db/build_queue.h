@@ -13,28 +13,28 @@
 
 #include "dns/name.h"
 
-struct want {
+struct build_request {
     struct dns_name name; /* The name to build, in lower case. */
     uint8_t region;       /* Region number of the querying client (answer/db/regions.h). */
 };
 
-#define WANTS        1024 /* Maximum number of queued requests; a power of two. */
-#define WANTS_RECENT 256
+#define BUILD_QUEUE_SIZE   1024 /* Maximum number of queued requests; a power of two. */
+#define BUILD_QUEUE_RECENT 256
 
-struct want_ring {
+struct build_queue {
     _Alignas(64) _Atomic uint32_t posted; /* Requests posted so far. Written by the worker. */
-    uint32_t recent[WANTS_RECENT];        /* Latest sequence number by name hash, to find duplicates. */
+    uint32_t recent[BUILD_QUEUE_RECENT];  /* Latest sequence number by name hash, to find duplicates. */
     _Alignas(64) _Atomic uint32_t taken;  /* Requests dequeued. The control thread writes this and `completed`. */
-    _Atomic uint32_t served;
-    struct want wants[WANTS];
+    _Atomic uint32_t completed;
+    struct build_request requests[BUILD_QUEUE_SIZE];
 };
 
 /* Requests a build of the lower-case name. Returns false if the queue is full. Owning worker only. */
-bool want_post(struct want_ring *r, const uint8_t *name, uint8_t len, uint8_t region);
+bool build_queue_post(struct build_queue *r, const uint8_t *name, uint8_t len, uint8_t region);
 /* peek returns the oldest request, valid until pop removes it, or NULL if there is none. Control thread only. */
-const struct want *want_next(const struct want_ring *r);
-void want_take(struct want_ring *r);
+const struct build_request *build_queue_peek(const struct build_queue *r);
+void build_queue_pop(struct build_queue *r);
 /* Marks all dequeued requests as completed. Returns true if any were newly completed. Control thread only. */
-bool want_serve(struct want_ring *r);
+bool build_queue_complete(struct build_queue *r);
 
 #endif

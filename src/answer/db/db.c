@@ -13,80 +13,80 @@
 
 #include "base/must.h"
 
-static int reader_new(struct answers *a, uint64_t seed, struct answer_reader **out)
+static int reader_new(struct answer_db *db, uint64_t seed, struct answer_reader **out)
 {
     size_t size = (sizeof(**out) + 63) & ~(size_t)63;
     struct answer_reader *r = NULL;
     if (posix_memalign((void **)&r, 64, size) != 0)
         return ERR_NOMEM;
     memset(r, 0, size);
-    r->answers = a;
-    grace_add(&a->grace, &r->grace);
+    r->db = db;
+    rcu_add_reader(&db->rcu, &r->rcu);
     r->rng.state = seed;
     *out = r;
     return 0;
 }
 
-int answers_new(unsigned n_readers, uint64_t seed, struct answers **out)
+int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out)
 {
-    struct answers *a = calloc(1, sizeof(*a));
-    if (a == NULL)
+    struct answer_db *db = calloc(1, sizeof(*db));
+    if (db == NULL)
         return ERR_NOMEM;
-    grace_init(&a->grace);
+    rcu_init(&db->rcu);
     struct rng rng = {.state = seed};
-    a->key = rng_u64(&rng);
-    a->rotation.rng.state = rng_u64(&rng);
-    a->rotation.next = 1;
-    a->readers = calloc(n_readers, sizeof(struct answer_reader *));
-    int rc = a->readers == NULL ? ERR_NOMEM : 0;
+    db->key = rng_u64(&rng);
+    db->rotation.rng.state = rng_u64(&rng);
+    db->rotation.next = 1;
+    db->readers = calloc(n_readers, sizeof(struct answer_reader *));
+    int rc = db->readers == NULL ? ERR_NOMEM : 0;
     for (unsigned i = 0; i < n_readers && rc == 0; i++) {
-        rc = reader_new(a, rng_u64(&rng), &a->readers[i]);
-        a->n_readers += rc == 0;
+        rc = reader_new(db, rng_u64(&rng), &db->readers[i]);
+        db->n_readers += rc == 0;
     }
     if (rc != 0) {
-        answers_free(a);
+        answer_db_free(db);
         return rc;
     }
-    *out = a;
+    *out = db;
     return 0;
 }
 
-void answers_free(struct answers *a)
+void answer_db_free(struct answer_db *db)
 {
-    if (a == NULL)
+    if (db == NULL)
         return;
-    struct world *w = atomic_load_explicit(&a->world, memory_order_relaxed);
-    if (w != NULL)
-        world_retire(a, w);
-    retire_now(&a->batch);
-    retire_now(&a->grace.waiting);
-    addresses_fini(&a->addresses);
-    for (unsigned i = 0; i < a->n_readers; i++) {
+    struct snapshot *snap = atomic_load_explicit(&db->snapshot, memory_order_relaxed);
+    if (snap != NULL)
+        snapshot_retire(db, snap);
+    retire_free_all(&db->batch);
+    retire_free_all(&db->rcu.waiting);
+    addr_index_fini(&db->addresses);
+    for (unsigned i = 0; i < db->n_readers; i++) {
         for (size_t k = 0; k < ROTATION_CHUNKS; k++)
-            free(a->readers[i]->chunks[k]);
-        free(a->readers[i]);
+            free(db->readers[i]->chunks[k]);
+        free(db->readers[i]);
     }
-    free(a->readers);
-    free(a->rotation.free);
-    free(a);
+    free(db->readers);
+    free(db->rotation.free);
+    free(db);
 }
 
-struct answer_reader *answers_reader(struct answers *a, unsigned index)
+struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index)
 {
-    must(index < a->n_readers);
-    return a->readers[index];
+    must(index < db->n_readers);
+    return db->readers[index];
 }
 
-void answers_set_view(struct answers *a, enum answers_view view)
+void answer_db_set_view(struct answer_db *db, enum answer_db_view view)
 {
-    atomic_store_explicit(&a->view, view, memory_order_relaxed);
+    atomic_store_explicit(&db->view, view, memory_order_relaxed);
 }
 
-bool answers_take_news(struct answers *a, unsigned index)
+bool answer_db_take_wakeup(struct answer_db *db, unsigned index)
 {
-    bool has_news = answers_reader(a, index)->has_news;
-    a->readers[index]->has_news = false;
-    return has_news;
+    bool needs_wakeup = answer_db_reader(db, index)->needs_wakeup;
+    db->readers[index]->needs_wakeup = false;
+    return needs_wakeup;
 }
 
 const struct answer_counters *answer_reader_counters(const struct answer_reader *r)
@@ -96,68 +96,68 @@ const struct answer_counters *answer_reader_counters(const struct answer_reader 
 
 void answer_reader_online(struct answer_reader *r)
 {
-    grace_online(&r->answers->grace, &r->grace);
+    rcu_online(&r->db->rcu, &r->rcu);
 }
 
 void answer_reader_offline(struct answer_reader *r)
 {
-    grace_offline(&r->grace);
+    rcu_offline(&r->rcu);
 }
 
-size_t answers_retired(const struct answers *a)
+size_t answer_db_retired(const struct answer_db *db)
 {
-    return a->batch.bytes + a->grace.waiting.bytes;
+    return db->batch.bytes + db->rcu.waiting.bytes;
 }
 
 static rotation_position *chunk_new(struct rng *rng)
 {
     rotation_position *chunk = malloc(ROTATION_CHUNK * sizeof(*chunk));
     for (size_t i = 0; chunk != NULL && i < ROTATION_CHUNK; i++)
-        for (size_t k = 0; k < BODY_POSITIONS; k++)
+        for (size_t k = 0; k < TEMPLATE_POSITIONS; k++)
             chunk[i][k] = (uint32_t)rng_u64(rng);
     return chunk;
 }
 
-static int rotation_grow(struct answers *a, uint32_t chunk)
+static int rotation_grow(struct answer_db *db, uint32_t chunk)
 {
     if (chunk >= ROTATION_CHUNKS)
         return ERR_NOMEM;
     size_t cap = ((size_t)chunk + 1) * ROTATION_CHUNK;
-    if (a->rotation.cap < cap) {
-        uint32_t *ids = realloc(a->rotation.free, cap * sizeof(*ids));
+    if (db->rotation.cap < cap) {
+        uint32_t *ids = realloc(db->rotation.free, cap * sizeof(*ids));
         if (ids == NULL)
             return ERR_NOMEM;
-        a->rotation.free = ids;
-        a->rotation.cap = (uint32_t)cap;
+        db->rotation.free = ids;
+        db->rotation.cap = (uint32_t)cap;
     }
-    for (unsigned i = 0; i < a->n_readers; i++) {
-        struct answer_reader *r = a->readers[i];
+    for (unsigned i = 0; i < db->n_readers; i++) {
+        struct answer_reader *r = db->readers[i];
         if (r->chunks[chunk] == NULL)
-            r->chunks[chunk] = chunk_new(&a->rotation.rng);
+            r->chunks[chunk] = chunk_new(&db->rotation.rng);
         if (r->chunks[chunk] == NULL)
             return ERR_NOMEM;
     }
     return 0;
 }
 
-int rotation_acquire(struct answers *a, uint32_t *id)
+int rotation_acquire(struct answer_db *db, uint32_t *id)
 {
-    if (a->rotation.n_free > 0) {
-        *id = a->rotation.free[--a->rotation.n_free];
+    if (db->rotation.n_free > 0) {
+        *id = db->rotation.free[--db->rotation.n_free];
         return 0;
     }
-    uint32_t chunk = a->rotation.next / ROTATION_CHUNK;
-    if (a->rotation.next == 1 || a->rotation.next % ROTATION_CHUNK == 0) {
-        int rc = rotation_grow(a, chunk);
+    uint32_t chunk = db->rotation.next / ROTATION_CHUNK;
+    if (db->rotation.next == 1 || db->rotation.next % ROTATION_CHUNK == 0) {
+        int rc = rotation_grow(db, chunk);
         if (rc != 0)
             return rc;
     }
-    *id = a->rotation.next++;
+    *id = db->rotation.next++;
     return 0;
 }
 
-void rotation_release(struct answers *a, uint32_t id)
+void rotation_release(struct answer_db *db, uint32_t id)
 {
     if (id != 0)
-        a->rotation.free[a->rotation.n_free++] = id;
+        db->rotation.free[db->rotation.n_free++] = id;
 }

@@ -25,10 +25,10 @@
 #include "base/metrics.h"
 #include "dns/name.h"
 
-struct answers;       /* One per server. */
+struct answer_db;     /* One per server. */
 struct answer_reader; /* Per-worker state: rotation positions, random number generator and counters. */
 
-struct answer_limits {
+struct answer_options {
     bool is_ra_always;
     bool has_chaos;        /* Answer class CH queries for version.bind, hostname.bind and id.server. */
     const char *version;   /* Text of version.bind. Not copied; must outlive the database. */
@@ -36,24 +36,24 @@ struct answer_limits {
 };
 
 /* Creates an empty database for `n_readers` workers. Returns 0 or ERR_NOMEM. */
-int answers_new(unsigned n_readers, uint64_t seed, struct answers **out) MUST_CHECK;
+int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out) MUST_CHECK;
 /* Frees the database. All workers must have stopped. Accepts NULL. */
-void answers_free(struct answers *a);
+void answer_db_free(struct answer_db *db);
 /* Returns the reader of the worker with this index. The database owns it. */
-struct answer_reader *answers_reader(struct answers *a, unsigned index);
+struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index);
 /* Enter and leave the worker's RCU read section; a reader starts offline. The worker may call answer_batch and use its
  * results only while online. It must not block then, because that delays the freeing of replaced data. */
 void answer_reader_online(struct answer_reader *r);
 void answer_reader_offline(struct answer_reader *r);
 /* Returns the size in bytes of replaced data that workers may still be reading. Control thread only. */
-size_t answers_retired(const struct answers *a);
+size_t answer_db_retired(const struct answer_db *db);
 /* Freshness of the registry data behind the responses. With VIEW_STALE, EDNS responses carry EDE 3 if it fits. With
  * VIEW_NONE (not loaded yet), local names get SERVFAIL so that clients try another server immediately. */
-enum answers_view { VIEW_CURRENT, VIEW_STALE, VIEW_NONE };
+enum answer_db_view { VIEW_CURRENT, VIEW_STALE, VIEW_NONE };
 /* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
-void answers_set_view(struct answers *a, enum answers_view view);
+void answer_db_set_view(struct answer_db *db, enum answer_db_view view);
 /* Returns true if build requests of this worker have completed since the last call. Control thread only. */
-bool answers_take_news(struct answers *a, unsigned index);
+bool answer_db_take_wakeup(struct answer_db *db, unsigned index);
 
 /* Per-worker counters. Only the owning worker writes them; other threads read them with relaxed atomics. */
 #define ANSWER_TYPES 66 /* Query types up to HTTPS (65) are counted individually, all others at index 0. */
@@ -62,7 +62,7 @@ struct answer_counters {
         dropped;
     _Atomic uint64_t badcookie;
     _Atomic uint64_t limited;                  /* Queries over the rate limit, which got a minimal response. */
-    _Atomic uint64_t cold;                     /* Lookups that had to wait for a template; not included in `queries`. */
+    _Atomic uint64_t cache_misses;             /* Lookups that had to wait for a template; not included in `queries`. */
     _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* Responses by transport (0 UDP, 1 TCP) and query type. */
 };
 /* Returns the worker's counters, which any thread may read. */
@@ -70,6 +70,6 @@ const struct answer_counters *answer_reader_counters(const struct answer_reader 
 
 extern const struct metric_table answer_metrics;
 /* Reports the totals of the first `n_workers` readers. Control thread only. */
-void answers_collect(struct answers *a, unsigned n_workers, struct metric_sink *sink);
+void answer_db_collect(struct answer_db *db, unsigned n_workers, struct metric_sink *sink);
 
 #endif

@@ -1,11 +1,11 @@
 /* The remote clusters to query when a name has no local instance to serve. The list is stored in response templates
- * and domains, and is read by forward_ask. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
+ * and domains, and is read by forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
 #ifndef ANSWER_DB_FAILOVER_H
 #define ANSWER_DB_FAILOVER_H
 
 #include "registry/registry.h"
 
-struct elsewhere {
+struct failover_list {
     uint8_t clusters[FAILOVER_MAX]; /* The clusters to try, copied from service_policy.failover. */
     uint32_t ttl_s;    /* Caps the TTL of remote answers, so that clients soon return to local instances. */
     uint32_t apex_len; /* Wire length of the local domain in which the name lies. */

@@ -16,7 +16,7 @@
 #include "base/err.h"
 #include "base/rcu_retire.h"
 
-struct roster {
+struct id_filter {
     struct retired retired;
     uint32_t mask;
     uint32_t n_live, n_used; /* n_used includes tombstones. Control thread only. */
@@ -24,12 +24,12 @@ struct roster {
 };
 
 /* Hashes an instance id, which must be normalised (lower case, '_' replaced by '-'). */
-uint32_t roster_hash(const void *id, size_t len, uint64_t key);
+uint32_t id_filter_hash(const void *id, size_t len, uint64_t key);
 /* Add or remove a hash; a hash to be removed must be present. `*f` is NULL for an empty set. Both functions may replace
  * `*f` and retire the old block to `batch`. On ERR_NOMEM the filter is unchanged. */
-int roster_add(struct roster **r, uint32_t hash, struct retire_batch *batch) MUST_CHECK;
-void roster_remove(struct roster **r, uint32_t hash, struct retire_batch *batch);
+int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch) MUST_CHECK;
+void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *batch);
 /* Returns true if the filter contains the hash. Workers may call this. */
-bool roster_has(const struct roster *r, uint32_t hash);
+bool id_filter_has(const struct id_filter *f, uint32_t hash);
 
 #endif

@@ -8,10 +8,10 @@
 
 #include "answer/db/spillover.h"
 
-_Static_assert(CONFIG_REGIONS_MAX <= SPILL_REGIONS_MAX, "all regions are in a plan");
+_Static_assert(CONFIG_REGIONS_MAX <= SPILLOVER_REGIONS_MAX, "all regions are in a plan");
 
 struct subnet {
-    struct region_number first;
+    struct region_key first;
     uint8_t prefix_len, value;
 };
 
@@ -23,14 +23,14 @@ struct subnets {
 
 #define DEPTH_MAX 129 /* Maximum nesting of subnets: prefix lengths 0 to 128. */
 
-static struct region_number number_of(const uint8_t *address, bool is_v6)
+static struct region_key key_of(const uint8_t *address, bool is_v6)
 {
     if (!is_v6)
-        return (struct region_number){{(uint64_t)wire_get32(address) << 32}};
-    return (struct region_number){{wire_get64(address), wire_get64(address + 8)}};
+        return (struct region_key){{(uint64_t)wire_get32(address) << 32}};
+    return (struct region_key){{wire_get64(address), wire_get64(address + 8)}};
 }
 
-static inline bool is_before(const struct region_number *a, const struct region_number *b)
+static inline bool is_before(const struct region_key *a, const struct region_key *b)
 {
     return a->at[0] != b->at[0] ? a->at[0] < b->at[0] : a->at[1] < b->at[1];
 }
@@ -40,27 +40,27 @@ static inline bool is_before(const struct region_number *a, const struct region_
 static void subnets_add(struct subnets *s, const struct config_network *network, uint8_t value)
 {
     struct subnet *at = &s->items[s->n++];
-    at->first = number_of(network->address, network->is_v6);
+    at->first = key_of(network->address, network->is_v6);
     at->prefix_len = network->prefix_len;
     at->value = value;
 }
 
-static bool is_at(const struct region_number *a, const struct region_number *b)
+static bool is_same_key(const struct region_key *a, const struct region_key *b)
 {
     return a->at[0] == b->at[0] && a->at[1] == b->at[1];
 }
 
 /* Orders subnets by first address, then by prefix length, so that an enclosing subnet comes first. */
-static int by_place(const void *a, const void *b)
+static int by_address(const void *a, const void *b)
 {
     const struct subnet *x = a, *y = b;
-    if (is_at(&x->first, &y->first))
+    if (is_same_key(&x->first, &y->first))
         return x->prefix_len - y->prefix_len;
     return is_before(&x->first, &y->first) ? -1 : 1;
 }
 
 /* Computes the first address after the subnet. Returns false if the subnet reaches the end of the address space. */
-static bool end_of(const struct subnet *s, struct region_number *out)
+static bool end_of(const struct subnet *s, struct region_key *out)
 {
     out->at[0] = s->first.at[0] | (s->prefix_len < 64 ? UINT64_MAX >> s->prefix_len : 0);
     out->at[1] = s->first.at[1] | (s->prefix_len <= 64   ? UINT64_MAX
@@ -72,9 +72,9 @@ static bool end_of(const struct subnet *s, struct region_number *out)
 }
 
 /* Starts a range at `from`, replacing any range with the same start. Adjacent ranges of equal value are merged. */
-static void begin_range(struct region_range *out, uint32_t *n, const struct region_number *from, uint8_t value)
+static void begin_range(struct region_range *out, uint32_t *n, const struct region_key *from, uint8_t value)
 {
-    if (*n > 0 && is_at(&out[*n - 1].from, from))
+    if (*n > 0 && is_same_key(&out[*n - 1].from, from))
         (*n)--;
     if (*n > 0 && out[*n - 1].value == value)
         return;
@@ -82,22 +82,22 @@ static void begin_range(struct region_range *out, uint32_t *n, const struct regi
 }
 
 /* Converts n subnets into at most 2n + 1 disjoint ranges. Returns the number of ranges. */
-static uint32_t cut(struct subnets *s, struct region_range *out)
+static uint32_t flatten(struct subnets *s, struct region_range *out)
 {
-    const struct subnet *open[DEPTH_MAX];
-    struct region_number end = {{0, 0}};
+    const struct subnet *stack[DEPTH_MAX];
+    struct region_key end = {{0, 0}};
     uint32_t n = 0, depth = 0;
-    qsort(s->items, s->n, sizeof(s->items[0]), by_place);
+    qsort(s->items, s->n, sizeof(s->items[0]), by_address);
     begin_range(out, &n, &end, 0);
     for (size_t i = 0; i <= s->n; i++) {
         const struct subnet *next = i < s->n ? &s->items[i] : NULL;
-        while (depth > 0 && end_of(open[depth - 1], &end) && (next == NULL || !is_before(&next->first, &end))) {
+        while (depth > 0 && end_of(stack[depth - 1], &end) && (next == NULL || !is_before(&next->first, &end))) {
             depth--;
-            begin_range(out, &n, &end, depth > 0 ? open[depth - 1]->value : 0);
+            begin_range(out, &n, &end, depth > 0 ? stack[depth - 1]->value : 0);
         }
-        if (next == NULL || (depth > 0 && by_place(next, open[depth - 1]) == 0))
+        if (next == NULL || (depth > 0 && by_address(next, stack[depth - 1]) == 0))
             continue; /* Skip duplicates: a resolver network may be configured twice. */
-        open[depth++] = next;
+        stack[depth++] = next;
         begin_range(out, &n, &next->first, next->value);
     }
     return n;
@@ -109,7 +109,7 @@ static void gather_clients(const struct regions *r, const struct regions_options
     for (size_t i = 0; i < o->n; i++)
         for (size_t k = 0; k < o->regions[i].n_subnets; k++)
             if (o->regions[i].subnets[k].is_v6 == is_v6)
-                subnets_add(s, &o->regions[i].subnets[k], regions_named(r, o->regions[i].name));
+                subnets_add(s, &o->regions[i].subnets[k], regions_find(r, o->regions[i].name));
 }
 
 static void gather_resolvers(const struct regions_options *o, bool is_v6, struct subnets *s)
@@ -132,18 +132,18 @@ static void number_regions(const struct regions_options *o, struct regions *r)
         strcpy(r->list[i].name, o->regions[i].name);
     qsort(r->list, o->n, sizeof(r->list[0]), by_name);
     for (size_t i = 0; i < o->n; i++) {
-        struct region *region = &r->list[regions_named(r, o->regions[i].name) - 1];
-        for (size_t k = 0; k < o->regions[i].n_near; k++)
-            region->near[region->n_near++] = (uint8_t)(regions_named(r, o->regions[i].near[k]) - 1);
+        struct region *region = &r->list[regions_find(r, o->regions[i].name) - 1];
+        for (size_t k = 0; k < o->regions[i].n_fallback; k++)
+            region->fallback[region->n_fallback++] = (uint8_t)(regions_find(r, o->regions[i].fallback[k]) - 1);
     }
-    r->own = o->own != NULL ? regions_named(r, o->own) : 0;
+    r->local = o->local != NULL ? regions_find(r, o->local) : 0;
     r->threshold = o->threshold;
 }
 
-static void fill_halves(struct regions *r)
+static void fill_v4_table(struct regions *r)
 {
     const struct region_range *at = &r->ranges[r->clients[0].first], *end = at + r->clients[0].n;
-    for (uint64_t i = 0; i < REGION_HALVES; i++) {
+    for (uint64_t i = 0; i < REGION_V4_PREFIXES; i++) {
         uint64_t first = i << 48, last = first | (UINT64_MAX >> 16);
         while (at + 1 < end && at[1].from.at[0] <= first)
             at++;
@@ -167,14 +167,14 @@ int regions_new(const struct regions_options *o, struct regions **out)
     uint32_t at = 0;
     for (int is_v6 = 0; is_v6 < 2; is_v6++) {
         gather_clients(r, o, is_v6, &s);
-        r->clients[is_v6] = (struct region_map){at, cut(&s, &r->ranges[at])};
+        r->clients[is_v6] = (struct region_map){at, flatten(&s, &r->ranges[at])};
         at += r->clients[is_v6].n;
         gather_resolvers(o, is_v6, &s);
-        r->resolvers[is_v6] = (struct region_map){at, cut(&s, &r->ranges[at])};
+        r->resolvers[is_v6] = (struct region_map){at, flatten(&s, &r->ranges[at])};
         at += r->resolvers[is_v6].n;
     }
     free(s.items);
-    fill_halves(r);
+    fill_v4_table(r);
     *out = r;
     return 0;
 }
@@ -183,7 +183,7 @@ int regions_new(const struct regions_options *o, struct regions **out)
 
 /* Returns the range that contains the address, by binary search. */
 static const struct region_range *range_at(const struct regions *r, const struct region_map *m,
-                                           const struct region_number *a)
+                                           const struct region_key *a)
 {
     const struct region_range *at = &r->ranges[m->first];
     for (uint32_t n = m->n, half; n > 1; n -= half) {
@@ -197,12 +197,12 @@ uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t l
 {
     if (len != 4 && len != 16)
         return 0;
-    struct region_number a = number_of(address, len == 16);
+    struct region_key a = key_of(address, len == 16);
     return range_at(r, &r->clients[len == 16], &a)->value;
 }
 
 /* Returns the number of leading bits that two different addresses share. */
-static uint8_t common(const struct region_number *a, const struct region_number *b)
+static uint8_t common_prefix_len(const struct region_key *a, const struct region_key *b)
 {
     uint64_t upper = a->at[0] ^ b->at[0], lower = a->at[1] ^ b->at[1];
     return (uint8_t)(upper != 0 ? __builtin_clzll(upper) : 64 + __builtin_clzll(lower));
@@ -212,24 +212,24 @@ static uint8_t common(const struct region_number *a, const struct region_number 
 uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope)
 {
     const struct region_map *m = &r->clients[len == 16];
-    struct region_number a = number_of(address, len == 16);
+    struct region_key a = key_of(address, len == 16);
     const struct region_range *at = range_at(r, m, &a), *first = &r->ranges[m->first], *next = at + 1;
-    struct region_number before = {{at->from.at[0] - (at->from.at[1] == 0), at->from.at[1] - 1}};
-    uint8_t below = at > first ? (uint8_t)(common(&a, &before) + 1) : 0;
-    uint8_t above = next < first + m->n ? (uint8_t)(common(&a, &next->from) + 1) : 0;
+    struct region_key before = {{at->from.at[0] - (at->from.at[1] == 0), at->from.at[1] - 1}};
+    uint8_t below = at > first ? (uint8_t)(common_prefix_len(&a, &before) + 1) : 0;
+    uint8_t above = next < first + m->n ? (uint8_t)(common_prefix_len(&a, &next->from) + 1) : 0;
     *scope = below > above ? below : above;
     return at->value;
 }
 
-bool regions_believe(const struct regions *r, const uint8_t *resolver, size_t len)
+bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t len)
 {
     if (len != 4 && len != 16)
         return false;
-    struct region_number a = number_of(resolver, len == 16);
+    struct region_key a = key_of(resolver, len == 16);
     return range_at(r, &r->resolvers[len == 16], &a)->value != 0;
 }
 
-uint8_t regions_named(const struct regions *r, const char *folded)
+uint8_t regions_find(const struct regions *r, const char *folded)
 {
     const struct region *found = bsearch(folded, r->list, r->n, sizeof(r->list[0]), by_name);
     return found != NULL ? (uint8_t)(found - r->list + 1) : 0;

@@ -16,19 +16,19 @@
 struct regions_options {
     const struct config_region *regions;
     size_t n;          /* Number of regions; may be 0. */
-    const char *own;   /* Normalised name of the region of clients outside all subnets, or NULL. */
+    const char *local; /* Normalised name of the region of clients outside all subnets, or NULL. */
     uint8_t threshold; /* Healthy percentage below which a region spills over (answer/db/spillover.h). */
     const struct config_network *resolvers; /* Resolvers whose EDNS Client Subnet option is trusted. */
     size_t n_resolvers;
 };
 
-struct region_number { /* An IP address as a 128-bit integer. IPv4 uses the top 32 bits of at[0]. */
+struct region_key { /* An IP address as a 128-bit integer. IPv4 uses the top 32 bits of at[0]. */
     uint64_t at[2];
 };
 
 /* Assigns `value` to the addresses from `from` up to the start of the next range, which has a different value. */
 struct region_range {
-    struct region_number from;
+    struct region_key from;
     uint8_t value;
 };
 
@@ -36,21 +36,21 @@ struct region_map {
     uint32_t first, n; /* A non-empty slice of regions.ranges, whose first range starts at address 0. */
 };
 
-#define REGION_HALVES 65536
-#define REGION_MIXED  UINT8_MAX
+#define REGION_V4_PREFIXES 65536
+#define REGION_MIXED       UINT8_MAX
 
 struct region {
-    char name[REGION_NAME_MAX + 1]; /* Normalised to lower case. */
-    uint8_t near[CONFIG_LIST_MAX];  /* Fallback regions as zero-based indexes (region number - 1). */
-    uint8_t n_near;
+    char name[REGION_NAME_MAX + 1];    /* Normalised to lower case. */
+    uint8_t fallback[CONFIG_LIST_MAX]; /* Fallback regions as zero-based indexes (region number - 1). */
+    uint8_t n_fallback;
 };
 
 struct regions {
     struct retired retired;
-    uint8_t n, own, threshold;
+    uint8_t n, local, threshold;
     struct region list[CONFIG_REGIONS_MAX];
     struct region_map clients[2], resolvers[2]; /* Index 0 is IPv4, index 1 is IPv6. */
-    uint8_t v4[REGION_HALVES];                  /* The region of each IPv4 /16, or REGION_MIXED if it spans several. */
+    uint8_t v4[REGION_V4_PREFIXES];             /* The region of each IPv4 /16, or REGION_MIXED if it spans several. */
     struct region_range ranges[];
 };
 
@@ -67,8 +67,8 @@ static inline uint8_t regions_at(const struct regions *r, const uint8_t *address
 /* Like regions_at, and sets `*scope` to the length of the shortest prefix whose addresses all have this region. */
 uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope);
 /* Returns true if EDNS Client Subnet options from this resolver address are trusted. */
-bool regions_believe(const struct regions *r, const uint8_t *resolver, size_t len);
-uint8_t regions_named(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
+bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t len);
+uint8_t regions_find(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
 /* Returns true if both maps assign the same numbers to the same region names. Either may be NULL. */
 bool regions_are_same(const struct regions *a, const struct regions *b);
 

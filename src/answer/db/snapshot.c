@@ -12,42 +12,42 @@
 #include "base/must.h"
 #include "dns/wire.h"
 
-int world_new(size_t n_domains, size_t n_clusters, struct world **out)
+int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out)
 {
-    struct world *w = calloc(1, sizeof(*w) + (n_domains + n_clusters) * sizeof(w->domains[0]));
-    if (w == NULL)
+    struct snapshot *snap = calloc(1, sizeof(*snap) + (n_domains + n_clusters) * sizeof(snap->domains[0]));
+    if (snap == NULL)
         return ERR_NOMEM;
-    table_init(&w->table);
-    w->ttl_floor_s = 1;
-    w->n_domains = n_domains;
-    w->n_clusters = n_clusters;
-    *out = w;
+    table_init(&snap->table);
+    snap->ttl_floor_s = 1;
+    snap->n_domains = n_domains;
+    snap->n_clusters = n_clusters;
+    *out = snap;
     return 0;
 }
 
-static uint64_t name_hash(const struct answers *a, const struct dns_name *name)
+static uint64_t name_hash(const struct answer_db *db, const struct dns_name *name)
 {
     struct dns_name loose = *name;
     dns_name_fold_loose(&loose);
-    return hash_bytes(loose.wire, loose.len, a->key);
+    return hash_bytes(loose.wire, loose.len, db->key);
 }
 
 /* ── nodes ── */
 
-static void node_drop(struct answers *a, struct world *w, struct answer_node *n)
+static void node_drop(struct answer_db *db, struct snapshot *snap, struct answer_node *n)
 {
-    while (n != NULL && n->refs == 0 && !n->is_owned) {
+    while (n != NULL && n->n_children == 0 && !n->is_owned) {
         struct answer_node *parent = n->parent;
-        table_remove(&w->table, n);
-        rotation_release(a, n->rotation);
-        retire(&a->batch, &n->retired);
+        table_remove(&snap->table, n);
+        rotation_release(db, n->rotation);
+        retire(&db->batch, &n->retired);
         if (parent != NULL)
-            parent->refs--;
+            parent->n_children--;
         n = parent;
     }
 }
 
-static int node_new(struct answers *a, uint64_t hash, const struct dns_name *name, uint8_t n_loose,
+static int node_new(struct answer_db *db, uint64_t hash, const struct dns_name *name, uint8_t n_loose,
                     const struct node_state *state, struct answer_node **out)
 {
     struct answer_node *n = malloc(sizeof(*n) + name->len);
@@ -55,12 +55,12 @@ static int node_new(struct answers *a, uint64_t hash, const struct dns_name *nam
         return ERR_NOMEM;
     memset(n, 0, sizeof(*n));
     uint32_t rotation = 0;
-    if (state->is_rotated && rotation_acquire(a, &rotation) != 0) {
+    if (state->is_rotated && rotation_acquire(db, &rotation) != 0) {
         free(n);
         return ERR_NOMEM;
     }
     atomic_init(&n->rotation, rotation);
-    atomic_init(&n->body, state->body);
+    atomic_init(&n->tmpl, state->tmpl);
     n->hash = hash;
     atomic_init(&n->is_srv_only, state->is_srv_only);
     n->n_loose = n_loose;
@@ -70,94 +70,97 @@ static int node_new(struct answers *a, uint64_t hash, const struct dns_name *nam
     return 0;
 }
 
-static int node_ensure(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
-                       uint8_t n_loose, const struct node_state *state, struct answer_node **out);
+static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                       const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
+                       struct answer_node **out);
 
 /* Finds or creates the node of the parent of `name`. */
-static int parent_ensure(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
-                         uint8_t n_loose, struct answer_node **out)
+static int parent_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                         const struct dns_name *name, uint8_t n_loose, struct answer_node **out)
 {
     static const struct node_state empty;
     struct dns_name up;
     uint8_t skip = (uint8_t)(name->wire[0] + 1);
     up.len = (uint8_t)(name->len - skip);
     memcpy(up.wire, name->wire + skip, up.len);
-    return node_ensure(a, w, apex, &up, (uint8_t)(n_loose > skip ? n_loose - skip : 0), &empty, out);
+    return node_ensure(db, snap, apex, &up, (uint8_t)(n_loose > skip ? n_loose - skip : 0), &empty, out);
 }
 
-static int node_ensure(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
-                       uint8_t n_loose, const struct node_state *state, struct answer_node **out)
+static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                       const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
+                       struct answer_node **out)
 {
-    uint64_t hash = name_hash(a, name);
-    *out = table_get(&w->table, hash, name, n_loose);
+    uint64_t hash = name_hash(db, name);
+    *out = table_get(&snap->table, hash, name, n_loose);
     if (*out != NULL)
         return 0;
     struct answer_node *parent = NULL, *n = NULL;
     int rc = 0;
     if (name->len > apex->len)
-        rc = parent_ensure(a, w, apex, name, n_loose, &parent);
+        rc = parent_ensure(db, snap, apex, name, n_loose, &parent);
     if (rc == 0)
-        rc = node_new(a, hash, name, n_loose, state, &n);
+        rc = node_new(db, hash, name, n_loose, state, &n);
     if (rc == 0)
-        rc = table_insert(&w->table, n, &a->batch);
+        rc = table_insert(&snap->table, n, &db->batch);
     if (rc != 0) {
         if (n != NULL)
-            rotation_release(a, n->rotation);
+            rotation_release(db, n->rotation);
         free(n);
-        node_drop(a, w, parent);
+        node_drop(db, snap, parent);
         return rc;
     }
     n->parent = parent;
     if (parent != NULL)
-        parent->refs++;
+        parent->n_children++;
     *out = n;
     return 0;
 }
 
-void world_set(struct answers *a, struct answer_node *n, const struct node_state *state)
+void snapshot_set(struct answer_db *db, struct answer_node *n, const struct node_state *state)
 {
     atomic_store_explicit(&n->is_srv_only, state->is_srv_only, memory_order_relaxed);
-    atomic_store_explicit(&n->body, state->body, memory_order_release);
-    if (state->body == &body_cold && n->rotation != 0) {
-        rotation_release(a, n->rotation);
+    atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
+    if (state->tmpl == &template_uncached && n->rotation != 0) {
+        rotation_release(db, n->rotation);
         atomic_store_explicit(&n->rotation, 0, memory_order_relaxed);
     }
 }
 
-int world_acquire(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
-                  uint8_t n_loose, const struct node_state *state, struct answer_node **node)
+int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
+                     struct answer_node **node)
 {
     struct answer_node *n = *node;
     if (n == NULL) {
-        int rc = node_ensure(a, w, apex, name, n_loose, state, &n);
+        int rc = node_ensure(db, snap, apex, name, n_loose, state, &n);
         if (rc != 0)
             return rc;
     }
     if (state->is_rotated && n->rotation == 0) {
         uint32_t id;
-        if (rotation_acquire(a, &id) != 0) {
-            node_drop(a, w, n);
+        if (rotation_acquire(db, &id) != 0) {
+            node_drop(db, snap, n);
             return ERR_NOMEM;
         }
         atomic_store_explicit(&n->rotation, id, memory_order_release);
     }
     if (*node == NULL) {
         n->is_owned = true;
-        world_set(a, n, state);
+        snapshot_set(db, n, state);
         *node = n;
     }
     return 0;
 }
 
-void world_unpublish(struct answers *a, struct world *w, struct answer_node *n)
+void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answer_node *n)
 {
     n->is_owned = false;
-    if (n->refs == 0) {
-        node_drop(a, w, n);
+    if (n->n_children == 0) {
+        node_drop(db, snap, n);
         return;
     }
-    atomic_store_explicit(&n->body, NULL, memory_order_release);
-    atomic_store_explicit(&n->roster, NULL, memory_order_release);
+    atomic_store_explicit(&n->tmpl, NULL, memory_order_release);
+    atomic_store_explicit(&n->id_filter, NULL, memory_order_release);
 }
 
 /* ── static names ── */
@@ -178,25 +181,26 @@ static void static_each(void *arg, struct answer_node *n)
     s->found |= dns_name_is_equal(&folded, s->loose);
 }
 
-bool world_has_static(const struct answers *a, const struct world *w, const struct dns_name *name, bool or_empty)
+bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *name,
+                         bool or_empty)
 {
     struct dns_name loose = *name;
     dns_name_fold_loose(&loose);
     struct static_search s = {.loose = &loose, .or_empty = or_empty};
-    table_each_hash(&w->table, hash_bytes(loose.wire, loose.len, a->key), static_each, &s);
+    table_each_hash(&snap->table, hash_bytes(loose.wire, loose.len, db->key), static_each, &s);
     return s.found;
 }
 
 /* ── snapshot replacement ── */
 
-struct hand_over {
-    struct answers *answers;
-    struct world *other;
+struct snapshot_walk {
+    struct answer_db *db;
+    struct snapshot *other;
 };
 
-static void hand_over_each(void *arg, struct answer_node *old)
+static void move_rotation_each(void *arg, struct answer_node *old)
 {
-    struct hand_over *h = arg;
+    struct snapshot_walk *h = arg;
     if (old->rotation == 0)
         return;
     struct dns_name name = {.len = old->len};
@@ -211,34 +215,34 @@ static void hand_over_each(void *arg, struct answer_node *old)
 
 static void release_each(void *arg, struct answer_node *n)
 {
-    struct hand_over *h = arg;
-    rotation_release(h->answers, n->rotation);
-    struct answer_body *body = atomic_load_explicit(&n->body, memory_order_relaxed);
-    if (n->n_loose == 0 && body != NULL)
-        retire(&h->answers->batch, &body->retired);
+    struct snapshot_walk *h = arg;
+    rotation_release(h->db, n->rotation);
+    struct response_template *tmpl = atomic_load_explicit(&n->tmpl, memory_order_relaxed);
+    if (n->n_loose == 0 && tmpl != NULL)
+        retire(&h->db->batch, &tmpl->retired);
 }
 
-void world_hand_over(struct answers *a, struct world *old, struct world *next)
+void snapshot_move_rotation(struct answer_db *db, struct snapshot *old, struct snapshot *next)
 {
-    struct hand_over h = {.answers = a, .other = next};
-    table_each(&old->table, hand_over_each, &h);
+    struct snapshot_walk h = {.db = db, .other = next};
+    table_each(&old->table, move_rotation_each, &h);
 }
 
-void world_retire(struct answers *a, struct world *w)
+void snapshot_retire(struct answer_db *db, struct snapshot *snap)
 {
-    struct hand_over h = {.answers = a};
-    table_clear(&w->table, &a->batch, release_each, &h);
-    if (w->regions != NULL)
-        retire(&a->batch, &w->regions->retired);
-    retire(&a->batch, &w->retired);
+    struct snapshot_walk h = {.db = db};
+    table_clear(&snap->table, &db->batch, release_each, &h);
+    if (snap->regions != NULL)
+        retire(&db->batch, &snap->regions->retired);
+    retire(&db->batch, &snap->retired);
 }
 
 /* ── SOA for negative responses ── */
 
 /* Appends a name from the SOA RDATA, replacing an apex suffix by space for a compression pointer. Returns `len`. */
-static size_t soa_put_name(struct world_domain *d, const uint8_t *name, size_t len)
+static size_t soa_put_name(struct snapshot_domain *d, const uint8_t *name, size_t len)
 {
-    struct world_soa *soa = &d->soa;
+    struct snapshot_soa *soa = &d->soa;
     struct dns_name folded = {.len = (uint8_t)len};
     memcpy(folded.wire, name, len);
     dns_name_fold_exact(&folded);
@@ -253,10 +257,10 @@ static size_t soa_put_name(struct world_domain *d, const uint8_t *name, size_t l
     return len;
 }
 
-void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_serial_ours)
+void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_synthesised)
 {
-    struct world_soa *soa = &d->soa;
-    *soa = (struct world_soa){.len = RR_FIXED, .n_pointers = 1};
+    struct snapshot_soa *soa = &d->soa;
+    *soa = (struct snapshot_soa){.len = RR_FIXED, .n_pointers = 1};
     size_t at = 0;
     for (int i = 0; i < 2; i++) {
         size_t name = dns_name_len(rdata + at, len - at);
@@ -264,7 +268,7 @@ void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uin
         at += soa_put_name(d, rdata + at, name);
     }
     must(len - at == 20);
-    soa->serial_at = is_serial_ours ? soa->len : 0;
+    soa->serial_at = is_synthesised ? soa->len : 0;
     memcpy(soa->bytes + soa->len, rdata + at, 20);
     soa->len += 20;
     wire_put16(soa->bytes + 2, DNS_SOA);
@@ -283,24 +287,26 @@ static bool is_label_start(const uint8_t *name, size_t at)
     return i == at;
 }
 
-static inline const struct world_domain *find_domain(const struct world *w, size_t from, size_t end,
-                                                     const uint8_t *exact, size_t len)
+static inline const struct snapshot_domain *find_domain(const struct snapshot *snap, size_t from, size_t end,
+                                                        const uint8_t *exact, size_t len)
 {
     for (size_t i = from; i < end; i++) {
-        const struct dns_name *apex = &w->domains[i].apex;
+        const struct dns_name *apex = &snap->domains[i].apex;
         if (len >= apex->len && memcmp(exact + len - apex->len, apex->wire, apex->len) == 0 &&
             is_label_start(exact, len - apex->len))
-            return &w->domains[i];
+            return &snap->domains[i];
     }
     return NULL;
 }
 
-bool world_is_of_cluster(const struct world *w, const uint8_t *exact, size_t len)
+bool snapshot_is_remote(const struct snapshot *snap, const uint8_t *exact, size_t len)
 {
-    return find_domain(w, w->n_domains, w->n_domains + w->n_clusters, exact, len) != NULL;
+    return find_domain(snap, snap->n_domains, snap->n_domains + snap->n_clusters, exact, len) != NULL;
 }
 
-const struct world_domain *world_domain_of(const struct world *w, const uint8_t *exact, size_t len)
+const struct snapshot_domain *snapshot_domain_of(const struct snapshot *snap, const uint8_t *exact, size_t len)
 {
-    return w->n_clusters > 0 && world_is_of_cluster(w, exact, len) ? NULL : find_domain(w, 0, w->n_domains, exact, len);
+    return snap->n_clusters > 0 && snapshot_is_remote(snap, exact, len)
+               ? NULL
+               : find_domain(snap, 0, snap->n_domains, exact, len);
 }

@@ -16,7 +16,7 @@
 #define SOA_POINTERS 3
 
 /* The wire-format SOA of negative responses (RFC 2308 section 3). Pointers to the apex are patched per response. */
-struct world_soa {
+struct snapshot_soa {
     uint16_t len;
     uint16_t serial_at; /* Offset at which the current serial is patched in, or 0 to keep the zone file's. */
     uint16_t n_pointers;
@@ -24,14 +24,14 @@ struct world_soa {
     uint8_t bytes[SOA_MAX];
 };
 
-struct world_domain {
+struct snapshot_domain {
     struct dns_name apex; /* In lower case. */
     bool is_reverse;      /* The domain is a reverse zone (in-addr.arpa or ip6.arpa). */
-    struct world_soa soa;
-    struct elsewhere elsewhere; /* Remote clusters to query for unknown services; may be empty. */
+    struct snapshot_soa soa;
+    struct failover_list failover; /* Remote clusters to query for unknown services; may be empty. */
 };
 
-struct world {
+struct snapshot {
     struct retired retired;
     struct table table;
     uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
@@ -40,11 +40,11 @@ struct world {
     struct regions *regions;              /* Owned; NULL if no regions are configured. */
     /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
      * the queried name takes the place of the apex. */
-    struct world_domain reverse;
+    struct snapshot_domain reverse;
     bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
     /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */
-    struct world_domain domains[];
+    struct snapshot_domain domains[];
 };
 
 /* ── per-worker rotation positions ── */
@@ -52,27 +52,27 @@ struct world {
 #define ROTATION_CHUNK  4096  /* Names per chunk of rotation positions. */
 #define ROTATION_CHUNKS 16384 /* Enough for 67 million names; a service has three in each domain. */
 
-typedef uint32_t rotation_position[BODY_POSITIONS];
+typedef uint32_t rotation_position[TEMPLATE_POSITIONS];
 
 struct answer_reader {
-    struct grace_reader grace;
-    struct answers *answers;
+    struct rcu_reader rcu;
+    struct answer_db *db;
     struct answer_counters counters;
     struct rng rng;
     /* Indexed by rotation id. The control thread allocates a chunk before it publishes an id in that chunk. */
     rotation_position *chunks[ROTATION_CHUNKS];
-    struct want_ring wants;
-    bool has_news; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
+    struct build_queue build_queue;
+    bool needs_wakeup; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
 } __attribute__((aligned(64)));
 
-struct answers {
-    _Atomic(struct world *) world; /* NULL before the first publish_configure. */
-    _Atomic uint64_t lease_lag_ms; /* Subtract from clock_mono_ms to get the time on the lease clock. */
-    _Atomic uint32_t serial;       /* Serial number of synthesised SOA records. */
-    _Atomic enum answers_view view;
-    uint64_t key;               /* Hash key of the name table, the id filters and the address index. */
-    struct addresses addresses; /* Instances by IP address, for reverse lookups. */
-    struct grace grace;
+struct answer_db {
+    _Atomic(struct snapshot *) snapshot; /* NULL before the first publish_configure. */
+    _Atomic uint64_t lease_lag_ms;       /* Subtract from clock_mono_ms to get the time on the lease clock. */
+    _Atomic uint32_t serial;             /* Serial number of synthesised SOA records. */
+    _Atomic enum answer_db_view view;
+    uint64_t key;                /* Hash key of the name table, the id filters and the address index. */
+    struct addr_index addresses; /* Instances by IP address, for reverse lookups. */
+    struct rcu rcu;
     struct retire_batch batch; /* Replaced data whose RCU grace period has not begun. Control thread only. */
     unsigned n_readers;
     struct answer_reader **readers;
@@ -85,43 +85,45 @@ struct answers {
 
 /* Allocate (or fail with ERR_NOMEM) and release the id of a name's rotation positions, which start at random values in
  * every reader. Releasing id 0 does nothing. Control thread only. */
-int rotation_acquire(struct answers *a, uint32_t *id) MUST_CHECK;
-void rotation_release(struct answers *a, uint32_t id);
+int rotation_acquire(struct answer_db *db, uint32_t *id) MUST_CHECK;
+void rotation_release(struct answer_db *db, uint32_t id);
 
 /* ── snapshot updates (control thread only) ── */
 
 struct node_state {
-    struct answer_body *body; /* NULL for an empty non-terminal; &template_uncached if not built. */
+    struct response_template *tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
     bool is_srv_only;
     bool is_rotated; /* The name may have RRsets of several records, so it needs a rotation id while cached. */
 };
 
 /* Allocates an empty snapshot, whose domains the caller fills in. Returns 0 or ERR_NOMEM. */
-int world_new(size_t n_domains, size_t n_clusters, struct world **out) MUST_CHECK;
+int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out) MUST_CHECK;
 /* Ensures that `name` has a node under `apex`, with its empty non-terminals and, if needed, a rotation id. `*node` is
  * the caller's existing node, or NULL to receive one; `state` is applied only in the latter case. On ERR_NOMEM nothing
  * has changed. */
-int world_acquire(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
-                  uint8_t n_loose, const struct node_state *state, struct answer_node **node) MUST_CHECK;
+int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
+                     struct answer_node **node) MUST_CHECK;
 /* Replaces the state of an acquired node. The caller retires the old template. */
-void world_set(struct answers *a, struct answer_node *node, const struct node_state *state);
+void snapshot_set(struct answer_db *db, struct answer_node *node, const struct node_state *state);
 /* Releases an acquired node, which remains as an empty non-terminal while it has children. */
-void world_unpublish(struct answers *a, struct world *w, struct answer_node *node);
+void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answer_node *node);
 /* Moves the rotation positions of names that exist in both snapshots to `next`, so that rotation continues. */
-void world_hand_over(struct answers *a, struct world *old, struct world *next);
+void snapshot_move_rotation(struct answer_db *db, struct snapshot *old, struct snapshot *next);
 /* Retires the snapshot, its nodes and the templates of static names. The publisher owns the other templates. */
-void world_retire(struct answers *a, struct world *w);
+void snapshot_retire(struct answer_db *db, struct snapshot *snap);
 /* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
-bool world_has_static(const struct answers *a, const struct world *w, const struct dns_name *loose, bool or_empty);
+bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *loose,
+                         bool or_empty);
 
 /* Prepares the domain's SOA for negative responses from the RDATA of its apex SOA record. */
-void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_serial_ours);
+void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_synthesised);
 
 /* ── lookups (safe for workers) ── */
 
 /* Returns the local domain of a lower-case name, or NULL if the name is out of zone or in a remote cluster. */
-const struct world_domain *world_domain_of(const struct world *w, const uint8_t *exact, size_t len);
+const struct snapshot_domain *snapshot_domain_of(const struct snapshot *snap, const uint8_t *exact, size_t len);
 /* Returns true if the lower-case name lies in the subdomain of a remote cluster. */
-bool world_is_of_cluster(const struct world *w, const uint8_t *exact, size_t len);
+bool snapshot_is_remote(const struct snapshot *snap, const uint8_t *exact, size_t len);
 
 #endif

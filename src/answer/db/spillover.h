@@ -20,14 +20,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SPILL_WHOLE       64 /* A region's queries are divided into this many equal slots. */
-#define SPILL_REGIONS_MAX 64
+#define SPILLOVER_SLOTS       64 /* A region's queries are divided into this many equal slots. */
+#define SPILLOVER_REGIONS_MAX 64
 
-struct spill_region {
-    uint64_t expected;   /* Total instance weight that the region should have; treated as at least `healthy`. */
-    uint64_t healthy;    /* Total weight of the region's healthy instances. */
-    const uint8_t *near; /* Zero-based indexes of the fallback regions, in order of preference. */
-    size_t n_near;
+struct spillover_region {
+    uint64_t expected;       /* Total instance weight that the region should have; treated as at least `healthy`. */
+    uint64_t healthy;        /* Total weight of the region's healthy instances. */
+    const uint8_t *fallback; /* Zero-based indexes of the fallback regions, in order of preference. */
+    size_t n_fallback;
 };
 
 /* Sets shares[from * n + to] to the number of queries, out of SPILLOVER_SLOTS from clients in region `from`, that are
@@ -37,31 +37,31 @@ struct spill_region {
  * The query volume of a region without expected weight is unknown and does not count as load. It is spread by healthy
  * weight over the fallback regions, or over all regions if those have none. If no region has healthy instances, all
  * queries stay local. */
-void spill_plan(const struct spill_region *regions, size_t n, unsigned threshold, uint8_t *shares);
+void spillover_plan(const struct spillover_region *regions, size_t n, unsigned threshold, uint8_t *shares);
 
 /* Converts a share in slots to a rounded percentage. */
-static inline unsigned spill_percent(uint8_t slots)
+static inline unsigned spillover_percent(uint8_t slots)
 {
-    return (slots * 100U + SPILL_WHOLE / 2) / SPILL_WHOLE;
+    return (slots * 100U + SPILLOVER_SLOTS / 2) / SPILLOVER_SLOTS;
 }
 
 /* Tracks a region's normal weight: the largest weight that lasted for SPILLOVER_STEADY_MS within the last
  * SPILLOVER_MEMORY_MS. The registry alone is misleading: an expired instance is gone although its clients remain, and
  * one restarted under a new id briefly counts twice. The baseline does not decay while the region is empty, nor for
  * SPILLOVER_MEMORY_MS afterwards. Initialise to zero. */
-struct spill_memory {
+struct spillover_baseline {
     uint64_t normal, normal_ms; /* The baseline weight (0 if not known yet) and when it was last confirmed. */
     uint64_t present, seen_ms;  /* Weight and time passed to the latest spillover_observe. */
-    uint64_t least, since_ms;   /* Lowest weight observed since since_ms. */
+    uint64_t lowest, since_ms;  /* Lowest weight observed since since_ms. */
 };
-#define SPILL_STEADY_MS (5 * 60 * 1000)
-#define SPILL_MEMORY_MS (60 * 60 * 1000)
+#define SPILLOVER_STEADY_MS (5 * 60 * 1000)
+#define SPILLOVER_MEMORY_MS (60 * 60 * 1000)
 
 /* Records the region's current registered weight, healthy or not. */
-void spill_saw(struct spill_memory *m, uint64_t present, uint64_t now_ms);
+void spillover_observe(struct spillover_baseline *m, uint64_t present, uint64_t now_ms);
 /* Lowers the baseline by weight that was removed on purpose, as by a deregistration. */
-void spill_taken(struct spill_memory *m, uint64_t weight);
+void spillover_remove(struct spillover_baseline *m, uint64_t weight);
 /* Returns the weight to plan with: the baseline, or the registered weight in `now->expected` if there is none. */
-uint64_t spill_expected(const struct spill_memory *m, const struct spill_region *now);
+uint64_t spillover_expected(const struct spillover_baseline *m, const struct spillover_region *now);
 
 #endif

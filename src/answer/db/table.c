@@ -54,7 +54,7 @@ static inline bool is_same(const uint8_t *a, const uint8_t *b, size_t len)
     return differs == 0;
 }
 
-static inline bool node_is(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
+static inline bool node_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
 {
     return n->len == len && is_same(n->name, loose, n->n_loose) &&
            is_same(n->name + n->n_loose, exact + n->n_loose, len - n->n_loose);
@@ -111,9 +111,9 @@ const struct answer_node *table_guess(const struct table *t, uint64_t hash)
     return n;
 }
 
-bool table_is_guess(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
+bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
 {
-    return node_is(n, loose, exact, len) && atomic_load_explicit(&n->body, memory_order_relaxed) != NULL;
+    return node_matches(n, loose, exact, len) && atomic_load_explicit(&n->tmpl, memory_order_relaxed) != NULL;
 }
 
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
@@ -122,22 +122,22 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
     struct table_cursor p = probe_begin(t, hash);
     const struct answer_node *empty = NULL;
     for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
-        if (!node_is(n, loose, exact, len))
+        if (!node_matches(n, loose, exact, len))
             continue;
-        if (atomic_load_explicit(&n->body, memory_order_relaxed) != NULL)
+        if (atomic_load_explicit(&n->tmpl, memory_order_relaxed) != NULL)
             return n;
         empty = n;
     }
     return empty;
 }
 
-const struct roster *table_roster(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
-                                  size_t len)
+const struct id_filter *table_id_filter(const struct table *t, uint64_t hash, const uint8_t *loose,
+                                        const uint8_t *exact, size_t len)
 {
     struct table_cursor p = probe_begin(t, hash);
     for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
-        const struct roster *r = atomic_load_explicit(&n->roster, memory_order_acquire);
-        if (r != NULL && node_is(n, loose, exact, len))
+        const struct id_filter *r = atomic_load_explicit(&n->id_filter, memory_order_acquire);
+        if (r != NULL && node_matches(n, loose, exact, len))
             return r;
     }
     return NULL;
@@ -151,7 +151,7 @@ void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *ar
             each(arg, n);
 }
 
-struct get {
+struct table_search {
     const struct dns_name *name;
     uint8_t n_loose;
     struct answer_node *found;
@@ -159,14 +159,14 @@ struct get {
 
 static void get_each(void *arg, struct answer_node *n)
 {
-    struct get *g = arg;
+    struct table_search *g = arg;
     if (n->n_loose == g->n_loose && n->len == g->name->len && memcmp(n->name, g->name->wire, n->len) == 0)
         g->found = n;
 }
 
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose)
 {
-    struct get g = {.name = name, .n_loose = n_loose};
+    struct table_search g = {.name = name, .n_loose = n_loose};
     table_each_hash(t, hash, get_each, &g);
     return g.found;
 }
@@ -271,7 +271,7 @@ void table_each(const struct table *t, void (*each)(void *arg, struct answer_nod
     }
 }
 
-struct clear {
+struct table_clear_args {
     struct retire_batch *batch;
     void (*each)(void *arg, struct answer_node *n);
     void *arg;
@@ -279,14 +279,14 @@ struct clear {
 
 static void clear_each(void *arg, struct answer_node *n)
 {
-    struct clear *c = arg;
+    struct table_clear_args *c = arg;
     c->each(c->arg, n);
     retire(c->batch, &n->retired);
 }
 
 void table_clear(struct table *t, struct retire_batch *batch, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
-    struct clear c = {.batch = batch, .each = each, .arg = arg};
+    struct table_clear_args c = {.batch = batch, .each = each, .arg = arg};
     table_each(t, clear_each, &c);
     for (size_t k = 0; k < TABLE_SHARDS; k++) {
         struct table_slots *s = atomic_load_explicit(&t->shards[k].slots, memory_order_relaxed);

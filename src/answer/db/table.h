@@ -25,11 +25,11 @@
 
 struct answer_node {
     struct retired retired;
-    _Atomic(struct answer_body *) body; /* NULL for an empty non-terminal; &template_uncached if not built. */
-    _Atomic(struct roster *) roster;    /* For a service name, its instance ids; otherwise NULL. */
+    _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
+    _Atomic(struct id_filter *) id_filter;    /* For a service name, its instance ids; otherwise NULL. */
     uint64_t hash;
     _Atomic uint32_t rotation;  /* Index of the name's rotation positions in each reader, or 0 if none. */
-    uint32_t refs;              /* Number of child nodes. Control thread only. */
+    uint32_t n_children;        /* Number of child nodes. Control thread only. */
     struct answer_node *parent; /* NULL for a zone apex. Control thread only. */
     bool is_owned;              /* Explicitly published, not just an ancestor of other names. Control thread only. */
     _Atomic bool is_srv_only;   /* An alias that serves only the SRV records of another name's template. */
@@ -38,9 +38,9 @@ struct answer_node {
 };
 
 /* Returns the node's current template. Workers may call this. */
-static inline const struct answer_body *node_body(const struct answer_node *n)
+static inline const struct response_template *node_template(const struct answer_node *n)
 {
-    return atomic_load_explicit(&n->body, memory_order_acquire);
+    return atomic_load_explicit(&n->tmpl, memory_order_acquire);
 }
 
 struct table_slots {
@@ -67,7 +67,7 @@ void table_init(struct table *t);
  * that node; if it returns false, use table_find. */
 void table_prefetch_slots(const struct table *t, uint64_t hash);
 const struct answer_node *table_guess(const struct table *t, uint64_t hash);
-bool table_is_guess(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len);
+bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len);
 
 /* Returns the node of a name, or NULL. If both a static empty non-terminal and a service name match, the node with a
  * template is preferred. Workers may call this. */
@@ -75,8 +75,8 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
                                      size_t len);
 
 /* Returns the id filter of a service name, or NULL if it is no service or has no instances. Workers may call this. */
-const struct roster *table_roster(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
-                                  size_t len);
+const struct id_filter *table_id_filter(const struct table *t, uint64_t hash, const uint8_t *loose,
+                                        const uint8_t *exact, size_t len);
 
 /* Returns the node with exactly this name and n_loose, or NULL. Control thread only. */
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose);

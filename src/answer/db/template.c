@@ -12,62 +12,62 @@
 #include "dns/proto.h"
 #include "dns/wire.h"
 
-struct answer_body body_cold;
+struct response_template template_uncached;
 
 struct group_plan {
     size_t first, n;            /* The group's slice of the source's records. */
     size_t ring_len, extra_len; /* Bytes in one copy of the records, and of their additional records. */
     bool has_extra_at;          /* The additional records vary in length, so they need an offset table. */
-    struct schedule schedule;
+    struct wrr_schedule schedule;
 };
 
 struct set_plan {
-    const struct body_set_source *source;
+    const struct template_set_source *source;
     size_t first_group, n_groups;
     size_t rr_len; /* Length of each record in bytes, or 0 if the lengths differ. */
 };
 
-struct body_plan {
-    const struct body_source *source;
+struct template_plan {
+    const struct template_source *source;
     struct group_plan *groups;
     size_t n_groups;
-    struct set_plan sets[BODY_SETS_MAX];
+    struct set_plan sets[TEMPLATE_SETS_MAX];
     size_t n_sets;
 };
 
 /* Write positions in the parts of the allocation: variants, groups, 32-bit tables, 16-bit tables, then bytes. */
-struct body_cut {
+struct template_layout {
     uint8_t *base;
-    struct body_other *others;
-    struct body_group *groups;
+    struct template_variant *variants;
+    struct template_group *groups;
     uint32_t *words;
     uint16_t *halves;
     uint8_t *bytes;
 };
 
-static uint32_t place(const struct body_cut *cut, const void *at)
+static uint32_t offset_in(const struct template_layout *layout, const void *at)
 {
-    return (uint32_t)((const uint8_t *)at - cut->base);
+    return (uint32_t)((const uint8_t *)at - layout->base);
 }
 
-static int plan_group(struct body_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
+static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
 {
     struct group_plan *g = &p->groups[p->n_groups];
     *g = (struct group_plan){.first = first, .n = n};
     for (size_t i = 0; i < n; i++) {
-        const struct body_rr *rr = &p->source->rrs[first + i];
+        const struct template_rr *rr = &p->source->rrs[first + i];
         g->ring_len += RR_FIXED + rr->rdata_len;
         g->extra_len += rr->extra_len;
         g->has_extra_at |= rr->extra_len != p->source->rrs[first].extra_len;
         weights[i] = is_fixed ? 1 : rr->weight; /* Equal weights avoid a schedule, which a fixed order ignores. */
     }
-    int rc = schedule_init(&g->schedule, weights, (uint32_t)n);
+    int rc = wrr_init(&g->schedule, weights, (uint32_t)n);
     if (rc == 0)
         p->n_groups++;
     return rc;
 }
 
-static size_t common_length(const struct body_rr *rrs, size_t n)
+static size_t common_length(const struct template_rr *rrs, size_t n)
 {
     for (size_t i = 1; i < n; i++)
         if (rrs[i].rdata_len != rrs[0].rdata_len)
@@ -75,10 +75,10 @@ static size_t common_length(const struct body_rr *rrs, size_t n)
     return RR_FIXED + (size_t)rrs[0].rdata_len;
 }
 
-static int plan_set(struct body_plan *p, const struct body_set_source *source, uint32_t *weights)
+static int plan_set(struct template_plan *p, const struct template_set_source *source, uint32_t *weights)
 {
-    const struct body_rr *rrs = p->source->rrs + source->first;
-    size_t n = source->n < SCHEDULE_MEMBERS ? source->n : SCHEDULE_MEMBERS;
+    const struct template_rr *rrs = p->source->rrs + source->first;
+    size_t n = source->n < WRR_MEMBERS ? source->n : WRR_MEMBERS;
     struct set_plan *set = &p->sets[p->n_sets++];
     size_t rr_len = common_length(rrs, n);
     *set = (struct set_plan){.source = source, .first_group = p->n_groups, .rr_len = rr_len <= UINT16_MAX ? rr_len : 0};
@@ -95,14 +95,14 @@ static int plan_set(struct body_plan *p, const struct body_set_source *source, u
     return 0;
 }
 
-static size_t elsewhere_len(const struct body_source *s)
+static size_t failover_len(const struct template_source *s)
 {
-    return s->elsewhere.clusters[0] != 0 ? sizeof(s->elsewhere) : 0;
+    return s->failover.clusters[0] != 0 ? sizeof(s->failover) : 0;
 }
 
-static size_t plan_size(const struct body_plan *p, struct body_cut *cut)
+static size_t plan_size(const struct template_plan *p, struct template_layout *layout)
 {
-    size_t words = 0, halves = 0, bytes = p->source->ede_len + elsewhere_len(p->source);
+    size_t words = 0, halves = 0, bytes = p->source->ede_len + failover_len(p->source);
     for (size_t s = 0; s < p->n_sets; s++) {
         for (size_t i = 0; i < p->sets[s].n_groups; i++) {
             const struct group_plan *g = &p->groups[p->sets[s].first_group + i];
@@ -111,20 +111,21 @@ static size_t plan_size(const struct body_plan *p, struct body_cut *cut)
             bytes += 2 * (g->ring_len + g->extra_len);
         }
     }
-    size_t at_others = sizeof(struct answer_body) + p->n_sets * sizeof(struct body_set);
-    at_others = (at_others + _Alignof(struct body_other) - 1) & ~(_Alignof(struct body_other) - 1);
-    size_t at_groups = at_others + p->source->n_others * sizeof(struct body_other);
-    size_t at_words = at_groups + p->n_groups * sizeof(struct body_group);
+    size_t at_variants = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
+    at_variants = (at_variants + _Alignof(struct template_variant) - 1) & ~(_Alignof(struct template_variant) - 1);
+    size_t at_groups = at_variants + p->source->n_variants * sizeof(struct template_variant);
+    size_t at_words = at_groups + p->n_groups * sizeof(struct template_group);
     size_t at_halves = at_words + words * sizeof(uint32_t);
     size_t at_bytes = at_halves + halves * sizeof(uint16_t);
-    *cut = (struct body_cut){
-        NULL, (void *)at_others, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
+    *layout = (struct template_layout){
+        NULL, (void *)at_variants, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
     return at_bytes + bytes;
 }
 
-static uint8_t *put_rr(uint8_t *at, const struct body_set_source *set, const struct body_rr *rr, const uint8_t *rdata)
+static uint8_t *put_rr(uint8_t *at, const struct template_set_source *set, const struct template_rr *rr,
+                       const uint8_t *rdata)
 {
-    wire_put16(at, BODY_OWNER);
+    wire_put16(at, TEMPLATE_OWNER);
     wire_put16(at + 2, set->type);
     wire_put16(at + 4, DNS_IN);
     wire_put32(at + RR_TTL_AT, set->ttl_s);
@@ -134,21 +135,21 @@ static uint8_t *put_rr(uint8_t *at, const struct body_set_source *set, const str
 }
 
 /* Reserves a table of 2n + 1 offsets. Returns NULL if is_needed is false. */
-static uint32_t *cut_offsets(struct body_cut *cut, bool is_needed, size_t n)
+static uint32_t *reserve_offsets(struct template_layout *layout, bool is_needed, size_t n)
 {
     if (!is_needed)
         return NULL;
-    uint32_t *at = cut->words;
-    cut->words += 2 * n + 1;
+    uint32_t *at = layout->words;
+    layout->words += 2 * n + 1;
     return at;
 }
 
 /* Appends a second copy of the records that start at `ring`, and extends their offset table `at`, if any. */
-static void double_ring(struct body_cut *cut, const uint8_t *ring, uint32_t *at, size_t n)
+static void double_ring(struct template_layout *layout, const uint8_t *ring, uint32_t *at, size_t n)
 {
-    size_t len = (size_t)(cut->bytes - ring);
-    memcpy(cut->bytes, ring, len);
-    cut->bytes += len;
+    size_t len = (size_t)(layout->bytes - ring);
+    memcpy(layout->bytes, ring, len);
+    layout->bytes += len;
     if (at == NULL)
         return;
     for (size_t i = 0; i < n; i++)
@@ -156,54 +157,54 @@ static void double_ring(struct body_cut *cut, const uint8_t *ring, uint32_t *at,
     at[2 * n] = (uint32_t)(2 * len);
 }
 
-static void fill_ring(struct body_group *g, const struct body_plan *p, const struct set_plan *set,
-                      const struct group_plan *plan, struct body_cut *cut)
+static void fill_ring(struct template_group *g, const struct template_plan *p, const struct set_plan *set,
+                      const struct group_plan *plan, struct template_layout *layout)
 {
-    uint32_t *at = cut_offsets(cut, set->rr_len == 0, plan->n);
-    const uint8_t *ring = cut->bytes;
-    g->ring = place(cut, ring);
-    g->at = at != NULL ? place(cut, at) : 0;
+    uint32_t *at = reserve_offsets(layout, set->rr_len == 0, plan->n);
+    const uint8_t *ring = layout->bytes;
+    g->ring = offset_in(layout, ring);
+    g->at = at != NULL ? offset_in(layout, at) : 0;
     for (size_t i = 0; i < plan->n; i++) {
-        const struct body_rr *rr = &p->source->rrs[plan->first + i];
+        const struct template_rr *rr = &p->source->rrs[plan->first + i];
         if (at != NULL)
-            at[i] = (uint32_t)(cut->bytes - ring);
-        cut->bytes = put_rr(cut->bytes, set->source, rr, p->source->bytes.data + rr->rdata);
+            at[i] = (uint32_t)(layout->bytes - ring);
+        layout->bytes = put_rr(layout->bytes, set->source, rr, p->source->bytes.data + rr->rdata);
     }
-    double_ring(cut, ring, at, plan->n);
+    double_ring(layout, ring, at, plan->n);
 }
 
-static void fill_extra(struct body_group *g, const struct body_plan *p, const struct group_plan *plan,
-                       struct body_cut *cut)
+static void fill_extra(struct template_group *g, const struct template_plan *p, const struct group_plan *plan,
+                       struct template_layout *layout)
 {
     if (plan->extra_len == 0)
         return;
-    uint32_t *at = cut_offsets(cut, plan->has_extra_at, plan->n);
-    const uint8_t *extra = cut->bytes;
-    g->extra = place(cut, extra);
-    g->extra_at = at != NULL ? place(cut, at) : 0;
+    uint32_t *at = reserve_offsets(layout, plan->has_extra_at, plan->n);
+    const uint8_t *extra = layout->bytes;
+    g->extra = offset_in(layout, extra);
+    g->extra_at = at != NULL ? offset_in(layout, at) : 0;
     g->extra_len = at != NULL ? 0 : p->source->rrs[plan->first].extra_len;
     for (size_t i = 0; i < plan->n; i++) {
-        const struct body_rr *rr = &p->source->rrs[plan->first + i];
+        const struct template_rr *rr = &p->source->rrs[plan->first + i];
         if (at != NULL)
-            at[i] = (uint32_t)(cut->bytes - extra);
+            at[i] = (uint32_t)(layout->bytes - extra);
         if (rr->extra_len > 0)
-            memcpy(cut->bytes, p->source->bytes.data + rr->extra, rr->extra_len);
-        cut->bytes += rr->extra_len;
+            memcpy(layout->bytes, p->source->bytes.data + rr->extra, rr->extra_len);
+        layout->bytes += rr->extra_len;
     }
-    double_ring(cut, extra, at, plan->n);
+    double_ring(layout, extra, at, plan->n);
 }
 
-static void fill_group(struct body_group *g, const struct body_plan *p, const struct set_plan *set,
-                       const struct group_plan *plan, struct body_cut *cut)
+static void fill_group(struct template_group *g, const struct template_plan *p, const struct set_plan *set,
+                       const struct group_plan *plan, struct template_layout *layout)
 {
-    *g = (struct body_group){.n = (uint32_t)plan->n, .n_slots = plan->schedule.n};
+    *g = (struct template_group){.n = (uint32_t)plan->n, .n_slots = plan->schedule.n};
     if (plan->schedule.n > 0) {
-        g->slots = place(cut, cut->halves);
-        memcpy(cut->halves, plan->schedule.slots, plan->schedule.n * sizeof(*cut->halves));
-        cut->halves += plan->schedule.n;
+        g->slots = offset_in(layout, layout->halves);
+        memcpy(layout->halves, plan->schedule.slots, plan->schedule.n * sizeof(*layout->halves));
+        layout->halves += plan->schedule.n;
     }
-    fill_ring(g, p, set, plan, cut);
-    fill_extra(g, p, plan, cut);
+    fill_ring(g, p, set, plan, layout);
+    fill_extra(g, p, plan, layout);
 }
 
 static uint8_t set_position(uint16_t type)
@@ -213,17 +214,18 @@ static uint8_t set_position(uint16_t type)
 
 /* Returns true if records must be selected individually. Rotation with equal weights or with all records only varies
  * the first record, so a contiguous copy suffices. So it does for SRV, whose clients apply the weights (RFC 2782). */
-static bool is_picked(const struct body_set *set, const struct body_group *first)
+static bool is_picked(const struct template_set *set, const struct template_group *first)
 {
-    if (set->n == 1 || set->n_answers > BODY_PICKED_MAX || set->n_groups > 1 || set->type == DNS_SRV)
+    if (set->n == 1 || set->n_answers > TEMPLATE_PICKED_MAX || set->n_groups > 1 || set->type == DNS_SRV)
         return false;
     return set->order == ORDER_RANDOM || (set->order == ORDER_ROTATE && set->n_answers < set->n && first->n_slots > 0);
 }
 
-static void fill_set(struct body_set *set, const struct body_plan *p, const struct set_plan *plan, struct body_cut *cut)
+static void fill_set(struct template_set *set, const struct template_plan *p, const struct set_plan *plan,
+                     struct template_layout *layout)
 {
-    const struct body_set_source *source = plan->source;
-    *set = (struct body_set){
+    const struct template_set_source *source = plan->source;
+    *set = (struct template_set){
         .type = source->type,
         .order = source->order,
         .target_at = source->target_at,
@@ -232,66 +234,66 @@ static void fill_set(struct body_set *set, const struct body_plan *p, const stru
         .serial_at = source->serial_at,
         .n_groups = (uint16_t)plan->n_groups,
         .ttl_s = source->ttl_s,
-        .groups = place(cut, cut->groups),
+        .groups = offset_in(layout, layout->groups),
     };
-    const struct body_group *first = cut->groups;
+    const struct template_group *first = layout->groups;
     for (size_t i = 0; i < plan->n_groups; i++) {
         const struct group_plan *g = &p->groups[plan->first_group + i];
-        fill_group(cut->groups, p, plan, g, cut);
-        set->n += cut->groups->n;
-        cut->groups++;
+        fill_group(layout->groups, p, plan, g, layout);
+        set->n += layout->groups->n;
+        layout->groups++;
     }
     set->n_answers = source->max_answers != 0 && source->max_answers < set->n ? source->max_answers : set->n;
     if (is_picked(set, first))
-        set->shape = BODY_PICKED;
+        set->shape = TEMPLATE_PICKED;
     else
-        set->shape = set->n_groups == 1 && set->rr_len != 0 ? BODY_RUN : BODY_RUNS;
+        set->shape = set->n_groups == 1 && set->rr_len != 0 ? TEMPLATE_RUN : TEMPLATE_RUNS;
     uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
     set->wrap = UINT32_MAX - UINT32_MAX % period;
 }
 
-static int body_fill(const struct body_plan *p, struct answer_body **out)
+static int template_fill(const struct template_plan *p, struct response_template **out)
 {
-    struct body_cut cut;
-    size_t len = plan_size(p, &cut);
-    struct answer_body *b = len <= UINT32_MAX ? malloc(len) : NULL;
-    if (b == NULL)
+    struct template_layout layout;
+    size_t len = plan_size(p, &layout);
+    struct response_template *t = len <= UINT32_MAX ? malloc(len) : NULL;
+    if (t == NULL)
         return ERR_NOMEM;
-    uint8_t *base = (uint8_t *)b;
-    cut.base = base;
-    cut.others = (void *)(base + (uintptr_t)cut.others);
-    cut.groups = (void *)(base + (uintptr_t)cut.groups);
-    cut.words = (void *)(base + (uintptr_t)cut.words);
-    cut.halves = (void *)(base + (uintptr_t)cut.halves);
-    cut.bytes = base + (uintptr_t)cut.bytes;
-    b->n_sets = (uint16_t)p->n_sets;
-    b->retired.next = NULL;
-    b->n_others = p->source->n_others;
-    b->others = place(&cut, cut.others);
-    memset(cut.others, 0, b->n_others * sizeof(*cut.others));
-    atomic_init(&b->lapse_ms, p->source->lapse_ms);
-    b->is_nxdomain = p->source->is_nxdomain;
-    atomic_init(&b->is_used, false);
-    b->ede_len = p->source->ede_len;
-    b->ede = place(&cut, cut.bytes);
-    memcpy(cut.bytes, p->source->ede, b->ede_len);
-    cut.bytes += b->ede_len;
-    b->has_elsewhere = elsewhere_len(p->source) > 0;
-    b->is_elsewhere = b->has_elsewhere && p->source->is_elsewhere;
-    memcpy(cut.bytes, &p->source->elsewhere, elsewhere_len(p->source));
-    cut.bytes += elsewhere_len(p->source);
+    uint8_t *base = (uint8_t *)t;
+    layout.base = base;
+    layout.variants = (void *)(base + (uintptr_t)layout.variants);
+    layout.groups = (void *)(base + (uintptr_t)layout.groups);
+    layout.words = (void *)(base + (uintptr_t)layout.words);
+    layout.halves = (void *)(base + (uintptr_t)layout.halves);
+    layout.bytes = base + (uintptr_t)layout.bytes;
+    t->n_sets = (uint16_t)p->n_sets;
+    t->retired.next = NULL;
+    t->n_variants = p->source->n_variants;
+    t->variants = offset_in(&layout, layout.variants);
+    memset(layout.variants, 0, t->n_variants * sizeof(*layout.variants));
+    atomic_init(&t->expiry_ms, p->source->expiry_ms);
+    t->is_nxdomain = p->source->is_nxdomain;
+    atomic_init(&t->is_used, false);
+    t->ede_len = p->source->ede_len;
+    t->ede = offset_in(&layout, layout.bytes);
+    memcpy(layout.bytes, p->source->ede, t->ede_len);
+    layout.bytes += t->ede_len;
+    t->has_failover = failover_len(p->source) > 0;
+    t->is_failing_over = t->has_failover && p->source->is_failing_over;
+    memcpy(layout.bytes, &p->source->failover, failover_len(p->source));
+    layout.bytes += failover_len(p->source);
     for (size_t i = 0; i < p->n_sets; i++)
-        fill_set(&b->sets[i], p, &p->sets[i], &cut);
-    must(cut.bytes == base + len);
-    *out = b;
+        fill_set(&t->sets[i], p, &p->sets[i], &layout);
+    must(layout.bytes == base + len);
+    *out = t;
     return 0;
 }
 
-int body_new(const struct body_source *s, struct answer_body **out)
+int template_new(const struct template_source *s, struct response_template **out)
 {
     if (s->failed)
         return ERR_NOMEM;
-    struct body_plan p = {.source = s};
+    struct template_plan p = {.source = s};
     int rc = ERR_NOMEM;
     uint32_t *weights = malloc((s->n_rrs + 1) * sizeof(*weights));
     p.groups = malloc((s->n_rrs + 1) * sizeof(*p.groups));
@@ -302,16 +304,16 @@ int body_new(const struct body_source *s, struct answer_body **out)
         if (s->sets[i].n > 0)
             rc = plan_set(&p, &s->sets[i], weights);
     if (rc == 0)
-        rc = body_fill(&p, out);
+        rc = template_fill(&p, out);
 out:
     for (size_t i = 0; i < p.n_groups; i++)
-        schedule_fini(&p.groups[i].schedule);
+        wrr_fini(&p.groups[i].schedule);
     free(p.groups);
     free(weights);
     return rc;
 }
 
-void body_free(struct answer_body *b)
+void template_free(struct response_template *t)
 {
-    free(b);
+    free(t);
 }

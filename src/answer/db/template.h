@@ -28,13 +28,13 @@
 #include "base/rcu_retire.h"
 #include "registry/registry.h"
 
-#define BODY_OWNER 0xC00C /* Compression pointer to the QNAME at offset 12. */
-#define RR_FIXED   12     /* Record header size: owner pointer, type, class, TTL and RDLENGTH. */
-#define RR_TTL_AT  6
-#define RR_LEN_AT  10
+#define TEMPLATE_OWNER 0xC00C /* Compression pointer to the QNAME at offset 12. */
+#define RR_FIXED       12     /* Record header size: owner pointer, type, class, TTL and RDLENGTH. */
+#define RR_TTL_AT      6
+#define RR_LEN_AT      10
 
 /* Records of equal priority, which rotate together. Offsets are relative to the start of the template. */
-struct body_group {
+struct template_group {
     uint32_t n;       /* Number of records. */
     uint32_t n_slots; /* Length of the weighted rotation schedule, or 0 if all weights are equal. */
     uint32_t slots;   /* Offset of the schedule, an array of uint16_t record indexes. */
@@ -46,13 +46,13 @@ struct body_group {
 };
 
 /* How an RRset's records are copied into a response. Determined when the template is built. */
-enum body_shape {
-    BODY_RUN,    /* One contiguous copy: a single group with records of equal length. */
-    BODY_RUNS,   /* One copy per group: several groups, or records of varying length. */
-    BODY_PICKED, /* Records are selected individually, by weight or at random. */
+enum template_shape {
+    TEMPLATE_RUN,    /* One contiguous copy: a single group with records of equal length. */
+    TEMPLATE_RUNS,   /* One copy per group: several groups, or records of varying length. */
+    TEMPLATE_PICKED, /* Records are selected individually, by weight or at random. */
 };
 
-struct body_set {
+struct template_set {
     uint16_t type;
     uint8_t order;         /* An enum answer_order. */
     uint8_t shape;         /* An enum template_shape. */
@@ -70,73 +70,74 @@ struct body_set {
 /* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed
  * by region number (answer/db/regions.h); region 0 uses the main template. During spillover (answer/db/spillover.h) a
  * region's template has no records, only links of which each query picks one at random. */
-struct body_other {
-    struct answer_body *body; /* NULL if not built because no client in that region queries the name. */
-    uint32_t rotation;        /* Region link: rotation id for the region's clients. */
-    bool is_spread;           /* Region link: the linked template only holds spillover links to pick from. */
-    _Atomic bool is_used;     /* Region link: a client in the region has queried the name recently. */
-    uint8_t until;            /* Spillover link: the first link whose slot_end exceeds a random slot is chosen. */
+struct template_variant {
+    struct response_template *tmpl; /* NULL if not built because no client in that region queries the name. */
+    uint32_t rotation;              /* Region link: rotation id for the region's clients. */
+    bool is_spillover;              /* Region link: the linked template only holds spillover links to pick from. */
+    _Atomic bool is_used;           /* Region link: a client in the region has queried the name recently. */
+    uint8_t slot_end;               /* Spillover link: the first link whose slot_end exceeds a random slot is chosen. */
 };
 
-struct answer_body {
+struct response_template {
     struct retired retired;
     /* Lower bound on the earliest lease expiry of the records (lease clock), or UINT64_MAX if permanent. Caps TTLs. */
-    _Atomic uint64_t lapse_ms;
+    _Atomic uint64_t expiry_ms;
     uint32_t ede;         /* Offset of a complete EDE option to include in every response. */
     uint8_t ede_len;      /* Length of the EDE option, or 0 if there is none. */
     bool is_nxdomain;     /* Return NXDOMAIN, not NODATA: on_empty requires it and no names exist below. */
-    bool has_elsewhere;   /* A struct failover_list is stored after the EDE option. */
-    bool is_elsewhere;    /* No local instance is served, so try remote clusters first. Implies an EDE. */
+    bool has_failover;    /* A struct failover_list is stored after the EDE option. */
+    bool is_failing_over; /* No local instance is served, so try remote clusters first. Implies an EDE. */
     _Atomic bool is_used; /* Set by workers on a query; cleared by the control thread's cache eviction scan. */
-    uint8_t n_others;     /* Number of links to regional templates, or 0 if this one serves all clients. */
+    uint8_t n_variants;   /* Number of links to regional templates, or 0 if this one serves all clients. */
     uint16_t n_sets;
-    uint32_t others; /* Offset of the template_variant array. */
-    struct body_set sets[];
+    uint32_t variants; /* Offset of the template_variant array. */
+    struct template_set sets[];
 };
 
 /* Placeholder for a name that exists but has no template, because it has not been queried recently. */
-extern struct answer_body body_cold;
+extern struct response_template template_uncached;
 
 /* Sets an is_used flag from a worker. Skips the store to shared memory if the flag is already set. */
-static inline void body_use(const _Atomic bool *is_used)
+static inline void template_mark_used(const _Atomic bool *is_used)
 {
     if (!atomic_load_explicit(is_used, memory_order_relaxed))
         atomic_store_explicit((_Atomic bool *)(uintptr_t)is_used, true, memory_order_relaxed);
 }
 
-#define BODY_PICKED_MAX 64 /* Most records selected individually; larger answers are copied contiguously. */
-#define BODY_POSITIONS  3  /* Rotation counters per name: one for A, one for AAAA, one for all other types. */
+#define TEMPLATE_PICKED_MAX 64 /* Most records selected individually; larger answers are copied contiguously. */
+#define TEMPLATE_POSITIONS  3  /* Rotation counters per name: one for A, one for AAAA, one for all other types. */
 
 /* Returns the template's RRset of this type, or NULL. */
-static inline const struct body_set *body_find(const struct answer_body *b, uint16_t type)
+static inline const struct template_set *template_find(const struct response_template *t, uint16_t type)
 {
-    for (unsigned i = 0; i < b->n_sets; i++)
-        if (b->sets[i].type == type)
-            return &b->sets[i];
+    for (unsigned i = 0; i < t->n_sets; i++)
+        if (t->sets[i].type == type)
+            return &t->sets[i];
     return NULL;
 }
 
 /* Converts an offset within the template to a pointer. */
-static inline const void *body_place(const struct answer_body *b, uint32_t offset)
+static inline const void *template_at(const struct response_template *t, uint32_t offset)
 {
-    return (const uint8_t *)b + offset;
+    return (const uint8_t *)t + offset;
 }
 
 /* Returns the array of the RRset's priority groups. */
-static inline const struct body_group *body_groups(const struct answer_body *b, const struct body_set *set)
+static inline const struct template_group *template_groups(const struct response_template *t,
+                                                           const struct template_set *set)
 {
-    return body_place(b, set->groups);
+    return template_at(t, set->groups);
 }
 
 /* Returns the links to regional templates, which the builder must fill in before it publishes the template. */
-static inline struct body_other *body_others(const struct answer_body *b)
+static inline struct template_variant *template_variants(const struct response_template *t)
 {
-    return (struct body_other *)((uintptr_t)b + b->others);
+    return (struct template_variant *)((uintptr_t)t + t->variants);
 }
 
 /* ── building templates (control thread only) ── */
 
-struct body_rr {
+struct template_rr {
     size_t rdata; /* Offset of the RDATA in template_source.bytes. */
     uint16_t rdata_len;
     uint16_t priority; /* SRV priority; each distinct value starts a new group. */
@@ -145,7 +146,7 @@ struct body_rr {
     uint32_t extra_len;
 };
 
-struct body_set_source {
+struct template_set_source {
     uint16_t type;
     uint8_t order, target_at;
     uint16_t serial_at;
@@ -154,41 +155,41 @@ struct body_set_source {
     size_t first, n;      /* The RRset's slice of template_source.rrs, sorted by priority. */
 };
 
-#define BODY_SETS_MAX 64 /* Maximum number of record types per name. */
+#define TEMPLATE_SETS_MAX 64 /* Maximum number of record types per name. */
 
 /* Reusable input for template_new. The template keeps no pointers into it. */
-struct body_source {
+struct template_source {
     struct buf bytes;
-    struct body_rr *rrs; /* Owned array of the records of all RRsets. */
+    struct template_rr *rrs; /* Owned array of the records of all RRsets. */
     size_t n_rrs, rrs_cap;
-    struct body_set_source sets[BODY_SETS_MAX];
+    struct template_set_source sets[TEMPLATE_SETS_MAX];
     size_t n_sets;
-    uint8_t n_others;
-    uint64_t lapse_ms;
-    bool is_nxdomain, is_elsewhere; /* Copied to the same members of struct response_template. */
-    bool failed;                    /* Sticky error: out of memory, or too many RRsets. */
+    uint8_t n_variants;
+    uint64_t expiry_ms;
+    bool is_nxdomain, is_failing_over; /* Copied to the same members of struct response_template. */
+    bool failed;                       /* Sticky error: out of memory, or too many RRsets. */
     uint8_t ede[96];
     uint8_t ede_len;
-    struct elsewhere elsewhere; /* Remote clusters to fail over to; clusters[0] is 0 if there are none. */
+    struct failover_list failover; /* Remote clusters to fail over to; clusters[0] is 0 if there are none. */
 };
 
 /* Initialise, release and empty a source. Resetting keeps the allocated memory. */
-void body_source_init(struct body_source *s);
-void body_source_fini(struct body_source *s);
-void body_source_reset(struct body_source *s);
+void template_source_init(struct template_source *s);
+void template_source_fini(struct template_source *s);
+void template_source_reset(struct template_source *s);
 /* Starts an RRset for the records added next. Returns NULL and sets s->failed if there are too many RRsets. */
-struct body_set_source *body_source_set(struct body_source *s, uint16_t type, uint32_t ttl_s);
+struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
 /* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
  * calls template_source_end. */
-struct body_rr *body_source_rr(struct body_source *s);
-void body_source_end(struct body_source *s, struct body_rr *rr);
+struct template_rr *template_source_rr(struct template_source *s);
+void template_source_end(struct template_source *s, struct template_rr *rr);
 /* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end. */
-void body_source_extra(struct body_source *s, struct body_rr *rr, uint16_t type, uint32_t ttl_s, const void *rdata,
-                       uint16_t len);
+void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
+                           const void *rdata, uint16_t len);
 
 /* Builds a template, omitting empty RRsets. Returns ERR_NOMEM if out of memory, s->failed is set or the size would
  * exceed 4 GiB. */
-int body_new(const struct body_source *s, struct answer_body **out) MUST_CHECK;
-void body_free(struct answer_body *b); /* Frees a template that was never published. Accepts NULL. */
+int template_new(const struct template_source *s, struct response_template **out) MUST_CHECK;
+void template_free(struct response_template *t); /* Frees a template that was never published. Accepts NULL. */
 
 #endif

@@ -9,44 +9,44 @@
 #include "dns/proto.h"
 #include "dns/wire.h"
 
-void body_source_init(struct body_source *s)
+void template_source_init(struct template_source *s)
 {
-    *s = (struct body_source){.lapse_ms = UINT64_MAX};
+    *s = (struct template_source){.expiry_ms = UINT64_MAX};
     buf_init(&s->bytes, 0);
 }
 
-void body_source_fini(struct body_source *s)
+void template_source_fini(struct template_source *s)
 {
     buf_fini(&s->bytes);
     free(s->rrs);
 }
 
-void body_source_reset(struct body_source *s)
+void template_source_reset(struct template_source *s)
 {
     buf_reset(&s->bytes);
     s->n_rrs = s->n_sets = 0;
-    s->n_others = 0;
-    s->lapse_ms = UINT64_MAX;
-    s->is_nxdomain = s->is_elsewhere = s->failed = false;
+    s->n_variants = 0;
+    s->expiry_ms = UINT64_MAX;
+    s->is_nxdomain = s->is_failing_over = s->failed = false;
     s->ede_len = 0;
-    s->elsewhere.clusters[0] = 0;
+    s->failover.clusters[0] = 0;
 }
 
-struct body_set_source *body_source_set(struct body_source *s, uint16_t type, uint32_t ttl_s)
+struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s)
 {
-    if (s->n_sets == BODY_SETS_MAX)
+    if (s->n_sets == TEMPLATE_SETS_MAX)
         s->failed = true;
     if (s->failed)
         return NULL;
-    struct body_set_source *set = &s->sets[s->n_sets++];
-    *set = (struct body_set_source){.type = type, .order = ORDER_FIXED, .ttl_s = ttl_s, .first = s->n_rrs};
+    struct template_set_source *set = &s->sets[s->n_sets++];
+    *set = (struct template_set_source){.type = type, .order = ORDER_FIXED, .ttl_s = ttl_s, .first = s->n_rrs};
     return set;
 }
 
-static bool rrs_grow(struct body_source *s)
+static bool rrs_grow(struct template_source *s)
 {
     size_t cap = s->rrs_cap == 0 ? 64 : 2 * s->rrs_cap;
-    struct body_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
+    struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
     if (rrs == NULL)
         return false;
     s->rrs = rrs;
@@ -54,20 +54,20 @@ static bool rrs_grow(struct body_source *s)
     return true;
 }
 
-struct body_rr *body_source_rr(struct body_source *s)
+struct template_rr *template_source_rr(struct template_source *s)
 {
     must(s->failed || s->n_sets > 0);
     if (!s->failed && s->n_rrs == s->rrs_cap && !rrs_grow(s))
         s->failed = true;
     if (s->failed)
         return NULL;
-    struct body_rr *rr = &s->rrs[s->n_rrs++];
-    *rr = (struct body_rr){.rdata = s->bytes.len, .weight = 1};
+    struct template_rr *rr = &s->rrs[s->n_rrs++];
+    *rr = (struct template_rr){.rdata = s->bytes.len, .weight = 1};
     s->sets[s->n_sets - 1].n++;
     return rr;
 }
 
-void body_source_end(struct body_source *s, struct body_rr *rr)
+void template_source_end(struct template_source *s, struct template_rr *rr)
 {
     if (s->bytes.failed)
         s->failed = true;
@@ -77,15 +77,15 @@ void body_source_end(struct body_source *s, struct body_rr *rr)
     rr->rdata_len = (uint16_t)(s->bytes.len - rr->rdata);
 }
 
-void body_source_extra(struct body_source *s, struct body_rr *rr, uint16_t type, uint32_t ttl_s, const void *rdata,
-                       uint16_t len)
+void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
+                           const void *rdata, uint16_t len)
 {
     if (rr == NULL || s->failed)
         return;
     if (rr->extra_len == 0)
         rr->extra = s->bytes.len;
     uint8_t head[RR_FIXED];
-    wire_put16(head, BODY_OWNER);
+    wire_put16(head, TEMPLATE_OWNER);
     wire_put16(head + 2, type);
     wire_put16(head + 4, DNS_IN);
     wire_put32(head + RR_TTL_AT, ttl_s);

@@ -10,7 +10,7 @@
 
 #include "base/must.h"
 
-uint64_t schedule_gcd(uint64_t a, uint64_t b)
+uint64_t wrr_gcd(uint64_t a, uint64_t b)
 {
     while (b != 0) {
         uint64_t rest = a % b;
@@ -29,7 +29,7 @@ static int remainder_compare(const void *a, const void *b)
 /* Gives one slot to each member whose share is below one, and divides the rest by largest remainder. The first step
  * shrinks the remaining shares, so it repeats until none is below one. `counts` must be zeroed, and `scratch` must have
  * n elements. */
-static void schedule_apportion(const uint32_t *weights, uint32_t n, uint32_t cap, uint32_t *counts, uint64_t *scratch)
+static void wrr_apportion(const uint32_t *weights, uint32_t n, uint32_t cap, uint32_t *counts, uint64_t *scratch)
 {
     uint64_t sum = 0, slots = cap;
     for (uint32_t i = 0; i < n; i++)
@@ -45,35 +45,35 @@ static void schedule_apportion(const uint32_t *weights, uint32_t n, uint32_t cap
             again = true;
         }
     }
-    uint64_t given = 0;
+    uint64_t assigned = 0;
     uint32_t n_open = 0;
     for (uint32_t i = 0; i < n; i++) {
         if (counts[i] != 0)
             continue;
         uint64_t share = weights[i] * slots;
         counts[i] = (uint32_t)(share / sum);
-        given += counts[i];
+        assigned += counts[i];
         /* The remainder is below 2^32 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
-        scratch[n_open++] = (share % sum) << 16 | (SCHEDULE_MEMBERS - i);
+        scratch[n_open++] = (share % sum) << 16 | (WRR_MEMBERS - i);
     }
     qsort(scratch, n_open, sizeof(scratch[0]), remainder_compare);
-    for (uint32_t i = 0; given < slots; i++, given++)
-        counts[SCHEDULE_MEMBERS - (scratch[i] & 0xffff)]++;
+    for (uint32_t i = 0; assigned < slots; i++, assigned++)
+        counts[WRR_MEMBERS - (scratch[i] & 0xffff)]++;
 }
 
 /* Computes each member's number of slots into `counts` and returns the total. */
-static uint32_t schedule_counts(const uint32_t *weights, uint32_t n, uint32_t *counts, uint64_t *scratch)
+static uint32_t wrr_counts(const uint32_t *weights, uint32_t n, uint32_t *counts, uint64_t *scratch)
 {
-    uint32_t cap = n > SCHEDULE_SLOTS / 4 ? 4 * n : SCHEDULE_SLOTS;
+    uint32_t cap = n > WRR_SLOTS / 4 ? 4 * n : WRR_SLOTS;
     uint32_t divisor = 0;
     uint64_t sum = 0;
     for (uint32_t i = 0; i < n; i++) {
         must(weights[i] >= 1);
-        divisor = (uint32_t)schedule_gcd(weights[i], divisor);
+        divisor = (uint32_t)wrr_gcd(weights[i], divisor);
         sum += weights[i];
     }
     if (sum / divisor > cap) {
-        schedule_apportion(weights, n, cap, counts, scratch);
+        wrr_apportion(weights, n, cap, counts, scratch);
         return cap;
     }
     for (uint32_t i = 0; i < n; i++)
@@ -82,22 +82,22 @@ static uint32_t schedule_counts(const uint32_t *weights, uint32_t n, uint32_t *c
 }
 
 /* Returns the ideal position of member i's j-th slot in a cycle of `total` slots. */
-static uint32_t schedule_due(uint32_t i, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
+static uint32_t wrr_due(uint32_t i, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
 {
     return (uint32_t)(((uint64_t)j * 2 * n + 2 * i + 1) * total / (2 * (uint64_t)n * count));
 }
 
 /* Fills `slots` by a counting sort on the ideal positions. `heads` must have total + 1 zeroed elements. */
-static void schedule_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint16_t *slots, uint32_t *heads)
+static void wrr_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint16_t *slots, uint32_t *heads)
 {
     for (uint32_t i = 0; i < n; i++)
         for (uint32_t j = 0; j < counts[i]; j++)
-            heads[schedule_due(i, n, j, counts[i], total) + 1]++;
+            heads[wrr_due(i, n, j, counts[i], total) + 1]++;
     for (uint32_t t = 0; t < total; t++)
         heads[t + 1] += heads[t];
     for (uint32_t i = 0; i < n; i++)
         for (uint32_t j = 0; j < counts[i]; j++)
-            slots[heads[schedule_due(i, n, j, counts[i], total)]++] = (uint16_t)i;
+            slots[heads[wrr_due(i, n, j, counts[i], total)]++] = (uint16_t)i;
 }
 
 static bool weights_are_equal(const uint32_t *weights, uint32_t n)
@@ -108,10 +108,10 @@ static bool weights_are_equal(const uint32_t *weights, uint32_t n)
     return true;
 }
 
-int schedule_init(struct schedule *s, const uint32_t *weights, uint32_t n)
+int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n)
 {
-    must(n >= 1 && n <= SCHEDULE_MEMBERS);
-    *s = (struct schedule){0};
+    must(n >= 1 && n <= WRR_MEMBERS);
+    *s = (struct wrr_schedule){0};
     if (weights_are_equal(weights, n))
         return 0;
     int rc = ERR_NOMEM;
@@ -120,25 +120,25 @@ int schedule_init(struct schedule *s, const uint32_t *weights, uint32_t n)
     uint64_t *scratch = malloc(n * sizeof(*scratch));
     if (counts == NULL || scratch == NULL)
         goto out;
-    uint32_t total = schedule_counts(weights, n, counts, scratch);
+    uint32_t total = wrr_counts(weights, n, counts, scratch);
     heads = calloc((size_t)total + 1, sizeof(*heads));
     s->slots = malloc(total * sizeof(*s->slots));
     if (heads == NULL || s->slots == NULL)
         goto out;
-    schedule_spread(counts, n, total, s->slots, heads);
+    wrr_spread(counts, n, total, s->slots, heads);
     s->n = total;
     rc = 0;
 out:
     if (rc != 0)
-        schedule_fini(s);
+        wrr_fini(s);
     free(heads);
     free(scratch);
     free(counts);
     return rc;
 }
 
-void schedule_fini(struct schedule *s)
+void wrr_fini(struct wrr_schedule *s)
 {
     free(s->slots);
-    *s = (struct schedule){0};
+    *s = (struct wrr_schedule){0};
 }

@@ -10,18 +10,18 @@
 
 #include "base/err.h"
 
-#define SCHEDULE_SLOTS   4096
-#define SCHEDULE_MEMBERS 65535 /* Limited by the 16-bit member indexes in the slots. */
+#define WRR_SLOTS   4096
+#define WRR_MEMBERS 65535 /* Limited by the 16-bit member indexes in the slots. */
 
-struct schedule {
+struct wrr_schedule {
     uint32_t n;      /* Number of slots, or 0 if all weights are equal and plain round-robin suffices. */
     uint16_t *slots; /* Owned array of member indexes; NULL if n is 0. */
 };
 
 /* Build (or fail with ERR_NOMEM) and release a schedule for 1 to WRR_MEMBERS weights, each at least 1. */
-int schedule_init(struct schedule *s, const uint32_t *weights, uint32_t n) MUST_CHECK;
-void schedule_fini(struct schedule *s);
+int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n) MUST_CHECK;
+void wrr_fini(struct wrr_schedule *s);
 /* Returns the greatest common divisor; gcd(n, 0) is n. */
-uint64_t schedule_gcd(uint64_t a, uint64_t b);
+uint64_t wrr_gcd(uint64_t a, uint64_t b);
 
 #endif

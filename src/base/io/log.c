@@ -50,7 +50,7 @@ static uint64_t log_n_lost;
 
 struct log_line {
     size_t len;
-    bool cut;
+    bool is_truncated;
     char text[LOG_LINE_MAX];
 };
 
@@ -88,8 +88,8 @@ enum log_level log_get_level(void)
 
 static void line_put(struct log_line *l, const char *s, size_t len)
 {
-    if (l->cut || len > LOG_LINE_ROOM - l->len) {
-        l->cut = true;
+    if (l->is_truncated || len > LOG_LINE_ROOM - l->len) {
+        l->is_truncated = true;
         return;
     }
     memcpy(l->text + l->len, s, len);
@@ -139,15 +139,15 @@ static void put_value(struct log_line *l, const char *value)
     }
     if (is_plain(value)) {
         line_put(l, value, strlen(value));
-        if (!l->cut)
+        if (!l->is_truncated)
             return;
-        l->cut = false; /* The value does not fit. Write as much as possible in quotes. */
+        l->is_truncated = false; /* The value does not fit. Write as much as possible in quotes. */
     }
     size_t len = strlen(value);
     char one[8];
     line_put(l, "\"", 1);
-    bool is_open = !l->cut;
-    for (size_t i = 0, n; i < len && !l->cut; i += n) {
+    bool is_open = !l->is_truncated;
+    for (size_t i = 0, n; i < len && !l->is_truncated; i += n) {
         const char *s = quoted_char((const uint8_t *)value + i, len - i, &n, one);
         line_put(l, s, strlen(s));
     }
@@ -157,17 +157,17 @@ static void put_value(struct log_line *l, const char *value)
 
 static void put_pair(struct log_line *l, const char *key, const char *value)
 {
-    if (l->cut)
+    if (l->is_truncated)
         return;
     line_put(l, " ", 1);
     line_put(l, key, strlen(key));
     line_put(l, "=", 1);
-    if (!l->cut)
+    if (!l->is_truncated)
         put_value(l, value);
 }
 
 /* Writes the line prefix: a timestamp for stderr, a priority for the journal, and nothing for syslog. */
-static void put_head(struct log_line *l, enum log_sink sink, enum log_level level)
+static void put_prefix(struct log_line *l, enum log_sink sink, enum log_level level)
 {
     char text[LOG_TIME_MAX];
     struct timespec now;
@@ -184,7 +184,7 @@ static void put_head(struct log_line *l, enum log_sink sink, enum log_level leve
 }
 
 /* Writes the line to stderr. Returns false if that would block or fails, as with a full disk or a broken pipe. */
-static bool write_now(const struct log_line *l, enum log_sink sink)
+static bool try_write(const struct log_line *l, enum log_sink sink)
 {
     ssize_t len = (ssize_t)l->len;
     if (sink == LOG_SINK_JOURNAL) {
@@ -202,13 +202,13 @@ static void write_line(struct log_line *l, enum log_sink sink)
     int saved = errno;
     pthread_mutex_lock(&log_lock);
     size_t len = l->len;
-    if (log_n_lost > 0 && !l->cut)
+    if (log_n_lost > 0 && !l->is_truncated)
         line_put(l, lost, (size_t)snprintf(lost, sizeof(lost), " dropped_lines=%" PRIu64, log_n_lost));
-    bool is_told = l->len > len;
+    bool has_lost_count = l->len > len;
     line_put_reserved(l, "\n");
-    if (!write_now(l, sink))
+    if (!try_write(l, sink))
         log_n_lost++;
-    else if (is_told)
+    else if (has_lost_count)
         log_n_lost = 0;
     pthread_mutex_unlock(&log_lock);
     errno = saved;
@@ -221,7 +221,7 @@ void log_event(enum log_level level, const char *event, ...)
 
     enum log_sink sink = atomic_load(&log_sink);
     struct log_line l = {.len = 0};
-    put_head(&l, sink, level);
+    put_prefix(&l, sink, level);
     line_put(&l, "level=", 6);
     put_value(&l, log_levels[level].name);
     put_pair(&l, "event", event);
@@ -230,7 +230,7 @@ void log_event(enum log_level level, const char *event, ...)
     for (const char *key; (key = va_arg(args, const char *)) != NULL;)
         put_pair(&l, key, va_arg(args, const char *));
     va_end(args);
-    if (l.cut)
+    if (l.is_truncated)
         line_put_reserved(&l, " truncated=yes");
 
     if (sink == LOG_SINK_SYSLOG)

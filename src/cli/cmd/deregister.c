@@ -10,17 +10,17 @@ const struct arg_row deregister_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-int verb_deregister(struct cli *cli, struct args *a)
+int cli_cmd_deregister(struct cli *cli, struct args *a)
 {
     const char *hold = NULL;
     struct reply r;
-    while (cli_next(cli, a) != NULL)
+    while (cli_next_option(cli, a) != NULL)
         hold = a->value;
-    int status = cli_words(cli, a, 2, 2);
+    int status = cli_check_operands(cli, a, 2, 2);
     if (status != CLI_OK)
         return status;
-    const char *const words[] = {"DEREGISTER", a->words[0], a->words[1], "HOLD", hold};
-    status = cli_ask(cli, words, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
+    const char *const argv[] = {"DEREGISTER", a->operands[0], a->operands[1], "HOLD", hold};
+    status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
     if (cli->is_json)

@@ -25,9 +25,11 @@ static const struct {
     void (*run)(struct doctor *d);
     bool needs_server; /* skip the check if the server's DNS address is unknown */
 } checks[] = {
-    {"server", doctor_server, false},     {"etcd", doctor_etcd, false},         {"dns", doctor_dns, true},
-    {"nsswitch", doctor_nsswitch, false}, {"hosts", doctor_hosts, false},       {"resolv.conf", doctor_resolv, true},
-    {"nscd", doctor_nscd, false},         {"forwarding", doctor_outside, true}, {"lookup", doctor_lookup, true},
+    {"server", doctor_server, false}, {"etcd", doctor_etcd, false},
+    {"dns", doctor_dns, true},        {"nsswitch", doctor_nsswitch, false},
+    {"hosts", doctor_hosts, false},   {"resolv.conf", doctor_resolv, true},
+    {"nscd", doctor_nscd, false},     {"forwarding", doctor_forwarding, true},
+    {"lookup", doctor_lookup, true},
 };
 
 /* On a terminal, shows the name of the running check until its first finding overwrites it. */
@@ -59,9 +61,9 @@ static int run_checks(struct doctor *d)
     show_running("");
     if (d->cli->is_json)
         puts("\n]");
-    if (d->is_output_lost)
+    if (d->has_output_failed)
         return cli_fail(CLI_REFUSED, "cannot write the output");
-    return d->worst == DOCTOR_WRONG ? CLI_REFUSED : CLI_OK;
+    return d->worst == DOCTOR_ERROR ? CLI_REFUSED : CLI_OK;
 }
 
 /* Checks the prerequisites of the snippets that make rollcalld the host's only name server. */
@@ -87,7 +89,7 @@ static int prepare_resolv_conf(struct doctor *d)
 
 static int print_snippet(struct doctor *d, const char *name)
 {
-    bool is_alone = strcmp(name, "resolv") == 0 || strcmp(name, "networkmanager") == 0;
+    bool is_sole_server = strcmp(name, "resolv") == 0 || strcmp(name, "networkmanager") == 0;
     struct buf text;
     struct err e = {.code = 0};
     buf_init(&text, 0);
@@ -97,7 +99,7 @@ static int print_snippet(struct doctor *d, const char *name)
         status = cli_usage(d->cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
     } else if (doctor_find_server(d, &e) != 0) {
         status = cli_fail_err(&e);
-    } else if (!is_alone || (status = prepare_resolv_conf(d)) == CLI_OK) {
+    } else if (!is_sole_server || (status = prepare_resolv_conf(d)) == CLI_OK) {
         doctor_advise(d, name);
         status = cli_print(&d->advice);
     }
@@ -106,7 +108,7 @@ static int print_snippet(struct doctor *d, const char *name)
 }
 
 /* Validates a domain name and copies it to `out` without the optional trailing dot. */
-static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NAME_MAX])
+static int parse_name(const struct cli *cli, const char *text, char out[DOCTOR_NAME_MAX])
 {
     struct dns_name name;
     struct err e = {.code = 0};
@@ -120,36 +122,36 @@ static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NA
 }
 
 /* Parses the options and the optional NAME operand, which is copied to `requested`. */
-static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, char wanted[DOCTOR_NAME_MAX],
+static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, char requested[DOCTOR_NAME_MAX],
                              const char **snippet)
 {
     const struct arg_row *row;
     int status = CLI_OK;
-    while (status == CLI_OK && (row = cli_next(cli, a)) != NULL)
+    while (status == CLI_OK && (row = cli_next_option(cli, a)) != NULL)
         if (row->key == KEY_ROOT)
             d->root = a->value;
         else if (row->key == KEY_SNIPPET)
             *snippet = a->value;
         else if (row->key == KEY_DOMAIN)
-            status = take_name(cli, a->value, d->domain);
+            status = parse_name(cli, a->value, d->domain);
         else if (!doctor_split_address(a->value, strlen(a->value), d->address, d->port))
             status = cli_usage(cli, "invalid --dns \"%s\": expected an IP address with an optional port", a->value);
     if (status == CLI_OK)
-        status = cli_words(cli, a, 0, 1);
+        status = cli_check_operands(cli, a, 0, 1);
     if (status == CLI_OK && d->root[0] != '\0' && access(d->root, X_OK) != 0)
         status = cli_usage(cli, "cannot access --root %s: %s", d->root, strerror(errno));
-    if (status == CLI_OK && a->n_words > 0)
-        status = take_name(cli, a->words[0], wanted);
-    d->wanted = a->n_words > 0 ? wanted : NULL;
+    if (status == CLI_OK && a->n_operands > 0)
+        status = parse_name(cli, a->operands[0], requested);
+    d->requested_name = a->n_operands > 0 ? requested : NULL;
     return status;
 }
 
-int verb_doctor(struct cli *cli, struct args *a)
+int cli_cmd_doctor(struct cli *cli, struct args *a)
 {
     struct doctor d = {.cli = cli, .root = ""};
     const char *snippet = NULL;
-    char wanted[DOCTOR_NAME_MAX];
-    int status = read_command_line(&d, cli, a, wanted, &snippet);
+    char requested[DOCTOR_NAME_MAX];
+    int status = read_command_line(&d, cli, a, requested, &snippet);
     if (status != CLI_OK)
         return status;
     buf_init(&d.info, 0);

@@ -22,22 +22,22 @@ static void sleep_until(uint64_t deadline_ms)
     }
 }
 
-int verb_drain(struct cli *cli, struct args *a)
+int cli_cmd_drain(struct cli *cli, struct args *a)
 {
-    bool is_off = false, is_waited_for = false;
+    bool is_off = false, should_wait = false;
     const struct arg_row *row;
     struct reply r;
-    while ((row = cli_next(cli, a)) != NULL) {
+    while ((row = cli_next_option(cli, a)) != NULL) {
         is_off |= row->key == KEY_OFF;
-        is_waited_for |= row->key == KEY_WAIT;
+        should_wait |= row->key == KEY_WAIT;
     }
-    int status = cli_words(cli, a, 2, 2);
+    int status = cli_check_operands(cli, a, 2, 2);
     if (status != CLI_OK)
         return status;
-    if (is_off && is_waited_for)
+    if (is_off && should_wait)
         return cli_usage(cli, "--off and --wait cannot be combined");
-    const char *const words[] = {"DRAIN", a->words[0], a->words[1], "OFF"};
-    status = cli_ask(cli, words, is_off ? 4 : 3, REPLY_NUMBER, &r);
+    const char *const argv[] = {"DRAIN", a->operands[0], a->operands[1], "OFF"};
+    status = cli_request(cli, argv, is_off ? 4 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
     uint64_t safe_ms = clock_mono_ms() + (uint64_t)(r.number > 0 ? r.number : 0) * 1000;
@@ -49,7 +49,7 @@ int verb_drain(struct cli *cli, struct args *a)
         printf("draining, safe to stop in %llds\n", (long long)r.number);
     reply_fini(&r);
     fflush(stdout);
-    if (!is_waited_for)
+    if (!should_wait)
         return CLI_OK;
     sleep_until(safe_ms);
     if (!cli->is_json)

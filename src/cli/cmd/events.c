@@ -24,19 +24,19 @@ static void write_text(const struct reply *e, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
     const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""),
-               *why = reply_field_text(e, "reason", "");
+               *reason = reply_field_text(e, "reason", "");
     const char *event = reply_field_text(e, "event", "?"), *color = screen_has_color() ? screen_color(event) : "";
-    int64_t lasted_ms = reply_field_number(e, "duration_ms", -1);
+    int64_t duration_ms = reply_field_number(e, "duration_ms", -1);
     screen_time(out, reply_field_number(e, "time_us", 0), true);
     buf_printf(out, "  %-8s  %s%-12s%s  ", reply_field_text(e, "severity", "?"), color, event,
-               color[0] != '\0' ? SCREEN_PLAIN : "");
+               color[0] != '\0' ? SCREEN_RESET : "");
     screen_text(out, service);
     buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");
     screen_text(out, id);
-    buf_puts(out, why[0] != '\0' ? "  " : "");
-    screen_text(out, why);
-    if (lasted_ms >= 0)
-        buf_printf(out, "  after %s", duration_tell((uint64_t)lasted_ms, text));
+    buf_puts(out, reason[0] != '\0' ? "  " : "");
+    screen_text(out, reason);
+    if (duration_ms >= 0)
+        buf_printf(out, "  after %s", duration_format_approx((uint64_t)duration_ms, text));
     buf_putc(out, '\n');
 }
 
@@ -55,35 +55,35 @@ static int print(const struct cli *cli, const struct reply *events, size_t n)
 }
 
 /* Prints a WATCH frame, which has the form ["event", sequence number, fields]. */
-static int show(const struct cli *cli, const struct reply *f)
+static int print_frame(const struct cli *cli, const struct reply *f)
 {
     return f->type == REPLY_LIST && f->n >= 3 ? print(cli, &f->items[2], 1) : CLI_OK;
 }
 
-int verb_events(struct cli *cli, struct args *a)
+int cli_cmd_events(struct cli *cli, struct args *a)
 {
     const struct arg_row *o;
     const char *count = "100";
-    bool follows = false;
+    bool should_follow = false;
     struct reply r;
-    while ((o = cli_next(cli, a)) != NULL) {
-        follows = follows || o->key == KEY_FOLLOW;
+    while ((o = cli_next_option(cli, a)) != NULL) {
+        should_follow = should_follow || o->key == KEY_FOLLOW;
         count = o->key == KEY_COUNT ? a->value : count;
     }
-    int status = cli_words(cli, a, 0, 1);
+    int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
-    const char *service = a->n_words > 0 ? a->words[0] : NULL;
-    const char *const words[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count,
-                                 count};
-    status = cli_ask(cli, words, service != NULL ? 4 : 3, REPLY_LIST, &r);
+    const char *service = a->n_operands > 0 ? a->operands[0] : NULL;
+    const char *const argv[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count,
+                                count};
+    status = cli_request(cli, argv, service != NULL ? 4 : 3, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     struct stream s = {
-        .cli = cli, .words = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .n_words = 3, .show = show};
+        .cli = cli, .argv = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .argc = 3, .on_frame = print_frame};
     if (r.n > 0)
         snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[r.n - 1], "number", 0));
     status = print(cli, r.items, r.n);
     reply_fini(&r);
-    return status == CLI_OK && follows ? stream_run(&s) : status;
+    return status == CLI_OK && should_follow ? stream_run(&s) : status;
 }

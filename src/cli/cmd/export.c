@@ -8,12 +8,12 @@
 #include "cli/export/export.h"
 #include "cli/signals.h"
 
-#define DOMAIN_MAX       120 /* the same limit as in rollcalld */
-#define DEFAULT_DOMAIN   "service.local"
-#define DEFAULT_NS       "localhost" /* a placeholder that needs no glue record */
-#define DEFAULT_TTL_S    5
-#define DEFAULT_PAUSE_MS 1000
-#define PAUSE_MAX_MS     3600000
+#define DOMAIN_MAX          120 /* the same limit as in rollcalld */
+#define DEFAULT_DOMAIN      "service.local"
+#define DEFAULT_NS          "localhost" /* a placeholder that needs no glue record */
+#define DEFAULT_TTL_S       5
+#define DEFAULT_INTERVAL_MS 1000
+#define INTERVAL_MAX_MS     3600000
 
 enum {
     KEY_FORMAT = 1,
@@ -68,16 +68,16 @@ static int read_name(const struct export *x, const char *option, char *value, co
     size_t len = strlen(value);
     if (len > 1 && value[len - 1] == '.')
         value[--len] = '\0';
-    bool is_good = len > 0 && len <= DOMAIN_MAX;
-    for (const char *at = value; is_good && *at != '\0';) {
+    bool is_valid = len > 0 && len <= DOMAIN_MAX;
+    for (const char *at = value; is_valid && *at != '\0';) {
         size_t label = strspn(at, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
-        is_good = label > 0 && label < 64 && (at[label] == '\0' || (at[label] == '.' && at[label + 1] != '\0'));
+        is_valid = label > 0 && label < 64 && (at[label] == '\0' || (at[label] == '.' && at[label + 1] != '\0'));
         at += label + (at[label] == '.');
     }
     *out = value;
-    return is_good ? CLI_OK
-                   : cli_usage(x->cli, "invalid --%s \"%s\": expected a domain name of at most %d bytes", option, value,
-                               DOMAIN_MAX);
+    return is_valid ? CLI_OK
+                    : cli_usage(x->cli, "invalid --%s \"%s\": expected a domain name of at most %d bytes", option,
+                                value, DOMAIN_MAX);
 }
 
 static int read_duration(const struct export *x, const char *option, const char *value, uint64_t max_ms, uint64_t *ms)
@@ -138,7 +138,7 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
         x->is_watch = true;
         return CLI_OK;
     default:
-        status = read_duration(x, row->name, value, PAUSE_MAX_MS, &ms);
+        status = read_duration(x, row->name, value, INTERVAL_MAX_MS, &ms);
         x->interval_ms = (uint32_t)ms;
         return status;
     }
@@ -147,28 +147,28 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
 /* ── command ── */
 
 /* Parses the operands: service names, then the optional command after `--`. */
-static int read_words(struct export *x, struct args *a)
+static int read_operands(struct export *x, struct args *a)
 {
-    size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_words;
+    size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_operands;
     struct err e = {.code = 0};
     for (size_t i = 0; i < n; i++)
-        if (service_name_check(a->words[i], &e) != 0)
+        if (service_name_check(a->operands[i], &e) != 0)
             return cli_usage(x->cli, "%s", e.text);
-    x->names = (const char *const *)a->words;
+    x->names = (const char *const *)a->operands;
     x->n_names = n;
     if (a->dashes < 0)
         return CLI_OK;
-    if ((size_t)a->n_words == n)
+    if ((size_t)a->n_operands == n)
         return cli_usage(x->cli, "missing command after --");
-    x->command = calloc((size_t)a->n_words - n + 1, sizeof(*x->command));
+    x->command = calloc((size_t)a->n_operands - n + 1, sizeof(*x->command));
     if (x->command == NULL)
         return cli_fail(CLI_REFUSED, "out of memory");
-    memcpy(x->command, a->words + n, ((size_t)a->n_words - n) * sizeof(*x->command));
+    memcpy(x->command, a->operands + n, ((size_t)a->n_operands - n) * sizeof(*x->command));
     return CLI_OK;
 }
 
 /* Rejects options that would have no effect. `seen` has the bit 1 << key set for each option on the command line. */
-static int check_options(struct export *x, unsigned given)
+static int check_options(struct export *x, unsigned seen)
 {
     static const struct {
         unsigned keys, takes;
@@ -177,11 +177,11 @@ static int check_options(struct export *x, unsigned given)
                 {1U << KEY_NS | 1U << KEY_ZONE_TTL, FORMAT_TAKES_ZONE, "--ns and --zone-ttl"},
                 {1U << KEY_PORT, FORMAT_TAKES_PORT, "--port"}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
-        if ((given & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
+        if ((seen & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
             return cli_usage(x->cli, "%s cannot be used with --format %s", rows[i].names, x->format->name);
     if (x->is_watch && x->path == NULL)
         return cli_usage(x->cli, "--watch requires --output FILE");
-    if ((given & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
+    if ((seen & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
         return cli_usage(x->cli, "--interval requires --watch");
     if (x->command != NULL && x->path == NULL)
         return cli_usage(x->cli, "a command after -- requires --output FILE, because it runs when that file changes");
@@ -189,7 +189,7 @@ static int check_options(struct export *x, unsigned given)
 }
 
 /* Defaults to --min-instances 1, so that a restarted, empty server does not empty a file that other programs need. */
-static void want_one(struct export *x)
+static void set_default_minimum(struct export *x)
 {
     for (size_t i = 0; i < x->n_minimums; i++)
         if (x->minimums[i].service == NULL)
@@ -198,14 +198,14 @@ static void want_one(struct export *x)
         x->minimums[x->n_minimums++] = (struct export_minimum){NULL, 1};
 }
 
-static int once(struct export *x)
+static int export_once(struct export *x)
 {
     struct client c;
     struct err e = {.code = 0};
     enum export_outcome outcome;
     int status = CLI_OK;
     if (x->path != NULL) /* block signals, which would otherwise leave a partial temporary file behind */
-        x->cli->client.hurry_fd = signals_block();
+        x->cli->client.interrupt_fd = signals_block();
     client_init(&c, &x->cli->client);
     int rc = client_open(&c, &e);
     if (rc == 0)
@@ -220,30 +220,30 @@ static int once(struct export *x)
     return status;
 }
 
-int verb_export(struct cli *cli, struct args *a)
+int cli_cmd_export(struct cli *cli, struct args *a)
 {
     struct export x = {.cli = cli,
                        .format = &format_services,
                        .options = {.domain = DEFAULT_DOMAIN, .ns = DEFAULT_NS, .ttl_s = DEFAULT_TTL_S},
-                       .interval_ms = DEFAULT_PAUSE_MS};
-    unsigned given = 0;
+                       .interval_ms = DEFAULT_INTERVAL_MS};
+    unsigned seen = 0;
     const struct arg_row *row;
-    while ((row = cli_next(cli, a)) != NULL) {
-        given |= 1U << row->key;
+    while ((row = cli_next_option(cli, a)) != NULL) {
+        seen |= 1U << row->key;
         if (read_option(&x, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
     if (a->failed)
         return CLI_USAGE;
-    buf_init(&x.warned, 0);
-    int status = read_words(&x, a);
+    buf_init(&x.last_warnings, 0);
+    int status = read_operands(&x, a);
     if (status == CLI_OK)
-        status = check_options(&x, given);
+        status = check_options(&x, seen);
     if (status == CLI_OK && x.is_watch)
-        want_one(&x);
+        set_default_minimum(&x);
     if (status == CLI_OK)
-        status = x.is_watch ? export_follow(&x) : once(&x);
-    buf_fini(&x.warned);
+        status = x.is_watch ? export_follow(&x) : export_once(&x);
+    buf_fini(&x.last_warnings);
     free(x.command);
     return status;
 }

@@ -15,12 +15,12 @@ const struct arg_row import_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-static void write_result(const struct registrar *r, bool is_dry, struct buf *out)
+static void write_result(const struct registrar *r, bool is_dry_run, struct buf *out)
 {
-    size_t n = is_dry ? r->file.n : r->n_registered;
+    size_t n = is_dry_run ? r->file.n : r->n_registered;
     if (r->cli->is_json) {
         struct json j = json_line(out);
-        json_text(&j, "event", is_dry ? "checked" : "imported");
+        json_text(&j, "event", is_dry_run ? "checked" : "imported");
         json_text(&j, "file", r->label);
         json_int(&j, "instances", (int64_t)n);
         json_int(&j, "leased", (int64_t)r->n_leased);
@@ -28,7 +28,7 @@ static void write_result(const struct registrar *r, bool is_dry, struct buf *out
         json_line_end(&j);
         return;
     }
-    buf_printf(out, is_dry ? "the file is valid: %zu instance%s\n" : "registered %zu instance%s\n", n,
+    buf_printf(out, is_dry_run ? "the file is valid: %zu instance%s\n" : "registered %zu instance%s\n", n,
                n == 1 ? "" : "s");
     if (r->n_leased > 0)
         buf_printf(
@@ -37,11 +37,11 @@ static void write_result(const struct registrar *r, bool is_dry, struct buf *out
             r->n_leased);
 }
 
-static int say_result(const struct registrar *r, bool is_dry)
+static int print_result(const struct registrar *r, bool is_dry_run)
 {
     struct buf out;
     buf_init(&out, 0);
-    write_result(r, is_dry, &out);
+    write_result(r, is_dry_run, &out);
     int status = cli_print(&out);
     int refused = registrar_end(r);
     return refused != CLI_OK ? refused : status;
@@ -56,19 +56,19 @@ static int import_file(struct registrar *r)
         return cli_fail_err(&e);
     int status = registrar_run(r, &c);
     client_close(&c);
-    int said = say_result(r, false);
-    return status != CLI_OK ? status : said;
+    int print_status = print_result(r, false);
+    return status != CLI_OK ? status : print_status;
 }
 
-int verb_import(struct cli *cli, struct args *a)
+int cli_cmd_import(struct cli *cli, struct args *a)
 {
     struct registrar r = {.cli = cli};
     const char *address = NULL;
-    bool is_dry = false;
+    bool is_dry_run = false;
     uint64_t ms;
     const struct arg_row *row;
-    while ((row = cli_next(cli, a)) != NULL) {
-        is_dry |= row->key == KEY_DRY_RUN;
+    while ((row = cli_next_option(cli, a)) != NULL) {
+        is_dry_run |= row->key == KEY_DRY_RUN;
         if (row->key == KEY_ADDRESS)
             address = a->value;
         if (row->key == KEY_TTL && duration_parse(a->value, &ms) != 0)
@@ -77,11 +77,11 @@ int verb_import(struct cli *cli, struct args *a)
         if (row->key == KEY_TTL)
             r.ttl = a->value;
     }
-    if (cli_words(cli, a, 1, 1) != CLI_OK)
+    if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
-    int status = registrar_read(&r, a->words[0], address);
+    int status = registrar_read(&r, a->operands[0], address);
     if (status == CLI_OK)
-        status = is_dry ? say_result(&r, true) : import_file(&r);
+        status = is_dry_run ? print_result(&r, true) : import_file(&r);
     registrar_fini(&r);
     return status;
 }

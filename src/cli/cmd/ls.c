@@ -24,7 +24,7 @@ static void write_states(const struct reply *service, struct buf *out)
 }
 
 /* Shows the remaining time of protection mode, during which unhealthy instances are served too. */
-static void write_guard(const struct reply *service, struct buf *out)
+static void write_protection(const struct reply *service, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
     int64_t left = reply_field_number(service, "protection", 0);
@@ -34,7 +34,7 @@ static void write_guard(const struct reply *service, struct buf *out)
 }
 
 /* Lists the regions in spillover, whose clients also receive instances from other regions. */
-static void write_spilling(const struct reply *service, struct buf *out)
+static void write_spillover(const struct reply *service, struct buf *out)
 {
     const struct reply *regions = reply_field(service, "spillover");
     for (size_t i = 0; regions != NULL && i < regions->n; i++)
@@ -55,8 +55,8 @@ static void write_services(const struct reply *list, struct buf *out)
         const struct reply *s = &list->items[i];
         buf_reset(&states);
         write_states(s, &states);
-        write_guard(s, &states);
-        write_spilling(s, &states);
+        write_protection(s, &states);
+        write_spillover(s, &states);
         screen_cell(&t, reply_field_text(s, "name", "?"));
         screen_cell_number(&t, reply_field_number(s, "served", 0));
         screen_cell_number(&t, reply_field_number(s, "registered", 0));
@@ -92,7 +92,7 @@ static void write_state(const struct reply *i, struct buf *out)
         buf_puts(out, ", unresolved");
 }
 
-static void write_left(const struct reply *i, struct buf *out)
+static void write_lease(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
     int64_t left = reply_field_number(i, "remaining", -1);
@@ -115,7 +115,8 @@ static void write_names(const struct reply *i, const char *field, struct buf *ou
     }
 }
 
-static void cell_by(struct screen_table *t, void (*write)(const struct reply *, struct buf *), const struct reply *i)
+static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
+                           const struct reply *i)
 {
     struct buf text;
     buf_init(&text, 0);
@@ -140,12 +141,12 @@ static void write_checks(const struct reply *list, struct buf *out)
     screen_table_init(&t, 4, screen_has_color());
     for (size_t i = 0; i < list->n; i++) {
         const struct reply *checks = reply_field(&list->items[i], "checks");
-        const char *why = reply_field_text(&list->items[i], "unresolved", "");
-        if (why[0] != '\0') {
+        const char *reason = reply_field_text(&list->items[i], "unresolved", "");
+        if (reason[0] != '\0') {
             screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
             screen_cell(&t, "unresolved");
             screen_cell(&t, reply_field_text(&list->items[i], "address", "?"));
-            screen_cell(&t, why);
+            screen_cell(&t, reason);
         }
         for (size_t k = 0; checks != NULL && k < checks->n; k++) {
             const char *status = reply_field_text(&checks->items[k], "status", "");
@@ -176,20 +177,20 @@ static bool has_region(const struct reply *list)
 static void cell_region(struct screen_table *t, const struct reply *i, bool has_sections)
 {
     char text[128];
-    const char *in = reply_field_text(i, "in_region", ""), *said = reply_field_text(i, "region", "");
-    bool is_unknown = has_sections && in[0] == '\0' && said[0] != '\0';
-    snprintf(text, sizeof(text), "%s%s", in[0] != '\0' ? in : said, is_unknown ? " (unknown)" : "");
+    const char *assigned = reply_field_text(i, "in_region", ""), *declared = reply_field_text(i, "region", "");
+    bool is_unknown = has_sections && assigned[0] == '\0' && declared[0] != '\0';
+    snprintf(text, sizeof(text), "%s%s", assigned[0] != '\0' ? assigned : declared, is_unknown ? " (unknown)" : "");
     screen_cell(t, text);
 }
 
 /* Requests REGIONS. Errors are ignored, because older servers lack the command; the region table is then omitted. */
-static void ask_regions(const struct cli *cli, const char *service, struct reply *out)
+static void fetch_regions(const struct cli *cli, const char *service, struct reply *out)
 {
-    const char *const words[] = {"REGIONS", service};
+    const char *const argv[] = {"REGIONS", service};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0 || client_call(&c, words, 2, out, &e) != 0)
+    if (client_open(&c, &e) != 0 || client_call(&c, argv, 2, out, &e) != 0)
         *out = (struct reply){.type = REPLY_NULL};
     client_close(&c);
 }
@@ -197,15 +198,15 @@ static void ask_regions(const struct cli *cli, const char *service, struct reply
 static void write_regions(const struct reply *regions, struct buf *out)
 {
     struct screen_table t;
-    static const char *const heads[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO"};
+    static const char *const headers[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO"};
     struct buf shares;
     const struct reply *by = regions->n > 0 ? reply_field(&regions->items[0], "answered_by") : NULL;
     if (by == NULL || by->n == 0)
         return; /* responses do not depend on the client's region */
-    screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), false);
+    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), false);
     buf_init(&shares, 0);
-    for (size_t i = 0; i < sizeof(heads) / sizeof(heads[0]); i++)
-        screen_cell(&t, heads[i]);
+    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++)
+        screen_cell(&t, headers[i]);
     for (size_t i = 0; i < regions->n; i++) {
         const struct reply *r = &regions->items[i];
         buf_reset(&shares);
@@ -230,12 +231,12 @@ static void write_regions(const struct reply *regions, struct buf *out)
 static void write_instances(const struct reply *list, const struct reply *regions, bool is_cluster, struct buf *out)
 {
     struct screen_table t;
-    static const char *const heads[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
-    const size_t n_heads = sizeof(heads) / sizeof(heads[0]);
+    static const char *const headers[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
+    const size_t n_headers = sizeof(headers) / sizeof(headers[0]);
     bool is_regional = has_region(list);
-    screen_table_init(&t, n_heads + is_regional + is_cluster, screen_has_color());
-    for (size_t i = 0; i < n_heads; i++)
-        screen_cell(&t, heads[i]);
+    screen_table_init(&t, n_headers + is_regional + is_cluster, screen_has_color());
+    for (size_t i = 0; i < n_headers; i++)
+        screen_cell(&t, headers[i]);
     if (is_regional)
         screen_cell(&t, "REGION");
     if (is_cluster)
@@ -243,10 +244,10 @@ static void write_instances(const struct reply *list, const struct reply *region
     for (size_t i = 0; i < list->n; i++) {
         const struct reply *instance = &list->items[i];
         screen_cell(&t, reply_field_text(instance, "id", "?"));
-        cell_by(&t, write_endpoint, instance);
-        cell_by(&t, write_state, instance);
+        cell_formatted(&t, write_endpoint, instance);
+        cell_formatted(&t, write_state, instance);
         screen_cell_number(&t, reply_field_number(instance, "weight", 1));
-        cell_by(&t, write_left, instance);
+        cell_formatted(&t, write_lease, instance);
         cell_names(&t, instance, "tags");
         cell_names(&t, instance, "ports");
         if (is_regional)
@@ -261,43 +262,43 @@ static void write_instances(const struct reply *list, const struct reply *region
     write_regions(regions, out);
 }
 
-static void write_one(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
-                      struct buf *out)
+static void write_service(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
+                          struct buf *out)
 {
     struct reply regions;
-    ask_regions(cli, service, &regions);
+    fetch_regions(cli, service, &regions);
     write_instances(list, &regions, is_cluster, out);
     reply_fini(&regions);
 }
 
 /* The server streams long lists and pads the array with a null for each entry that was removed meanwhile. */
-static void drop_gone(struct reply *list)
+static void trim_nulls(struct reply *list)
 {
     while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)
         list->n--;
 }
 
-int verb_ls(struct cli *cli, struct args *a)
+int cli_cmd_ls(struct cli *cli, struct args *a)
 {
     struct reply r;
     struct buf out;
-    int status = cli_words(cli, a, 0, 1);
+    int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
-    bool is_one = a->n_words > 0;
-    const char *const words[] = {"LIST", is_one ? a->words[0] : NULL};
-    status = cli_ask(cli, words, is_one ? 2 : 1, REPLY_LIST, &r);
+    bool has_service = a->n_operands > 0;
+    const char *const argv[] = {"LIST", has_service ? a->operands[0] : NULL};
+    status = cli_request(cli, argv, has_service ? 2 : 1, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    drop_gone(&r);
-    bool is_cluster = is_one && r.n > 0 && owners_ask(cli, a->words[0], &r);
+    trim_nulls(&r);
+    bool is_cluster = has_service && r.n > 0 && owners_fetch(cli, a->operands[0], &r);
     buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &r);
     else if (r.n == 0)
-        fprintf(stderr, is_one ? "no instances of %s\n" : "no services\n", is_one ? a->words[0] : "");
-    else if (is_one)
-        write_one(cli, a->words[0], &r, is_cluster, &out);
+        fprintf(stderr, has_service ? "no instances of %s\n" : "no services\n", has_service ? a->operands[0] : "");
+    else if (has_service)
+        write_service(cli, a->operands[0], &r, is_cluster, &out);
     else
         write_services(&r, &out);
     status = cli_print(&out);

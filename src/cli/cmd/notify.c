@@ -5,11 +5,11 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 
-#define TEST_MS 125000 /* reply timeout; longer than the server's delivery timeout */
+#define TEST_TIMEOUT_MS 125000 /* reply timeout; longer than the server's delivery timeout */
 
 /* ── test message ── */
 
-static void write_exchange(char *lines, struct buf *out)
+static void write_transcript(char *lines, struct buf *out)
 {
     char *rest = lines;
     for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
@@ -22,9 +22,9 @@ static void write_exchange(char *lines, struct buf *out)
 
 static int show_test(const struct cli *cli, const struct reply *r)
 {
-    const struct reply *exchange = reply_field(r, "transcript");
+    const struct reply *transcript = reply_field(r, "transcript");
     bool is_delivered = reply_field_number(r, "delivered", 0) != 0;
-    const char *why = reply_field_text(r, "reason", ""), *remedy = reply_field_text(r, "remedy", "");
+    const char *detail = reply_field_text(r, "reason", ""), *remedy = reply_field_text(r, "remedy", "");
     struct buf out;
     buf_init(&out, 0);
     if (cli->is_json) {
@@ -32,10 +32,10 @@ static int show_test(const struct cli *cli, const struct reply *r)
         buf_putc(&out, '\n');
     } else if (is_delivered) {
         buf_puts(&out, "delivered to ");
-        screen_text(&out, why);
+        screen_text(&out, detail);
         buf_printf(&out, " in %lld ms\n", (long long)reply_field_number(r, "duration_ms", 0));
-    } else if (exchange != NULL && exchange->type == REPLY_TEXT) {
-        write_exchange(exchange->text, &out);
+    } else if (transcript != NULL && transcript->type == REPLY_TEXT) {
+        write_transcript(transcript->text, &out);
     }
     int status = cli_print(&out);
     if (status != CLI_OK || is_delivered)
@@ -43,7 +43,7 @@ static int show_test(const struct cli *cli, const struct reply *r)
     if (cli->is_json)
         return CLI_REFUSED;
     buf_init(&out, 0);
-    screen_text(&out, why);
+    screen_text(&out, detail);
     buf_puts(&out, remedy[0] != '\0' ? "\nrollcall: " : "");
     screen_text(&out, remedy);
     status = cli_fail(CLI_REFUSED, "cannot deliver the test notification: %s", buf_cstr(&out));
@@ -54,10 +54,10 @@ static int show_test(const struct cli *cli, const struct reply *r)
 static int test(struct cli *cli, const char *name)
 {
     struct reply r;
-    const char *const words[] = {"NOTIFY", "TEST", name};
+    const char *const argv[] = {"NOTIFY", "TEST", name};
     if (cli->client.timeout_ms == CLI_TIMEOUT_MS)
-        cli->client.timeout_ms = TEST_MS;
-    int status = cli_ask(cli, words, 3, REPLY_LIST, &r);
+        cli->client.timeout_ms = TEST_TIMEOUT_MS;
+    int status = cli_request(cli, argv, 3, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     status = show_test(cli, &r);
@@ -70,10 +70,10 @@ static int test(struct cli *cli, const char *name)
 static void write_table(const struct reply *list, struct buf *out)
 {
     struct screen_table t;
-    static const char *const heads[] = {"NAME", "SENT", "FAILED", "PENDING", "STATE"};
-    screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), screen_has_color());
+    static const char *const headers[] = {"NAME", "SENT", "FAILED", "PENDING", "STATE"};
+    screen_table_init(&t, sizeof(headers) / sizeof(headers[0]), screen_has_color());
     for (size_t i = 0; i < t.n_columns; i++)
-        screen_cell(&t, heads[i]);
+        screen_cell(&t, headers[i]);
     for (size_t i = 0; i < list->n; i++) {
         int64_t sent = reply_field_number(&list->items[i], "sent", 0);
         screen_cell(&t, reply_field_text(&list->items[i], "name", "?"));
@@ -92,8 +92,8 @@ static int list(struct cli *cli)
 {
     struct reply r;
     struct buf out;
-    const char *const words[] = {"NOTIFY"};
-    int status = cli_ask(cli, words, 1, REPLY_LIST, &r);
+    const char *const argv[] = {"NOTIFY"};
+    int status = cli_request(cli, argv, 1, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     buf_init(&out, 0);
@@ -108,14 +108,14 @@ static int list(struct cli *cli)
     return status;
 }
 
-int verb_notify(struct cli *cli, struct args *a)
+int cli_cmd_notify(struct cli *cli, struct args *a)
 {
-    int status = cli_words(cli, a, 0, 2);
+    int status = cli_check_operands(cli, a, 0, 2);
     if (status != CLI_OK)
         return status;
-    if (a->n_words == 0)
+    if (a->n_operands == 0)
         return list(cli);
-    if (strcmp(a->words[0], "test") != 0 || a->n_words != 2)
+    if (strcmp(a->operands[0], "test") != 0 || a->n_operands != 2)
         return cli_usage(cli, "expected \"test NAME\" or no arguments");
-    return test(cli, a->words[1]);
+    return test(cli, a->operands[1]);
 }

@@ -28,24 +28,24 @@ static void write_pick(const struct cli *cli, const struct reply *r, struct buf 
     buf_putc(out, '\n');
 }
 
-int verb_pick(struct cli *cli, struct args *a)
+int cli_cmd_pick(struct cli *cli, struct args *a)
 {
-    const char *words[6] = {"PICK"};
+    const char *argv[6] = {"PICK"};
     size_t n = 2;
     const struct arg_row *row;
     struct reply r;
     struct buf out;
-    while ((row = cli_next(cli, a)) != NULL) {
-        if (n + 2 > sizeof(words) / sizeof(words[0]))
+    while ((row = cli_next_option(cli, a)) != NULL) {
+        if (n + 2 > sizeof(argv) / sizeof(argv[0]))
             return cli_usage(cli, "unexpected --%s: give --tag and --port at most once each", row->name);
-        words[n++] = row->key == KEY_TAG ? "TAG" : "PORT";
-        words[n++] = a->value;
+        argv[n++] = row->key == KEY_TAG ? "TAG" : "PORT";
+        argv[n++] = a->value;
     }
-    int status = cli_words(cli, a, 1, 1);
+    int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
-    words[1] = a->words[0];
-    status = cli_ask(cli, words, n, REPLY_LIST, &r);
+    argv[1] = a->operands[0];
+    status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status == CLI_OK && (r.n < 3 || r.items[0].type != REPLY_TEXT || r.items[2].type != REPLY_TEXT))
         status = cli_expect(&r, REPLY_LIST, SIZE_MAX);
     if (status != CLI_OK)

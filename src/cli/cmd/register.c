@@ -15,28 +15,28 @@ const struct arg_row register_options[] = {
     REGISTRATION_ROWS,
 };
 
-static int keep(struct cli *cli, const struct registration *r)
+static int keep_registered(struct cli *cli, const struct registration *r)
 {
-    struct keeper k;
-    int status = CLI_OK, number = 0;
-    cli->client.hurry_fd = signals_block();
-    keeper_init(&k, cli, r, stdout);
-    while (number != SIGTERM && number != SIGINT && number != SIGHUP && number != SIGQUIT) {
-        status = keeper_step(&k);
+    struct keepalive k;
+    int status = CLI_OK, signo = 0;
+    cli->client.interrupt_fd = signals_block();
+    keepalive_init(&k, cli, r, stdout);
+    while (signo != SIGTERM && signo != SIGINT && signo != SIGHUP && signo != SIGQUIT) {
+        status = keepalive_step(&k);
         if (status != CLI_OK)
             break;
-        number = signals_wait(k.next_ms);
+        signo = signals_wait(k.next_ms);
     }
-    int end = keeper_end(&k);
+    int end = keepalive_end(&k);
     return status != CLI_OK ? status : end;
 }
 
-static int once(struct cli *cli, const struct registration *r)
+static int register_once(struct cli *cli, const struct registration *r)
 {
-    const char *words[CLIENT_WORDS_MAX + 4];
+    const char *argv[CLIENT_ARGS_MAX + 4];
     struct reply reply;
     struct buf out;
-    int status = cli_ask(cli, words, registration_words(r, words), REPLY_LIST, &reply);
+    int status = cli_request(cli, argv, registration_argv(r, argv), REPLY_LIST, &reply);
     if (status == CLI_OK)
         status = cli_expect(&reply, REPLY_LIST, 3);
     if (status != CLI_OK)
@@ -63,23 +63,23 @@ static int once(struct cli *cli, const struct registration *r)
     return status;
 }
 
-int verb_register(struct cli *cli, struct args *a)
+int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
-    bool is_kept = false, is_session = false;
+    bool should_keep = false, is_session = false;
     const struct arg_row *row;
-    while ((row = cli_next(cli, a)) != NULL) {
-        is_kept |= row->key == KEY_KEEP;
+    while ((row = cli_next_option(cli, a)) != NULL) {
+        should_keep |= row->key == KEY_KEEP;
         is_session |= row->key == REGISTRATION_KEY(ATTRIBUTE_SESSION);
         if (row->key != KEY_KEEP && registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
-    if (cli_words(cli, a, 3, 3) != CLI_OK)
+    if (cli_check_operands(cli, a, 3, 3) != CLI_OK)
         return CLI_USAGE;
-    if (is_session && !is_kept)
+    if (is_session && !should_keep)
         return cli_usage(cli, "--session requires --keep, which holds the connection open");
-    r.service = a->words[0];
-    r.address = a->words[1];
-    r.port = a->words[2];
-    return is_kept ? keep(cli, &r) : once(cli, &r);
+    r.service = a->operands[0];
+    r.address = a->operands[1];
+    r.port = a->operands[2];
+    return should_keep ? keep_registered(cli, &r) : register_once(cli, &r);
 }

@@ -3,14 +3,14 @@
 
 #include "cli/cmd/table.h"
 
-int verb_renew(struct cli *cli, struct args *a)
+int cli_cmd_renew(struct cli *cli, struct args *a)
 {
     struct reply r;
-    int status = cli_words(cli, a, 2, 2);
+    int status = cli_check_operands(cli, a, 2, 2);
     if (status != CLI_OK)
         return status;
-    const char *const words[] = {"RENEW", a->words[0], a->words[1]};
-    status = cli_ask(cli, words, 3, REPLY_NUMBER, &r);
+    const char *const argv[] = {"RENEW", a->operands[0], a->operands[1]};
+    status = cli_request(cli, argv, 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
     if (cli->is_json)

@@ -12,8 +12,8 @@
 #include "cli/cmd/table.h"
 #include "cli/export/catalog.h"
 #include "cli/json.h"
-#include "cli/origin.h"
 #include "cli/registrar.h"
+#include "cli/server_info.h"
 
 #define LISTED_MAX 20 /* skipped instances listed in text output; JSON output lists all */
 
@@ -30,8 +30,8 @@ struct restore {
     struct registrar registrar;
     struct service_file_item **sorted; /* the file's items, sorted by service_file_compare */
     size_t n_present;
-    struct service_file gone; /* deregistered instances that will not be restored */
-    bool is_dry, wants_deregistered, is_same;
+    struct service_file skipped; /* deregistered instances that will not be restored */
+    bool is_dry_run, includes_deregistered, is_same_registry;
 };
 
 /* ── comparison with the registry ── */
@@ -41,21 +41,21 @@ static int compare(const void *a, const void *b)
     return service_file_compare(*(struct service_file_item *const *)a, *(struct service_file_item *const *)b);
 }
 
-static bool wants_all(void *arg, const struct catalog_instance *i)
+static bool accept_all(void *arg, const struct catalog_instance *i)
 {
     return true;
 }
 
 /* Marks backup items that are already registered by setting their line number to 0, for select_items. */
-static int take_service(void *arg, const struct catalog_service *s, struct err *e)
+static int mark_present(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct restore *r = arg;
-    struct service_file_item key, *wanted = &key;
+    struct service_file_item key, *key_ptr = &key;
     strcpy(key.service, s->folded);
     for (size_t i = 0; i < s->n; i++) {
         key.desc = s->instances[i].desc;
         struct service_file_item **found =
-            bsearch(&wanted, r->sorted, r->registrar.file.n, sizeof(*r->sorted), compare);
+            bsearch(&key_ptr, r->sorted, r->registrar.file.n, sizeof(*r->sorted), compare);
         r->n_present += found != NULL;
         if (found != NULL)
             (*found)->line = 0;
@@ -64,34 +64,34 @@ static int take_service(void *arg, const struct catalog_service *s, struct err *
 }
 
 /* Keeps only the items to restore. Drops those already registered and moves deregistered ones to `skipped`. */
-static int choose(struct restore *r)
+static int select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
-    bool leaves = r->is_same && !r->wants_deregistered;
-    size_t kept = 0;
-    r->gone.items = calloc(file->n + 1, sizeof(*file->items));
-    if (r->gone.items == NULL)
+    bool should_skip = r->is_same_registry && !r->includes_deregistered;
+    size_t n_selected = 0;
+    r->skipped.items = calloc(file->n + 1, sizeof(*file->items));
+    if (r->skipped.items == NULL)
         return cli_fail(CLI_REFUSED, "out of memory");
     for (size_t i = 0; i < file->n; i++)
         if (file->items[i].line == 0)
-            description_unref(file->items[i].desc);
-        else if (leaves)
-            r->gone.items[r->gone.n++] = file->items[i];
+            spec_unref(file->items[i].desc);
+        else if (should_skip)
+            r->skipped.items[r->skipped.n++] = file->items[i];
         else
-            file->items[kept++] = file->items[i];
-    file->n = kept;
+            file->items[n_selected++] = file->items[i];
+    file->n = n_selected;
     return CLI_OK;
 }
 
-static int look(struct restore *r, struct client *c)
+static int compare_with_registry(struct restore *r, struct client *c)
 {
-    const struct catalog_reader reader = {false, wants_all, take_service, r};
+    const struct catalog_reader reader = {false, accept_all, mark_present, r};
     struct service_file *file = &r->registrar.file;
-    struct origin origin = {.id = ""};
+    struct server_info info = {.registry_id = ""};
     struct err e = {.code = 0};
-    int rc = origin_read(c, &origin, &e);
+    int rc = server_info_read(c, &info, &e);
     /* If the server reports no registry ID, assume a match, so that deregistered instances are not revived. */
-    r->is_same = origin.id[0] == '\0' || strcmp(origin.id, file->backup.registry) == 0;
+    r->is_same_registry = info.registry_id[0] == '\0' || strcmp(info.registry_id, file->backup.registry) == 0;
     r->sorted = malloc((file->n + 1) * sizeof(struct service_file_item *));
     if (r->sorted == NULL)
         return cli_fail(CLI_REFUSED, "out of memory");
@@ -100,18 +100,18 @@ static int look(struct restore *r, struct client *c)
     qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
     if (rc == 0)
         rc = catalog_read(c, NULL, 0, &reader, &e);
-    return rc != 0 ? cli_fail_err(&e) : choose(r);
+    return rc != 0 ? cli_fail_err(&e) : select_items(r);
 }
 
 /* ── output ── */
 
-static void write_gone_json(const struct restore *r, struct buf *out)
+static void write_skipped_json(const struct restore *r, struct buf *out)
 {
-    for (size_t i = 0; i < r->gone.n; i++) {
+    for (size_t i = 0; i < r->skipped.n; i++) {
         struct json j = json_line(out);
         json_text(&j, "event", "deregistered");
-        json_text(&j, "service", r->gone.items[i].service);
-        json_text(&j, "id", r->gone.items[i].desc->id);
+        json_text(&j, "service", r->skipped.items[i].service);
+        json_text(&j, "id", r->skipped.items[i].desc->id);
         json_line_end(&j);
     }
 }
@@ -119,48 +119,48 @@ static void write_gone_json(const struct restore *r, struct buf *out)
 static void write_json(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
-    write_gone_json(r, out);
+    write_skipped_json(r, out);
     struct json j = json_line(out);
-    json_text(&j, "event", r->is_dry ? "checked" : "restored");
+    json_text(&j, "event", r->is_dry_run ? "checked" : "restored");
     json_text(&j, "file", g->label);
     json_text(&j, "time", g->file.backup.time);
-    json_text(&j, "registry", r->is_same ? "same" : "new");
+    json_text(&j, "registry", r->is_same_registry ? "same" : "new");
     json_int(&j, "present", (int64_t)r->n_present);
-    json_int(&j, "registered", (int64_t)(r->is_dry ? g->file.n : g->n_registered));
+    json_int(&j, "registered", (int64_t)(r->is_dry_run ? g->file.n : g->n_registered));
     json_int(&j, "leased", (int64_t)g->n_leased);
-    json_int(&j, "deregistered", (int64_t)r->gone.n);
+    json_int(&j, "deregistered", (int64_t)r->skipped.n);
     json_int(&j, "refused", (int64_t)g->n_refused);
     json_line_end(&j);
 }
 
-static void write_gone(const struct restore *r, struct buf *out)
+static void write_skipped(const struct restore *r, struct buf *out)
 {
-    const struct service_file *gone = &r->gone;
+    const struct service_file *skipped = &r->skipped;
     buf_printf(out,
                "skipped %zu instance%s deregistered or expired after the backup (use --deregistered to restore):\n",
-               gone->n, gone->n == 1 ? "" : "s");
-    for (size_t i = 0; i < gone->n && i < LISTED_MAX; i++)
-        buf_printf(out, "  %s %s\n", gone->items[i].service, gone->items[i].desc->id);
-    if (gone->n > LISTED_MAX)
-        buf_printf(out, "  and %zu more; --json lists all\n", gone->n - LISTED_MAX);
+               skipped->n, skipped->n == 1 ? "" : "s");
+    for (size_t i = 0; i < skipped->n && i < LISTED_MAX; i++)
+        buf_printf(out, "  %s %s\n", skipped->items[i].service, skipped->items[i].desc->id);
+    if (skipped->n > LISTED_MAX)
+        buf_printf(out, "  and %zu more; --json lists all\n", skipped->n - LISTED_MAX);
 }
 
 static void write_text(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
-    size_t n = r->is_dry ? g->file.n : g->n_registered;
+    size_t n = r->is_dry_run ? g->file.n : g->n_registered;
     buf_printf(out, "backup from %s, %s\n", g->file.backup.time,
-               r->is_same ? "taken from this registry" : "taken from a different or reinitialized registry");
+               r->is_same_registry ? "taken from this registry" : "taken from a different or reinitialized registry");
     buf_printf(out, "%zu instance%s already registered\n", r->n_present, r->n_present == 1 ? " is" : "s are");
-    if (g->file.n > 0 || r->gone.n == 0)
-        buf_printf(out, "%s %zu instance%s\n", r->is_dry ? "would register" : "registered", n, n == 1 ? "" : "s");
+    if (g->file.n > 0 || r->skipped.n == 0)
+        buf_printf(out, "%s %zu instance%s\n", r->is_dry_run ? "would register" : "registered", n, n == 1 ? "" : "s");
     if (g->n_leased > 0)
         buf_printf(out, "%zu of these instances will expire unless their leases are renewed\n", g->n_leased);
-    if (r->gone.n > 0)
-        write_gone(r, out);
+    if (r->skipped.n > 0)
+        write_skipped(r, out);
 }
 
-static int say_result(const struct restore *r)
+static int print_result(const struct restore *r)
 {
     struct buf out;
     buf_init(&out, 0);
@@ -186,29 +186,29 @@ static int restore(struct restore *r)
     client_init(&c, &r->registrar.cli->client);
     if (client_open(&c, &e) != 0)
         return cli_fail_err(&e);
-    int status = look(r, &c);
-    if (status == CLI_OK && !r->is_dry)
+    int status = compare_with_registry(r, &c);
+    if (status == CLI_OK && !r->is_dry_run)
         status = registrar_run(&r->registrar, &c);
     client_close(&c);
-    int said = r->gone.items != NULL ? say_result(r) : CLI_OK;
-    return status != CLI_OK ? status : said;
+    int print_status = r->skipped.items != NULL ? print_result(r) : CLI_OK;
+    return status != CLI_OK ? status : print_status;
 }
 
-int verb_restore(struct cli *cli, struct args *a)
+int cli_cmd_restore(struct cli *cli, struct args *a)
 {
     struct restore r = {.registrar = {.cli = cli}};
     const struct arg_row *row;
-    while ((row = cli_next(cli, a)) != NULL) {
-        r.is_dry |= row->key == KEY_DRY_RUN;
-        r.wants_deregistered |= row->key == KEY_DEREGISTERED;
+    while ((row = cli_next_option(cli, a)) != NULL) {
+        r.is_dry_run |= row->key == KEY_DRY_RUN;
+        r.includes_deregistered |= row->key == KEY_DEREGISTERED;
     }
-    if (cli_words(cli, a, 1, 1) != CLI_OK)
+    if (cli_check_operands(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
-    int status = registrar_read(&r.registrar, a->words[0], NULL);
+    int status = registrar_read(&r.registrar, a->operands[0], NULL);
     if (status == CLI_OK)
         status = restore(&r);
     free(r.sorted);
-    service_file_fini(&r.gone);
+    service_file_fini(&r.skipped);
     registrar_fini(&r.registrar);
     return status;
 }

@@ -23,8 +23,8 @@
 #define WAIT_PORT_DEFAULT_MS  30000
 #define DRAIN_WAIT_DEFAULT_MS 30000
 #define WAIT_MAX_MS           (24 * 3600 * 1000)
-#define TELL_PORT_MS          2000 /* print a progress message after this time, to reveal a mistyped port early */
-#define PROBE_EVERY_MS        50
+#define PORT_HINT_MS          2000 /* print a progress message after this time, to reveal a mistyped port early */
+#define PROBE_INTERVAL_MS     50
 #define PROBE_TIMEOUT_MS      500
 #define KILL_AFTER_MS         10000 /* delay between SIGTERM and SIGKILL when terminating the child */
 #define SAME_SIGNAL_MS        500   /* ignore a repeat within this time; timeout(1) signals process and group */
@@ -47,13 +47,13 @@ const struct arg_row run_options[] = {
 struct run {
     struct cli *cli;
     struct registration registration;
-    char own_address[CLIENT_ADDRESS_MAX];
+    char local_address[CLIENT_ADDRESS_MAX];
     uint64_t wait_port_ms, drain_wait_ms;
     struct child child;
-    struct keeper keeper;
-    uint64_t asked_ms;   /* monotonic time at which the stop signal arrived */
-    uint64_t stop_at_ms; /* when to forward the stop signal, or UINT64_MAX if not draining */
-    int stop_signal;     /* the SIGTERM or SIGINT received, or 0 */
+    struct keepalive keepalive;
+    uint64_t stop_requested_ms; /* monotonic time at which the stop signal arrived */
+    uint64_t stop_at_ms;        /* when to forward the stop signal, or UINT64_MAX if not draining */
+    int stop_signal;            /* the SIGTERM or SIGINT received, or 0 */
 };
 
 /* ── command line ── */
@@ -66,7 +66,7 @@ static int duration_option(const struct cli *cli, const struct arg_row *row, con
                      value);
 }
 
-static int take_option(struct run *r, const struct arg_row *row, char *value)
+static int parse_option(struct run *r, const struct arg_row *row, char *value)
 {
     switch (row->key) {
     case KEY_SERVICE:
@@ -90,9 +90,9 @@ static int take_option(struct run *r, const struct arg_row *row, char *value)
 static int read_options(struct run *r, struct args *a)
 {
     const struct arg_row *row;
-    a->stops_at_word = true;
-    while ((row = cli_next(r->cli, a)) != NULL)
-        if (take_option(r, row, a->value) != CLI_OK)
+    a->stops_at_operand = true;
+    while ((row = cli_next_option(r->cli, a)) != NULL)
+        if (parse_option(r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     if (a->failed)
         return CLI_USAGE;
@@ -100,7 +100,7 @@ static int read_options(struct run *r, struct args *a)
         return cli_usage(r->cli, "--service and --port are required");
     if (a->dashes < 0 && a->at < a->argc)
         return cli_usage(r->cli, "missing -- before the command \"%s\"", a->argv[a->at]);
-    if (a->n_words == 0)
+    if (a->n_operands == 0)
         return cli_usage(r->cli, "missing command after --");
     return CLI_OK;
 }
@@ -120,46 +120,46 @@ static bool is_port_open(const struct run *r)
 
 /* ── signals ── */
 
-static void begin_to_stop(struct run *r, int number)
+static void begin_stop(struct run *r, int signo)
 {
     uint64_t now = clock_mono_ms(), safe_ms;
-    r->stop_signal = number;
-    r->asked_ms = now;
-    keeper_drain(&r->keeper, &safe_ms);
+    r->stop_signal = signo;
+    r->stop_requested_ms = now;
+    keepalive_drain(&r->keepalive, &safe_ms);
     r->stop_at_ms = safe_ms < now + r->drain_wait_ms ? safe_ms : now + r->drain_wait_ms;
     r->stop_at_ms = r->stop_at_ms < now ? now : r->stop_at_ms;
-    r->keeper.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
+    r->keepalive.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
-static void take_signal(struct run *r, int number)
+static void handle_signal(struct run *r, int signo)
 {
-    bool asks_to_stop = number == SIGTERM || number == SIGINT;
-    if (number == SIGCHLD)
-        child_look(&r->child);
-    else if (asks_to_stop && r->stop_signal == 0)
-        begin_to_stop(r, number);
-    else if (asks_to_stop && clock_mono_ms() < r->asked_ms + SAME_SIGNAL_MS)
+    bool is_stop = signo == SIGTERM || signo == SIGINT;
+    if (signo == SIGCHLD)
+        child_poll(&r->child);
+    else if (is_stop && r->stop_signal == 0)
+        begin_stop(r, signo);
+    else if (is_stop && clock_mono_ms() < r->stop_requested_ms + SAME_SIGNAL_MS)
         return;
-    else if (asks_to_stop && r->stop_at_ms != UINT64_MAX)
+    else if (is_stop && r->stop_at_ms != UINT64_MAX)
         r->stop_at_ms = clock_mono_ms(); /* a second signal skips the rest of the drain wait */
-    else if (number != 0)
-        child_signal(&r->child, number);
+    else if (signo != 0)
+        child_signal(&r->child, signo);
 }
 
 /* ── phases ── */
 
 /* Terminates the child with SIGTERM, then with SIGKILL after KILL_AFTER_MS. Returns `status`. */
-static int end_child(struct run *r, int status)
+static int terminate_child(struct run *r, int status)
 {
     child_signal(&r->child, SIGTERM);
     uint64_t kill_at_ms = clock_mono_ms() + KILL_AFTER_MS;
-    while (!r->child.has_ended) {
-        int number = signals_wait(kill_at_ms);
-        if (number == 0) {
+    while (!r->child.has_exited) {
+        int signo = signals_wait(kill_at_ms);
+        if (signo == 0) {
             child_signal(&r->child, SIGKILL);
             kill_at_ms = UINT64_MAX;
         }
-        child_look(&r->child);
+        child_poll(&r->child);
     }
     return status;
 }
@@ -167,29 +167,29 @@ static int end_child(struct run *r, int status)
 /* Waits until the port opens, the child exits or a stop signal arrives. Returns CLI_REFUSED on timeout. */
 static int wait_for_port(struct run *r)
 {
-    uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms, tell_ms = clock_mono_ms() + TELL_PORT_MS;
-    while (r->wait_port_ms > 0 && !r->child.has_ended && r->stop_signal == 0 && !is_port_open(r)) {
+    uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms, hint_ms = clock_mono_ms() + PORT_HINT_MS;
+    while (r->wait_port_ms > 0 && !r->child.has_exited && r->stop_signal == 0 && !is_port_open(r)) {
         if (clock_mono_ms() >= deadline_ms)
             return cli_fail(CLI_REFUSED, "timed out waiting for %s port %s to accept connections; stopping the program",
                             r->registration.address, r->registration.port);
-        if (clock_mono_ms() >= tell_ms) {
+        if (clock_mono_ms() >= hint_ms) {
             fprintf(stderr, "rollcall: waiting for %s port %s to open\n", r->registration.address,
                     r->registration.port);
-            tell_ms = UINT64_MAX;
+            hint_ms = UINT64_MAX;
         }
-        take_signal(r, signals_wait(clock_mono_ms() + PROBE_EVERY_MS));
+        handle_signal(r, signals_wait(clock_mono_ms() + PROBE_INTERVAL_MS));
     }
     return CLI_OK;
 }
 
 /* Keeps the instance registered and handles signals until the child exits. */
-static int keep(struct run *r)
+static int supervise(struct run *r)
 {
-    while (!r->child.has_ended) {
-        int status = r->stop_signal == 0 ? keeper_step(&r->keeper) : CLI_OK;
+    while (!r->child.has_exited) {
+        int status = r->stop_signal == 0 ? keepalive_step(&r->keepalive) : CLI_OK;
         if (status != CLI_OK)
             return status;
-        take_signal(r, signals_wait(clock_earlier(r->keeper.next_ms, r->stop_at_ms)));
+        handle_signal(r, signals_wait(clock_earlier(r->keepalive.next_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;
@@ -199,7 +199,7 @@ static int keep(struct run *r)
 }
 
 /* Without --address, uses the local address of a connection to the server. */
-static void find_own_address(struct run *r)
+static void find_local_address(struct run *r)
 {
     struct client c;
     struct err e;
@@ -208,12 +208,12 @@ static void find_own_address(struct run *r)
     client_init(&c, &r->cli->client);
     if (client_open(&c, &e) != 0)
         client_close(&c); /* fall back to the loopback address and continue */
-    client_own_address(&c, r->own_address);
+    client_local_address(&c, r->local_address);
     client_close(&c);
-    r->registration.address = r->own_address;
+    r->registration.address = r->local_address;
 }
 
-int verb_run(struct cli *cli, struct args *a)
+int cli_cmd_run(struct cli *cli, struct args *a)
 {
     struct run r = {
         .cli = cli,
@@ -226,18 +226,18 @@ int verb_run(struct cli *cli, struct args *a)
     int status = read_options(&r, a);
     if (status != CLI_OK)
         return status;
-    a->words[a->n_words] = NULL; /* argv has room, because the operands overwrote the options */
-    cli->client.hurry_fd = signals_block();
-    status = child_start(&r.child, a->words);
+    a->operands[a->n_operands] = NULL; /* argv has room, because the operands overwrote the options */
+    cli->client.interrupt_fd = signals_block();
+    status = child_start(&r.child, a->operands);
     if (status != CLI_OK)
         return status;
-    find_own_address(&r);
-    keeper_init(&r.keeper, cli, &r.registration, stderr); /* stdout belongs to the child */
+    find_local_address(&r);
+    keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
     status = wait_for_port(&r);
     if (status == CLI_OK)
-        status = keep(&r);
+        status = supervise(&r);
     if (status != CLI_OK)
-        status = end_child(&r, status);
-    (void)keeper_end(&r.keeper);
+        status = terminate_child(&r, status);
+    (void)keepalive_end(&r.keepalive);
     return status != CLI_OK ? status : r.child.status;
 }

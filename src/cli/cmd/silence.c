@@ -25,7 +25,8 @@ static void write_table(const struct reply *list, struct buf *out)
     screen_cell(&t, "NOTE");
     for (size_t i = 0; i < list->n; i++) {
         screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
-        screen_cell(&t, duration_tell((uint64_t)reply_field_number(&list->items[i], "remaining", 0) * 1000, left));
+        screen_cell(&t,
+                    duration_format_approx((uint64_t)reply_field_number(&list->items[i], "remaining", 0) * 1000, left));
         screen_cell(&t, reply_field_text(&list->items[i], "note", ""));
     }
     screen_table_write(&t, out);
@@ -47,37 +48,37 @@ static int list(const struct cli *cli, const struct reply *silences)
 }
 
 /* A misspelled name would silence nothing. Only warn, because the service may register later. Patterns are skipped. */
-static void mention_nobody(struct cli *cli, const char *service)
+static void warn_if_unregistered(struct cli *cli, const char *service)
 {
-    const char *const words[] = {"LIST", service};
+    const char *const argv[] = {"LIST", service};
     struct reply r;
-    if (strpbrk(service, "*?[") != NULL || cli_ask(cli, words, 2, REPLY_LIST, &r) != CLI_OK)
+    if (strpbrk(service, "*?[") != NULL || cli_request(cli, argv, 2, REPLY_LIST, &r) != CLI_OK)
         return;
     if (r.n == 0)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);
     reply_fini(&r);
 }
 
-int verb_silence(struct cli *cli, struct args *a)
+int cli_cmd_silence(struct cli *cli, struct args *a)
 {
     const char *note = "";
     struct reply r;
-    while (cli_next(cli, a) != NULL)
+    while (cli_next_option(cli, a) != NULL)
         note = a->value;
-    int status = cli_words(cli, a, 0, 2);
+    int status = cli_check_operands(cli, a, 0, 2);
     if (status != CLI_OK)
         return status;
-    if (a->n_words == 1)
+    if (a->n_operands == 1)
         return cli_usage(cli, "missing duration");
-    const char *const words[] = {"SILENCE", a->n_words > 0 ? a->words[0] : NULL, a->n_words > 0 ? a->words[1] : NULL,
-                                 note};
-    status = cli_ask(cli, words, a->n_words > 0 ? 4 : 1, a->n_words > 0 ? REPLY_TEXT : REPLY_LIST, &r);
+    const char *const argv[] = {"SILENCE", a->n_operands > 0 ? a->operands[0] : NULL,
+                                a->n_operands > 0 ? a->operands[1] : NULL, note};
+    status = cli_request(cli, argv, a->n_operands > 0 ? 4 : 1, a->n_operands > 0 ? REPLY_TEXT : REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    if (a->n_words == 0)
+    if (a->n_operands == 0)
         status = list(cli, &r);
     else
-        mention_nobody(cli, a->words[0]);
+        warn_if_unregistered(cli, a->operands[0]);
     reply_fini(&r);
     return status;
 }

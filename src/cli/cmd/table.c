@@ -3,35 +3,35 @@
 
 #include "cli/cmd/table.h"
 
-const struct verb verb_table[] = {
+const struct cli_command cli_commands[] = {
     {"register", "[--keep] [OPTIONS] SERVICE ADDRESS PORT", "register or update an instance",
      "ADDRESS is an IPv4 address, an IPv6 address, both as v4,v6, or a host name. Repeating a registration renews\n"
      "the lease. With --keep, the client keeps renewing the lease, registers again if the lease is lost, and\n"
      "deregisters the instance on SIGTERM or SIGINT.\n",
-     register_options, verb_register},
-    {"renew", "SERVICE ID", "renew the lease of an instance", NULL, NULL, verb_renew},
-    {"deregister", "[--hold DURATION] SERVICE ID", "remove an instance", NULL, deregister_options, verb_deregister},
+     register_options, cli_cmd_register},
+    {"renew", "SERVICE ID", "renew the lease of an instance", NULL, NULL, cli_cmd_renew},
+    {"deregister", "[--hold DURATION] SERVICE ID", "remove an instance", NULL, deregister_options, cli_cmd_deregister},
     {"drain", "[--off] [--wait] SERVICE ID", "remove an instance from DNS responses but keep it registered",
      "Prints the number of seconds until all cached responses that contain the instance have expired.\n", drain_options,
-     verb_drain},
+     cli_cmd_drain},
     {"report", "SERVICE ID passing|warning|critical [NOTE]", "report the health of an instance that has a ttl check",
-     NULL, NULL, verb_report},
+     NULL, NULL, cli_cmd_report},
     {"pick", "[--tag TAG] [--port NAME] SERVICE",
      "select a healthy instance by load balancing and print its address and port",
-     "The output is a single line: address:port, or [address]:port for IPv6.\n", pick_options, verb_pick},
-    {"ls", "[SERVICE]", "list all services, or the instances and health checks of one service", NULL, NULL, verb_ls},
+     "The output is a single line: address:port, or [address]:port for IPv6.\n", pick_options, cli_cmd_pick},
+    {"ls", "[SERVICE]", "list all services, or the instances and health checks of one service", NULL, NULL, cli_cmd_ls},
     {"watch", "[--from REVISION] [SERVICE]", "print the current instances, then stream changes",
      "If the connection is lost, the client reconnects and resumes from the last revision it received.\n",
-     watch_options, verb_watch},
+     watch_options, cli_cmd_watch},
     {"events", "[--count N] [--follow] [SERVICE]", "print recent failures and recoveries, oldest first",
      "The list includes alerts about the server itself. With --follow, the client streams new events and\n"
      "reconnects if the connection is lost.\n",
-     events_options, verb_events},
+     events_options, cli_cmd_events},
     {"silence", "[[--note TEXT] SERVICE DURATION]",
      "silence the alerts of a service temporarily, or list active silences",
      "SERVICE may be a pattern such as 'db-*' or '*'. Alerts that are still active when the silence expires are\n"
      "sent then. A DURATION of 0 removes the silence.\n",
-     silence_options, verb_silence},
+     silence_options, cli_cmd_silence},
     {"run", "--service SERVICE --port PORT [OPTIONS] -- COMMAND...",
      "run a program and keep it registered until it exits",
      "Starts the program, waits until its port accepts connections, registers it, renews the lease, and\n"
@@ -39,7 +39,7 @@ const struct verb verb_table[] = {
      "responses to expire, and then forwards the signal. A second signal is forwarded immediately, as are\n"
      "SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2.\n"
      "The exit status is that of the program, or 128 + n if it was terminated by signal n.\n",
-     run_options, verb_run},
+     run_options, cli_cmd_run},
     {"export", "[--format FORMAT] [OPTIONS] [SERVICE...] [-- COMMAND...]",
      "export the registered instances for `rollcall import` or another tool",
      "The services format contains every instance and is read by `rollcall import` and rollcalld. The hosts,\n"
@@ -47,29 +47,29 @@ const struct verb verb_table[] = {
      "With --output, the file is replaced atomically if its content has changed, and then COMMAND is run.\n"
      "With --watch, the file is kept up to date until SIGTERM or SIGINT.\n"
      "If fewer than --min-instances instances are served, nothing is written and the exit status is 4.\n",
-     export_options, verb_export},
+     export_options, cli_cmd_export},
     {"import", "[--dry-run] [--ttl DURATION] FILE", "register the instances defined in a service file",
      "FILE contains JSON service definitions in Consul's format; - means standard input. Nothing is registered\n"
      "unless the whole file is valid. Instances with a lease expire unless it is renewed; the others are\n"
      "permanent. Importing an instance that is already registered renews its lease.\n",
-     import_options, verb_import},
+     import_options, cli_cmd_import},
     {"backup", "FILE", "save all registered instances to a file for `rollcall restore`",
      "The backup is a service file that also records the time and the registry ID; - means standard output.\n"
      "FILE is replaced atomically. If the registry is empty, FILE is left unchanged and the exit status is 4.\n",
-     NULL, verb_backup},
+     NULL, cli_cmd_backup},
     {"restore", "[--dry-run] [--deregistered] FILE", "restore missing instances from a backup",
      "Registered instances are not modified. If the registry ID still matches the backup, missing instances were\n"
      "deregistered or expired rather than lost. They are listed, but restored only with --deregistered.\n",
-     restore_options, verb_restore},
-    {"status", "[SECTION]", "print the server's status and metrics", NULL, NULL, verb_status},
+     restore_options, cli_cmd_restore},
+    {"status", "[SECTION]", "print the server's status and metrics", NULL, NULL, cli_cmd_status},
     {"notify", "[test NAME]", "list the configured notifiers, or send a test notification",
      "NAME identifies a [notify NAME] section in the server configuration. The test notification is sent\n"
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"
      "transcript without passwords and exits with status 1.\n",
-     NULL, verb_notify},
+     NULL, cli_cmd_notify},
     {"doctor", "[OPTIONS] [NAME]", "diagnose service name resolution on this host and suggest fixes",
      "Checks the server, /etc/nsswitch.conf, /etc/resolv.conf and the resolvers listed there, then resolves NAME\n"
      "(default: a registered service). Nothing is modified. The exit status is 1 if a check reports an error.\n",
-     doctor_options, verb_doctor},
+     doctor_options, cli_cmd_doctor},
     {NULL, NULL, NULL, NULL, NULL, NULL},
 };

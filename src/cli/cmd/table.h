@@ -5,24 +5,24 @@
 
 #include "cli/cli.h"
 
-int verb_register(struct cli *cli, struct args *a);
-int verb_renew(struct cli *cli, struct args *a);
-int verb_deregister(struct cli *cli, struct args *a);
-int verb_drain(struct cli *cli, struct args *a);
-int verb_report(struct cli *cli, struct args *a);
-int verb_pick(struct cli *cli, struct args *a);
-int verb_ls(struct cli *cli, struct args *a);
-int verb_watch(struct cli *cli, struct args *a);
-int verb_events(struct cli *cli, struct args *a);
-int verb_silence(struct cli *cli, struct args *a);
-int verb_run(struct cli *cli, struct args *a);
-int verb_status(struct cli *cli, struct args *a);
-int verb_export(struct cli *cli, struct args *a);
-int verb_import(struct cli *cli, struct args *a);
-int verb_backup(struct cli *cli, struct args *a);
-int verb_restore(struct cli *cli, struct args *a);
-int verb_notify(struct cli *cli, struct args *a);
-int verb_doctor(struct cli *cli, struct args *a);
+int cli_cmd_register(struct cli *cli, struct args *a);
+int cli_cmd_renew(struct cli *cli, struct args *a);
+int cli_cmd_deregister(struct cli *cli, struct args *a);
+int cli_cmd_drain(struct cli *cli, struct args *a);
+int cli_cmd_report(struct cli *cli, struct args *a);
+int cli_cmd_pick(struct cli *cli, struct args *a);
+int cli_cmd_ls(struct cli *cli, struct args *a);
+int cli_cmd_watch(struct cli *cli, struct args *a);
+int cli_cmd_events(struct cli *cli, struct args *a);
+int cli_cmd_silence(struct cli *cli, struct args *a);
+int cli_cmd_run(struct cli *cli, struct args *a);
+int cli_cmd_status(struct cli *cli, struct args *a);
+int cli_cmd_export(struct cli *cli, struct args *a);
+int cli_cmd_import(struct cli *cli, struct args *a);
+int cli_cmd_backup(struct cli *cli, struct args *a);
+int cli_cmd_restore(struct cli *cli, struct args *a);
+int cli_cmd_notify(struct cli *cli, struct args *a);
+int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], pick_options[], watch_options[],
     events_options[], silence_options[], run_options[], export_options[], import_options[], restore_options[],

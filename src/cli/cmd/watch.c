@@ -38,7 +38,7 @@ static void write_state(const char *state, bool has_color, struct buf *out)
     const char *color = has_color ? screen_color(state) : "";
     buf_puts(out, color);
     screen_text(out, state);
-    buf_puts(out, color[0] != '\0' ? SCREEN_PLAIN : "");
+    buf_puts(out, color[0] != '\0' ? SCREEN_RESET : "");
 }
 
 /* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". */
@@ -62,7 +62,7 @@ static void write_text(const struct reply *f, struct buf *out)
     buf_putc(out, '\n');
 }
 
-static bool is_frame(const struct reply *f)
+static bool is_change_frame(const struct reply *f)
 {
     if (f->type != REPLY_LIST || f->n < FRAME_FIELDS)
         return false;
@@ -74,10 +74,10 @@ static bool is_frame(const struct reply *f)
     return true;
 }
 
-static int show(const struct cli *cli, const struct reply *f)
+static int print_frame(const struct cli *cli, const struct reply *f)
 {
     struct buf out;
-    if (!is_frame(f))
+    if (!is_change_frame(f))
         return CLI_OK; /* ignore the "live" marker and unknown frame types */
     buf_init(&out, 0);
     if (cli->is_json)
@@ -87,15 +87,15 @@ static int show(const struct cli *cli, const struct reply *f)
     return cli_print(&out);
 }
 
-int verb_watch(struct cli *cli, struct args *a)
+int cli_cmd_watch(struct cli *cli, struct args *a)
 {
-    struct stream s = {.cli = cli, .words = {"WATCH"}, .n_words = 1, .show = show};
-    while (cli_next(cli, a) != NULL)
+    struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .on_frame = print_frame};
+    while (cli_next_option(cli, a) != NULL)
         snprintf(s.from, sizeof(s.from), "%s", a->value);
-    int status = cli_words(cli, a, 0, 1);
+    int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
-    if (a->n_words > 0)
-        s.words[s.n_words++] = a->words[0];
+    if (a->n_operands > 0)
+        s.argv[s.argc++] = a->operands[0];
     return stream_run(&s);
 }

@@ -17,7 +17,7 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define AGAIN_MS          1000
+#define RETRANSMIT_MS     1000
 #define OPTION_PADDING    12 /* RFC 7830 */
 #define FRAME_LEN         2  /* size of the length prefix of a TCP message */
 #define OPTION_HEADER_LEN 4U
@@ -49,7 +49,7 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     ldns_pkt *query = owner != NULL ? ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD) : NULL;
     if (query == NULL) {
         ldns_rdf_deep_free(owner);
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
     ldns_pkt_set_id(query, (uint16_t)clock_mono_ms());
     ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
@@ -58,7 +58,7 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     if (pad_query(query, &name, q->size) && ldns_pkt2wire(&wire, query, &len) == LDNS_STATUS_OK)
         memcpy(out->bytes + FRAME_LEN, wire, len);
     else
-        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     wire_put16(out->bytes, (uint16_t)len);
     out->len = FRAME_LEN + len;
     free(wire);
@@ -116,25 +116,26 @@ static int receive(int fd, uint8_t *to, size_t cap, uint64_t until_ms, struct er
     return rc;
 }
 
-static bool is_answer(const uint8_t *packet, int len, uint16_t id)
+static bool is_response(const uint8_t *packet, int len, uint16_t id)
 {
     return len >= DNS_HEADER_LEN && wire_get16(packet) == id && (wire_get16(packet + 2) & DNS_QR) != 0;
 }
 
-static int ask_udp(const struct dns_query *q, const struct packet *question, uint8_t answer[DNS_TCP_MAX], struct err *e)
+static int query_udp(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX],
+                     struct err *e)
 {
-    uint64_t now = clock_mono_ms(), end = now + q->timeout_ms, again = now;
+    uint64_t now = clock_mono_ms(), end = now + q->timeout_ms, resend_ms = now;
     int fd = open_udp(q, e), rc = fd < 0 ? fd : 0;
     while (rc == 0) {
         now = clock_mono_ms();
-        if (now >= again) {
-            again = now + AGAIN_MS;
-            if (send(fd, question->bytes + FRAME_LEN, question->len - FRAME_LEN, 0) < 0)
+        if (now >= resend_ms) {
+            resend_ms = now + RETRANSMIT_MS;
+            if (send(fd, query->bytes + FRAME_LEN, query->len - FRAME_LEN, 0) < 0)
                 rc = err_set(e, ERR_IO, "%s", strerror(errno));
             continue;
         }
-        int n = receive(fd, answer, DNS_TCP_MAX, again < end ? again : end, e);
-        if (is_answer(answer, n, wire_get16(question->bytes + FRAME_LEN)))
+        int n = receive(fd, response, DNS_TCP_MAX, resend_ms < end ? resend_ms : end, e);
+        if (is_response(response, n, wire_get16(query->bytes + FRAME_LEN)))
             rc = n;
         else if (n < 0 && (n != ERR_MORE || clock_mono_ms() >= end))
             rc = n;
@@ -144,26 +145,29 @@ static int ask_udp(const struct dns_query *q, const struct packet *question, uin
     return rc;
 }
 
-static int ask_tcp(const struct dns_query *q, const struct packet *question, uint8_t answer[DNS_TCP_MAX], struct err *e)
+static int query_tcp(const struct dns_query *q, const struct packet *query, uint8_t response[DNS_TCP_MAX],
+                     struct err *e)
 {
     uint64_t end = clock_mono_ms() + q->timeout_ms;
     int fd = client_connect(q->address, q->port, q->timeout_ms, e);
     if (fd < 0)
         return fd;
     int rc = 0, n = 0;
-    size_t wanted = FRAME_LEN, have = 0;
+    size_t needed = FRAME_LEN, received = 0;
     uint8_t head[FRAME_LEN];
-    if (send(fd, question->bytes, question->len, MSG_NOSIGNAL) != (ssize_t)question->len)
+    if (send(fd, query->bytes, query->len, MSG_NOSIGNAL) != (ssize_t)query->len)
         rc = err_set(e, ERR_IO, "%s", strerror(errno));
-    for (; rc == 0 && have < wanted; have += (size_t)n) { /* read the two-byte length prefix, then the message */
-        n = receive(fd, have < FRAME_LEN ? head + have : answer + have - FRAME_LEN, wanted - have, end, e);
+    for (; rc == 0 && received < needed;
+         received += (size_t)n) { /* read the two-byte length prefix, then the message */
+        n = receive(fd, received < FRAME_LEN ? head + received : response + received - FRAME_LEN, needed - received,
+                    end, e);
         if (n < 0)
             rc = n;
-        else if (wanted == FRAME_LEN && have + (size_t)n == FRAME_LEN)
-            wanted += wire_get16(head);
+        else if (needed == FRAME_LEN && received + (size_t)n == FRAME_LEN)
+            needed += wire_get16(head);
     }
     close(fd);
-    return rc < 0 ? rc : (int)(have - FRAME_LEN);
+    return rc < 0 ? rc : (int)(received - FRAME_LEN);
 }
 
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e)
@@ -174,7 +178,7 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     int rc = build_query(q, &query, e);
     if (rc != 0)
         return rc;
-    int n = (q->is_tcp ? ask_tcp : ask_udp)(q, &query, response, &cause);
+    int n = (q->is_tcp ? query_tcp : query_udp)(q, &query, response, &cause);
     if (n < 0)
         return err_set(e, n, "%s", cause.text);
     out->len = (size_t)n;

@@ -15,8 +15,8 @@
 #include "base/must.h"
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
-#include "cli/origin.h"
 #include "cli/screen.h"
+#include "cli/server_info.h"
 
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8
@@ -46,28 +46,28 @@ static bool is_dev(struct doctor *d)
 
 void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 {
-    origin_find_line(buf_cstr(&d->info), "config_file", out, PATH_MAX);
+    server_info_field(buf_cstr(&d->info), "config_file", out, PATH_MAX);
     if (out[0] == '\0')
         strcpy(out, is_dev(d) ? "rollcalld.conf" : ROLLCALL_CONFIG);
 }
 
-void doctor_advise_config(struct doctor *d, const char *how)
+void doctor_advise_config(struct doctor *d, const char *action)
 {
     char path[PATH_MAX];
-    bool has_none = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* a new file requires a restart */
+    bool has_no_file = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* a new file requires a restart */
     doctor_config_path(d, path);
     buf_printf(&d->advice, "# File: %s\n# Then: ", path);
     if (is_dev(d))
         buf_printf(&d->advice, "rollcalld --dev --config %s\n", path);
     else
-        buf_printf(&d->advice, "systemctl %s rollcalld\n", has_none ? "restart" : how);
+        buf_printf(&d->advice, "systemctl %s rollcalld\n", has_no_file ? "restart" : action);
 }
 
 void doctor_advise_listen(struct doctor *d, const char *address)
 {
     char list[DOCTOR_LISTEN_MAX];
     bool is_v6 = strchr(address, ':') != NULL;
-    origin_find_line(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
+    server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
     doctor_advise_config(d, "restart");
     buf_printf(&d->advice, "[dns]\nlisten = %s%s%s%s%s:53\n", list, list[0] != '\0' ? ", " : "", is_v6 ? "[" : "",
                address, is_v6 ? "]" : "");
@@ -75,17 +75,17 @@ void doctor_advise_listen(struct doctor *d, const char *address)
 
 void doctor_advise_allow(struct doctor *d, const char *section, const char *others)
 {
-    char own[CLIENT_ADDRESS_MAX];
+    char local[CLIENT_ADDRESS_MAX];
     struct client c = {.fd = client_connect(d->address, d->port, d->cli->client.timeout_ms, NULL)};
-    client_own_address(&c, own);
+    client_local_address(&c, local);
     if (c.fd >= 0)
         close(c.fd);
     doctor_advise_config(d, "reload");
     buf_printf(&d->advice, "# Add this host to the networks that are already allowed.\n[%s]\nallow = %s%s\n", section,
-               others, own);
+               others, local);
 }
 
-static void write_json(const struct doctor *d, enum doctor_state state, const char *what, const struct snippet *fix,
+static void write_json(const struct doctor *d, enum doctor_state state, const char *message, const struct snippet *fix,
                        struct buf *out)
 {
     buf_puts(out, d->n_findings > 0 ? ",\n " : " ");
@@ -93,7 +93,7 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
     json_open(&j, NULL, '{');
     json_text(&j, "check", d->check);
     json_text(&j, "state", state_names[state]);
-    json_text(&j, "message", what);
+    json_text(&j, "message", message);
     if (fix->file != NULL)
         json_text(&j, "file", fix->file);
     if (fix->lines[0] != '\0')
@@ -103,13 +103,13 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
     json_close(&j, '}');
 }
 
-static void write_text(const struct doctor *d, enum doctor_state state, const char *what, const struct snippet *fix,
+static void write_text(const struct doctor *d, enum doctor_state state, const char *message, const struct snippet *fix,
                        struct buf *out)
 {
     const char *color = screen_has_color() ? screen_color(state_names[state]) : "";
-    buf_printf(out, "%s%-*s%s %-*s ", color, STATE_WIDTH, state_names[state], color[0] != '\0' ? SCREEN_PLAIN : "",
+    buf_printf(out, "%s%-*s%s %-*s ", color, STATE_WIDTH, state_names[state], color[0] != '\0' ? SCREEN_RESET : "",
                CHECK_WIDTH, d->check);
-    screen_text(out, what);
+    screen_text(out, message);
     buf_putc(out, '\n');
     if (fix->file != NULL)
         buf_printf(out, "%*s in %s:\n", STATE_WIDTH, "", fix->file);
@@ -120,20 +120,20 @@ static void write_text(const struct doctor *d, enum doctor_state state, const ch
         buf_printf(out, "%*s %s%s\n", STATE_WIDTH, "", fix->file != NULL ? "then: " : "run: ", fix->command);
 }
 
-void doctor_say(struct doctor *d, enum doctor_state state, const char *fmt, ...)
+void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, ...)
 {
-    char what[TEXT_MAX];
+    char message[TEXT_MAX];
     struct snippet fix;
     struct buf out;
     va_list args;
     va_start(args, fmt);
-    vsnprintf(what, sizeof(what), fmt, args);
+    vsnprintf(message, sizeof(message), fmt, args);
     va_end(args);
     (void)buf_cstr(&d->advice);
     snippet_split(d->advice.len > 0 ? (char *)d->advice.data : (char[]){""}, &fix);
     buf_init(&out, 0);
-    (d->cli->is_json ? write_json : write_text)(d, state, what, &fix, &out);
-    d->is_output_lost |= d->advice.failed || !screen_print(&out);
+    (d->cli->is_json ? write_json : write_text)(d, state, message, &fix, &out);
+    d->has_output_failed |= d->advice.failed || !screen_print(&out);
     buf_fini(&out);
     buf_reset(&d->advice);
     d->n_findings++;
@@ -159,22 +159,22 @@ bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_
     return f != NULL;
 }
 
-bool doctor_is_alive(const struct doctor *d, const char *path)
+bool doctor_is_listening(const struct doctor *d, const char *path)
 {
     struct sockaddr_un a = {.sun_family = AF_UNIX};
     int len = snprintf(a.sun_path, sizeof(a.sun_path), "%s%s", d->root, path);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    bool is_alive =
+    bool is_listening =
         fd >= 0 && (size_t)len < sizeof(a.sun_path) &&
         (connect(fd, (const struct sockaddr *)&a, sizeof(a)) == 0 || errno == EAGAIN); /* EAGAIN: full backlog */
     if (fd >= 0)
         close(fd);
-    return is_alive;
+    return is_listening;
 }
 
 /* ── DNS queries ── */
 
-int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
+int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
 {
     q.port = q.address == NULL ? d->port : "53";
     q.address = q.address == NULL ? d->address : q.address;
@@ -205,28 +205,28 @@ static int code_of(const char *reason)
     }
 }
 
-bool doctor_knows_domain(const struct doctor *d, const char *address, struct err *why)
+bool doctor_resolves_domain(const struct doctor *d, const char *address, struct err *cause)
 {
     struct dns_response r;
-    if (doctor_ask(d, (struct dns_query){.address = address, .name = d->domain, .type = DNS_SOA}, &r, why) != 0)
+    if (doctor_query(d, (struct dns_query){.address = address, .name = d->domain, .type = DNS_SOA}, &r, cause) != 0)
         return false;
     char *primary = dns_response_find(&r, DNS_SOA, DNS_IN);
-    bool knows = primary != NULL;
+    bool has_soa = primary != NULL;
     free(primary);
     char reason[DOCTOR_NAME_MAX];
     doctor_reason(&r, reason);
-    if (!knows)
-        (void)err_set(why, code_of(buf_cstr(&r.reason)), "%s", reason);
+    if (!has_soa)
+        (void)err_set(cause, code_of(buf_cstr(&r.reason)), "%s", reason);
     dns_response_fini(&r);
-    return knows;
+    return has_soa;
 }
 
-void doctor_find_program(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX])
+void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX])
 {
     const struct dns_query q = {.address = address, .name = "version.bind", .type = DNS_TXT, .class = DNS_CH};
     struct dns_response r;
     out[0] = '\0';
-    if (doctor_ask(d, q, &r, NULL) != 0)
+    if (doctor_query(d, q, &r, NULL) != 0)
         return;
     char *quoted = dns_response_find(&r, DNS_TXT, DNS_CH);
     if (quoted != NULL)

@@ -23,25 +23,25 @@
 #define DOCTOR_LISTEN_MAX 1024
 #define DOCTOR_FILE_MAX   65536
 
-enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_WRONG };
+enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_ERROR };
 
 struct doctor {
     const struct cli *cli;
     const char *root;              /* --root: prefix for the paths of system files, or "" */
-    const char *wanted;            /* the name on the command line, or NULL */
+    const char *requested_name;    /* the name on the command line, or NULL */
     char domain[DOCTOR_NAME_MAX];  /* the server's service domain */
     char service[DOCTOR_NAME_MAX]; /* full name to look up, such as "web.service.local", or "" if none */
     char address[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX]; /* the server's DNS listener, or "" if unknown */
     char server[CLIENT_ADDRESS_MAX];                         /* IP address of the server's rollcall protocol listener */
     struct buf info;                                         /* the server's INFO reply; empty if not fetched */
-    bool is_own_host;                                        /* the server runs on this host */
+    bool is_server_local;                                    /* the server runs on this host */
     struct resolv_conf resolv;
 
     const char *check; /* name of the running check */
     struct buf advice;
     size_t n_findings;
     enum doctor_state worst;
-    bool is_output_lost;
+    bool has_output_failed;
 };
 
 /* ── findings ── */
@@ -51,13 +51,13 @@ void doctor_advise(struct doctor *d, const char *snippet);
 /* Gets the path of the server's configuration file or, if it has none, the path at which to create one. */
 void doctor_config_path(struct doctor *d, char out[PATH_MAX]);
 /* Starts advice to edit the server's configuration file. `action` applies the change: "reload" or "restart". */
-void doctor_advise_config(struct doctor *d, const char *how);
+void doctor_advise_config(struct doctor *d, const char *action);
 /* Advises adding a DNS listener on port 53 of `address`. */
 void doctor_advise_listen(struct doctor *d, const char *address);
 /* Advises adding this host to the section's `allow` list. `others` precedes it, for example "local, ". */
 void doctor_advise_allow(struct doctor *d, const char *section, const char *others);
 /* Prints a finding of the running check with the accumulated advice, then clears the advice. */
-void doctor_say(struct doctor *d, enum doctor_state state, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* ── helpers for the checks ── */
 
@@ -69,12 +69,12 @@ FILE *doctor_open(const struct doctor *d, const char *path);
 /* Reads a system file under --root, truncating it to fit. On failure, sets `out` to "" and returns false. */
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX]);
 /* Returns true if a process listens on the Unix socket at `path` under --root. */
-bool doctor_is_alive(const struct doctor *d, const char *path);
+bool doctor_is_listening(const struct doctor *d, const char *path);
 /* Calls dns_query for port 53 of q.address, or for rollcalld's DNS listener if q.address is NULL. */
-int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e) MUST_CHECK;
+int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e) MUST_CHECK;
 /* Returns true if the name server (rollcalld if NULL) resolves the service domain's SOA. Otherwise sets `cause`, with
  * ERR_NOAUTH if this host is not allowed to query and ERR_UNAVAILABLE if the server is still starting. */
-bool doctor_knows_domain(const struct doctor *d, const char *address, struct err *why);
+bool doctor_resolves_domain(const struct doctor *d, const char *address, struct err *cause);
 /* Summarizes the RCODE and EDE of a negative response, such as "REFUSED, EDE 20" or "2 registered, 0 served". */
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
 /* Lists the upstreams that rollcalld takes from this host's resolv.conf, as "10.0.0.6, 10.0.0.7" or "". rollcalld would
@@ -83,7 +83,7 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
 /* Advises adding the service domain to the resolver's search list. */
 void doctor_advise_search(struct doctor *d);
 /* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */
-void doctor_find_program(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
+void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */
@@ -91,14 +91,14 @@ bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS
 
 /* ── checks ── */
 
-void doctor_server(struct doctor *d);   /* fetches the server's domain and DNS addresses */
-void doctor_dns(struct doctor *d);      /* checks that the server responds over UDP and TCP, also to large packets */
-void doctor_etcd(struct doctor *d);     /* reports the etcd status seen by the server */
-void doctor_nsswitch(struct doctor *d); /* checks that nsswitch.conf lets lookups reach DNS */
-void doctor_hosts(struct doctor *d);    /* checks that /etc/hosts does not override the service name */
-void doctor_resolv(struct doctor *d);   /* checks that the host's name servers resolve the service domain */
-void doctor_nscd(struct doctor *d);     /* warns if nscd caches host lookups */
-void doctor_outside(struct doctor *d);  /* checks forwarding if rollcalld is the host's only name server */
-void doctor_lookup(struct doctor *d);   /* compares the result of getaddrinfo with the server's response */
+void doctor_server(struct doctor *d);     /* fetches the server's domain and DNS addresses */
+void doctor_dns(struct doctor *d);        /* checks that the server responds over UDP and TCP, also to large packets */
+void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */
+void doctor_nsswitch(struct doctor *d);   /* checks that nsswitch.conf lets lookups reach DNS */
+void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not override the service name */
+void doctor_resolv(struct doctor *d);     /* checks that the host's name servers resolve the service domain */
+void doctor_nscd(struct doctor *d);       /* warns if nscd caches host lookups */
+void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
+void doctor_lookup(struct doctor *d);     /* compares the result of getaddrinfo with the server's response */
 
 #endif

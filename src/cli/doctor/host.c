@@ -7,7 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "cli/origin.h"
+#include "cli/server_info.h"
 
 #define RESOLVED_STUB   "127.0.0.53"
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
@@ -17,52 +17,53 @@
 
 static void check_resolved(struct doctor *d)
 {
-    struct err why = {.code = 0};
-    if (doctor_knows_domain(d, RESOLVED_STUB, &why)) {
-        doctor_say(d, DOCTOR_OK, "the `resolve` module sends lookups to systemd-resolved, which resolves %s",
-                   d->domain);
+    struct err cause = {.code = 0};
+    if (doctor_resolves_domain(d, RESOLVED_STUB, &cause)) {
+        doctor_report(d, DOCTOR_OK, "the `resolve` module sends lookups to systemd-resolved, which resolves %s",
+                      d->domain);
         return;
     }
     doctor_advise(d, "resolved");
     /* A missing response is only a warning, because DNSStubListener=no disables the stub resolver. */
-    doctor_say(d, why.code == ERR_NOTFOUND ? DOCTOR_WRONG : DOCTOR_WARNING,
-               "the `resolve` module bypasses resolv.conf and uses systemd-resolved, which cannot resolve %s: %s",
-               d->domain, why.text);
+    doctor_report(d, cause.code == ERR_NOTFOUND ? DOCTOR_ERROR : DOCTOR_WARNING,
+                  "the `resolve` module bypasses resolv.conf and uses systemd-resolved, which cannot resolve %s: %s",
+                  d->domain, cause.text);
 }
 
 void doctor_nsswitch(struct doctor *d)
 {
-    char text[DOCTOR_FILE_MAX], own_name[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
-    struct hosts_path path;
+    char text[DOCTOR_FILE_MAX], hostname[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
+    struct nss_result path;
     (void)doctor_read(d, "/etc/hostname", text);
-    snprintf(own_name, sizeof(own_name), "%.*s", (int)strcspn(text, "\n"), text);
+    snprintf(hostname, sizeof(hostname), "%.*s", (int)strcspn(text, "\n"), text);
     snprintf(name, sizeof(name), "name.%s", d->domain);
-    const struct hosts_question q = {
+    const struct nss_lookup q = {
         .name = d->service[0] != '\0' ? d->service : name,
-        .own_name = own_name,
-        .is_resolved_active = doctor_is_alive(d, RESOLVED_SOCKET),
+        .hostname = hostname,
+        .is_resolved_active = doctor_is_listening(d, RESOLVED_SOCKET),
     };
     (void)doctor_read(d, "/etc/nsswitch.conf", text);
-    hosts_path_find(text, &q, &path);
-    if (path.end == HOSTS_STOPPED || path.end == HOSTS_NOBODY) {
+    nss_evaluate(text, &q, &path);
+    if (path.outcome == NSS_STOPPED || path.outcome == NSS_NO_DNS) {
         doctor_advise(d, "nsswitch");
-        if (path.end == HOSTS_NOBODY)
-            doctor_say(d, DOCTOR_WRONG,
-                       "the `hosts:` line does not include `dns`, so programs never query a name server");
+        if (path.outcome == NSS_NO_DNS)
+            doctor_report(d, DOCTOR_ERROR,
+                          "the `hosts:` line does not include `dns`, so programs never query a name server");
         else
-            doctor_say(d, DOCTOR_WRONG, "the `%s` module ends the lookup of %s before DNS is queried", path.module,
-                       q.name);
+            doctor_report(d, DOCTOR_ERROR, "the `%s` module ends the lookup of %s before DNS is queried", path.module,
+                          q.name);
         return;
     }
-    if (path.slow[0] != '\0') {
+    if (path.slow_module[0] != '\0') {
         doctor_advise(d, "nsswitch");
-        doctor_say(d, DOCTOR_WARNING,
-                   "the `%s` module tries multicast DNS first for .local names, which delays lookups", path.slow);
+        doctor_report(d, DOCTOR_WARNING,
+                      "the `%s` module tries multicast DNS first for .local names, which delays lookups",
+                      path.slow_module);
     }
-    if (path.end == HOSTS_RESOLVE)
+    if (path.outcome == NSS_RESOLVE)
         check_resolved(d);
-    else if (path.slow[0] == '\0')
-        doctor_say(d, DOCTOR_OK, "the `hosts:` line uses DNS for %s", q.name);
+    else if (path.slow_module[0] == '\0')
+        doctor_report(d, DOCTOR_OK, "the `hosts:` line uses DNS for %s", q.name);
 }
 
 /* ── hosts ── */
@@ -85,7 +86,7 @@ void doctor_hosts(struct doctor *d)
         if (!has_name(line, d->service))
             continue;
         buf_printf(&d->advice, "Delete %s from /etc/hosts.\n", d->service);
-        doctor_say(d, DOCTOR_WRONG, "/etc/hosts maps %s to %s, which overrides DNS", d->service, line);
+        doctor_report(d, DOCTOR_ERROR, "/etc/hosts maps %s to %s, which overrides DNS", d->service, line);
         break;
     }
     if (f != NULL)
@@ -95,13 +96,13 @@ void doctor_hosts(struct doctor *d)
 /* ── resolv.conf ── */
 
 /* Identifies the local resolver and advises how to make it forward the service domain to rollcalld. */
-static void advise_program(struct doctor *d, const char *server)
+static void advise_local_resolver(struct doctor *d, const char *server)
 {
     static const struct {
         const char *program, *snippet;
     } programs[] = {{"dnsmasq", "dnsmasq"}, {"unbound", "unbound"}, {"CoreDNS", "coredns"}, {"9.", "bind"}};
     char program[DOCTOR_NAME_MAX] = "";
-    doctor_find_program(d, server, program);
+    doctor_query_version(d, server, program);
     for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++) {
         if (strncmp(program, programs[i].program, strlen(programs[i].program)) == 0) {
             doctor_advise(d, programs[i].snippet);
@@ -117,14 +118,14 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
 {
     const char *info = buf_cstr(&d->info);
     char files[DOCTOR_LISTEN_MAX], path[PATH_MAX], upstream[CLIENT_ADDRESS_MAX + 16], *rest = NULL;
-    bool is_by_file = false;
+    bool uses_resolv_conf = false;
     size_t len = 0;
     out[0] = '\0';
     snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
-    origin_find_line(info, "upstream_files", files, sizeof(files));
+    server_info_field(info, "upstream_files", files, sizeof(files));
     for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
-        is_by_file |= strcmp(file, path) == 0;
-    for (size_t i = 0; d->is_own_host && is_by_file && i < d->resolv.n_servers; i++) {
+        uses_resolv_conf |= strcmp(file, path) == 0;
+    for (size_t i = 0; d->is_server_local && uses_resolv_conf && i < d->resolv.n_servers; i++) {
         const char *server = d->resolv.servers[i];
         snprintf(upstream, sizeof(upstream), strchr(server, ':') != NULL ? "address=[%s]:53," : "address=%s:53,",
                  server);
@@ -134,31 +135,31 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
 }
 
 /* Advises naming only rollcalld in resolv.conf. A separate warning comes first if that would remove its upstreams. */
-static void advise_alone(struct doctor *d)
+static void advise_sole_server(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX];
     doctor_find_upstreams(d, upstreams);
     if (upstreams[0] != '\0') {
         doctor_advise_config(d, "reload");
         buf_printf(&d->advice, "[forward]\nupstreams = %s\n", upstreams);
-        doctor_say(d, DOCTOR_WARNING,
-                   "configure upstreams first: rollcalld forwards out-of-zone queries to the name servers in "
-                   "resolv.conf, which the next fix replaces");
+        doctor_report(d, DOCTOR_WARNING,
+                      "configure upstreams first: rollcalld forwards out-of-zone queries to the name servers in "
+                      "resolv.conf, which the next fix replaces");
     }
-    doctor_advise(d, d->resolv.is_of_networkmanager ? "networkmanager" : "resolv");
+    doctor_advise(d, d->resolv.is_from_networkmanager ? "networkmanager" : "resolv");
 }
 
 /* Chooses the advice for a name server that failed to resolve the service domain with the error `cause`. */
-static void advise_for(struct doctor *d, const char *server, const struct err *why)
+static void advise_for(struct doctor *d, const char *server, const struct err *cause)
 {
     if (strcmp(server, RESOLVED_STUB) == 0)
         doctor_advise(d, "resolved");
-    else if (doctor_is_loopback(server) && why->code == ERR_NOTFOUND)
-        advise_program(d, server);
+    else if (doctor_is_loopback(server) && cause->code == ERR_NOTFOUND)
+        advise_local_resolver(d, server);
     else if (strcmp(d->port, "53") != 0)
         doctor_advise_listen(d, d->address); /* resolv.conf supports only port 53 */
     else
-        advise_alone(d);
+        advise_sole_server(d);
 }
 
 void doctor_advise_search(struct doctor *d)
@@ -170,7 +171,7 @@ void doctor_advise_search(struct doctor *d)
                    "# This replaces Domains=~%s\n"
                    "Domains=%s\n",
                    d->domain, d->domain);
-    else if (d->resolv.is_of_networkmanager)
+    else if (d->resolv.is_from_networkmanager)
         doctor_advise(d, "networkmanager");
     else
         buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", d->domain);
@@ -184,60 +185,60 @@ static void check_options(struct doctor *d)
     if (d->resolv.ndots <= dots + 1 || strcmp(d->resolv.search, " ") == 0)
         return;
     buf_printf(&d->advice, "# File: /etc/resolv.conf\noptions ndots:1\n");
-    doctor_say(d, DOCTOR_WARNING,
-               "ndots:%u causes extra queries: service names are first tried with each search domain appended",
-               d->resolv.ndots);
+    doctor_report(d, DOCTOR_WARNING,
+                  "ndots:%u causes extra queries: service names are first tried with each search domain appended",
+                  d->resolv.ndots);
 }
 
 void doctor_resolv(struct doctor *d)
 {
     const struct resolv_conf *r = &d->resolv;
-    struct err why = {.code = 0};
-    size_t known = 0;
+    struct err cause = {.code = 0};
+    size_t n_working = 0;
     if (r->invalid[0] != '\0') {
-        advise_for(d, "", &why);
-        doctor_say(d, DOCTOR_WRONG, "invalid `nameserver %s` is ignored: expected an IP address without a port",
-                   r->invalid);
+        advise_for(d, "", &cause);
+        doctor_report(d, DOCTOR_ERROR, "invalid `nameserver %s` is ignored: expected an IP address without a port",
+                      r->invalid);
         return;
     }
-    for (; known < r->n_servers && known < RESOLV_SERVERS_USED; known++) {
-        const char *server = r->servers[known];
-        if (doctor_knows_domain(d, server, &why))
+    for (; n_working < r->n_servers && n_working < RESOLV_SERVERS_USED; n_working++) {
+        const char *server = r->servers[n_working];
+        if (doctor_resolves_domain(d, server, &cause))
             continue;
-        advise_for(d, server, &why);
-        if (known == 0)
-            doctor_say(d, DOCTOR_WRONG, "the name server %s cannot resolve %s: %s", server, d->domain, why.text);
+        advise_for(d, server, &cause);
+        if (n_working == 0)
+            doctor_report(d, DOCTOR_ERROR, "the name server %s cannot resolve %s: %s", server, d->domain, cause.text);
         else
-            doctor_say(d, DOCTOR_WARNING,
-                       "the name server %s cannot resolve %s (%s); some programs query all name servers in parallel "
-                       "and may fail",
-                       server, d->domain, why.text);
+            doctor_report(d, DOCTOR_WARNING,
+                          "the name server %s cannot resolve %s (%s); some programs query all name servers in parallel "
+                          "and may fail",
+                          server, d->domain, cause.text);
         return;
     }
-    doctor_say(d, DOCTOR_OK, "%s %s %s", r->servers[0], known > 1 ? "and the other name servers resolve" : "resolves",
-               d->domain);
+    doctor_report(d, DOCTOR_OK, "%s %s %s", r->servers[0],
+                  n_working > 1 ? "and the other name servers resolve" : "resolves", d->domain);
     check_options(d);
 }
 
 /* ── nscd ── */
 
 /* Returns true if nscd.conf has "enable-cache hosts yes". */
-static bool keeps_hosts(const struct doctor *d)
+static bool caches_hosts(const struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX], word[8], *rest = NULL;
-    bool keeps = false;
+    bool is_enabled = false;
     (void)doctor_read(d, "/etc/nscd.conf", text);
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         if (sscanf(line, " enable-cache hosts %7s", word) == 1)
-            keeps = strcmp(word, "yes") == 0;
-    return keeps;
+            is_enabled = strcmp(word, "yes") == 0;
+    return is_enabled;
 }
 
 void doctor_nscd(struct doctor *d)
 {
-    if (!doctor_is_alive(d, NSCD_SOCKET) || !keeps_hosts(d))
+    if (!doctor_is_listening(d, NSCD_SOCKET) || !caches_hosts(d))
         return;
     buf_printf(&d->advice, "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n");
-    doctor_say(d, DOCTOR_WARNING,
-               "nscd caches host lookups, including negative results, so programs may see stale service addresses");
+    doctor_report(d, DOCTOR_WARNING,
+                  "nscd caches host lookups, including negative results, so programs may see stale service addresses");
 }

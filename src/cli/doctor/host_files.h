@@ -6,24 +6,24 @@
 #include <stddef.h>
 
 /* The outcome of evaluating the `hosts:` line of nsswitch.conf for a name. */
-struct hosts_path {
-    enum hosts_end {
-        HOSTS_DNS,     /* the lookup reaches the name servers in resolv.conf */
-        HOSTS_RESOLVE, /* the lookup goes to systemd-resolved, regardless of resolv.conf */
-        HOSTS_STOPPED, /* `module` or its action ends the lookup before DNS */
-        HOSTS_NOBODY,  /* no module queries DNS */
-    } end;
+struct nss_result {
+    enum nss_outcome {
+        NSS_DNS,     /* the lookup reaches the name servers in resolv.conf */
+        NSS_RESOLVE, /* the lookup goes to systemd-resolved, regardless of resolv.conf */
+        NSS_STOPPED, /* `module` or its action ends the lookup before DNS */
+        NSS_NO_DNS,  /* no module queries DNS */
+    } outcome;
     char module[32];
-    char slow[32]; /* an earlier mDNS module that delays the lookup, or "" */
+    char slow_module[32]; /* an earlier mDNS module that delays the lookup, or "" */
 };
 
-struct hosts_question {
+struct nss_lookup {
     const char *name;        /* the name to resolve, such as "web.service.local" */
-    const char *own_name;    /* this machine's host name */
+    const char *hostname;    /* this machine's host name */
     bool is_resolved_active; /* systemd-resolved is running */
 };
 
 /* Evaluates the contents of nsswitch.conf for a lookup. Modifies `text`. */
-void hosts_path_find(char *text, const struct hosts_question *q, struct hosts_path *out);
+void nss_evaluate(char *text, const struct nss_lookup *q, struct nss_result *out);
 
 #endif

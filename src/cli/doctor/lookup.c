@@ -38,11 +38,11 @@ static void read_lines(int fd, uint64_t end_ms, struct buf *out)
     struct pollfd p = {.fd = fd, .events = POLLIN};
     for (;;) {
         uint64_t now = clock_mono_ms();
-        char piece[1024];
+        char chunk[1024];
         int n = poll(&p, 1, now < end_ms ? (int)(end_ms - now) : 0);
-        ssize_t len = n > 0 ? read(fd, piece, sizeof(piece)) : -1;
+        ssize_t len = n > 0 ? read(fd, chunk, sizeof(chunk)) : -1;
         if (len > 0)
-            buf_append(out, piece, (size_t)len);
+            buf_append(out, chunk, (size_t)len);
         else if (n == 0)
             buf_puts(out, "!timed out\n");
         if (n == 0 || len == 0 || (len < 0 && errno != EINTR))
@@ -50,20 +50,20 @@ static void read_lines(int fd, uint64_t end_ms, struct buf *out)
     }
 }
 
-static void ask_library(const struct doctor *d, const char *name, struct buf *out)
+static void resolve_with_libc(const struct doctor *d, const char *name, struct buf *out)
 {
-    int ends[2];
+    int pipe_fds[2];
     buf_init(out, 0);
-    if (pipe2(ends, O_CLOEXEC) != 0) {
+    if (pipe2(pipe_fds, O_CLOEXEC) != 0) {
         buf_printf(out, "!%s\n", strerror(errno));
         return;
     }
     pid_t pid = fork();
     if (pid == 0)
-        look_up(name, ends[1]);
-    close(ends[1]);
-    read_lines(ends[0], clock_mono_ms() + d->cli->client.timeout_ms, out);
-    close(ends[0]);
+        look_up(name, pipe_fds[1]);
+    close(pipe_fds[1]);
+    read_lines(pipe_fds[0], clock_mono_ms() + d->cli->client.timeout_ms, out);
+    close(pipe_fds[0]);
     if (pid > 0) {
         kill(pid, SIGKILL);
         while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
@@ -74,7 +74,7 @@ static void ask_library(const struct doctor *d, const char *name, struct buf *ou
 /* ── lookup at the server ── */
 
 /* Fetches all addresses of the name, over TCP to avoid truncation. `reason` explains an empty result. */
-static void ask_server(const struct doctor *d, struct buf *out, char why[DOCTOR_NAME_MAX])
+static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
     static const uint16_t types[] = {DNS_SRV, DNS_A, DNS_AAAA};
     buf_init(out, 0);
@@ -82,12 +82,12 @@ static void ask_server(const struct doctor *d, struct buf *out, char why[DOCTOR_
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         struct dns_response r;
         struct err e = {.code = 0};
-        if (doctor_ask(d, (struct dns_query){.name = d->service, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
-            snprintf(why, DOCTOR_NAME_MAX, "%s", e.text);
+        if (doctor_query(d, (struct dns_query){.name = d->service, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
+            snprintf(reason, DOCTOR_NAME_MAX, "%s", e.text);
             return;
         }
         dns_response_addresses(&r, out);
-        doctor_reason(&r, why);
+        doctor_reason(&r, reason);
         dns_response_fini(&r);
     }
 }
@@ -105,7 +105,7 @@ static void add_addresses(const struct reply *r, struct buf *out)
 
 /* Accepts the address of every served instance. An intermediate resolver may be in another region and therefore receive
  * different instances than this host does. */
-static void add_served(const struct doctor *d, struct buf *known)
+static void add_served(const struct doctor *d, struct buf *expected)
 {
     static const char *const fields[] = {"address", "resolved", "region_addresses"};
     char name[DOCTOR_NAME_MAX];
@@ -121,19 +121,19 @@ static void add_served(const struct doctor *d, struct buf *known)
         for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
             for (size_t k = 0;
                  reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
-                add_addresses(reply_field(&list.items[i], fields[k]), known);
+                add_addresses(reply_field(&list.items[i], fields[k]), expected);
         reply_fini(&list);
     }
     client_close(&c);
 }
 
 /* Returns the first line that is not in `expected`, or NULL. Modifies `lines`. */
-static const char *find_stranger(char *lines, struct buf *known)
+static const char *find_unexpected(char *lines, struct buf *expected)
 {
     char *rest = NULL, line[NI_MAXHOST + 2];
     for (const char *address = strtok_r(lines, "\n", &rest); address != NULL; address = strtok_r(NULL, "\n", &rest)) {
         snprintf(line, sizeof(line), "\n%s\n", address);
-        if (strstr(buf_cstr(known), line) == NULL)
+        if (strstr(buf_cstr(expected), line) == NULL)
             return address;
     }
     return NULL;
@@ -143,50 +143,51 @@ static const char *find_stranger(char *lines, struct buf *known)
 
 /* Resolves a name through libc and reports the result. A short name such as "web" needs a search list, which is
  * optional, so its failure is only a warning. */
-static bool is_found(struct doctor *d, const char *name, struct buf *known, bool is_short)
+static bool check_lookup(struct doctor *d, const char *name, struct buf *expected, bool is_short)
 {
-    enum doctor_state if_not = is_short ? DOCTOR_WARNING : DOCTOR_WRONG;
-    struct buf told;
-    ask_library(d, name, &told);
-    buf_putc(&told, '\n');
-    (void)buf_cstr(&told);
-    const char *stranger = told.failed ? "!out of memory" : find_stranger((char *)told.data, known);
-    if (stranger != NULL && is_short)
+    enum doctor_state severity = is_short ? DOCTOR_WARNING : DOCTOR_ERROR;
+    struct buf resolved;
+    resolve_with_libc(d, name, &resolved);
+    buf_putc(&resolved, '\n');
+    (void)buf_cstr(&resolved);
+    const char *unexpected = resolved.failed ? "!out of memory" : find_unexpected((char *)resolved.data, expected);
+    if (unexpected != NULL && is_short)
         doctor_advise_search(d);
-    if (stranger == NULL)
-        doctor_say(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)told.data);
-    else if (stranger[0] == '!')
-        doctor_say(d, if_not, "the system resolver cannot resolve %s: %s", name, stranger + 1);
+    if (unexpected == NULL)
+        doctor_report(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)resolved.data);
+    else if (unexpected[0] == '!')
+        doctor_report(d, severity, "the system resolver cannot resolve %s: %s", name, unexpected + 1);
     else
-        doctor_say(d, if_not, "the system resolver resolves %s to %s, an address that rollcalld does not serve for it",
-                   name, stranger);
-    buf_fini(&told);
-    return stranger == NULL;
+        doctor_report(d, severity,
+                      "the system resolver resolves %s to %s, an address that rollcalld does not serve for it", name,
+                      unexpected);
+    buf_fini(&resolved);
+    return unexpected == NULL;
 }
 
 void doctor_lookup(struct doctor *d)
 {
-    struct buf known;
-    char why[DOCTOR_NAME_MAX];
+    struct buf expected;
+    char reason[DOCTOR_NAME_MAX];
     if (d->root[0] != '\0')
         return; /* libc would ignore --root and read this host's files */
     if (d->service[0] == '\0') {
-        doctor_say(
+        doctor_report(
             d, DOCTOR_WARNING,
             "lookup skipped: found no service with a healthy instance; run `rollcall doctor NAME` to test a name");
         return;
     }
-    ask_server(d, &known, why);
-    if (known.len <= 1) {
+    query_server(d, &expected, reason);
+    if (expected.len <= 1) {
         int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
         bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* not a tag or remote cluster name */
         buf_printf(&d->advice, "# Then: rollcall ls%s%.*s\n", is_service ? " " : "", is_service ? len : 0, d->service);
-        doctor_say(d, DOCTOR_WRONG, "rollcalld has no address for %s: %s", d->service, why);
+        doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
     } else {
-        add_served(d, &known);
-        bool finds = is_found(d, d->service, &known, false);
-        if (finds && d->wanted != NULL && strchr(d->wanted, '.') == NULL)
-            (void)is_found(d, d->wanted, &known, true);
+        add_served(d, &expected);
+        bool is_ok = check_lookup(d, d->service, &expected, false);
+        if (is_ok && d->requested_name != NULL && strchr(d->requested_name, '.') == NULL)
+            (void)check_lookup(d, d->requested_name, &expected, true);
     }
-    buf_fini(&known);
+    buf_fini(&expected);
 }

@@ -7,7 +7,7 @@
 #include <strings.h>
 
 #include "cli/cluster_status.h"
-#include "cli/origin.h"
+#include "cli/server_info.h"
 
 /* ── server discovery through INFO ── */
 
@@ -18,14 +18,15 @@ static bool is_under(const char *name, const char *domain)
 }
 
 /* Selects one of the server's domains: `preferred`, else the one containing the requested name, else the first. */
-static void find_domain(struct doctor *d, const char *told, char out[DOCTOR_NAME_MAX])
+static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     char row[32], domain[DOCTOR_NAME_MAX] = "";
     for (unsigned i = 0; i == 0 || domain[0] != '\0'; i++) {
         snprintf(row, sizeof(row), "domain_%u", i);
-        origin_find_line(buf_cstr(&d->info), row, domain, sizeof(domain));
-        if (i == 0 || strcasecmp(domain, told) == 0 ||
-            (told[0] == '\0' && domain[0] != '\0' && d->wanted != NULL && is_under(d->wanted, domain)))
+        server_info_field(buf_cstr(&d->info), row, domain, sizeof(domain));
+        if (i == 0 || strcasecmp(domain, preferred) == 0 ||
+            (preferred[0] == '\0' && domain[0] != '\0' && d->requested_name != NULL &&
+             is_under(d->requested_name, domain)))
             strcpy(out, domain);
     }
 }
@@ -42,18 +43,18 @@ static void choose_domain(struct doctor *d)
  * address is replaced by the address of the protocol connection. */
 static void choose_address(struct doctor *d, const struct client *c)
 {
-    char list[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], own[CLIENT_ADDRESS_MAX];
+    char list[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], local[CLIENT_ADDRESS_MAX];
     client_server_address(c, d->server);
-    client_own_address(c, own);
+    client_local_address(c, local);
     /* Loopback addresses may differ, for example 127.0.0.1 and 127.0.1.1. */
-    d->is_own_host = strcmp(d->server, own) == 0 || doctor_is_loopback(d->server);
-    origin_find_line(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
+    d->is_server_local = strcmp(d->server, local) == 0 || doctor_is_loopback(d->server);
+    server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
     for (const char *at = list; *at != '\0'; at += strcspn(at, ","), at += *at == ',') {
         if (!doctor_split_address(at, strcspn(at, ","), host, port))
             continue;
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
-        if (doctor_is_loopback(host) && !d->is_own_host)
+        if (doctor_is_loopback(host) && !d->is_server_local)
             continue;
         if (d->address[0] == '\0' || (strcmp(port, "53") == 0 && strcmp(d->port, "53") != 0)) {
             strcpy(d->address, host);
@@ -74,20 +75,20 @@ static void set_service(struct doctor *d, const char *name)
 static void choose_service(struct doctor *d, struct client *c)
 {
     struct reply list;
-    int64_t most = 0;
+    int64_t max_served = 0;
     if (client_call(c, (const char *const[]){"LIST"}, 1, &list, NULL) != 0)
         return;
     for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++) {
         int64_t served = reply_field_number(&list.items[i], "served", 0);
-        if (served <= most)
+        if (served <= max_served)
             continue;
-        most = served;
+        max_served = served;
         set_service(d, reply_field_text(&list.items[i], "name", ""));
     }
     reply_fini(&list);
 }
 
-static int ask_info(struct client *c, struct buf *out, struct err *e)
+static int fetch_info(struct client *c, struct buf *out, struct err *e)
 {
     struct reply r;
     int rc = client_open(c, e);
@@ -107,14 +108,14 @@ int doctor_find_server(struct doctor *d, struct err *e)
 {
     struct client c;
     client_init(&c, &d->cli->client);
-    bool is_told = d->address[0] != '\0'; /* set by --dns */
-    int rc = is_told ? 0 : ask_info(&c, &d->info, e);
+    bool has_address = d->address[0] != '\0'; /* set by --dns */
+    int rc = has_address ? 0 : fetch_info(&c, &d->info, e);
     choose_domain(d);
-    if (rc == 0 && !is_told)
+    if (rc == 0 && !has_address)
         choose_address(d, &c);
-    if (d->wanted != NULL)
-        set_service(d, d->wanted);
-    else if (rc == 0 && !is_told)
+    if (d->requested_name != NULL)
+        set_service(d, d->requested_name);
+    else if (rc == 0 && !has_address)
         choose_service(d, &c);
     client_close(&c);
     return rc;
@@ -127,7 +128,7 @@ static bool find_by_dns(struct doctor *d)
     size_t n = d->resolv.n_servers < RESOLV_SERVERS_USED ? d->resolv.n_servers : RESOLV_SERVERS_USED;
     for (size_t i = 0; i <= n; i++) {
         const char *address = i < n ? d->resolv.servers[i] : "127.0.0.1";
-        doctor_find_program(d, address, program);
+        doctor_query_version(d, address, program);
         if (strncmp(program, "rollcall", 8) != 0)
             continue;
         strcpy(d->address, address);
@@ -142,28 +143,29 @@ static void check_port(struct doctor *d)
 {
     struct dns_response r;
     if (strncmp(d->cli->client.server, "127.", 4) != 0 ||
-        doctor_ask(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
+        doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
         return;
     dns_response_fini(&r);
     doctor_advise_config(d, "restart");
     buf_printf(&d->advice, "[dns]\nlisten = 127.0.0.1:5300\n");
-    doctor_say(d, DOCTOR_WARNING, "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
+    doctor_report(d, DOCTOR_WARNING,
+                  "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
 }
 
-static void say_unreachable(struct doctor *d, const struct err *e)
+static void report_unreachable(struct doctor *d, const struct err *e)
 {
     if (e->code != ERR_IO) {
         buf_printf(&d->advice, "Use --password-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
-        doctor_say(d, DOCTOR_WRONG, "%s", e->text);
+        doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (find_by_dns(d)) {
         buf_printf(&d->advice,
                    "If this host registers services, specify the server's registration address with -s ADDRESS.\n");
-        doctor_say(d, DOCTOR_WARNING, "%s; however, rollcalld responds to DNS queries on %s", e->text, d->address);
+        doctor_report(d, DOCTOR_WARNING, "%s; however, rollcalld responds to DNS queries on %s", e->text, d->address);
     } else {
         buf_printf(&d->advice,
                    "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
                    "If rollcalld runs on another host, specify its DNS address: rollcall doctor --dns ADDRESS\n");
-        doctor_say(d, DOCTOR_WRONG, "%s", e->text);
+        doctor_report(d, DOCTOR_ERROR, "%s", e->text);
         check_port(d);
     }
 }
@@ -173,57 +175,57 @@ void doctor_server(struct doctor *d)
     char listen[DOCTOR_LISTEN_MAX], version[64], domain[DOCTOR_NAME_MAX];
     struct err e = {.code = 0};
     int rc = doctor_find_server(d, &e);
-    origin_find_line(buf_cstr(&d->info), "dns_listen", listen, sizeof(listen));
-    origin_find_line(buf_cstr(&d->info), "rollcall_version", version, sizeof(version));
+    server_info_field(buf_cstr(&d->info), "dns_listen", listen, sizeof(listen));
+    server_info_field(buf_cstr(&d->info), "rollcall_version", version, sizeof(version));
     if (rc != 0) {
-        say_unreachable(d, &e);
+        report_unreachable(d, &e);
     } else if (d->address[0] == '\0') {
         doctor_advise_listen(d, d->server);
-        doctor_say(d, DOCTOR_WRONG, "rollcalld listens for DNS only on %s, which this host cannot reach", listen);
+        doctor_report(d, DOCTOR_ERROR, "rollcalld listens for DNS only on %s, which this host cannot reach", listen);
     } else if (listen[0] != '\0') {
         find_domain(d, d->domain, domain);
-        doctor_say(d, DOCTOR_OK, "rollcalld %s serves the domain %s and listens for DNS on %s", version, domain,
-                   listen);
+        doctor_report(d, DOCTOR_OK, "rollcalld %s serves the domain %s and listens for DNS on %s", version, domain,
+                      listen);
     }
 }
 
 /* ── DNS ── */
 
-static void say_not_answered(struct doctor *d, const struct err *why)
+static void report_dns_failure(struct doctor *d, const struct err *cause)
 {
-    if (why->code == ERR_NOAUTH) {
+    if (cause->code == ERR_NOAUTH) {
         doctor_advise_allow(d, "dns", "");
-        doctor_say(d, DOCTOR_WRONG, "%s refuses queries from this host", d->address);
-    } else if (why->code == ERR_UNAVAILABLE) {
+        doctor_report(d, DOCTOR_ERROR, "%s refuses queries from this host", d->address);
+    } else if (cause->code == ERR_UNAVAILABLE) {
         buf_printf(&d->advice, "# Then: journalctl -u rollcalld -n 20\n");
-        doctor_say(d, DOCTOR_WRONG, "the server at %s port %s is starting and has not loaded its store yet: %s",
-                   d->address, d->port, why->text);
-    } else if (why->code == ERR_NOTFOUND) {
+        doctor_report(d, DOCTOR_ERROR, "the server at %s port %s is starting and has not loaded its store yet: %s",
+                      d->address, d->port, cause->text);
+    } else if (cause->code == ERR_NOTFOUND) {
         buf_printf(
             &d->advice,
             "Use --domain NAME if the domain is different, or --dns ADDRESS if rollcalld has another address.\n");
-        doctor_say(d, DOCTOR_WRONG, "%s port %s responds, but does not serve the domain %s: %s", d->address, d->port,
-                   d->domain, why->text);
+        doctor_report(d, DOCTOR_ERROR, "%s port %s responds, but does not serve the domain %s: %s", d->address, d->port,
+                      d->domain, cause->text);
     } else {
-        if (why->code == ERR_MORE)
+        if (cause->code == ERR_MORE)
             buf_printf(&d->advice, "Allow UDP and TCP traffic to port %s of %s in all firewalls on the path.\n",
                        d->port, d->address);
         else
             buf_printf(&d->advice,
                        "Run `rollcall status server` on the server's host; dns_listen shows its DNS addresses.\n");
-        doctor_say(d, DOCTOR_WRONG, "cannot query %s port %s: %s", d->address, d->port, why->text);
+        doctor_report(d, DOCTOR_ERROR, "cannot query %s port %s: %s", d->address, d->port, cause->text);
     }
 }
 
 /* Sends a query padded to `size`, for SRV if possible to get a large response. Returns true if a response arrives. */
-static bool passes(const struct doctor *d, bool is_tcp, uint16_t size, size_t *len, struct err *why)
+static bool probe_transport(const struct doctor *d, bool is_tcp, uint16_t size, size_t *len, struct err *cause)
 {
     const struct dns_query q = {.name = d->service[0] != '\0' ? d->service : d->domain,
                                 .type = d->service[0] != '\0' ? DNS_SRV : DNS_SOA,
                                 .is_tcp = is_tcp,
                                 .size = size};
     struct dns_response r;
-    if (doctor_ask(d, q, &r, why) != 0)
+    if (doctor_query(d, q, &r, cause) != 0)
         return false;
     *len = r.len;
     dns_response_fini(&r);
@@ -233,38 +235,39 @@ static bool passes(const struct doctor *d, bool is_tcp, uint16_t size, size_t *l
 /* The response size depends on the registry, so the path MTU is tested with a padded query, too. */
 void doctor_dns(struct doctor *d)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     size_t len;
-    if (!doctor_knows_domain(d, NULL, &why)) {
-        say_not_answered(d, &why);
+    if (!doctor_resolves_domain(d, NULL, &cause)) {
+        report_dns_failure(d, &cause);
         d->address[0] = '\0'; /* skips the later checks that need the server */
-    } else if (!passes(d, true, 0, &len, &why)) {
+    } else if (!probe_transport(d, true, 0, &len, &cause)) {
         buf_printf(&d->advice,
                    "Allow TCP traffic to port %s of %s in all firewalls on the path; large responses require TCP.\n",
                    d->port, d->address);
-        doctor_say(d, DOCTOR_WRONG, "%s port %s responds over UDP, but not over TCP: %s", d->address, d->port,
-                   why.text);
-    } else if (!passes(d, false, DNS_UDP_MAX, &len, &why)) {
+        doctor_report(d, DOCTOR_ERROR, "%s port %s responds over UDP, but not over TCP: %s", d->address, d->port,
+                      cause.text);
+    } else if (!probe_transport(d, false, DNS_UDP_MAX, &len, &cause)) {
         buf_printf(&d->advice,
                    "Raise the path MTU to at least 1280; use `ping -M do -s %d %s` to find the limiting hop.\n",
                    DNS_UDP_MAX, d->address);
-        doctor_say(d, DOCTOR_WARNING, "UDP queries of %d bytes to %s get no response", DNS_UDP_MAX, d->address);
+        doctor_report(d, DOCTOR_WARNING, "UDP queries of %d bytes to %s get no response", DNS_UDP_MAX, d->address);
     } else {
-        doctor_say(d, DOCTOR_OK,
-                   "%s port %s responds over UDP and TCP (tested with a %d-byte query and a %zu-byte response)",
-                   d->address, d->port, DNS_UDP_MAX, len);
+        doctor_report(d, DOCTOR_OK,
+                      "%s port %s responds over UDP and TCP (tested with a %d-byte query and a %zu-byte response)",
+                      d->address, d->port, DNS_UDP_MAX, len);
     }
 }
 
 /* A failed root NS query is only a warning, because upstreams in isolated networks may not serve the root zone. */
-static void say_not_told(struct doctor *d, const char *what)
+static void report_root_failure(struct doctor *d, const char *detail)
 {
     buf_printf(&d->advice, "# Then: rollcall status forward\n");
-    doctor_say(d, DOCTOR_WARNING,
-               "resolv.conf lists only rollcalld, and a forwarded test query for the root NS records failed: %s", what);
+    doctor_report(d, DOCTOR_WARNING,
+                  "resolv.conf lists only rollcalld, and a forwarded test query for the root NS records failed: %s",
+                  detail);
 }
 
-static void say_not_forwarded(struct doctor *d, struct dns_response *r)
+static void report_not_forwarded(struct doctor *d, struct dns_response *r)
 {
     char reason[DOCTOR_NAME_MAX];
     int code = atoi(buf_cstr(&r->reason));
@@ -276,33 +279,33 @@ static void say_not_forwarded(struct doctor *d, struct dns_response *r)
         buf_printf(&d->advice,
                    "# Replace ADDRESS with your network's recursive resolver.\n[forward]\nupstreams = ADDRESS\n");
     } else {
-        say_not_told(d, reason);
+        report_root_failure(d, reason);
         return;
     }
-    doctor_say(d, DOCTOR_WRONG,
-               "resolv.conf lists only rollcalld, which does not forward out-of-zone queries for this host: %s",
-               reason);
+    doctor_report(d, DOCTOR_ERROR,
+                  "resolv.conf lists only rollcalld, which does not forward out-of-zone queries for this host: %s",
+                  reason);
 }
 
-void doctor_outside(struct doctor *d)
+void doctor_forwarding(struct doctor *d)
 {
     char program[DOCTOR_NAME_MAX];
     const struct dns_query q = {.address = d->resolv.servers[0], .name = ".", .type = DNS_NS};
     struct dns_response r;
     struct err e = {.code = 0};
     for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
-        doctor_find_program(d, d->resolv.servers[i], program);
+        doctor_query_version(d, d->resolv.servers[i], program);
         if (strncmp(program, "rollcall", 8) != 0)
             return; /* another name server handles out-of-zone names */
     }
-    if (doctor_ask(d, q, &r, &e) != 0) {
-        say_not_told(d, e.text);
+    if (doctor_query(d, q, &r, &e) != 0) {
+        report_root_failure(d, e.text);
         return;
     }
     if (strcmp(r.status, "NOERROR") == 0)
-        doctor_say(d, DOCTOR_OK, "rollcalld forwards out-of-zone queries");
+        doctor_report(d, DOCTOR_OK, "rollcalld forwards out-of-zone queries");
     else
-        say_not_forwarded(d, &r);
+        report_not_forwarded(d, &r);
     dns_response_fini(&r);
 }
 
@@ -312,50 +315,50 @@ void doctor_outside(struct doctor *d)
 
 static void warn(void *arg, const char *text)
 {
-    doctor_say(arg, DOCTOR_WARNING, "%s", text);
+    doctor_report(arg, DOCTOR_WARNING, "%s", text);
 }
 
 /* Warns if the import from etcd or the export to etcd has stalled. */
-static void check_exchange(struct doctor *d)
+static void check_etcd_sync(struct doctor *d)
 {
     static const struct {
-        const char *row, *what;
-    } ways[] = {{"import_stalled", "the import of services from etcd is stalled"},
-                {"export_stalled", "the export of services to etcd is stalled"}};
-    for (size_t i = 0; i < sizeof(ways) / sizeof(ways[0]); i++) {
-        char why[256];
-        origin_find_line(buf_cstr(&d->info), ways[i].row, why, sizeof(why));
-        if (why[0] == '\0')
+        const char *row, *detail;
+    } directions[] = {{"import_stalled", "the import of services from etcd is stalled"},
+                      {"export_stalled", "the export of services to etcd is stalled"}};
+    for (size_t i = 0; i < sizeof(directions) / sizeof(directions[0]); i++) {
+        char cause[256];
+        server_info_field(buf_cstr(&d->info), directions[i].row, cause, sizeof(cause));
+        if (cause[0] == '\0')
             continue;
         buf_printf(&d->advice, "%s", ETCD_ADVICE);
-        doctor_say(d, DOCTOR_WARNING, "%s: %s", ways[i].what, why);
+        doctor_report(d, DOCTOR_WARNING, "%s: %s", directions[i].detail, cause);
     }
 }
 
 void doctor_etcd(struct doctor *d)
 {
-    struct cluster_figures f;
+    struct cluster_summary f;
     char fresh[8], failing[256];
     size_t before = d->n_findings;
     const char *cluster = strstr(buf_cstr(&d->info), "# Cluster");
-    check_exchange(d);
+    check_etcd_sync(d);
     if (cluster == NULL)
         return;
-    origin_find_line(cluster, "fresh", fresh, sizeof(fresh));
-    origin_find_line(cluster, "etcd_failing", failing, sizeof(failing));
+    server_info_field(cluster, "fresh", fresh, sizeof(fresh));
+    server_info_field(cluster, "etcd_failing", failing, sizeof(failing));
     if (strcmp(fresh, "0") == 0) {
         buf_printf(&d->advice, "%s", ETCD_ADVICE);
-        doctor_say(d, DOCTOR_WRONG,
-                   "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
-                   failing);
+        doctor_report(d, DOCTOR_ERROR,
+                      "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
+                      failing);
     }
-    cluster_figures_init(&f);
+    cluster_summary_init(&f);
     char *text = strdup(cluster);
     if (text != NULL)
-        cluster_figures_take_info(&f, text);
+        cluster_summary_parse(&f, text);
     free(text);
-    cluster_figures_warn(&f, warn, d);
-    cluster_figures_fini(&f);
+    cluster_summary_warn(&f, warn, d);
+    cluster_summary_fini(&f);
     if (d->n_findings == before)
-        doctor_say(d, DOCTOR_OK, "etcd is reachable");
+        doctor_report(d, DOCTOR_OK, "etcd is reachable");
 }

@@ -67,20 +67,20 @@ void snippet_fill(const char *text, const struct snippet_values *v, struct buf *
 }
 
 /* If the first line is a comment starting with `prefix`, consumes it and returns its value. Otherwise returns NULL. */
-static const char *take_head(char **text, const char *word)
+static const char *consume_header(char **text, const char *prefix)
 {
     char *at = *text + strspn(*text, "#/ "), *end = strchr(at, '\n');
-    if (at == *text || end == NULL || strncmp(at, word, strlen(word)) != 0)
+    if (at == *text || end == NULL || strncmp(at, prefix, strlen(prefix)) != 0)
         return NULL;
     *end = '\0';
     *text = end + 1;
-    return at + strlen(word);
+    return at + strlen(prefix);
 }
 
 void snippet_split(char *text, struct snippet *out)
 {
-    out->file = take_head(&text, "File: ");
-    (void)take_head(&text, "With: ");
-    out->command = take_head(&text, "Then: ");
+    out->file = consume_header(&text, "File: ");
+    (void)consume_header(&text, "With: ");
+    out->command = consume_header(&text, "Then: ");
     out->lines = text;
 }

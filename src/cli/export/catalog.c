@@ -12,25 +12,25 @@
 
 #include "base/array.h"
 
-#define AT_ONCE   64   /* pipelined LIST requests; few enough to fit into any socket buffer */
-#define PARTS_MAX 1024 /* items per list attribute; a REGISTER cannot have more arguments */
-#define NUMBER    24
+#define BATCH_SIZE      64   /* pipelined LIST requests; few enough to fit into any socket buffer */
+#define ITEMS_MAX       1024 /* items per list attribute; a REGISTER cannot have more arguments */
+#define NUMBER_TEXT_MAX 24
 
 /* ── parsing an instance ── */
 
 /* Scratch space for building an instance spec. The string pointers refer to the reply or to this struct. */
-struct parts {
-    struct description_input in;
-    const char *tags[PARTS_MAX], *checks[PARTS_MAX];
-    struct meta meta[PARTS_MAX];
-    struct port_input ports[PARTS_MAX];
-    struct region_input region_addresses[PARTS_MAX];
-    char numbers[PARTS_MAX][NUMBER]; /* formatted numbers of the named ports */
-    char port[NUMBER], values[N_REGISTER_OPTIONS][NUMBER];
+struct catalog_scratch {
+    struct spec_input in;
+    const char *tags[ITEMS_MAX], *checks[ITEMS_MAX];
+    struct meta meta[ITEMS_MAX];
+    struct port_input ports[ITEMS_MAX];
+    struct region_input region_addresses[ITEMS_MAX];
+    char numbers[ITEMS_MAX][NUMBER_TEXT_MAX]; /* formatted numbers of the named ports */
+    char port[NUMBER_TEXT_MAX], values[N_REGISTER_OPTIONS][NUMBER_TEXT_MAX];
     char address[ADDRESS_TEXT_MAX];
 };
 
-static const struct description_limits no_limits = {
+static const struct spec_limits no_limits = {
     .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
 
 static const char *text_of(const struct reply *r)
@@ -38,44 +38,44 @@ static const char *text_of(const struct reply *r)
     return r->type == REPLY_TEXT ? r->text : "";
 }
 
-static const char *number_text(int64_t n, char out[NUMBER])
+static const char *number_text(int64_t n, char out[NUMBER_TEXT_MAX])
 {
-    snprintf(out, NUMBER, "%" PRId64, n);
+    snprintf(out, NUMBER_TEXT_MAX, "%" PRId64, n);
     return out;
 }
 
-static void collect_ports(struct parts *p, const struct reply *list)
+static void collect_ports(struct catalog_scratch *p, const struct reply *list)
 {
-    for (size_t i = 0; i < list->n && p->in.n_ports < PARTS_MAX; i++) {
+    for (size_t i = 0; i < list->n && p->in.n_ports < ITEMS_MAX; i++) {
         const struct reply *port = &list->items[i];
         if (port->n < 3)
             continue;
         char *number = p->numbers[p->in.n_ports];
-        snprintf(number, NUMBER, "%" PRId64 "/%.3s", port->items[1].number, text_of(&port->items[2]));
+        snprintf(number, NUMBER_TEXT_MAX, "%" PRId64 "/%.3s", port->items[1].number, text_of(&port->items[2]));
         p->ports[p->in.n_ports++] = (struct port_input){text_of(&port->items[0]), number};
     }
 }
 
 /* Skips checks inherited from a [service NAME] section, because they are server configuration. */
-static void collect_checks(struct parts *p, const struct reply *list)
+static void collect_checks(struct catalog_scratch *p, const struct reply *list)
 {
-    for (size_t i = 0; i < list->n && p->in.n_checks < PARTS_MAX; i++) {
+    for (size_t i = 0; i < list->n && p->in.n_checks < ITEMS_MAX; i++) {
         const struct reply *check = &list->items[i];
         if (strcmp(reply_field_text(check, "from", ""), "service") != 0)
             p->checks[p->in.n_checks++] = reply_field_text(check, "check", "");
     }
 }
 
-static void collect_items(struct parts *p, enum attribute_id id, const struct reply *list)
+static void collect_items(struct catalog_scratch *p, enum attribute_id id, const struct reply *list)
 {
     const struct attribute_lists lists = {p->tags, p->checks, p->meta, p->ports, p->region_addresses};
     size_t step = attribute_table[id].type == ATTR_MAP ? 2 : 1;
-    for (size_t i = 0; i + step <= list->n && i / step < PARTS_MAX; i += step)
+    for (size_t i = 0; i + step <= list->n && i / step < ITEMS_MAX; i += step)
         attribute_add(&p->in, &lists, id, text_of(&list->items[i]), text_of(&list->items[i + step - 1]));
 }
 
 /* Ignores a field that is missing or has the wrong type. */
-static void collect_attribute(struct parts *p, enum attribute_id id, const struct reply *field)
+static void collect_attribute(struct catalog_scratch *p, enum attribute_id id, const struct reply *field)
 {
     const struct attribute *a = &attribute_table[id];
     if (field == NULL || field->type != (a->is_repeatable         ? REPLY_LIST
@@ -112,10 +112,10 @@ static const char *resolved_address(const struct reply *list, char out[ADDRESS_T
     return out;
 }
 
-static void collect(struct parts *p, const struct reply *map, bool is_by_address)
+static void collect(struct catalog_scratch *p, const struct reply *map, bool resolves_hosts)
 {
-    const struct reply *resolved = is_by_address ? reply_field(map, "resolved") : NULL;
-    p->in = (struct description_input){
+    const struct reply *resolved = resolves_hosts ? reply_field(map, "resolved") : NULL;
+    p->in = (struct spec_input){
         .id = reply_field_text(map, "id", ""),
         .address = resolved != NULL ? resolved_address(resolved, p->address) : reply_field_text(map, "address", ""),
         .port = number_text(reply_field_number(map, "port", 0), p->port),
@@ -136,19 +136,19 @@ static enum instance_state state_of(const char *name)
     return s <= STATE_LOST ? s : STATE_NONE;
 }
 
-int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_instance *out, struct err *e)
+int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e)
 {
-    struct err why = {.code = 0};
-    struct parts *p = malloc(sizeof(*p));
+    struct err cause = {.code = 0};
+    struct catalog_scratch *p = malloc(sizeof(*p));
     if (p == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
-    collect(p, map, is_by_address);
-    int rc = description_new(&p->in, &no_limits, &out->desc, &why);
+    collect(p, map, resolves_hosts);
+    int rc = spec_new(&p->in, &no_limits, &out->desc, &cause);
     free(p);
     if (rc == ERR_NOMEM)
         return err_set(e, ERR_NOMEM, "out of memory");
     if (rc != 0)
-        return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), why.text);
+        return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
     out->is_served = reply_field_number(map, "served", 0) != 0;
     return 0;
@@ -174,7 +174,7 @@ static int collection_put(struct collection *c, const struct catalog_instance *i
 static void collection_reset(struct collection *c)
 {
     for (size_t i = 0; i < c->n; i++)
-        description_unref(c->items[i].desc);
+        spec_unref(c->items[i].desc);
     c->n = 0;
 }
 
@@ -202,44 +202,44 @@ static int check_list(struct reply *r, struct err *e)
     return rc;
 }
 
-static int take_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
-                         struct collection *into, struct err *e)
+static int add_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
+                        struct collection *into, struct err *e)
 {
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     struct catalog_instance i;
     if (item->type == REPLY_NULL) /* removed while the server was streaming the list */
         return 0;
     const struct reply *resolved = reply_field(item, "resolved");
-    if (reader->is_by_address && resolved != NULL && resolved->n == 0)
+    if (reader->resolves_hosts && resolved != NULL && resolved->n == 0)
         return 0;
-    int rc = catalog_parse(item, reader->is_by_address, &i, &why);
+    int rc = catalog_parse(item, reader->resolves_hosts, &i, &cause);
     if (rc != 0)
-        return err_set(e, rc, "cannot read service %.62s: %s", service, why.text);
-    if (!reader->wants(reader->arg, &i)) {
-        description_unref(i.desc);
+        return err_set(e, rc, "cannot read service %.62s: %s", service, cause.text);
+    if (!reader->filter(reader->arg, &i)) {
+        spec_unref(i.desc);
         return 0;
     }
     rc = collection_put(into, &i);
     if (rc == 0)
         return 0;
-    description_unref(i.desc);
+    spec_unref(i.desc);
     return err_set(e, rc, "out of memory");
 }
 
-static int take_service(struct client *c, const char *name, const struct catalog_reader *reader,
+static int read_service(struct client *c, const char *name, const struct catalog_reader *reader,
                         struct collection *scratch, struct err *e)
 {
     struct reply r;
     size_t n;
-    int rc = client_take_head(c, &r, &n, e);
+    int rc = client_receive_head(c, &r, &n, e);
     if (rc == 0)
         rc = check_list(&r, e);
     collection_reset(scratch);
     for (; rc == 0 && n > 0; n--) {
-        rc = client_take(c, &r, e);
+        rc = client_receive(c, &r, e);
         if (rc != 0)
             break;
-        rc = take_instance(&r, name, reader, scratch, e);
+        rc = add_instance(&r, name, reader, scratch, e);
         reply_fini(&r);
     }
     if (rc != 0)
@@ -248,7 +248,7 @@ static int take_service(struct client *c, const char *name, const struct catalog
         qsort(scratch->items, scratch->n, sizeof(*scratch->items), compare_ids);
     char folded[SERVICE_NAME_MAX + 1];
     const struct catalog_service s = {name, label_fold(name, folded), scratch->items, scratch->n};
-    return reader->take(reader->arg, &s, e);
+    return reader->on_service(reader->arg, &s, e);
 }
 
 /* ── service names ── */
@@ -293,15 +293,15 @@ static int read_names(struct client *c, struct name_list *names, struct err *e)
     struct reply r;
     size_t n;
     buf_init(&request, 0);
-    client_put(&request, (const char *const[]){"LIST"}, 1);
+    client_encode(&request, (const char *const[]){"LIST"}, 1);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
     if (rc == 0)
-        rc = client_take_head(c, &r, &n, e);
+        rc = client_receive_head(c, &r, &n, e);
     if (rc == 0)
         rc = check_list(&r, e);
     for (; rc == 0 && n > 0; n--) {
-        rc = client_take(c, &r, e);
+        rc = client_receive(c, &r, e);
         if (rc != 0)
             break;
         rc = r.type == REPLY_NULL ? 0 : names_put(names, reply_field_text(&r, "name", ""), e);
@@ -313,15 +313,15 @@ static int read_names(struct client *c, struct name_list *names, struct err *e)
 /* Sorts by normalized name and removes duplicates. */
 static void names_sort(struct name_list *names)
 {
-    size_t kept = 0;
+    size_t n_unique = 0;
     if (names->n > 0)
         qsort(names->items, names->n, sizeof(*names->items), compare_names);
     for (size_t i = 0; i < names->n; i++)
-        if (kept > 0 && compare_names(&names->items[kept - 1], &names->items[i]) == 0)
+        if (n_unique > 0 && compare_names(&names->items[n_unique - 1], &names->items[i]) == 0)
             free(names->items[i]);
         else
-            names->items[kept++] = names->items[i];
-    names->n = kept;
+            names->items[n_unique++] = names->items[i];
+    names->n = n_unique;
 }
 
 /* ── reading all services ── */
@@ -334,13 +334,13 @@ static int read_services(struct client *c, const struct name_list *names, const 
     int rc = 0;
     buf_init(&requests, 0);
     for (size_t at = 0; at < names->n && rc == 0;) {
-        size_t end = names->n - at > AT_ONCE ? at + AT_ONCE : names->n;
+        size_t end = names->n - at > BATCH_SIZE ? at + BATCH_SIZE : names->n;
         buf_reset(&requests);
         for (size_t i = at; i < end; i++)
-            client_put(&requests, (const char *const[]){"LIST", names->items[i]}, 2);
+            client_encode(&requests, (const char *const[]){"LIST", names->items[i]}, 2);
         rc = client_send(c, &requests, e);
         for (; at < end && rc == 0; at++)
-            rc = take_service(c, names->items[at], reader, &scratch, e);
+            rc = read_service(c, names->items[at], reader, &scratch, e);
     }
     buf_fini(&requests);
     collection_fini(&scratch);

@@ -13,7 +13,7 @@
 #include "registry/registry.h"
 
 struct catalog_instance {
-    struct description *desc; /* owned; excludes checks inherited from a [service NAME] section */
+    struct instance_spec *desc; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
     bool is_served; /* included in the service's DNS responses */
 };
@@ -27,10 +27,10 @@ struct catalog_service {
 
 struct catalog_reader {
     /* Replace each host name with its first IPv4 and IPv6 address, and omit instances whose host is unresolved. */
-    bool is_by_address;
-    bool (*wants)(void *arg, const struct catalog_instance *i); /* returns false to omit the instance */
+    bool resolves_hosts;
+    bool (*filter)(void *arg, const struct catalog_instance *i); /* returns false to omit the instance */
     /* Called for each service; `s` is valid only during the call. A nonzero result aborts the read. */
-    int (*take)(void *arg, const struct catalog_service *s, struct err *e);
+    int (*on_service)(void *arg, const struct catalog_service *s, struct err *e);
     void *arg;
 };
 
@@ -42,6 +42,6 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
 
 /* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`. The caller owns out->desc. Returns 0,
  * ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
-int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_instance *out, struct err *e) MUST_CHECK;
+int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e) MUST_CHECK;
 
 #endif

@@ -18,50 +18,50 @@
 
 /* ── selecting and counting instances ── */
 
-struct writing {
+struct export_job {
     struct export *x;
     struct output output;
     struct buf text, warnings;
     struct format_run run;
     size_t n_services;
-    uint64_t of_minimum[EXPORT_MINIMUMS_MAX];
+    uint64_t served_counts[EXPORT_MINIMUMS_MAX];
 };
 
-static bool has_tag(const struct description *d, const char *tag)
+static bool has_tag(const struct instance_spec *d, const char *tag)
 {
-    char wanted[TAG_MAX + 1], other[TAG_MAX + 1];
-    label_fold(tag, wanted);
+    char folded[TAG_MAX + 1], other[TAG_MAX + 1];
+    label_fold(tag, folded);
     for (size_t i = 0; i < d->n_tags; i++)
-        if (strcmp(label_fold(d->more->tags[i], other), wanted) == 0)
+        if (strcmp(label_fold(d->more->tags[i], other), folded) == 0)
             return true;
     return false;
 }
 
-static bool is_wanted(void *arg, const struct catalog_instance *i)
+static bool is_selected(void *arg, const struct catalog_instance *i)
 {
-    const struct writing *w = arg;
+    const struct export_job *w = arg;
     const struct export *x = w->x;
-    return (x->is_all || x->format->is_whole || i->is_served) && (x->tag == NULL || has_tag(i->desc, x->tag)) &&
+    return (x->is_all || x->format->is_full_dump || i->is_served) && (x->tag == NULL || has_tag(i->desc, x->tag)) &&
            (x->options.port == NULL || format_port(i->desc, x->options.port) != 0);
 }
 
-static void count(struct writing *w, const struct catalog_service *s)
+static void count(struct export_job *w, const struct catalog_service *s)
 {
     uint64_t served = 0;
     char folded[SERVICE_NAME_MAX + 1];
     for (size_t i = 0; i < s->n; i++)
         served += s->instances[i].is_served;
     for (size_t i = 0; i < w->x->n_minimums; i++) {
-        const char *of = w->x->minimums[i].service;
-        if (of == NULL || strcmp(label_fold(of, folded), s->folded) == 0)
-            w->of_minimum[i] += served;
+        const char *service = w->x->minimums[i].service;
+        if (service == NULL || strcmp(label_fold(service, folded), s->folded) == 0)
+            w->served_counts[i] += served;
     }
     w->n_services += s->n > 0;
 }
 
-static int take_service(void *arg, const struct catalog_service *s, struct err *e)
+static int write_service(void *arg, const struct catalog_service *s, struct err *e)
 {
-    struct writing *w = arg;
+    struct export_job *w = arg;
     count(w, s);
     w->x->format->service(&w->run, s);
     if (w->text.failed || w->warnings.failed)
@@ -76,25 +76,25 @@ static int take_service(void *arg, const struct catalog_service *s, struct err *
 /* ── messages ── */
 
 /* Prints the warnings unless they are identical to those of the previous export. */
-static void say_warnings(struct writing *w)
+static void print_warnings(struct export_job *w)
 {
-    struct buf *last = &w->x->warned;
+    struct buf *last = &w->x->last_warnings;
     if (w->warnings.len == last->len && (last->len == 0 || memcmp(w->warnings.data, last->data, last->len) == 0))
         return;
     buf_reset(last);
     buf_append(last, w->warnings.data, w->warnings.len);
     for (const char *at = buf_cstr(&w->warnings); *at != '\0'; at += strcspn(at, "\n") + 1) {
         struct buf line;
-        char one[FORMAT_TEXT_MAX];
+        char warning[FORMAT_TEXT_MAX];
         buf_init(&line, 0);
-        snprintf(one, sizeof(one), "%.*s", (int)strcspn(at, "\n"), at);
-        screen_text(&line, one);
+        snprintf(warning, sizeof(warning), "%.*s", (int)strcspn(at, "\n"), at);
+        screen_text(&line, warning);
         (void)cli_fail(CLI_OK, "%s", buf_cstr(&line));
         buf_fini(&line);
     }
 }
 
-static void say_outcome(const struct writing *w, bool is_written)
+static void print_outcome(const struct export_job *w, bool is_written)
 {
     struct buf out;
     if (w->x->path == NULL)
@@ -117,37 +117,37 @@ static void say_outcome(const struct writing *w, bool is_written)
     buf_fini(&out);
 }
 
-static bool has_enough(const struct writing *w)
+static bool has_enough(const struct export_job *w)
 {
-    if (w->x->wants_any && w->run.n_instances == 0) {
+    if (w->x->requires_instances && w->run.n_instances == 0) {
         (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
                        w->x->path != NULL ? "backup file left unchanged" : "no backup written");
         return false;
     }
     for (size_t i = 0; i < w->x->n_minimums; i++) {
         const struct export_minimum *m = &w->x->minimums[i];
-        if (w->of_minimum[i] >= m->wanted)
+        if (w->served_counts[i] >= m->count)
             continue;
-        if (w->x->said_too_few)
+        if (w->x->has_reported_too_few)
             return false;
-        w->x->said_too_few = true;
-        const char *what = w->x->path != NULL ? w->x->path : "nothing";
-        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", what,
-                       w->x->path != NULL ? "was not written" : "was written", (unsigned long long)w->of_minimum[i],
-                       w->of_minimum[i] == 1 ? "" : "s", m->service != NULL ? " of " : "",
-                       m->service != NULL ? m->service : "", (unsigned long long)m->wanted);
+        w->x->has_reported_too_few = true;
+        const char *target = w->x->path != NULL ? w->x->path : "nothing";
+        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", target,
+                       w->x->path != NULL ? "was not written" : "was written", (unsigned long long)w->served_counts[i],
+                       w->served_counts[i] == 1 ? "" : "s", m->service != NULL ? " of " : "",
+                       m->service != NULL ? m->service : "", (unsigned long long)m->count);
         return false;
     }
-    w->x->said_too_few = false;
+    w->x->has_reported_too_few = false;
     return true;
 }
 
 /* ── writing the file ── */
 
-static int write_text(struct writing *w, struct client *c, struct err *e)
+static int write_text(struct export_job *w, struct client *c, struct err *e)
 {
     const struct format *format = w->x->format;
-    const struct catalog_reader reader = {!w->x->format->is_whole, is_wanted, take_service, w};
+    const struct catalog_reader reader = {!w->x->format->is_full_dump, is_selected, write_service, w};
     if (format->begin != NULL)
         format->begin(&w->run);
     int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
@@ -160,27 +160,27 @@ static int write_text(struct writing *w, struct client *c, struct err *e)
     return w->text.failed ? err_set(e, ERR_NOMEM, "out of memory") : 0;
 }
 
-static int commit(struct writing *w, enum export_outcome *outcome, struct err *e)
+static int commit(struct export_job *w, enum export_outcome *outcome, struct err *e)
 {
-    struct output_stamp stamp = {w->run.stamp_at, FORMAT_STAMP_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
+    struct output_serial stamp = {w->run.serial_offset, FORMAT_SERIAL_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
     bool is_changed;
     if (!has_enough(w)) {
         *outcome = EXPORT_TOO_FEW;
-        output_drop(&w->output);
+        output_abort(&w->output);
         return 0;
     }
-    int rc = output_commit(&w->output, w->run.has_stamp ? &stamp : NULL, &is_changed, e);
+    int rc = output_commit(&w->output, w->run.has_serial ? &stamp : NULL, &is_changed, e);
     if (rc != 0)
         return rc;
     *outcome = is_changed ? EXPORT_WRITTEN : EXPORT_UNCHANGED;
     if (is_changed || !w->x->is_watch)
-        say_outcome(w, is_changed);
+        print_outcome(w, is_changed);
     return 0;
 }
 
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e)
 {
-    struct writing w = {.x = x};
+    struct export_job w = {.x = x};
     buf_init(&w.text, 0);
     buf_init(&w.warnings, 0);
     w.run = (struct format_run){.options = &x->options, .out = &w.text, .warnings = &w.warnings};
@@ -188,10 +188,10 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     if (rc == 0)
         rc = write_text(&w, c, e);
     if (rc == 0) {
-        say_warnings(&w);
+        print_warnings(&w);
         rc = commit(&w, outcome, e);
     } else {
-        output_drop(&w.output);
+        output_abort(&w.output);
     }
     buf_fini(&w.text);
     buf_fini(&w.warnings);
@@ -200,15 +200,15 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
 
 /* ── post-export command ── */
 
-static bool is_end(int number)
+static bool is_stop_signal(int signo)
 {
-    return number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT;
+    return signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
 }
 
 int export_command(const struct export *x, int *status)
 {
     struct child c;
-    int ended_by = 0;
+    int stop_signal = 0;
     uint64_t deadline = clock_mono_ms() + COMMAND_MAX_MS;
     *status = CLI_OK;
     if (x->command == NULL)
@@ -216,12 +216,12 @@ int export_command(const struct export *x, int *status)
     *status = child_start(&c, x->command);
     if (*status != CLI_OK)
         return 0;
-    for (child_look(&c); !c.has_ended; child_look(&c)) {
-        int number = signals_wait(deadline);
-        if (is_end(number)) {
-            ended_by = number;
-            child_signal(&c, number);
-        } else if (number == 0) {
+    for (child_poll(&c); !c.has_exited; child_poll(&c)) {
+        int signo = signals_wait(deadline);
+        if (is_stop_signal(signo)) {
+            stop_signal = signo;
+            child_signal(&c, signo);
+        } else if (signo == 0) {
             (void)cli_fail(CLI_REFUSED, "command %s timed out after %d s and was killed", x->command[0],
                            COMMAND_MAX_MS / 1000);
             child_signal(&c, SIGKILL);
@@ -229,7 +229,7 @@ int export_command(const struct export *x, int *status)
         }
     }
     *status = c.status;
-    if (c.status != 0 && ended_by == 0)
+    if (c.status != 0 && stop_signal == 0)
         (void)cli_fail(CLI_REFUSED, "command %s exited with status %d", x->command[0], c.status);
-    return ended_by;
+    return stop_signal;
 }

@@ -16,7 +16,7 @@
 /* One --min-instances requirement. */
 struct export_minimum {
     const char *service; /* the service to count, or NULL to count all exported services */
-    uint64_t wanted;
+    uint64_t count;
 };
 
 struct export
@@ -31,13 +31,13 @@ struct export
     size_t n_names; /* number of services in `names`; 0 exports all services */
     struct export_minimum minimums[EXPORT_MINIMUMS_MAX];
     size_t n_minimums;
-    bool wants_any;    /* write nothing if there are no instances in any state */
-    uint64_t expected; /* instance total for the progress display; 0 disables it */
-    char **command;    /* NULL-terminated argv to run after the file changes, or NULL */
+    bool requires_instances; /* write nothing if there are no instances in any state */
+    uint64_t expected;       /* instance total for the progress display; 0 disables it */
+    char **command;          /* NULL-terminated argv to run after the file changes, or NULL */
     bool is_watch;
     uint32_t interval_ms;
-    struct buf warned; /* the warnings printed last, to avoid repeating them */
-    bool said_too_few; /* the current --min-instances violation has already been printed */
+    struct buf last_warnings;  /* the warnings printed last, to avoid repeating them */
+    bool has_reported_too_few; /* the current --min-instances violation has already been printed */
 };
 
 enum export_outcome { EXPORT_WRITTEN, EXPORT_UNCHANGED, EXPORT_TOO_FEW };

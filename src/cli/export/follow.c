@@ -20,28 +20,28 @@
 #include "cli/signals.h"
 
 #define RETRY_INTERVALS 5 /* multiples of --interval to wait after a failed write */
-#define SILENCES        2 /* poll INFO after being idle for this many multiples of --timeout */
+#define IDLE_TIMEOUTS   2 /* poll INFO after being idle for this many multiples of --timeout */
 
 /* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
-    uint64_t services, guards, guards_total;
+    uint64_t services, n_protected, protected_total;
 };
 
-struct follower {
+struct export_watcher {
     struct export *x;
     struct client watch, read;
-    struct info_counters figures; /* values from the last INFO reply */
+    struct info_counters counters; /* values from the last INFO reply */
     struct backoff backoff;
     int signal_fd;
     uint64_t written_ms; /* clock_mono_ms of the last attempt to write the file */
-    bool is_old;         /* the registry has changed since the file was written */
-    bool was_failed;
-    bool has_ended; /* a termination signal has arrived */
+    bool is_stale;       /* the registry has changed since the file was written */
+    bool has_write_failed;
+    bool is_stopping; /* a termination signal has arrived */
 };
 
 /* ── connections ── */
 
-static const char *const ask_info[] = {"INFO", "registry"};
+static const char *const info_request[] = {"INFO", "registry"};
 
 /* Returns the text after `line` (such as "\nservices:") in an INFO reply, or "" if the field is missing. */
 static const char *info_digits(const char *text, const char *line)
@@ -51,19 +51,19 @@ static const char *info_digits(const char *text, const char *line)
 }
 
 /* Updates the counters from an INFO reply. Returns true if any has changed. */
-static bool take_figures(struct follower *f, const char *text)
+static bool update_counters(struct export_watcher *f, const char *text)
 {
-    const struct info_counters was = f->figures;
-    f->figures.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
-    f->figures.guards = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
-    f->figures.guards_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
-    return memcmp(&was, &f->figures, sizeof(was)) != 0;
+    const struct info_counters previous = f->counters;
+    f->counters.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
+    f->counters.n_protected = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
+    f->counters.protected_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
+    return memcmp(&previous, &f->counters, sizeof(previous)) != 0;
 }
 
-static int ask_revision(struct follower *f, char out[32], struct err *e)
+static int fetch_revision(struct export_watcher *f, char out[32], struct err *e)
 {
     struct reply r;
-    int rc = client_call(&f->watch, ask_info, 2, &r, e);
+    int rc = client_call(&f->watch, info_request, 2, &r, e);
     if (rc != 0)
         return rc;
     const char *digits = r.type == REPLY_TEXT ? info_digits(r.text, "\nrevision:") : "";
@@ -73,12 +73,12 @@ static int ask_revision(struct follower *f, char out[32], struct err *e)
     else if (out[0] == '\0')
         rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
     else
-        (void)take_figures(f, r.text);
+        (void)update_counters(f, r.text);
     reply_fini(&r);
     return rc;
 }
 
-static int begin_watch(struct follower *f, struct err *e)
+static int begin_watch(struct export_watcher *f, struct err *e)
 {
     char revision[32];
     struct reply r;
@@ -88,7 +88,7 @@ static int begin_watch(struct follower *f, struct err *e)
     if (rc == 0)
         rc = client_open(&f->read, e);
     if (rc == 0)
-        rc = ask_revision(f, revision, e);
+        rc = fetch_revision(f, revision, e);
     if (f->x->n_names == 1) {
         words[1] = f->x->names[0];
         words[2] = "FROM";
@@ -108,20 +108,20 @@ static int begin_watch(struct follower *f, struct err *e)
 /* ── waiting ── */
 
 /* Consumes one pending signal without blocking. */
-static void take_signal(struct follower *f)
+static void handle_signal(struct export_watcher *f)
 {
-    int number = signals_wait(0);
-    f->has_ended |= number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT;
+    int signo = signals_wait(0);
+    f->is_stopping |= signo == SIGTERM || signo == SIGINT || signo == SIGHUP || signo == SIGQUIT;
 }
 
 /* Returns true if `fd` is readable, or false on timeout or a termination signal. With fd -1, it only sleeps. */
-static bool wait_for(struct follower *f, int fd, uint64_t until_ms)
+static bool wait_for(struct export_watcher *f, int fd, uint64_t until_ms)
 {
-    while (!f->has_ended) {
+    while (!f->is_stopping) {
         uint64_t now = clock_mono_ms(), left = until_ms > now ? until_ms - now : 0;
         struct pollfd p[] = {{.fd = fd, .events = POLLIN}, {.fd = f->signal_fd, .events = POLLIN}};
         if (poll(p, 2, left > INT32_MAX ? INT32_MAX : (int)left) > 0 && p[1].revents != 0)
-            take_signal(f);
+            handle_signal(f);
         else if (p[0].revents != 0)
             return true;
         else if (clock_mono_ms() >= until_ms)
@@ -132,36 +132,36 @@ static bool wait_for(struct follower *f, int fd, uint64_t until_ms)
 
 /* Reads frames until `until_ms`, stopping then even if more keep arriving. A change frame or changed INFO counters mark
  * the file stale. Any frame clears *is_idle. */
-static int take_frames(struct follower *f, uint64_t until_ms, bool *is_silent, struct err *e)
+static int read_frames(struct export_watcher *f, uint64_t until_ms, bool *is_idle, struct err *e)
 {
     struct reply r;
-    *is_silent = true;
+    *is_idle = true;
     while (clock_mono_ms() < until_ms &&
            (f->watch.source.at < f->watch.source.end || wait_for(f, f->watch.fd, until_ms))) {
-        int rc = client_take(&f->watch, &r, e);
+        int rc = client_receive(&f->watch, &r, e);
         if (rc != 0)
             return rc;
-        *is_silent = false;
-        bool is_change = r.type == REPLY_LIST ? r.n > 2 : r.type == REPLY_TEXT && take_figures(f, r.text);
+        *is_idle = false;
+        bool is_change = r.type == REPLY_LIST ? r.n > 2 : r.type == REPLY_TEXT && update_counters(f, r.text);
         reply_fini(&r);
-        f->is_old |= is_change;
+        f->is_stale |= is_change;
         if (is_change && until_ms > f->written_ms + f->x->interval_ms)
             until_ms = f->written_ms + f->x->interval_ms;
     }
     return 0;
 }
 
-static int ask_news(struct follower *f, struct err *e)
+static int poll_info(struct export_watcher *f, struct err *e)
 {
     struct buf request;
-    bool is_silent;
+    bool is_idle;
     buf_init(&request, 0);
-    client_put(&request, ask_info, 2);
+    client_encode(&request, info_request, 2);
     int rc = client_send(&f->watch, &request, e);
     buf_fini(&request);
     if (rc == 0)
-        rc = take_frames(f, clock_mono_ms() + f->x->cli->client.timeout_ms, &is_silent, e);
-    if (rc == 0 && is_silent && !f->has_ended)
+        rc = read_frames(f, clock_mono_ms() + f->x->cli->client.timeout_ms, &is_idle, e);
+    if (rc == 0 && is_idle && !f->is_stopping)
         rc = err_set(e, ERR_IO, "rollcalld at %s: timed out", f->x->cli->client.server);
     return rc;
 }
@@ -170,64 +170,64 @@ static int ask_news(struct follower *f, struct err *e)
 
 /* Writes the file. Returns only connection, protocol and authentication errors. Other failures are printed and retried
  * later. */
-static int write_file(struct follower *f, struct err *e)
+static int write_file(struct export_watcher *f, struct err *e)
 {
     enum export_outcome outcome;
-    struct err why = {.code = 0};
+    struct err cause = {.code = 0};
     int status;
-    int rc = export_write(f->x, &f->read, &outcome, &why);
+    int rc = export_write(f->x, &f->read, &outcome, &cause);
     f->written_ms = clock_mono_ms();
-    f->is_old = false;
+    f->is_stale = false;
     if (rc == ERR_IO || rc == ERR_FORMAT || rc == ERR_NOAUTH)
-        return err_set(e, rc, "%s", why.text);
+        return err_set(e, rc, "%s", cause.text);
     if (rc != 0) {
-        if (!f->was_failed)
-            (void)cli_fail(CLI_REFUSED, "%s; retrying", why.text);
-        f->was_failed = f->is_old = true;
+        if (!f->has_write_failed)
+            (void)cli_fail(CLI_REFUSED, "%s; retrying", cause.text);
+        f->has_write_failed = f->is_stale = true;
         f->written_ms += RETRY_INTERVALS * (uint64_t)f->x->interval_ms;
         return 0;
     }
-    f->was_failed = false;
+    f->has_write_failed = false;
     if (outcome == EXPORT_WRITTEN && export_command(f->x, &status) != 0)
-        f->has_ended = true;
+        f->is_stopping = true;
     return 0;
 }
 
 /* Connects and keeps the file up to date until the connection fails or a signal arrives. */
-static int follow(struct follower *f, struct err *e)
+static int follow(struct export_watcher *f, struct err *e)
 {
     int rc = begin_watch(f, e);
     if (rc == 0)
         rc = write_file(f, e);
-    while (rc == 0 && !f->has_ended) {
-        bool is_silent = false;
+    while (rc == 0 && !f->is_stopping) {
+        bool is_idle = false;
         uint64_t now = clock_mono_ms(), due = f->written_ms + f->x->interval_ms;
-        uint64_t silent_ms = now + SILENCES * (uint64_t)f->x->cli->client.timeout_ms;
+        uint64_t poll_at_ms = now + IDLE_TIMEOUTS * (uint64_t)f->x->cli->client.timeout_ms;
         f->backoff.ms = 0;
-        if (f->is_old && now >= due)
+        if (f->is_stale && now >= due)
             rc = write_file(f, e);
         else
-            rc = take_frames(f, f->is_old ? due : silent_ms, &is_silent, e);
-        if (rc == 0 && is_silent && !f->is_old && !f->has_ended)
-            rc = ask_news(f, e);
+            rc = read_frames(f, f->is_stale ? due : poll_at_ms, &is_idle, e);
+        if (rc == 0 && is_idle && !f->is_stale && !f->is_stopping)
+            rc = poll_info(f, e);
     }
     return rc;
 }
 
 int export_follow(struct export *x)
 {
-    struct follower f = {.x = x, .backoff = backoff_new()};
+    struct export_watcher f = {.x = x, .backoff = backoff_new()};
     f.signal_fd = signals_block();
-    x->cli->client.hurry_fd = f.signal_fd;
+    x->cli->client.interrupt_fd = f.signal_fd;
     client_init(&f.watch, &x->cli->client);
     client_init(&f.read, &x->cli->client);
-    while (!f.has_ended) {
+    while (!f.is_stopping) {
         struct err e = {.code = 0};
         int rc = follow(&f, &e);
         client_close(&f.watch);
         client_close(&f.read);
         (void)wait_for(&f, -1, 0); /* check whether a signal interrupted the request */
-        if (rc == 0 || f.has_ended)
+        if (rc == 0 || f.is_stopping)
             break;
         if (rc == ERR_BADARG || rc == ERR_NOAUTH)
             return cli_fail_err(&e);

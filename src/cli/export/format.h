@@ -9,8 +9,8 @@
 #include "base/buf.h"
 #include "cli/export/catalog.h"
 
-#define FORMAT_STAMP_WIDTH 10 /* decimal digits of a 32-bit serial number */
-#define FORMAT_TEXT_MAX    256
+#define FORMAT_SERIAL_WIDTH 10 /* decimal digits of a 32-bit serial number */
+#define FORMAT_TEXT_MAX     256
 
 struct format_options {
     const char *domain; /* service domain, without a trailing dot */
@@ -27,8 +27,8 @@ struct format_run {
     struct buf *warnings; /* one line for each item that the format cannot represent */
     size_t n_instances;   /* instances written so far */
     bool has_underscore;  /* zone format: the owner name of an A or AAAA record contains '_' */
-    bool has_stamp;       /* set by `begin` if it reserved space for a serial number */
-    size_t stamp_at;      /* file offset of the FORMAT_SERIAL_WIDTH spaces reserved for the serial */
+    bool has_serial;      /* set by `begin` if it reserved space for a serial number */
+    size_t serial_offset; /* file offset of the FORMAT_SERIAL_WIDTH spaces reserved for the serial */
 };
 
 /* Flags for the command line options that a format supports. Unsupported options are rejected. */
@@ -37,7 +37,7 @@ enum format_takes { FORMAT_TAKES_DOMAIN = 1, FORMAT_TAKES_ZONE = 2, FORMAT_TAKES
 struct format {
     const char *name;
     unsigned takes;
-    bool is_whole; /* exports all instances as registered; other formats export only served ones by default */
+    bool is_full_dump; /* exports all instances as registered; other formats export only served ones by default */
     void (*begin)(struct format_run *f); /* writes the file header; may be NULL */
     /* Writes one service, which may have no instances. Sets f->out->failed if out of memory. */
     void (*service)(struct format_run *f, const struct catalog_service *s);
@@ -52,15 +52,15 @@ const struct format *format_find(const char *name); /* returns NULL for an unkno
 /* Appends a line to f->warnings. */
 void format_warn(struct format_run *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Returns the named port, preferring TCP to UDP, or 0 if there is none. A NULL name selects the main port. */
-uint16_t format_port(const struct description *d, const char *name);
+uint16_t format_port(const struct instance_spec *d, const char *name);
 /* Formats "10.0.0.5:80" or "[2001:db8::1]:80" and returns `out`. Prefers IPv4, as the PICK command does. */
 #define FORMAT_ENDPOINT_MAX (ADDRESS_TEXT_MAX + 16)
-char *format_endpoint(const struct description *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
+char *format_endpoint(const struct instance_spec *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
 /* These format the instance's IPv4 or IPv6 address and return `out`, or NULL if it has no such address. */
-char *format_v4(const struct description *d, char out[ADDRESS_TEXT_MAX]);
-char *format_v6(const struct description *d, char out[ADDRESS_TEXT_MAX]);
+char *format_v4(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
+char *format_v6(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
 /* Returns true if the string is valid UTF-8. */
-bool format_is_text(const char *text);
+bool format_is_utf8(const char *text);
 /* Converts `name` to lower case and returns `out`. Unlike label_fold, it preserves '_'. */
 char *format_lower(const char *name, char out[FORMAT_TEXT_MAX]);
 

@@ -11,9 +11,9 @@ static uint16_t lowest_priority(const struct catalog_service *s)
 {
     uint16_t lowest = UINT16_MAX;
     for (size_t i = 0; i < s->n; i++) {
-        const struct catalog_instance *one = &s->instances[i];
-        if (one->is_served && one->desc->priority < lowest)
-            lowest = one->desc->priority;
+        const struct catalog_instance *instance = &s->instances[i];
+        if (instance->is_served && instance->desc->priority < lowest)
+            lowest = instance->desc->priority;
     }
     return lowest;
 }
@@ -26,11 +26,11 @@ static void begin(struct format_run *f)
 /* ── HAProxy ── */
 
 /* Returns the largest weight among the backup or the primary servers. HAProxy weights the two groups separately. */
-static uint16_t heaviest(const struct catalog_service *s, uint16_t lowest, bool is_backup)
+static uint16_t max_weight(const struct catalog_service *s, uint16_t lowest, bool is_backup)
 {
     uint16_t weight = 1;
     for (size_t i = 0; i < s->n; i++) {
-        const struct description *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].desc;
         if ((d->priority > lowest) == is_backup && d->weight > weight)
             weight = d->weight;
     }
@@ -38,22 +38,22 @@ static uint16_t heaviest(const struct catalog_service *s, uint16_t lowest, bool 
 }
 
 /* Scales a weight down if the largest exceeds HAProxy's limit. Never rounds to 0, which would disable the server. */
-static unsigned haproxy_weight(unsigned weight, unsigned heaviest_weight)
+static unsigned haproxy_weight(unsigned weight, unsigned largest)
 {
-    if (heaviest_weight <= HAPROXY_WEIGHT_MAX)
+    if (largest <= HAPROXY_WEIGHT_MAX)
         return weight;
-    unsigned share = (weight * HAPROXY_WEIGHT_MAX + heaviest_weight / 2) / heaviest_weight;
-    return share > 0 ? share : 1;
+    unsigned scaled = (weight * HAPROXY_WEIGHT_MAX + largest / 2) / largest;
+    return scaled > 0 ? scaled : 1;
 }
 
 static void haproxy_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);
-    const uint16_t weights[] = {heaviest(s, lowest, false), heaviest(s, lowest, true)};
+    const uint16_t weights[] = {max_weight(s, lowest, false), max_weight(s, lowest, true)};
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_printf(f->out, "\nbackend %s\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct description *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].desc;
         bool is_served = s->instances[i].is_served, is_backup = d->priority > lowest;
         buf_printf(f->out, "    server %s %s weight %u check%s%s\n", d->id,
                    format_endpoint(d, format_port(d, f->options->port), endpoint),
@@ -75,7 +75,7 @@ static void nginx_service(struct format_run *f, const struct catalog_service *s)
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_printf(f->out, "\nupstream %s {\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct description *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].desc;
         bool is_served = s->instances[i].is_served;
         buf_printf(f->out, "    server %s weight=%u%s%s;\n",
                    format_endpoint(d, format_port(d, f->options->port), endpoint), d->weight,

@@ -4,7 +4,7 @@
 
 #include "cli/export/format.h"
 
-static void write_line(struct format_run *f, const struct catalog_service *s, const struct description *d,
+static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
                        const char *address)
 {
     char id[INSTANCE_ID_MAX + 1], lower[FORMAT_TEXT_MAX];

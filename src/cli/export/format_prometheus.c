@@ -14,7 +14,7 @@ static void write_label(struct format_run *f, const char *name, const char *valu
 }
 
 /* Surrounds each tag with commas, as for Consul, so that a relabeling rule can match ",v2,". */
-static void write_tags(struct format_run *f, const struct description *d)
+static void write_tags(struct format_run *f, const struct instance_spec *d)
 {
     struct buf tags;
     if (d->n_tags == 0)
@@ -37,7 +37,7 @@ static void meta_label(const char *key, char out[FORMAT_TEXT_MAX])
     out[len] = '\0';
 }
 
-static bool is_taken(const struct description *d, size_t n, const char *label)
+static bool is_taken(const struct instance_spec *d, size_t n, const char *label)
 {
     char other[FORMAT_TEXT_MAX];
     for (size_t i = 0; i < n; i++) {
@@ -48,7 +48,7 @@ static bool is_taken(const struct description *d, size_t n, const char *label)
     return false;
 }
 
-static void write_meta(struct format_run *f, const struct catalog_service *s, const struct description *d)
+static void write_meta(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
 {
     char label[FORMAT_TEXT_MAX];
     for (size_t i = 0; i < d->n_meta; i++) {
@@ -64,7 +64,7 @@ static void write_meta(struct format_run *f, const struct catalog_service *s, co
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
     buf_printf(f->out, "{\"targets\": [\"%s\"], \"labels\": {\"service\": \"%s\"",

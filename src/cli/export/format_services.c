@@ -7,16 +7,17 @@
 #include "cli/export/format.h"
 
 /* Writes a JSON string, with a warning if the value is not valid UTF-8 and therefore cannot be preserved. */
-static void write_text(struct format_run *f, const struct catalog_service *s, const struct description *d,
-                       const char *what, const char *text)
+static void write_text(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
+                       const char *field_name, const char *text)
 {
-    if (!format_is_text(text))
-        format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, d->id, what);
+    if (!format_is_utf8(text))
+        format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, d->id,
+                    field_name);
     buf_json_string(f->out, text, strlen(text));
 }
 
 /* Omits an attribute that reading the file would restore by default. */
-static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct description *d,
+static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d,
                             enum attribute_id id)
 {
     const struct attribute *a = &attribute_table[id];
@@ -41,7 +42,7 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
 }
 
 /* Duplicate port names cannot be keys of a JSON object and need the array form. */
-static bool has_name_twice(const struct description *d)
+static bool has_duplicate_port_name(const struct instance_spec *d)
 {
     for (size_t i = 0; i < d->n_ports; i++)
         for (size_t j = 0; j < i; j++)
@@ -50,9 +51,9 @@ static bool has_name_twice(const struct description *d)
     return false;
 }
 
-static void write_ports(struct format_run *f, const struct description *d)
+static void write_ports(struct format_run *f, const struct instance_spec *d)
 {
-    bool is_list = has_name_twice(d); /* a TCP and a UDP port may share a name */
+    bool is_list = has_duplicate_port_name(d); /* a TCP and a UDP port may share a name */
     for (size_t i = 0; i < d->n_ports; i++) {
         const struct named_port *p = &d->more->ports[i];
         buf_puts(f->out, i > 0 ? ", " : is_list ? ", \"ports\": [" : ", \"ports\": {");
@@ -65,11 +66,11 @@ static void write_ports(struct format_run *f, const struct description *d)
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     char text[ADDRESS_TEXT_MAX];
     buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
     buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, d->id,
-               description_address(d, text), d->port);
+               spec_address(d, text), d->port);
     /* Tags and metadata come first and checks last, so that existing backups still compare line by line. */
     write_attribute(f, s, d, ATTRIBUTE_TAG);
     write_attribute(f, s, d, ATTRIBUTE_META);
@@ -104,4 +105,4 @@ static void end(struct format_run *f)
 }
 
 const struct format format_services = {
-    .name = "services", .is_whole = true, .begin = begin, .service = service, .end = end};
+    .name = "services", .is_full_dump = true, .begin = begin, .service = service, .end = end};

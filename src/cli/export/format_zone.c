@@ -21,30 +21,31 @@
 
 /* ── records ── */
 
-static int compare_texts(const void *a, const void *b)
+static int compare_strings(const void *a, const void *b)
 {
     return strcmp(a, b);
 }
 
-static void write_addresses(struct format_run *f, const char *owner, const struct description *const *members, size_t n,
-                            bool is_v6)
+static void write_addresses(struct format_run *f, const char *owner, const struct instance_spec *const *members,
+                            size_t n, bool is_v6)
 {
-    char(*texts)[ADDRESS_TEXT_MAX] = malloc((n > 0 ? n : 1) * sizeof(*texts));
-    size_t n_texts = 0;
-    f->out->failed |= texts == NULL;
-    for (size_t i = 0; i < n && texts != NULL; i++)
-        n_texts += (is_v6 ? format_v6(members[i], texts[n_texts]) : format_v4(members[i], texts[n_texts])) != NULL;
-    if (n_texts > 0)
-        qsort(texts, n_texts, sizeof(*texts), compare_texts);
-    for (size_t i = 0; i < n_texts; i++)
-        if (i == 0 || strcmp(texts[i], texts[i - 1]) != 0)
-            buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", texts[i]);
-    f->has_underscore |= n_texts > 0 && strchr(owner, '_') != NULL;
-    free(texts);
+    char(*addresses)[ADDRESS_TEXT_MAX] = malloc((n > 0 ? n : 1) * sizeof(*addresses));
+    size_t n_addresses = 0;
+    f->out->failed |= addresses == NULL;
+    for (size_t i = 0; i < n && addresses != NULL; i++)
+        n_addresses += (is_v6 ? format_v6(members[i], addresses[n_addresses])
+                              : format_v4(members[i], addresses[n_addresses])) != NULL;
+    if (n_addresses > 0)
+        qsort(addresses, n_addresses, sizeof(*addresses), compare_strings);
+    for (size_t i = 0; i < n_addresses; i++)
+        if (i == 0 || strcmp(addresses[i], addresses[i - 1]) != 0)
+            buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", addresses[i]);
+    f->has_underscore |= n_addresses > 0 && strchr(owner, '_') != NULL;
+    free(addresses);
 }
 
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct description *d, uint16_t port)
+                      const struct instance_spec *d, uint16_t port)
 {
     char id[INSTANCE_ID_MAX + 1];
     buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s.%s\n", owner, d->priority, d->weight, port, label_fold(d->id, id),
@@ -52,7 +53,7 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
 }
 
 static void write_all(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct description *const *members, size_t n)
+                      const struct instance_spec *const *members, size_t n)
 {
     write_addresses(f, owner, members, n, false);
     write_addresses(f, owner, members, n, true);
@@ -74,7 +75,7 @@ static void write_characters(struct buf *out, const char *text)
     }
 }
 
-static void write_txt(struct format_run *f, const char *owner, const struct description *d)
+static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *d)
 {
     buf_printf(f->out, "%s\tIN\tTXT%s", owner, d->n_meta == 0 ? "\t\"\"" : "");
     for (size_t i = 0; i < d->n_meta; i++) {
@@ -92,8 +93,8 @@ static void write_txt(struct format_run *f, const char *owner, const struct desc
 /* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
 struct member {
     char name[TAG_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
-    const char *shown;      /* the tag as registered, or NULL for a port */
-    const struct description *desc;
+    const char *original;   /* the tag as registered, or NULL for a port */
+    const struct instance_spec *desc;
     size_t order;
     uint16_t port;
 };
@@ -119,13 +120,13 @@ static bool is_id(const struct catalog_service *s, const char *folded)
 
 static size_t collect_tags(const struct catalog_service *s, size_t at, struct member *out)
 {
-    const struct description *d = s->instances[at].desc;
+    const struct instance_spec *d = s->instances[at].desc;
     size_t n = 0;
     for (size_t i = 0; i < d->n_tags; i++) {
         const char *tag = d->more->tags[i];
         if (!tag_is_label(tag) || is_id(s, label_fold(tag, out[n].name)))
             continue;
-        out[n].shown = tag;
+        out[n].original = tag;
         out[n].desc = d;
         out[n].order = at;
         n++;
@@ -135,11 +136,11 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct me
 
 static size_t collect_ports(const struct catalog_service *s, size_t at, struct member *out)
 {
-    const struct description *d = s->instances[at].desc;
+    const struct instance_spec *d = s->instances[at].desc;
     for (size_t i = 0; i < d->n_ports; i++) {
         const struct named_port *p = &d->more->ports[i];
         strcat(strcat(strcpy(out[i].name, "_"), p->name), p->is_udp ? "._udp" : "._tcp");
-        out[i].shown = NULL;
+        out[i].original = NULL;
         out[i].desc = d;
         out[i].order = at;
         out[i].port = p->number;
@@ -150,17 +151,17 @@ static size_t collect_ports(const struct catalog_service *s, size_t at, struct m
 struct group_kind {
     size_t (*collect)(const struct catalog_service *s, size_t at, struct member *out);
     void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
-                  const struct description *const *descs, size_t n);
+                  const struct instance_spec *const *descs, size_t n);
 };
 
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
-                      const struct description *const *descs, size_t n)
+                      const struct instance_spec *const *descs, size_t n)
 {
     write_all(f, s, owner, descs, n);
 }
 
 static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
-                       const struct description *const *descs, size_t n)
+                       const struct instance_spec *const *descs, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         write_srv(f, s, owner, m[i].desc, m[i].port);
@@ -170,28 +171,28 @@ static void write_port(struct format_run *f, const struct catalog_service *s, co
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
                         const struct member *m, size_t n)
 {
-    const struct description **descs = malloc(n * sizeof(*descs));
-    char owner[OWNER_MAX], given[OWNER_MAX], lower[FORMAT_TEXT_MAX];
+    const struct instance_spec **descs = malloc(n * sizeof(*descs));
+    char owner[OWNER_MAX], alias[OWNER_MAX], lower[FORMAT_TEXT_MAX];
     f->out->failed |= descs == NULL;
     if (descs == NULL)
         return;
     for (size_t i = 0; i < n; i++)
         descs[i] = m[i].desc;
     strcat(strcat(strcpy(owner, m->name), "."), s->folded);
-    strcpy(given, format_lower(m->shown != NULL ? m->shown : m->name, lower));
-    strcat(strcat(given, "."), format_lower(s->name, lower));
+    strcpy(alias, format_lower(m->original != NULL ? m->original : m->name, lower));
+    strcat(strcat(alias, "."), format_lower(s->name, lower));
     kind->write(f, s, owner, m, descs, n);
-    if (strcmp(given, owner) != 0)
-        kind->write(f, s, given, m, descs, n);
+    if (strcmp(alias, owner) != 0)
+        kind->write(f, s, alias, m, descs, n);
     free(descs);
 }
 
 static void write_groups(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind)
 {
-    size_t room = 1, n = 0;
+    size_t cap = 1, n = 0;
     for (size_t i = 0; i < s->n; i++)
-        room += s->instances[i].desc->n_tags + (size_t)s->instances[i].desc->n_ports;
-    struct member *members = malloc(room * sizeof(*members));
+        cap += s->instances[i].desc->n_tags + (size_t)s->instances[i].desc->n_ports;
+    struct member *members = malloc(cap * sizeof(*members));
     f->out->failed |= members == NULL;
     if (members == NULL)
         return;
@@ -210,7 +211,7 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 /* ── services ── */
 
 static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
-                        const struct description *const *descs)
+                        const struct instance_spec *const *descs)
 {
     char owner[OWNER_MAX];
     static const char *const protocols[] = {"._tcp", "._udp"};
@@ -222,7 +223,7 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     }
 }
 
-static void write_instance(struct format_run *f, const struct catalog_service *s, const struct description *d)
+static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
 {
     char owner[OWNER_MAX];
     label_fold(d->id, owner);
@@ -235,7 +236,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 static void service(struct format_run *f, const struct catalog_service *s)
 {
     static const struct group_kind tags = {collect_tags, write_tag}, ports = {collect_ports, write_port};
-    const struct description **descs = malloc((s->n > 0 ? s->n : 1) * sizeof(*descs));
+    const struct instance_spec **descs = malloc((s->n > 0 ? s->n : 1) * sizeof(*descs));
     char lower[FORMAT_TEXT_MAX];
     f->out->failed |= descs == NULL;
     if (descs == NULL)
@@ -257,9 +258,9 @@ static void begin(struct format_run *f)
     const struct format_options *o = f->options;
     buf_printf(f->out, "; Generated by rollcall export. Do not edit.\n$ORIGIN %s.\n$TTL %u\n", o->domain, o->ttl_s);
     buf_printf(f->out, "@\tIN\tSOA\t%s. hostmaster (\n\t", o->ns);
-    f->has_stamp = true;
-    f->stamp_at = f->out->len;
-    buf_printf(f->out, "%*s ; serial\n\t%u %u %u %u )\n", FORMAT_STAMP_WIDTH, "", SOA_REFRESH, SOA_RETRY, SOA_EXPIRE,
+    f->has_serial = true;
+    f->serial_offset = f->out->len;
+    buf_printf(f->out, "%*s ; serial\n\t%u %u %u %u )\n", FORMAT_SERIAL_WIDTH, "", SOA_REFRESH, SOA_RETRY, SOA_EXPIRE,
                o->ttl_s);
     buf_printf(f->out, "@\tIN\tNS\t%s.\n", o->ns);
 }

@@ -31,7 +31,7 @@ void format_warn(struct format_run *f, const char *fmt, ...)
     buf_putc(f->warnings, '\n');
 }
 
-uint16_t format_port(const struct description *d, const char *name)
+uint16_t format_port(const struct instance_spec *d, const char *name)
 {
     uint16_t found = 0;
     if (name == NULL)
@@ -44,17 +44,17 @@ uint16_t format_port(const struct description *d, const char *name)
     return found;
 }
 
-char *format_v4(const struct description *d, char out[ADDRESS_TEXT_MAX])
+char *format_v4(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX])
 {
     return d->has_v4 && inet_ntop(AF_INET, d->v4, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
 }
 
-char *format_v6(const struct description *d, char out[ADDRESS_TEXT_MAX])
+char *format_v6(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX])
 {
     return d->has_v6 && inet_ntop(AF_INET6, d->more->v6, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
 }
 
-char *format_endpoint(const struct description *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX])
+char *format_endpoint(const struct instance_spec *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX])
 {
     char address[ADDRESS_TEXT_MAX];
     if (format_v4(d, address) != NULL)
@@ -64,7 +64,7 @@ char *format_endpoint(const struct description *d, uint16_t port, char out[FORMA
     return out;
 }
 
-bool format_is_text(const char *text)
+bool format_is_utf8(const char *text)
 {
     for (size_t left = strlen(text), len; left > 0; text += len, left -= len) {
         len = utf8_char_len((const uint8_t *)text, left);

@@ -18,11 +18,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define PIECE 65536
+#define CHUNK_SIZE 65536
 
-static int fail(const struct output *o, const char *what, struct err *e)
+static int fail(const struct output *o, const char *operation, struct err *e)
 {
-    return err_set(e, ERR_UNAVAILABLE, "cannot %s %s: %s", what, o->path != NULL ? o->path : "standard output",
+    return err_set(e, ERR_UNAVAILABLE, "cannot %s %s: %s", operation, o->path != NULL ? o->path : "standard output",
                    strerror(errno));
 }
 
@@ -31,10 +31,10 @@ static int fail(const struct output *o, const char *what, struct err *e)
 /* Returns an allocated mkstemp template, "directory/.name.XXXXXX", or NULL if out of memory. */
 static char *temporary_name(const char *path)
 {
-    char *folder = strdup(path), *name = strdup(path), *out = NULL;
-    if (folder != NULL && name != NULL && asprintf(&out, "%s/.%s.XXXXXX", dirname(folder), basename(name)) < 0)
+    char *dir = strdup(path), *name = strdup(path), *out = NULL;
+    if (dir != NULL && name != NULL && asprintf(&out, "%s/.%s.XXXXXX", dirname(dir), basename(name)) < 0)
         out = NULL;
-    free(folder);
+    free(dir);
     free(name);
     return out;
 }
@@ -74,17 +74,17 @@ int output_begin(struct output *o, const char *path, struct err *e)
     else if ((o->file = tmpfile()) == NULL)
         rc = err_set(e, ERR_UNAVAILABLE, "cannot create a temporary file: %s", strerror(errno));
     if (rc != 0)
-        output_drop(o);
+        output_abort(o);
     return rc;
 }
 
 void output_write(struct output *o, const void *data, size_t len)
 {
-    if (o->failure == 0 && len > 0 && fwrite(data, 1, len, o->file) != len)
-        o->failure = errno;
+    if (o->write_errno == 0 && len > 0 && fwrite(data, 1, len, o->file) != len)
+        o->write_errno = errno;
 }
 
-void output_drop(struct output *o)
+void output_abort(struct output *o)
 {
     if (o->file != NULL)
         fclose(o->file);
@@ -97,50 +97,50 @@ void output_drop(struct output *o)
 
 /* ── comparing ── */
 
-static void blank(char *piece, size_t at, size_t len, const struct output_stamp *stamp)
+static void mask_serial(char *chunk, size_t at, size_t len, const struct output_serial *serial)
 {
-    for (size_t i = 0; stamp != NULL && i < len; i++)
-        if (at + i >= stamp->at && at + i < stamp->at + (size_t)stamp->width)
-            piece[i] = ' ';
+    for (size_t i = 0; serial != NULL && i < len; i++)
+        if (at + i >= serial->offset && at + i < serial->offset + (size_t)serial->width)
+            chunk[i] = ' ';
 }
 
 /* Returns true if the files are identical except for the serial number. */
-static bool is_same(FILE *a, FILE *b, const struct output_stamp *stamp)
+static bool is_same(FILE *a, FILE *b, const struct output_serial *serial)
 {
-    char one[PIECE], other[PIECE];
+    char one[CHUNK_SIZE], other[CHUNK_SIZE];
     rewind(a);
     rewind(b);
-    for (size_t at = 0;; at += PIECE) {
-        size_t n = fread(one, 1, PIECE, a), m = fread(other, 1, PIECE, b);
+    for (size_t at = 0;; at += CHUNK_SIZE) {
+        size_t n = fread(one, 1, CHUNK_SIZE, a), m = fread(other, 1, CHUNK_SIZE, b);
         if (n != m || ferror(a) || ferror(b))
             return false;
-        blank(one, at, n, stamp);
-        blank(other, at, n, stamp);
+        mask_serial(one, at, n, serial);
+        mask_serial(other, at, n, serial);
         if (memcmp(one, other, n) != 0)
             return false;
-        if (n < PIECE)
+        if (n < CHUNK_SIZE)
             return true;
     }
 }
 
 /* Reads the serial number from the old file. Returns 0 if there is none. */
-static uint32_t old_stamp(FILE *old, const struct output_stamp *stamp)
+static uint32_t old_serial(FILE *old, const struct output_serial *serial)
 {
     char text[32] = "";
-    if (old == NULL || fseek(old, (long)stamp->at, SEEK_SET) != 0 ||
-        fread(text, 1, (size_t)stamp->width, old) != (size_t)stamp->width)
+    if (old == NULL || fseek(old, (long)serial->offset, SEEK_SET) != 0 ||
+        fread(text, 1, (size_t)serial->width, old) != (size_t)serial->width)
         return 0;
     return (uint32_t)strtoul(text, NULL, 10);
 }
 
-static void write_stamp(struct output *o, FILE *old, const struct output_stamp *stamp)
+static void write_serial(struct output *o, FILE *old, const struct output_serial *serial)
 {
-    uint32_t value = stamp->value, before = old_stamp(old, stamp);
+    uint32_t value = serial->value, before = old_serial(old, serial);
     if (before >= value && before < UINT32_MAX)
         value = before + 1;
-    if (o->failure == 0 && (fseek(o->file, (long)stamp->at, SEEK_SET) != 0 ||
-                            fprintf(o->file, "%*u", stamp->width, value) != stamp->width || fflush(o->file) != 0))
-        o->failure = errno;
+    if (o->write_errno == 0 && (fseek(o->file, (long)serial->offset, SEEK_SET) != 0 ||
+                                fprintf(o->file, "%*u", serial->width, value) != serial->width || fflush(o->file) != 0))
+        o->write_errno = errno;
 }
 
 /* ── commit ── */
@@ -148,21 +148,22 @@ static void write_stamp(struct output *o, FILE *old, const struct output_stamp *
 /* Copies the old file's owner, group and mode. Without an old file, the mode follows the umask. */
 static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
 {
-    struct stat was, is;
+    struct stat old_st, new_st;
     int fd = fileno(o->file);
     if (old == NULL) {
         mode_t mask = umask(0);
         umask(mask);
         return fchmod(fd, 0666 & ~mask) == 0 ? 0 : fail(o, "set the mode of", e);
     }
-    if (fstat(fileno(old), &was) != 0 || fstat(fd, &is) != 0)
+    if (fstat(fileno(old), &old_st) != 0 || fstat(fd, &new_st) != 0)
         return fail(o, "read", e);
-    if ((was.st_uid != is.st_uid || was.st_gid != is.st_gid) && fchown(fd, was.st_uid, was.st_gid) != 0)
+    if ((old_st.st_uid != new_st.st_uid || old_st.st_gid != new_st.st_gid) &&
+        fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
         return fail(o, "preserve the owner of", e);
-    return fchmod(fd, was.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
+    return fchmod(fd, old_st.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
 }
 
-static int flush_folder(const struct output *o, struct err *e)
+static int sync_directory(const struct output *o, struct err *e)
 {
     char *copy = strdup(o->path);
     int fd = copy != NULL ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
@@ -182,38 +183,38 @@ static int replace(struct output *o, FILE *old, struct err *e)
         return fail(o, "write", e);
     free(o->temporary);
     o->temporary = NULL;
-    return flush_folder(o, e);
+    return sync_directory(o, e);
 }
 
 static int print(struct output *o, struct err *e)
 {
-    char piece[PIECE];
+    char chunk[CHUNK_SIZE];
     rewind(o->file);
-    for (size_t n; (n = fread(piece, 1, PIECE, o->file)) > 0;)
-        if (fwrite(piece, 1, n, stdout) != n)
+    for (size_t n; (n = fread(chunk, 1, CHUNK_SIZE, o->file)) > 0;)
+        if (fwrite(chunk, 1, n, stdout) != n)
             return fail(o, "write", e);
     return fflush(stdout) == 0 && !ferror(o->file) ? 0 : fail(o, "write", e);
 }
 
-int output_commit(struct output *o, const struct output_stamp *stamp, bool *changed, struct err *e)
+int output_commit(struct output *o, const struct output_serial *serial, bool *changed, struct err *e)
 {
     int rc = 0;
     FILE *old = o->path != NULL ? fopen(o->path, "re") : NULL;
     if (old == NULL && o->path != NULL && errno != ENOENT)
         rc = fail(o, "read", e);
-    if (o->failure == 0 && fflush(o->file) != 0)
-        o->failure = errno;
-    *changed = o->failure == 0 && rc == 0 && (old == NULL || !is_same(o->file, old, stamp));
-    if (*changed && stamp != NULL)
-        write_stamp(o, old, stamp);
-    if (rc == 0 && o->failure != 0) {
-        errno = o->failure;
+    if (o->write_errno == 0 && fflush(o->file) != 0)
+        o->write_errno = errno;
+    *changed = o->write_errno == 0 && rc == 0 && (old == NULL || !is_same(o->file, old, serial));
+    if (*changed && serial != NULL)
+        write_serial(o, old, serial);
+    if (rc == 0 && o->write_errno != 0) {
+        errno = o->write_errno;
         rc = fail(o, "write", e);
     }
     if (rc == 0 && *changed)
         rc = o->path == NULL ? print(o, e) : replace(o, old, e);
     if (old != NULL)
         fclose(old);
-    output_drop(o);
+    output_abort(o);
     return rc;
 }

@@ -20,13 +20,13 @@ struct output {
     FILE *file;      /* the temporary file, or NULL if not open */
     char *path;      /* destination with symbolic links resolved; owned; NULL for standard output */
     char *temporary; /* path of the temporary file; owned */
-    int failure;     /* errno of the first write that failed */
+    int write_errno; /* errno of the first write that failed */
 };
 
 /* A field of `width` spaces at `offset` in the output, which receives an increasing serial number. It is ignored when
  * the old and new contents are compared. */
-struct output_stamp {
-    size_t at;
+struct output_serial {
+    size_t offset;
     int width;
     uint32_t value; /* minimum value; raised if necessary to exceed the old file's serial */
 };
@@ -36,8 +36,8 @@ int output_begin(struct output *o, const char *path, struct err *e) MUST_CHECK;
 void output_write(struct output *o, const void *data, size_t len);
 /* Syncs and installs the file, then releases `o`. *changed reports whether the contents differ, and is always true for
  * standard output. `serial` may be NULL. Returns 0, or ERR_UNAVAILABLE if the file could not be written. */
-int output_commit(struct output *o, const struct output_stamp *stamp, bool *changed, struct err *e) MUST_CHECK;
+int output_commit(struct output *o, const struct output_serial *serial, bool *changed, struct err *e) MUST_CHECK;
 /* Removes the temporary file and releases `o`, leaving the destination unchanged. */
-void output_drop(struct output *o);
+void output_abort(struct output *o);
 
 #endif

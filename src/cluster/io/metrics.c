@@ -33,7 +33,7 @@ static void emit_members(const void *values, struct metric_sink *sink)
                      "endpoint=%s,version=%s,leader=%d,revision=%" PRId64 ",db_bytes=%" PRId64
                      ",db_in_use_bytes=%" PRId64 ",no_space=%d,failing=%s",
                      m.endpoint, m.version, m.is_leader, m.revision, m.db_bytes, m.db_in_use_bytes, m.has_no_space,
-                     m.failing);
+                     m.error);
 }
 
 #define AT(member) METRIC_MEMBER(struct cluster_values, member)
@@ -57,16 +57,16 @@ static const struct metric rows[] = {
     {"members", NULL, "Known etcd members.", AT(members)},
     {"cluster_writes", NULL, "Changes written to etcd.", AT(status.writes)},
     {"cluster_transactions", NULL, "Write transactions, each with one or more changes.", AT(status.transactions)},
-    {"cluster_write_conflicts", NULL, "Write conflicts.", AT(status.overtaken)},
-    {"cluster_unknown_outcomes", NULL, "Writes with an unknown outcome.", AT(status.undecided)},
-    {"cluster_proxied", NULL, "Requests proxied to the lease owner.", AT(status.passed)},
+    {"cluster_write_conflicts", NULL, "Write conflicts.", AT(status.conflicts)},
+    {"cluster_unknown_outcomes", NULL, "Writes with an unknown outcome.", AT(status.unknown_outcomes)},
+    {"cluster_proxied", NULL, "Requests proxied to the lease owner.", AT(status.proxied)},
     {"cluster_taken_over", NULL, "Instances taken over from a live node.", AT(status.taken_over)},
     {"cluster_adopted", NULL, "Instances adopted from a node that left or failed.", AT(status.adopted)},
-    {"cluster_resyncs", NULL, "Full resyncs from etcd.", AT(status.copies)},
+    {"cluster_resyncs", NULL, "Full resyncs from etcd.", AT(status.resyncs)},
     {"cluster_repaired", NULL, "Keys corrected by a resync.", AT(status.repaired)},
     {"nodes_connected", NULL, "Open connections to other nodes.", AT(peers.connected)},
-    {"peer_requests", NULL, "Requests sent to other nodes.", AT(peers.asked)},
-    {"peer_requests_failed", NULL, "Requests to other nodes that received no reply.", AT(peers.unanswered)},
+    {"peer_requests", NULL, "Requests sent to other nodes.", AT(peers.requests)},
+    {"peer_requests_failed", NULL, "Requests to other nodes that received no reply.", AT(peers.failed)},
 };
 const struct metric_table cluster_metrics = METRIC_TABLE(INFO_CLUSTER, rows);
 
@@ -75,7 +75,7 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = !n->env->is_joining};
     cluster_status(n->cluster, &v.status);
     peers_counts(n->peers, &v.peers);
-    v.error = v.status.failing;
+    v.error = v.status.error;
     v.revision = (uint64_t)v.status.etcd_revision;
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;

@@ -24,13 +24,13 @@
 #include "sys/sd_notify.h"
 #include "sys/secret.h"
 
-#define TELL_MS  5000       /* Interval between log messages while startup waits for etcd. */
-#define UNEVEN   100        /* A difference of fewer instances than this is not worth rebalancing. */
-#define PATIENCE "30000000" /* Startup timeout extension requested from systemd, in microseconds. */
+#define WAIT_LOG_MS 5000       /* Interval between log messages while startup waits for etcd. */
+#define IMBALANCE   100        /* A difference of fewer instances than this is not worth rebalancing. */
+#define EXTEND_USEC "30000000" /* Startup timeout extension requested from systemd, in microseconds. */
 
 /* ── callbacks ── */
 
-static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
+static void on_log(void *arg, int level, const char *event, const char *subject, const char *reason)
 {
     static const char *const keys[][3] = {
         {"leader", "node"},
@@ -40,19 +40,19 @@ static void on_log(void *arg, int level, const char *event, const char *what, co
         {"invalid_etcd_value", "key", "reason"},
         {"sync_completed", "instances"},
     };
-    bool has_detail = why != NULL && why[0] != '\0';
+    bool has_detail = reason != NULL && reason[0] != '\0';
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         if (strcmp(event, keys[i][0]) == 0) {
-            log_event((enum log_level)level, event, keys[i][1], what, has_detail ? keys[i][2] : NULL, why, NULL);
+            log_event((enum log_level)level, event, keys[i][1], subject, has_detail ? keys[i][2] : NULL, reason, NULL);
             return;
         }
     }
-    log_event((enum log_level)level, event, has_detail ? "reason" : NULL, why, NULL);
+    log_event((enum log_level)level, event, has_detail ? "reason" : NULL, reason, NULL);
 }
 
-static bool knows_token(void *arg, const char *token)
+static bool verify_token(void *arg, const char *token)
 {
-    return cluster_knows_token(((struct local_node *)arg)->cluster, token);
+    return cluster_verify_token(((struct local_node *)arg)->cluster, token);
 }
 
 static const char *token_of(void *arg, const char *name)
@@ -61,16 +61,16 @@ static const char *token_of(void *arg, const char *name)
 }
 
 /* Another node has saved a value in the store. */
-static int on_kept(void *arg, const char *key, const void *value, size_t len)
+static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
     const struct alerting *alerting = ((struct local_node *)arg)->env->alerting;
-    if (alerting != NULL && kept_is_by_all(key))
-        notify_kept(alerting->notify, key, value, len);
+    if (alerting != NULL && kv_any_node_may_write(key))
+        notify_load(alerting->notify, key, value, len);
     return 0;
 }
 
 /* If etcd did not receive the request, the session expires by itself. */
-static void on_abdicated(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+static void on_resigned(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     ((struct local_node *)arg)->is_leaving = false;
 }
@@ -114,30 +114,30 @@ static int make_cluster(struct local_node *n, struct err *e)
         .node = n->name,
         .address = n->address,
         .session_ms = n->config->session_s * 1000,
-        .freshness_ms = n->config->freshness_ms,
+        .max_staleness_ms = n->config->max_staleness_ms,
         .stale_ms = n->config->stale_ms,
         .compact_ms = n->config->compact_ms,
-        .uneven = UNEVEN,
+        .imbalance = IMBALANCE,
         .seed = random_u64(),
     };
-    const struct cluster_parts with = {.etcd = n->etcd,
-                                       .peers = n->peers,
-                                       .wake = turn_wake,
-                                       .wake_arg = n->env->turn,
-                                       .log = on_log,
-                                       .kept = on_kept,
-                                       .kept_arg = n};
-    return cluster_new(&o, &with, &n->cluster, e);
+    const struct cluster_deps deps = {.etcd = n->etcd,
+                                      .peers = n->peers,
+                                      .wake = main_loop_wake,
+                                      .wake_arg = n->env->main_loop,
+                                      .log = on_log,
+                                      .kv_changed = on_kv_changed,
+                                      .kv_arg = n};
+    return cluster_new(&o, &deps, &n->cluster, e);
 }
 
 static int start(void *self, struct module_env *env, const void *password, struct err *e)
 {
     struct local_node *n = self;
     *n = (struct local_node){.env = env, .time = env->time, .config = etcd_config(env->config), .view = VIEW_NONE};
-    n->hooks = (struct command_cluster){.arg = n, .knows_token = knows_token, .token_of = token_of};
+    n->callbacks = (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of};
     set_identity(n);
     const struct peers_options peers = {
-        .loop = env->loop, .time = n->time, .node = n->name, .knows_token = knows_token, .arg = n};
+        .loop = env->loop, .time = n->time, .node = n->name, .verify_token = verify_token, .arg = n};
     int rc = etcd_open(env->loop, n->config, password, &n->etcd, e);
     if (rc == 0)
         rc = peers_new(&peers, &n->peers);
@@ -147,7 +147,7 @@ static int start(void *self, struct module_env *env, const void *password, struc
         return rc;
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
     env->store = cluster_store(n->cluster);
-    env->cluster = &n->hooks;
+    env->cluster = &n->callbacks;
     env->node_name = n->name;
     env->is_joining = true;
     env->is_leader = false;
@@ -159,27 +159,27 @@ static int start(void *self, struct module_env *env, const void *password, struc
 /* Periodically logs why startup is waiting, and extends systemd's startup timeout. */
 static void log_waiting(struct local_node *n)
 {
-    struct cluster_status now;
-    if (n->time->mono_ms < n->tell_ms)
+    struct cluster_status st;
+    if (n->time->mono_ms < n->log_ms)
         return;
-    if (n->tell_ms != 0) { /* Skip the first call, because startup is usually fast. */
-        cluster_status(n->cluster, &now);
+    if (n->log_ms != 0) { /* Skip the first call, because startup is usually fast. */
+        cluster_status(n->cluster, &st);
         log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason",
-                  now.failing[0] != '\0' ? now.failing : "the registry is still being loaded from etcd", NULL);
-        supervisor_tell("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" PATIENCE);
+                  st.error[0] != '\0' ? st.error : "the registry is still being loaded from etcd", NULL);
+        sd_notify_send("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" EXTEND_USEC);
     }
-    n->tell_ms = n->time->mono_ms + TELL_MS;
+    n->log_ms = n->time->mono_ms + WAIT_LOG_MS;
 }
 
 /* Logs that the replica has become stale or is fresh again. */
 static void log_staleness(struct local_node *n)
 {
-    struct cluster_status now;
-    cluster_status(n->cluster, &now);
+    struct cluster_status st;
+    cluster_status(n->cluster, &st);
     if (n->is_stale) {
-        n->stale_since_ms = n->time->mono_ms - now.age_ms;
-        log_event(LOG_LEVEL_WARN, "stale", "age_ms", now.age_ms != UINT64_MAX ? LOG_NUM(now.age_ms) : "unknown",
-                  "reason", now.failing[0] != '\0' ? now.failing : "etcd is not responding", "impact",
+        n->stale_since_ms = n->time->mono_ms - st.age_ms;
+        log_event(LOG_LEVEL_WARN, "stale", "age_ms", st.age_ms != UINT64_MAX ? LOG_NUM(st.age_ms) : "unknown", "reason",
+                  st.error[0] != '\0' ? st.error : "etcd is not responding", "impact",
                   "DNS is served from the last known data; this node rejects registrations and suspends lease expiry",
                   NULL);
     } else {
@@ -191,18 +191,18 @@ static void log_staleness(struct local_node *n)
  * etcd quorum, so startup continues without the confirmation after max_staleness_ms. */
 static bool may_be_ready(struct local_node *n, bool is_stale)
 {
-    if (n->copied_ms == 0)
-        n->copied_ms = n->time->mono_ms;
-    return !is_stale || n->time->mono_ms - n->copied_ms >= n->config->freshness_ms;
+    if (n->loaded_ms == 0)
+        n->loaded_ms = n->time->mono_ms;
+    return !is_stale || n->time->mono_ms - n->loaded_ms >= n->config->max_staleness_ms;
 }
 
 static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
-    enum answers_view view = is_stale ? VIEW_STALE : VIEW_CURRENT;
+    enum answer_db_view view = is_stale ? VIEW_STALE : VIEW_CURRENT;
     if (view != n->view) {
         n->view = view;
-        answers_set_view(n->env->answers, view);
+        answer_db_set_view(n->env->answer_db, view);
     }
     if (n->env->is_joining && may_be_ready(n, is_stale)) {
         n->env->is_joining = false;
@@ -210,7 +210,7 @@ static void update_view(struct local_node *n)
     }
     if (!n->env->is_joining && is_stale != n->is_stale) {
         n->is_stale = is_stale;
-        n->speaker = (struct speaker){.is_asking = n->speaker.is_asking};
+        n->reporter = (struct outage_reporter){.is_probing = n->reporter.is_probing};
         log_staleness(n);
     }
 }
@@ -245,9 +245,9 @@ static void on_event(void *self, enum module_event event)
         etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
         alerting_check_certificate(n->env->alerting, "etcd client certificate", n->certificate_expiry_us);
     } else if (event == MODULE_RETAKE) {
-        cluster_retake(n->cluster, n->time->wall_us);
+        cluster_reclaim_name(n->cluster, n->time->wall_us);
     } else if (event == MODULE_FINISH) {
-        n->is_leaving = cluster_abdicate(n->cluster, on_abdicated, n);
+        n->is_leaving = cluster_resign(n->cluster, on_resigned, n);
     } else if (event == MODULE_LEAVE) {
         n->env->emit(n->env, MODULE_SAVE);
         n->is_leaving = true;
@@ -271,7 +271,7 @@ static void status(const void *self, struct module_status *out)
         out->not_ready = "stale: etcd is unreachable or slow";
     out->is_syncing |= n->env->is_joining;
     out->is_leaving |= n->is_leaving;
-    out->has_stalled |= cluster_is_outrun(n->cluster, clock_mono_ms());
+    out->has_stalled |= cluster_is_stalled(n->cluster, clock_mono_ms());
 }
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)

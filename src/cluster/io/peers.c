@@ -30,134 +30,134 @@
 #include "net/sockopt.h"
 #include "protocol/peer_codec.h"
 
-#define PLACE_BITS   16
-#define PLACES_SPARE 8192
-#define REST_MS      1000 /* Delay before reconnecting to a failed node. */
-#define READ_MAX     65536
-#define INPUT_MAX    (2 * READ_MAX)
+#define SLOT_BITS      16
+#define SLOTS_RESERVED 8192
+#define RECONNECT_MS   1000 /* Delay before reconnecting to a failed node. */
+#define READ_MAX       65536
+#define INPUT_MAX      (2 * READ_MAX)
 
-struct peer_request {
+struct peer_call {
     struct list link;  /* In peer->pending, peers->completed or peers->free. */
     struct peer *peer; /* The peer whose reply is awaited, or NULL if none is. */
-    peer_done *done;
+    peer_done_fn *done;
     void *arg;
-    uint64_t asked_ms, deadline_ms;
+    uint64_t sent_ms, deadline_ms;
     char *text; /* Error message from the reply (owned), or NULL. */
     int code;
     uint32_t lease_ms;
-    uint8_t round; /* Incremented on each use of this slot. */
+    uint8_t generation; /* Incremented on each use of this slot. */
 };
 
 enum peer_state { PEER_CLOSED, PEER_CONNECTING, PEER_OPEN };
 
 struct peer {
     struct list link;
-    struct links *peers;
+    struct peer_pool *peers;
     ev_io io;
     enum peer_state state;
-    bool is_known;    /* The peer has completed the handshake. */
-    bool is_told;     /* The peer has been logged as unreachable. */
-    uint64_t rest_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
-    uint64_t heard_ms;
-    struct list asked; /* Requests awaiting a reply, oldest first. */
+    bool is_verified;      /* The peer has completed the handshake. */
+    bool is_down_logged;   /* The peer has been logged as unreachable. */
+    uint64_t reconnect_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
+    uint64_t received_ms;
+    struct list pending; /* Requests awaiting a reply, oldest first. */
     struct buf in, out;
     size_t sent; /* Bytes of `out` already sent. */
     char token[PEER_TOKEN_MAX], address[LISTEN_TEXT_MAX];
     char node[];
 };
 
-struct links {
+struct peer_pool {
     struct peers base;
     struct peers_options options;
-    struct list peers, free, ended;
-    ev_timer timer;  /* Fires at the earliest request deadline. */
-    ev_timer ending; /* Zero-delay timer that runs the callbacks of completed requests. */
+    struct list peers, free, completed;
+    ev_timer timer;      /* Fires at the earliest request deadline. */
+    ev_timer completion; /* Zero-delay timer that runs the callbacks of completed requests. */
     uint64_t timer_ms;
     struct peers_counts counts;
-    uint32_t n_places, n_busy; /* Number of slots ever used, and currently in use. */
-    struct peer_request questions[PEERS_QUESTIONS];
+    uint32_t n_slots, n_busy; /* Number of slots ever used, and currently in use. */
+    struct peer_call slots[PEERS_REQUESTS_MAX];
 };
 
-static struct links *links(struct peers *p)
+static struct peer_pool *pool_of(struct peers *p)
 {
-    return CONTAINER_OF(p, struct links, base);
+    return CONTAINER_OF(p, struct peer_pool, base);
 }
 
-static uint64_t now_ms(const struct links *p)
+static uint64_t now_ms(const struct peer_pool *p)
 {
     return p->options.time->mono_ms;
 }
 
 /* ── request slots ── */
 
-static struct peer_request *take_place(struct links *p)
+static struct peer_call *alloc_slot(struct peer_pool *p)
 {
-    struct peer_request *q;
+    struct peer_call *q;
 
-    must(p->n_busy < PEERS_QUESTIONS);
+    must(p->n_busy < PEERS_REQUESTS_MAX);
     p->n_busy++;
     if (list_is_empty(&p->free)) {
-        q = &p->questions[p->n_places++];
+        q = &p->slots[p->n_slots++];
         list_init(&q->link);
         return q;
     }
-    q = CONTAINER_OF(p->free.next, struct peer_request, link);
+    q = CONTAINER_OF(p->free.next, struct peer_call, link);
     list_remove(&q->link);
     return q;
 }
 
-static uint32_t number_of(const struct links *p, const struct peer_request *q)
+static uint32_t number_of(const struct peer_pool *p, const struct peer_call *q)
 {
-    return (uint32_t)(q - p->questions) | (uint32_t)q->round << PLACE_BITS;
+    return (uint32_t)(q - p->slots) | (uint32_t)q->generation << SLOT_BITS;
 }
 
 /* Finds a request by number. Returns NULL if it has already completed or was sent to another peer. */
-static struct peer_request *question_of(struct peer *peer, uint32_t number)
+static struct peer_call *find_request(struct peer *peer, uint32_t number)
 {
-    struct peer_request *q = &peer->peers->questions[number & (PEERS_QUESTIONS - 1)];
+    struct peer_call *q = &peer->peers->slots[number & (PEERS_REQUESTS_MAX - 1)];
 
     return q->peer == peer && number_of(peer->peers, q) == number ? q : NULL;
 }
 
 /* Stores the result of a request and schedules its callback. `text` is an error message or NULL. */
-static void end_question(struct links *p, struct peer_request *q, int code, uint32_t lease_ms, const char *text)
+static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_t lease_ms, const char *text)
 {
     q->code = code;
     q->lease_ms = lease_ms;
     q->text = text != NULL ? strdup(text) : NULL; /* If out of memory, only the code is reported. */
-    q->round++;                                   /* A late reply no longer matches this slot. */
+    q->generation++;                              /* A late reply no longer matches this slot. */
     q->peer = NULL;
-    p->counts.unanswered += code == ERR_UNAVAILABLE;
+    p->counts.failed += code == ERR_UNAVAILABLE;
     list_remove(&q->link);
-    list_push(&p->ended, &q->link);
-    if (!ev_is_active(&p->ending)) {
-        ev_timer_set(&p->ending, 0., 0.);
-        ev_timer_start(p->options.loop, &p->ending);
+    list_push(&p->completed, &q->link);
+    if (!ev_is_active(&p->completion)) {
+        ev_timer_set(&p->completion, 0., 0.);
+        ev_timer_start(p->options.loop, &p->completion);
     }
 }
 
 /* Runs the callbacks of completed requests. They may send new requests, so call this last in a libev callback. */
-static void tell_ended(struct links *p)
+static void run_callbacks(struct peer_pool *p)
 {
-    struct list now;
+    struct list batch;
 
-    list_init(&now);
-    list_splice(&now, &p->ended);
-    while (!list_is_empty(&now)) {
-        struct peer_request *q = CONTAINER_OF(now.next, struct peer_request, link);
-        struct peer_request end = *q;
+    list_init(&batch);
+    list_splice(&batch, &p->completed);
+    while (!list_is_empty(&batch)) {
+        struct peer_call *q = CONTAINER_OF(batch.next, struct peer_call, link);
+        struct peer_call result = *q;
         list_remove(&q->link);
         list_push(&p->free, &q->link);
         p->n_busy--;
-        end.done(end.arg, end.code, end.lease_ms,
-                 end.text != NULL ? end.text : "the node that owns the lease is unreachable");
-        free(end.text);
+        result.done(result.arg, result.code, result.lease_ms,
+                    result.text != NULL ? result.text : "the node that owns the lease is unreachable");
+        free(result.text);
     }
 }
 
-static void on_ending(struct ev_loop *loop, ev_timer *timer, int events)
+static void on_completion(struct ev_loop *loop, ev_timer *timer, int events)
 {
-    tell_ended(CONTAINER_OF(timer, struct links, ending));
+    run_callbacks(CONTAINER_OF(timer, struct peer_pool, completion));
 }
 
 /* ── connections ── */
@@ -171,25 +171,25 @@ static void disconnect(struct peer *peer)
     buf_fini(&peer->in);
     buf_fini(&peer->out);
     peer->sent = 0;
-    peer->peers->counts.connected -= peer->is_known;
-    peer->is_known = false;
+    peer->peers->counts.connected -= peer->is_verified;
+    peer->is_verified = false;
     peer->state = PEER_CLOSED;
-    while (!list_is_empty(&peer->asked))
-        end_question(peer->peers, CONTAINER_OF(peer->asked.next, struct peer_request, link), ERR_UNAVAILABLE, 0, NULL);
+    while (!list_is_empty(&peer->pending))
+        complete(peer->peers, CONTAINER_OF(peer->pending.next, struct peer_call, link), ERR_UNAVAILABLE, 0, NULL);
 }
 
 /* Disconnects a failed peer and delays reconnecting. Its requests fail, which makes the caller take over the leases. */
-static void lose(struct peer *peer, const char *why)
+static void fail_peer(struct peer *peer, const char *reason)
 {
-    if (!peer->is_told)
-        log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "reason", why,
+    if (!peer->is_down_logged)
+        log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "reason", reason,
                   NULL);
-    peer->is_told = true;
-    peer->rest_ms = now_ms(peer->peers) + REST_MS;
+    peer->is_down_logged = true;
+    peer->reconnect_ms = now_ms(peer->peers) + RECONNECT_MS;
     disconnect(peer);
 }
 
-static void want_events(struct peer *peer, int events)
+static void set_events(struct peer *peer, int events)
 {
     if (events == (peer->io.events & (EV_READ | EV_WRITE)))
         return;
@@ -206,111 +206,111 @@ static void send_output(struct peer *peer)
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0 && errno == EAGAIN) {
-            want_events(peer, EV_READ | EV_WRITE);
+            set_events(peer, EV_READ | EV_WRITE);
             return;
         }
         if (n < 0) {
-            lose(peer, dial_reason(errno));
+            fail_peer(peer, dial_strerror(errno));
             return;
         }
         peer->sent += (size_t)n;
     }
     buf_reset(&peer->out);
     peer->sent = 0;
-    want_events(peer, EV_READ);
+    set_events(peer, EV_READ);
 }
 
 /* ── replies ── */
 
 /* Verifies the peer's handshake reply. An error from any function in this section closes the connection. */
 
-static int take_introduction(struct peer *peer, const struct passed_answer *a, struct err *why)
+static int handle_handshake(struct peer *peer, const struct proxy_reply *a, struct err *reason)
 {
-    struct links *p = peer->peers;
+    struct peer_pool *p = peer->peers;
 
-    if (a->refused.code != 0)
-        return err_set(why, ERR_NOAUTH, "the peer rejected the handshake: %s", a->refused.text);
-    if (!a->is_token || !p->options.knows_token(p->options.arg, a->text))
-        return err_set(why, ERR_NOAUTH, "the peer did not return this node's authentication token");
-    peer->is_known = true;
+    if (a->error.code != 0)
+        return err_set(reason, ERR_NOAUTH, "the peer rejected the handshake: %s", a->error.text);
+    if (!a->is_token || !p->options.verify_token(p->options.arg, a->text))
+        return err_set(reason, ERR_NOAUTH, "the peer did not return this node's authentication token");
+    peer->is_verified = true;
     p->counts.connected++;
-    log_event(peer->is_told ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG, "node_connected", "node", peer->node, "address",
+    log_event(peer->is_down_logged ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG, "node_connected", "node", peer->node, "address",
               peer->address, NULL);
-    peer->is_told = false;
+    peer->is_down_logged = false;
     return 0;
 }
 
-static int take_answer(struct peer *peer, const struct passed_answer *a, struct err *why)
+static int handle_reply(struct peer *peer, const struct proxy_reply *a, struct err *reason)
 {
-    struct peer_request *q;
+    struct peer_call *q;
 
-    if (!peer->is_known)
-        return take_introduction(peer, a, why);
+    if (!peer->is_verified)
+        return handle_handshake(peer, a, reason);
     if (a->is_token)
-        return err_set(why, ERR_FORMAT, "the peer sent an unsolicited reply");
-    q = question_of(peer, a->number);
+        return err_set(reason, ERR_FORMAT, "the peer sent an unsolicited reply");
+    q = find_request(peer, a->number);
     if (q != NULL)
-        end_question(peer->peers, q, a->refused.code, a->lease_ms, a->refused.code != 0 ? a->refused.text : NULL);
+        complete(peer->peers, q, a->error.code, a->lease_ms, a->error.code != 0 ? a->error.text : NULL);
     return 0;
 }
 
-static int take_answers(struct peer *peer, struct err *why)
+static int parse_replies(struct peer *peer, struct err *reason)
 {
-    struct passed_answer a;
+    struct proxy_reply a;
     size_t at = 0;
     int rc = 0;
 
     while (rc == 0) {
-        int n = passed_read((const char *)peer->in.data + at, peer->in.len - at, &a);
+        int n = proxy_parse_reply((const char *)peer->in.data + at, peer->in.len - at, &a);
         if (n == ERR_MORE)
             break;
-        rc = n > 0 ? take_answer(peer, &a, why) : err_set(why, n, "the peer sent a malformed reply");
+        rc = n > 0 ? handle_reply(peer, &a, reason) : err_set(reason, n, "the peer sent a malformed reply");
         at += n > 0 ? (size_t)n : 0;
     }
     buf_consume(&peer->in, at);
     return rc;
 }
 
-static int read_answers(struct peer *peer, struct err *why)
+static int read_replies(struct peer *peer, struct err *reason)
 {
     uint8_t *to = buf_reserve(&peer->in, READ_MAX);
     ssize_t n;
 
     if (to == NULL)
-        return err_set(why, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(reason, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     n = recv(peer->io.fd, to, READ_MAX, 0);
     if (n < 0)
-        return errno == EAGAIN || errno == EINTR ? 0 : err_set(why, ERR_IO, "%s", dial_reason(errno));
-    if (n == 0 && !list_is_empty(&peer->asked))
-        return err_set(why, ERR_IO, "the peer closed the connection");
+        return errno == EAGAIN || errno == EINTR ? 0 : err_set(reason, ERR_IO, "%s", dial_strerror(errno));
+    if (n == 0 && !list_is_empty(&peer->pending))
+        return err_set(reason, ERR_IO, "the peer closed the connection");
     if (n == 0) {
         disconnect(peer); /* Not a failure: the peer is stopping or restarting, and no request is pending. */
         return 0;
     }
     peer->in.len += (size_t)n;
-    peer->heard_ms = now_ms(peer->peers);
-    return take_answers(peer, why);
+    peer->received_ms = now_ms(peer->peers);
+    return parse_replies(peer, reason);
 }
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct peer *peer = CONTAINER_OF(io, struct peer, io);
-    struct links *p = peer->peers;
-    struct err why;
+    struct peer_pool *p = peer->peers;
+    struct err reason;
 
     if (peer->state == PEER_CONNECTING) {
         int error = 0;
         socklen_t len = sizeof(error);
         if (getsockopt(io->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0 || error != 0)
-            lose(peer, dial_reason(error));
+            fail_peer(peer, dial_strerror(error));
         else
             peer->state = PEER_OPEN;
     }
     if (peer->state == PEER_OPEN && (events & EV_WRITE) != 0)
         send_output(peer);
-    if (peer->state == PEER_OPEN && (events & EV_READ) != 0 && read_answers(peer, &why) != 0)
-        lose(peer, why.text);
-    tell_ended(p);
+    if (peer->state == PEER_OPEN && (events & EV_READ) != 0 && read_replies(peer, &reason) != 0)
+        fail_peer(peer, reason.text);
+    run_callbacks(p);
 }
 
 /* ── requests ── */
@@ -327,23 +327,23 @@ static int connect_peer(struct peer *peer, struct err *e)
     listen_address(&at, &address);
     fd = socket(address.addr.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
-        return err_set(e, ERR_IO, "%s", dial_reason(errno));
+        return err_set(e, ERR_IO, "%s", dial_strerror(errno));
     tune_connection(fd);
     if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS) {
-        rc = err_set(e, ERR_IO, "%s", dial_reason(errno));
+        rc = err_set(e, ERR_IO, "%s", dial_strerror(errno));
         close(fd);
         return rc;
     }
     buf_init(&peer->in, INPUT_MAX);
     buf_init(&peer->out, PEERS_OUTPUT_MAX);
-    passed_write_node(&peer->out, peer->peers->options.node, peer->token);
+    proxy_write_node(&peer->out, peer->peers->options.node, peer->token);
     ev_io_set(&peer->io, fd, EV_WRITE);
     ev_io_start(peer->peers->options.loop, &peer->io);
     peer->state = PEER_CONNECTING;
     return 0;
 }
 
-static struct peer *new_peer(struct links *p, const char *node)
+static struct peer *new_peer(struct peer_pool *p, const char *node)
 {
     struct peer *peer = calloc(1, sizeof(*peer) + strlen(node) + 1);
 
@@ -352,7 +352,7 @@ static struct peer *new_peer(struct links *p, const char *node)
     peer->peers = p;
     strcpy(peer->node, node);
     list_init(&peer->link);
-    list_init(&peer->asked);
+    list_init(&peer->pending);
     list_push(&p->peers, &peer->link);
     ev_init(&peer->io, on_ready);
     return peer;
@@ -366,20 +366,20 @@ static void free_peer(struct peer *peer)
 }
 
 /* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. */
-static struct peer *find_peer(struct links *p, const char *node)
+static struct peer *find_peer(struct peer_pool *p, const char *node)
 {
     struct peer *found = NULL;
 
     LIST_FOR_EACH_SAFE (struct peer, peer, &p->peers, link)
         if (strcmp(peer->node, node) == 0)
             found = peer;
-        else if (peer->state == PEER_CLOSED && peer->rest_ms <= now_ms(p))
+        else if (peer->state == PEER_CLOSED && peer->reconnect_ms <= now_ms(p))
             free_peer(peer);
     return found != NULL ? found : new_peer(p, node);
 }
 
 /* Returns the peer for `to`, connecting if necessary, or NULL if it is currently unreachable. */
-static struct peer *reach(struct links *p, const struct peer_address *to)
+static struct peer *get_connection(struct peer_pool *p, const struct peer_address *to)
 {
     struct peer *peer = find_peer(p, to->node);
     struct err e;
@@ -390,84 +390,84 @@ static struct peer *reach(struct links *p, const struct peer_address *to)
         disconnect(peer); /* Any existing connection leads to the node's previous process. */
         strcpy(peer->token, to->token);
         strcpy(peer->address, to->address);
-        peer->rest_ms = 0;
+        peer->reconnect_ms = 0;
     }
-    if (peer->state == PEER_CLOSED && peer->rest_ms > now_ms(p))
+    if (peer->state == PEER_CLOSED && peer->reconnect_ms > now_ms(p))
         return NULL;
     if (peer->state == PEER_CLOSED && connect_peer(peer, &e) != 0) {
-        lose(peer, e.text);
+        fail_peer(peer, e.text);
         return NULL;
     }
     return peer;
 }
 
-static void ask(struct peers *peers, const struct peer_address *to, const struct peer_question *what,
-                uint32_t timeout_ms, peer_done *done, void *arg)
+static void send_request(struct peers *peers, const struct peer_address *to, const struct proxy_request *request,
+                         uint32_t timeout_ms, peer_done_fn *done, void *arg)
 {
-    struct links *p = links(peers);
-    bool is_full = p->n_busy >= PEERS_QUESTIONS - PLACES_SPARE;
-    struct peer_request *q = take_place(p);
-    struct peer *peer = is_full ? NULL : reach(p, to);
+    struct peer_pool *p = pool_of(peers);
+    bool is_full = p->n_busy >= PEERS_REQUESTS_MAX - SLOTS_RESERVED;
+    struct peer_call *q = alloc_slot(p);
+    struct peer *peer = is_full ? NULL : get_connection(p, to);
     size_t mark;
 
     q->done = done;
     q->arg = arg;
-    q->asked_ms = now_ms(p);
-    q->deadline_ms = q->asked_ms + timeout_ms;
-    p->counts.asked++;
+    q->sent_ms = now_ms(p);
+    q->deadline_ms = q->sent_ms + timeout_ms;
+    p->counts.requests++;
     if (peer == NULL) {
-        end_question(p, q, ERR_UNAVAILABLE, 0, NULL);
+        complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
     mark = peer->out.len;
-    passed_write(&peer->out, number_of(p, q), what);
+    proxy_write_request(&peer->out, number_of(p, q), request);
     if (peer->out.failed) {
         peer->out.len = mark;
         peer->out.failed = false;
-        end_question(p, q, ERR_UNAVAILABLE, 0, NULL);
+        complete(p, q, ERR_UNAVAILABLE, 0, NULL);
         return;
     }
     q->peer = peer;
-    list_push(&peer->asked, &q->link);
+    list_push(&peer->pending, &q->link);
 }
 
 /* ── timeouts ── */
 
-static void end_late(struct peer *peer)
+static void expire_requests(struct peer *peer)
 {
-    while (!list_is_empty(&peer->asked)) {
-        struct peer_request *q = CONTAINER_OF(peer->asked.next, struct peer_request, link);
+    while (!list_is_empty(&peer->pending)) {
+        struct peer_call *q = CONTAINER_OF(peer->pending.next, struct peer_call, link);
         if (q->deadline_ms > now_ms(peer->peers))
             return;
-        if (peer->heard_ms < q->asked_ms) {
-            lose(peer, peer->state == PEER_CONNECTING ? "timeout while connecting to the peer"
-                                                      : "timeout while waiting for the peer's reply");
+        if (peer->received_ms < q->sent_ms) {
+            fail_peer(peer, peer->state == PEER_CONNECTING ? "timeout while connecting to the peer"
+                                                           : "timeout while waiting for the peer's reply");
             return;
         }
-        end_question(peer->peers, q, ERR_UNAVAILABLE, 0, NULL);
+        complete(peer->peers, q, ERR_UNAVAILABLE, 0, NULL);
     }
 }
 
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
-    struct links *p = CONTAINER_OF(timer, struct links, timer);
+    struct peer_pool *p = CONTAINER_OF(timer, struct peer_pool, timer);
 
     p->timer_ms = 0;
     LIST_FOR_EACH (struct peer, peer, &p->peers, link)
-        end_late(peer);
-    tell_ended(p);
+        expire_requests(peer);
+    run_callbacks(p);
 }
 
 void peers_flush(struct peers *peers)
 {
-    struct links *p = links(peers);
+    struct peer_pool *p = pool_of(peers);
     uint64_t next_ms = UINT64_MAX;
 
     LIST_FOR_EACH (struct peer, peer, &p->peers, link) {
         if (peer->state == PEER_OPEN && peer->out.len > 0 && (peer->io.events & EV_WRITE) == 0)
             send_output(peer);
-        if (!list_is_empty(&peer->asked)) {
-            uint64_t first_ms = CONTAINER_OF(peer->asked.next, struct peer_request, link)->deadline_ms;
+        if (!list_is_empty(&peer->pending)) {
+            uint64_t first_ms = CONTAINER_OF(peer->pending.next, struct peer_call, link)->deadline_ms;
             next_ms = first_ms < next_ms ? first_ms : next_ms;
         }
     }
@@ -483,8 +483,8 @@ void peers_flush(struct peers *peers)
 
 int peers_new(const struct peers_options *o, struct peers **out)
 {
-    static const struct peers_vtable vtable = {.ask = ask};
-    struct links *p = calloc(1, sizeof(*p)); /* Large, but most of its pages are never touched. */
+    static const struct peers_vtable vtable = {.request = send_request};
+    struct peer_pool *p = calloc(1, sizeof(*p)); /* Large, but most of its pages are never touched. */
 
     if (p == NULL)
         return ERR_NOMEM;
@@ -492,9 +492,9 @@ int peers_new(const struct peers_options *o, struct peers **out)
     p->options = *o;
     list_init(&p->peers);
     list_init(&p->free);
-    list_init(&p->ended);
+    list_init(&p->completed);
     ev_init(&p->timer, on_timer);
-    ev_init(&p->ending, on_ending);
+    ev_init(&p->completion, on_completion);
     *out = &p->base;
     return 0;
 }
@@ -503,17 +503,17 @@ void peers_free(struct peers *peers)
 {
     if (peers == NULL)
         return;
-    struct links *p = links(peers);
+    struct peer_pool *p = pool_of(peers);
     while (!list_is_empty(&p->peers))
         free_peer(CONTAINER_OF(p->peers.next, struct peer, link));
-    LIST_FOR_EACH (struct peer_request, request, &p->ended, link)
+    LIST_FOR_EACH (struct peer_call, request, &p->completed, link)
         free(request->text);
     ev_timer_stop(p->options.loop, &p->timer);
-    ev_timer_stop(p->options.loop, &p->ending);
+    ev_timer_stop(p->options.loop, &p->completion);
     free(p);
 }
 
 void peers_counts(struct peers *p, struct peers_counts *out)
 {
-    *out = links(p)->counts;
+    *out = pool_of(p)->counts;
 }

@@ -17,15 +17,15 @@
 #include "core/core.h"
 #include "protocol/peer.h"
 
-#define PEERS_QUESTIONS  65536             /* Maximum pending requests to all nodes together. */
-#define PEERS_OUTPUT_MAX (4 * 1024 * 1024) /* Maximum bytes of buffered output per node. */
+#define PEERS_REQUESTS_MAX 65536             /* Maximum pending requests to all nodes together. */
+#define PEERS_OUTPUT_MAX   (4 * 1024 * 1024) /* Maximum bytes of buffered output per node. */
 
 struct peers_options { /* All pointers are borrowed until peers_free. */
     struct ev_loop *loop;
     const struct loop_time *time; /* Time of the current event loop iteration. */
     const char *node;             /* This node's name. */
     /* Returns true if the token in a peer's handshake reply is this process's token; see cluster_verify_token. */
-    bool (*knows_token)(void *arg, const char *token);
+    bool (*verify_token)(void *arg, const char *token);
     void *arg;
 };
 
@@ -36,8 +36,8 @@ void peers_free(struct peers *p);
 void peers_flush(struct peers *p);
 
 struct peers_counts {
-    uint64_t connected;         /* Current number of authenticated connections. */
-    uint64_t asked, unanswered; /* Requests since startup, and those that ended with ERR_UNAVAILABLE. */
+    uint64_t connected;        /* Current number of authenticated connections. */
+    uint64_t requests, failed; /* Requests since startup, and those that ended with ERR_UNAVAILABLE. */
 };
 void peers_counts(struct peers *p, struct peers_counts *out);
 

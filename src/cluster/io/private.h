@@ -14,9 +14,9 @@
 #define NODE_NAME_MAX 256 /* Size of a host name, including the NUL. */
 
 /* State of the election of the node that reports an etcd outage (reporter.c). */
-struct speaker {
-    bool is_found, is_asking;      /* This node is the reporter; a probe of another node is in flight. */
-    uint64_t ask_ms;               /* Earliest time of the next probe, on the monotonic clock. */
+struct outage_reporter {
+    bool is_self, is_probing;      /* This node is the reporter; a probe of another node is in flight. */
+    uint64_t probe_ms;             /* Earliest time of the next probe, on the monotonic clock. */
     char after[NODE_NAME_MAX + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 
@@ -25,16 +25,16 @@ struct local_node {
     struct etcd *etcd;
     struct peers *peers;
     struct cluster *cluster;
-    struct command_cluster hooks;
+    struct command_cluster callbacks;
     const struct loop_time *time;
     const struct config_etcd *config;
-    uint64_t tell_ms;   /* Time of the next log message while startup waits for etcd. */
-    uint64_t copied_ms; /* When the initial load from etcd completed, or 0 before that. */
+    uint64_t log_ms;    /* Time of the next log message while startup waits for etcd. */
+    uint64_t loaded_ms; /* When the initial load from etcd completed, or 0 before that. */
     uint64_t stale_since_ms;
-    enum answers_view view;
+    enum answer_db_view view;
     uint64_t certificate_expiry_us;
     bool is_stale, is_leaving;
-    struct speaker speaker;
+    struct outage_reporter reporter;
     char address[LISTEN_TEXT_MAX];
     char name[NODE_NAME_MAX];
 };

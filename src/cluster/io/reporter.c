@@ -12,90 +12,92 @@
 #include "notify/io/module.h"
 #include "registry/check.h"
 
-#define SUBJECT_MAX 256
-#define ANSWER_MS   2000
-#define AGAIN_MS    10000
+#define SUBJECT_MAX       256
+#define PROBE_TIMEOUT_MS  2000
+#define PROBE_INTERVAL_MS 10000
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
-static void place_of(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
+static void sort_key(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
 {
     (void)snprintf(out, NODE_NAME_MAX + 1, "%d%s", !x->is_leader, x->name);
 }
 
 /* Finds the next live node after reporter.after and advances that cursor. Returns false if there is none. */
-static bool next_in_line(struct local_node *n, struct cluster_node *out)
+static bool next_candidate(struct local_node *n, struct cluster_node *out)
 {
-    char place[NODE_NAME_MAX + 1], first[NODE_NAME_MAX + 1] = "";
+    char key[NODE_NAME_MAX + 1], first[NODE_NAME_MAX + 1] = "";
     struct cluster_node x;
     for (size_t i = 0; cluster_node_at(n->cluster, i, &x); i++) {
-        place_of(&x, place);
-        if (x.is_live && strcmp(place, n->speaker.after) > 0 && (first[0] == '\0' || strcmp(place, first) < 0)) {
-            strcpy(first, place);
+        sort_key(&x, key);
+        if (x.is_live && strcmp(key, n->reporter.after) > 0 && (first[0] == '\0' || strcmp(key, first) < 0)) {
+            strcpy(first, key);
             *out = x;
         }
     }
-    strcpy(n->speaker.after, first);
+    strcpy(n->reporter.after, first);
     return first[0] != '\0';
 }
 
-static void answered(void *arg, int code, uint32_t lease_ms, const char *text)
+static void on_probe_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct local_node *n = arg;
     (void)lease_ms, (void)text;
-    n->speaker.is_asking = false;
+    n->reporter.is_probing = false;
     if (code != ERR_UNAVAILABLE) {
-        n->speaker.after[0] = '\0';
-        n->speaker.ask_ms = n->time->mono_ms + AGAIN_MS;
+        n->reporter.after[0] = '\0';
+        n->reporter.probe_ms = n->time->mono_ms + PROBE_INTERVAL_MS;
     }
 }
 
 static bool is_reporter(struct local_node *n)
 {
-    struct speaker *s = &n->speaker;
+    struct outage_reporter *s = &n->reporter;
     struct cluster_node x = {.name = NULL};
-    if (s->is_found || s->is_asking || n->time->mono_ms < s->ask_ms)
-        return s->is_found;
-    if (!next_in_line(n, &x) || x.is_self) {
-        s->is_found = true;
+    if (s->is_self || s->is_probing || n->time->mono_ms < s->probe_ms)
+        return s->is_self;
+    if (!next_candidate(n, &x) || x.is_self) {
+        s->is_self = true;
         return true;
     }
     const struct peer_address to = {
         .node = x.name, .address = x.address, .token = cluster_token_of(n->cluster, x.name)};
     /* Deliberately invalid: the error reply proves that the node is alive. */
-    const struct peer_question q = {.service = "", .id = "", .status = CHECK_NONE};
-    s->is_asking = true;
-    n->peers->vtable->ask(n->peers, &to, &q, ANSWER_MS, answered, n);
+    const struct proxy_request q = {.service = "", .id = "", .status = CHECK_NONE};
+    s->is_probing = true;
+    n->peers->vtable->request(n->peers, &to, &q, PROBE_TIMEOUT_MS, on_probe_reply, n);
     return false;
 }
 
 static void check_quota(struct local_node *n)
 {
     struct cluster_member m;
-    char why[SUBJECT_MAX] = "";
-    uint64_t threshold = n->config->quota / 100 * CLUSTER_SCARCE_PERCENT;
-    for (size_t i = 0; why[0] == '\0' && cluster_member_at(n->cluster, i, &m); i++) {
+    char reason[SUBJECT_MAX] = "";
+    uint64_t threshold = n->config->quota / 100 * CLUSTER_QUOTA_WARN_PERCENT;
+    for (size_t i = 0; reason[0] == '\0' && cluster_member_at(n->cluster, i, &m); i++) {
         if ((uint64_t)m.db_bytes >= threshold) {
-            snprintf(why, sizeof(why),
+            snprintf(reason, sizeof(reason),
                      "%s has used %d %% of its quota and will reject writes at 100 %%; run `etcdctl defrag`",
-                     m.endpoint, CLUSTER_SCARCE_PERCENT);
+                     m.endpoint, CLUSTER_QUOTA_WARN_PERCENT);
         }
     }
-    const struct condition x = {
-        .subject = "etcd storage", .severity = SEVERITY_WARNING, .is_common = true, .why = why[0] != '\0' ? why : NULL};
+    const struct condition x = {.subject = "etcd storage",
+                                .severity = SEVERITY_WARNING,
+                                .is_cluster_wide = true,
+                                .reason = reason[0] != '\0' ? reason : NULL};
     alerting_report(n->env->alerting, &x);
 }
 
 void node_self_check(struct local_node *n)
 {
     const struct cluster *c = n->cluster;
-    struct cluster_status now;
+    struct cluster_status st;
     struct cluster_node node;
-    cluster_status(c, &now);
-    if (now.is_stale || now.is_full) {
+    cluster_status(c, &st);
+    if (st.is_stale || st.is_full) {
         const struct condition lost = {.subject = "etcd",
                                        .severity = SEVERITY_CRITICAL,
-                                       .is_common = !is_reporter(n),
-                                       .why = now.failing[0] != '\0' ? now.failing : "etcd is not responding"};
+                                       .is_cluster_wide = !is_reporter(n),
+                                       .reason = st.error[0] != '\0' ? st.error : "etcd is not responding"};
         alerting_report(n->env->alerting, &lost);
         return;
     }
@@ -105,8 +107,8 @@ void node_self_check(struct local_node *n)
         snprintf(subject, sizeof(subject), "node %s", node.name);
         const struct condition x = {.subject = subject,
                                     .severity = SEVERITY_WARNING,
-                                    .is_common = true,
-                                    .why =
+                                    .is_cluster_wide = true,
+                                    .reason =
                                         node.is_live ? NULL : "the node left the cluster or its etcd session expired"};
         alerting_report(n->env->alerting, &x);
     }

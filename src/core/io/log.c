@@ -8,28 +8,28 @@
 
 #include "base/log.h"
 
-static const char *why_held(const struct effect *x, char out[CHECKS_WHY_MAX])
+static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
-    char health[CHECKS_WHY_MAX];
-    snprintf(out, CHECKS_WHY_MAX, "flapping, consecutive suppression %u; %.120s", x->u.change.instance->checks->n_holds,
-             effect_health_reason(x, health));
+    char health[CHECKS_REASON_MAX];
+    snprintf(out, CHECKS_REASON_MAX, "flapping, consecutive suppression %u; %.120s",
+             x->u.change.instance->checks->n_suppressions, effect_health_reason(x, health));
     return out;
 }
 
 /* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
-static const char *why(const struct effect *x, char out[CHECKS_WHY_MAX])
+static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
     if (x->u.change.instance->is_draining)
         return "DRAIN";
     if (x->u.change.instance->owner != NULL)
         return effect_health_reason(x, out);
     if (x->u.change.new_state == STATE_LOST) {
-        return instance_is_kept(x->u.change.instance)
+        return instance_is_retained(x->u.change.instance)
                    ? "lease expired; the instance is retained for protect_time"
                    : "lease expired, but the removal could not be written to the store";
     }
     if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
-        return why_held(x, out);
+        return suppression_reason(x, out);
     return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : effect_health_reason(x, out);
 }
 
@@ -45,7 +45,7 @@ static void log_policy(const struct effect *x)
 }
 
 /* Protection mode ends because a reload disabled it, the service recovered, or protect_time elapsed. */
-static const char *why_guard_ended(const struct service *s)
+static const char *protection_end_reason(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
     if (s->policy.protect_threshold == 0)
@@ -54,40 +54,40 @@ static const char *why_guard_ended(const struct service *s)
                                                                             : "protect_time elapsed";
 }
 
-static void log_guard(enum change_kind kind, const struct service *s)
+static void log_protection(enum change_kind kind, const struct service *s)
 {
     log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
               "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason",
-              kind == CHANGE_GUARD_BEGAN
+              kind == CHANGE_PROTECTION_STARTED
                   ? "the share of healthy instances is below protect_threshold, so failed instances are also served"
-                  : why_guard_ended(s),
+                  : protection_end_reason(s),
               NULL);
 }
 
-void journal_change(void *arg, const struct effect *x)
+void core_log_change(void *arg, const struct effect *x)
 {
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
-    const struct description *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
-    char text[ADDRESS_TEXT_MAX], reason[CHECKS_WHY_MAX];
+    char text[ADDRESS_TEXT_MAX], reason[CHECKS_REASON_MAX];
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);
         break;
-    case CHANGE_GUARD_BEGAN:
-    case CHANGE_GUARD_ENDED:
-        log_guard(x->u.change.kind, x->u.change.service);
+    case CHANGE_PROTECTION_STARTED:
+    case CHANGE_PROTECTION_ENDED:
+        log_protection(x->u.change.kind, x->u.change.service);
         break;
     case CHANGE_STATE:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "old",
                   instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state),
-                  "reason", why(x, reason), NULL);
+                  "reason", state_reason(x, reason), NULL);
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:
-        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", description_address(d, text),
-                  "port", LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), NULL);
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", spec_address(d, text), "port",
+                  LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), NULL);
         break;
     case CHANGE_DEREGISTERED:
     case CHANGE_EXPIRED:

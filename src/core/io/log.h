@@ -5,6 +5,6 @@
 #include "registry/registry.h"
 
 /* Logs an EFFECT_CHANGE. Implements core_callbacks.log; `arg` is unused. */
-void journal_change(void *arg, const struct effect *change);
+void core_log_change(void *arg, const struct effect *change);
 
 #endif

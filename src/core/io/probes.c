@@ -15,7 +15,7 @@ struct probes {
     struct health *health;
     struct prober *prober;
     uint64_t probe_warned_ms, late_warned_ms; /* monotonic time of the last warning of each kind */
-    bool has_warned_kept;
+    bool has_warned_connections;
 };
 
 /* One cause usually affects many probes, so the warnings are rate limited. */
@@ -28,26 +28,26 @@ static bool may_warn(const struct probes *p, uint64_t *warned_ms)
     return true;
 }
 
-static void warn_of_probe(struct probes *p, const char *why)
+static void warn_not_started(struct probes *p, const char *reason)
 {
     if (!may_warn(p, &p->probe_warned_ms))
         return;
     struct health_counts n;
     health_counts(p->health, &n);
-    log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", why, "count", LOG_NUM((long long)n.failed + 1), NULL);
+    log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", reason, "count", LOG_NUM((long long)n.failed + 1), NULL);
 }
 
 static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
 {
     struct probes *p = arg;
     if (status == CHECK_NONE)
-        warn_of_probe(p, output);
+        warn_not_started(p, output);
     if (p->env->upgrade >= UPGRADE_SETTLING)
         status = CHECK_NONE; /* Discard the result: the registry is being handed to the new process. */
     core_probe_done(p->env->core, probe, status, output, p->env->time);
 }
 
-static void warn_of_load(struct probes *p, const struct probe_job *job)
+static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
     health_counts(p->health, &n);
@@ -59,8 +59,8 @@ static void warn_of_load(struct probes *p, const struct probe_job *job)
                       : "health checks became due faster than the server could start them",
                   NULL);
     }
-    if (n.checks > p->env->max_probe_connections && !p->has_warned_kept) {
-        p->has_warned_kept = true;
+    if (n.checks > p->env->max_probe_connections && !p->has_warned_connections) {
+        p->has_warned_connections = true;
         log_event(
             LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
             LOG_NUM((long long)p->env->max_probe_connections), "reason",
@@ -72,7 +72,7 @@ static void warn_of_load(struct probes *p, const struct probe_job *job)
 void probes_run(struct probes *p, const struct probe_job *job)
 {
     struct err e;
-    warn_of_load(p, job);
+    warn_if_overloaded(p, job);
     if (prober_start(p->prober, job, &e) != 0)
         on_done(p, job->probe, CHECK_NONE, e.text);
 }
@@ -82,12 +82,12 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     struct probes *p = env->probes = self;
     const struct prober_options o = {.loop = env->loop,
                                      .ca_file = health_config(env->config)->ca_file,
-                                     .max_kept = env->max_probe_connections,
+                                     .max_idle = env->max_probe_connections,
                                      .seed = random_u64(),
                                      .done = on_done,
                                      .arg = p};
     p->env = env;
-    p->health = core_parts(env->core)->health;
+    p->health = core_deps(env->core)->health;
     return prober_new(&o, &p->prober, e);
 }
 
@@ -100,7 +100,7 @@ static int configure(void *self, const struct config *c, struct err *e)
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
-    health_collect(core_parts(env->core)->health, env->max_probe_connections, sink);
+    health_collect(core_deps(env->core)->health, env->max_probe_connections, sink);
 }
 
 static void stop(void *self)

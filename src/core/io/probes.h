@@ -7,7 +7,7 @@
 
 extern const struct module probes_module;
 
-/* Implements core_hooks.probe. */
+/* Implements core_callbacks.probe. */
 void probes_run(struct probes *p, const struct probe_job *job);
 
 #endif

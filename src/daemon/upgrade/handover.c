@@ -15,10 +15,10 @@
 
 #include "net/listen.h"
 
-#define PATIENCE_S 60 /* long enough for the old process to save a million instances */
-#define CONNECT_S  5  /* time to wait for room in the listen backlog */
+#define RECEIVE_TIMEOUT_S 60 /* long enough for the old process to save a million instances */
+#define CONNECT_TIMEOUT_S 5  /* time to wait for room in the listen backlog */
 
-static socklen_t name_of(const struct config_listen *at, struct sockaddr_un *out)
+static socklen_t socket_name(const struct config_listen *at, struct sockaddr_un *out)
 {
     char text[LISTEN_TEXT_MAX];
     *out = (struct sockaddr_un){.sun_family = AF_UNIX};
@@ -26,16 +26,16 @@ static socklen_t name_of(const struct config_listen *at, struct sockaddr_un *out
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)n);
 }
 
-static bool may_talk(int fd, uid_t self, struct ucred *who)
+static bool is_peer_trusted(int fd, uid_t self, struct ucred *peer)
 {
-    socklen_t len = sizeof(*who);
-    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, who, &len) == 0 && (who->uid == 0 || who->uid == self);
+    socklen_t len = sizeof(*peer);
+    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) == 0 && (peer->uid == 0 || peer->uid == self);
 }
 
 int handover_listen(const struct config_listen *at)
 {
     struct sockaddr_un name;
-    socklen_t len = name_of(at, &name);
+    socklen_t len = socket_name(at, &name);
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && (bind(fd, (struct sockaddr *)&name, len) != 0 || listen(fd, 1) != 0)) {
         int error = errno;
@@ -48,31 +48,32 @@ int handover_listen(const struct config_listen *at)
 
 int handover_accept(int listener, pid_t *pid)
 {
-    struct ucred who;
+    struct ucred peer;
     int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (fd >= 0 && !may_talk(fd, geteuid(), &who)) {
+    if (fd >= 0 && !is_peer_trusted(fd, geteuid(), &peer)) {
         close(fd);
         return -1;
     }
-    *pid = fd >= 0 ? who.pid : 0;
+    *pid = fd >= 0 ? peer.pid : 0;
     return fd;
 }
 
 int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct err *e)
 {
     struct sockaddr_un name;
-    struct ucred who;
+    struct ucred peer;
     char text[LISTEN_TEXT_MAX];
-    const struct timeval patience = {.tv_sec = PATIENCE_S}, connect_time = {.tv_sec = CONNECT_S};
-    socklen_t len = name_of(at, &name);
+    const struct timeval receive_timeout = {.tv_sec = RECEIVE_TIMEOUT_S},
+                         connect_timeout = {.tv_sec = CONNECT_TIMEOUT_S};
+    socklen_t len = socket_name(at, &name);
     *fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience)) == 0 &&
-        setsockopt(*fd, SOL_SOCKET, SO_SNDTIMEO, &connect_time, sizeof(connect_time)) == 0 &&
+    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_RCVTIMEO, &receive_timeout, sizeof(receive_timeout)) == 0 &&
+        setsockopt(*fd, SOL_SOCKET, SO_SNDTIMEO, &connect_timeout, sizeof(connect_timeout)) == 0 &&
         connect(*fd, (struct sockaddr *)&name, len) == 0) {
-        bool is_welcome = may_talk(*fd, self, &who) && (geteuid() == 0 || geteuid() == who.uid);
-        return is_welcome ? 0
+        bool is_allowed = is_peer_trusted(*fd, self, &peer) && (geteuid() == 0 || geteuid() == peer.uid);
+        return is_allowed ? 0
                           : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user",
-                                    listen_text(at, text), (unsigned)who.uid);
+                                    listen_text(at, text), (unsigned)peer.uid);
     }
     return errno == ECONNREFUSED
                ? err_set(e, ERR_NOTFOUND, "there is no server on %s to replace; start without --replace",
@@ -100,7 +101,7 @@ int handover_send(int fd, const struct handover_message *m)
     return sendmsg(fd, &h, MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
 }
 
-int handover_say(int fd, const char *text)
+int handover_send_text(int fd, const char *text)
 {
     return send(fd, text, strlen(text), MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
 }

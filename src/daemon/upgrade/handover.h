@@ -13,7 +13,7 @@
 #define HANDOVER_FDS_MAX  64
 
 /* Version of the handover protocol. A server with a different version must be restarted instead of upgraded. */
-#define HANDOVER_FORMAT 2
+#define HANDOVER_VERSION 2
 
 struct handover_message {
     char text[HANDOVER_TEXT_MAX];
@@ -33,7 +33,7 @@ int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct
 /* Sends a message with its descriptors. Returns 0 or ERR_IO. */
 int handover_send(int fd, const struct handover_message *m) MUST_CHECK;
 /* Sends a message without descriptors. The result may be ignored, because the next receive also detects a dead peer. */
-int handover_say(int fd, const char *text);
+int handover_send_text(int fd, const char *text);
 /* Receives a message. Returns 0, ERR_MORE if none has arrived yet, or ERR_IO if the peer has disconnected. */
 int handover_receive(int fd, struct handover_message *m) MUST_CHECK;
 

@@ -15,14 +15,15 @@
 
 FILE *server_hosts_write(const struct server *s)
 {
-    char text[ONE_ADDRESS_TEXT_MAX];
+    char text[IP_ADDRESS_TEXT_MAX];
     int fd = memfd_create("hosts", MFD_CLOEXEC);
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     if (f == NULL)
         return NULL;
-    for (const struct host *h = hosts_each(s->env.hosts, NULL); h != NULL; h = hosts_each(s->env.hosts, h))
-        for (unsigned i = 0; host_addresses_text(hosts_known(h), i, text) != NULL; i++)
-            fprintf(f, "%s %s\n", hosts_name(h), text);
+    for (const struct host *h = host_cache_each(s->env.host_cache, NULL); h != NULL;
+         h = host_cache_each(s->env.host_cache, h))
+        for (unsigned i = 0; host_addresses_text(host_cache_known(h), i, text) != NULL; i++)
+            fprintf(f, "%s %s\n", host_cache_name(h), text);
     (void)fflush(f);
     return f;
 }
@@ -32,13 +33,13 @@ static void publish(struct server *s)
 {
     struct event ev;
     do {
-        core_turn(s->env.core, s->env.time);
-    } while (residents_next(s->residents, &ev) && core_next_ms(s->env.core) == 0);
+        core_tick(s->env.core, s->env.time);
+    } while (host_instances_peek(s->host_instances, &ev) && core_next_ms(s->env.core) == 0);
 }
 
-void server_hosts_take(struct server *s, int fd)
+void server_hosts_read(struct server *s, int fd)
 {
-    char name[HOST_NAME_LEN_MAX + 1], last[HOST_NAME_LEN_MAX + 1] = "", text[ONE_ADDRESS_TEXT_MAX];
+    char name[HOST_NAME_LEN_MAX + 1], last[HOST_NAME_LEN_MAX + 1] = "", text[IP_ADDRESS_TEXT_MAX];
     struct host_addresses all = {.n_v4 = 0};
     uint8_t address[16];
     FILE *f = fd >= 0 ? fdopen(fd, "r") : NULL;
@@ -48,14 +49,14 @@ void server_hosts_take(struct server *s, int fd)
     while (fscanf(f, "%253s %45s", name, text) == 2) {
         bool is_v6 = strchr(text, ':') != NULL;
         if (strcmp(name, last) != 0) {
-            hosts_learn(s->env.hosts, last, &all, s->env.time->mono_ms);
+            host_cache_restore(s->env.host_cache, last, &all, s->env.time->mono_ms);
             memset(&all, 0, sizeof(all));
             strcpy(last, name);
         }
         if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
             host_addresses_add(&all, is_v6, address);
     }
-    hosts_learn(s->env.hosts, last, &all, s->env.time->mono_ms);
+    host_cache_restore(s->env.host_cache, last, &all, s->env.time->mono_ms);
     fclose(f);
     publish(s);
 }

@@ -22,7 +22,7 @@ FILE *server_leases_write(const struct server *s)
     for (struct service *v = is_shared ? NULL : registry_each(s->env.registry, NULL); v != NULL;
          v = registry_each(s->env.registry, v)) {
         LIST_FOR_EACH (struct instance, i, &v->ordered, link) {
-            uint64_t left_ms = registry_left_ms(s->env.registry, i, s->env.time->now_ms);
+            uint64_t left_ms = registry_remaining_ms(s->env.registry, i, s->env.time->now_ms);
             if (left_ms != UINT64_MAX)
                 fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->desc->id);
         }
@@ -31,7 +31,7 @@ FILE *server_leases_write(const struct server *s)
     return f;
 }
 
-void server_leases_take(struct server *s, int fd)
+void server_leases_read(struct server *s, int fd)
 {
     const struct loop_time *t = s->env.time;
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];

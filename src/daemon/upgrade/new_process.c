@@ -19,7 +19,7 @@
 #include "sys/privileges.h"
 #include "sys/sd_notify.h"
 
-static int hear(struct predecessor *p, struct handover_message *m, struct err *e)
+static int receive_reply(struct incoming_upgrade *p, struct handover_message *m, struct err *e)
 {
     int rc = handover_receive(p->fd, m);
     if (rc != 0)
@@ -29,12 +29,12 @@ static int hear(struct predecessor *p, struct handover_message *m, struct err *e
 }
 
 /* Checks the old process's greeting, "rollcalld PROTOCOL_VERSION PACKAGE_VERSION". */
-static int check_format(const char *text, struct err *e)
+static int check_version(const char *text, struct err *e)
 {
-    int format = 0, at = 0;
-    if (sscanf(text, "rollcalld %d %n", &format, &at) != 1 || at == 0)
+    int version = 0, at = 0;
+    if (sscanf(text, "rollcalld %d %n", &version, &at) != 1 || at == 0)
         return err_set(e, ERR_FORMAT, "the process on the upgrade socket is not rollcalld");
-    return format == HANDOVER_FORMAT
+    return version == HANDOVER_VERSION
                ? 0
                : err_set(
                      e, ERR_FORMAT,
@@ -44,45 +44,46 @@ static int check_format(const char *text, struct err *e)
 }
 
 /* Adds the message's descriptors to the inherited sockets. On error, closes those that were not added. */
-static int take_sockets(const struct handover_message *m, const char *owners, struct given *given)
+static int take_sockets(const struct handover_message *m, const char *owners, struct inherited *inherited)
 {
     int rc = strlen(owners) == m->n_fds ? 0 : ERR_FORMAT;
     for (size_t i = 0; i < m->n_fds; i++)
         if (rc == 0)
-            rc = given_add(given, m->fds[i], owners[i] == 'l' ? SOCKET_IS_LENT : SOCKET_IS_INHERITED);
+            rc = inherited_add(inherited, m->fds[i], owners[i] == 'l' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
         else
             close(m->fds[i]);
     return rc;
 }
 
 /* Connects to the old process and receives its listening sockets. */
-static int find(struct predecessor *p, const struct config *c, struct given *given, struct err *e)
+static int connect_to_old_process(struct incoming_upgrade *p, const struct config *c, struct inherited *inherited,
+                                  struct err *e)
 {
     struct handover_message m;
     if (c->dns.n_listen == 0)
         return err_set(e, ERR_BADARG, "--replace requires an address in [dns] listen to locate the running server");
-    int rc = handover_connect(&c->dns.listen[0], privileges_user(c->server.user), &p->fd, e);
-    if (rc == 0 && (rc = hear(p, &m, e)) == 0)
-        rc = check_format(m.text, e);
-    while (rc == 0 && (rc = hear(p, &m, e)) == 0) {
+    int rc = handover_connect(&c->dns.listen[0], privileges_uid(c->server.user), &p->fd, e);
+    if (rc == 0 && (rc = receive_reply(p, &m, e)) == 0)
+        rc = check_version(m.text, e);
+    while (rc == 0 && (rc = receive_reply(p, &m, e)) == 0) {
         if (strncmp(m.text, "store ", 6) == 0) {
             snprintf(p->store, sizeof(p->store), "%.*s", (int)sizeof(p->store) - 1, m.text + 6);
             return 0;
         }
         if (strncmp(m.text, "supervisor ", 11) == 0) {
-            supervisor_set_name(m.text + 11);
+            sd_notify_set_socket(m.text + 11);
             continue;
         }
-        rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, given) : ERR_FORMAT;
+        rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, inherited) : ERR_FORMAT;
         if (rc != 0)
-            err_set(e, rc, "cannot take over the sockets of the running server: %s", err_meaning(rc));
+            err_set(e, rc, "cannot take over the sockets of the running server: %s", err_string(rc));
     }
     return rc;
 }
 
-int predecessor_take_registry(struct server *s, struct err *e)
+int new_process_take_registry(struct server *s, struct err *e)
 {
-    struct predecessor *p = &s->predecessor;
+    struct incoming_upgrade *p = &s->upgrade_in;
     struct handover_message m;
     char store[sizeof(p->store)];
     int at = 0;
@@ -93,24 +94,24 @@ int predecessor_take_registry(struct server *s, struct err *e)
                        "[store] differs from that of the running server (%s); stop the server to change its store",
                        p->store);
     }
-    int rc = handover_say(p->fd, "give");
-    rc = rc == 0 ? hear(p, &m, e) : err_set(e, rc, "the running server exited during the upgrade");
+    int rc = handover_send_text(p->fd, "give");
+    rc = rc == 0 ? receive_reply(p, &m, e) : err_set(e, rc, "the running server exited during the upgrade");
     if (rc != 0)
         return rc;
     if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0)
         return err_set(e, ERR_FORMAT, "unexpected upgrade message from the running server: %s", m.text);
-    bool has_memory = m.n_fds == 2;
-    p->hosts = has_memory ? m.fds[0] : -1;
-    p->leases = has_memory ? m.fds[1] : -1;
-    snprintf(p->saved, sizeof(p->saved), "%.*s", (int)sizeof(p->saved) - 1, m.text + at);
+    bool has_memfds = m.n_fds == 2;
+    p->hosts_fd = has_memfds ? m.fds[0] : -1;
+    p->leases_fd = has_memfds ? m.fds[1] : -1;
+    snprintf(p->saved_path, sizeof(p->saved_path), "%.*s", (int)sizeof(p->saved_path) - 1, m.text + at);
     return 0;
 }
 
 /* Announces that this process serves DNS, and waits until the old process has stopped serving it. */
-static void relieve(struct predecessor *p)
+static void retire_old_process(struct incoming_upgrade *p)
 {
     struct handover_message m;
-    int rc = handover_say(p->fd, "serving");
+    int rc = handover_send_text(p->fd, "serving");
     do {
         rc = rc == 0 || rc == ERR_MORE ? handover_receive(p->fd, &m) : rc;
     } while (rc == ERR_MORE); /* No timeout: both processes may serve DNS, but only one may accept writes. */
@@ -128,40 +129,41 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
 {
     const struct config *c = s->inputs->config;
     const struct config_http *http = http_config(c);
-    struct given given = {.n = 0};
-    int rc = given_by_manager(&given);
+    struct inherited inherited = {.n = 0};
+    int rc = inherited_from_systemd(&inherited);
     if (rc == 0 && replaces)
-        rc = find(&s->predecessor, s->inputs->config, &given, e);
+        rc = connect_to_old_process(&s->upgrade_in, s->inputs->config, &inherited, e);
     if (rc == 0)
-        rc = sockets_open(c, s->env.n_workers, &given, &s->sockets, e);
+        rc = sockets_open(c, s->env.n_workers, &inherited, &s->sockets, e);
     if (rc == 0)
-        rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &given, &s->sockets.http, e);
+        rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &inherited, &s->sockets.http, e);
     if (rc == 0)
-        rc = sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, &given, &s->sockets.http_tls, e);
+        rc = sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, &inherited, &s->sockets.http_tls,
+                               e);
     if (rc != 0)
         sockets_close(&s->sockets);
-    given_close(&given);
+    inherited_close(&inherited);
     return rc;
 }
 
 void server_pause(struct server *s, bool is_paused)
 {
-    turn_hold(s->env.turn, is_paused);
+    main_loop_pause_clock(s->env.main_loop, is_paused);
     modules_emit(&s->modules, is_paused ? MODULE_PAUSE : MODULE_RESUME);
 }
 
 int server_take_over(struct server *s, struct err *e)
 {
-    if (s->predecessor.fd >= 0) {
-        server_hosts_take(s, s->predecessor.hosts);
+    if (s->upgrade_in.fd >= 0) {
+        server_hosts_read(s, s->upgrade_in.hosts_fd);
         int rc = server_start_workers(s, e);
         if (rc != 0)
             return rc;
-        relieve(&s->predecessor);
+        retire_old_process(&s->upgrade_in);
         s->env.upgrade = UPGRADE_NONE;
         sockets_own(&s->sockets);
         server_pause(s, false);
     }
-    successor_await(s);
+    old_process_listen(s);
     return 0;
 }

@@ -10,17 +10,17 @@
 struct server;
 
 /* The connection to the old process, and the state received from it. */
-struct predecessor {
-    int fd;                         /* handover socket; -1 if there is no upgrade or it has completed */
-    char store[HANDOVER_TEXT_MAX];  /* the old process's store, such as "sqlite /var/lib/rollcall/registry.db" */
-    uint64_t registry_id, revision; /* ID and last revision of the old process's registry */
-    int hosts;                      /* memfd with the resolver cache; if -1, host names are resolved again */
-    int leases;                     /* memfd with the remaining lease times; if -1, leases start over */
-    char saved[HANDOVER_TEXT_MAX];  /* temporary file with the registry, or "" if the registry is in the store */
+struct incoming_upgrade {
+    int fd;                             /* handover socket; -1 if there is no upgrade or it has completed */
+    char store[HANDOVER_TEXT_MAX];      /* the old process's store, such as "sqlite /var/lib/rollcall/registry.db" */
+    uint64_t registry_id, revision;     /* ID and last revision of the old process's registry */
+    int hosts_fd;                       /* memfd with the resolver cache; if -1, host names are resolved again */
+    int leases_fd;                      /* memfd with the remaining lease times; if -1, leases start over */
+    char saved_path[HANDOVER_TEXT_MAX]; /* temporary file with the registry, or "" if the registry is in the store */
 };
 
 /* Asks the old process to release the registry, and blocks until it has. Client requests then wait until this process
  * takes over. Returns 0 or ERR_*. */
-int predecessor_take_registry(struct server *s, struct err *e) MUST_CHECK;
+int new_process_take_registry(struct server *s, struct err *e) MUST_CHECK;
 
 #endif

@@ -27,40 +27,40 @@
 #include "nameserver/module.h"
 #include "sys/sd_notify.h"
 
-#define TAKE_MS      60000 /* long enough to load a million instances from a slow disk */
-#define END_MS       5000
-#define REOPEN_TRIES 200 /* REOPEN_MS apart; a killed process may hold the store's lock for a moment */
-#define REOPEN_MS    10
+#define TAKEOVER_TIMEOUT_MS 60000 /* long enough to load a million instances from a slow disk */
+#define DRAIN_TIMEOUT_MS    5000
+#define REOPEN_ATTEMPTS     200 /* REOPEN_MS apart; a killed process may hold the store's lock for a moment */
+#define REOPEN_MS           10
 
-static void set_stage(struct server *s, enum successor_stage stage)
+static void set_stage(struct server *s, enum handover_stage stage)
 {
-    s->successor.stage = stage;
-    if (stage >= SUCCESSOR_READS)
+    s->upgrade_out.stage = stage;
+    if (stage >= HANDOVER_REGISTRY_SENT)
         s->env.upgrade = UPGRADE_HANDED_OVER;
     else
-        s->env.upgrade = stage == SUCCESSOR_WAITS ? UPGRADE_SETTLING : UPGRADE_NONE;
+        s->env.upgrade = stage == HANDOVER_SETTLING ? UPGRADE_SETTLING : UPGRADE_NONE;
 }
 
-static void part(struct server *s)
+static void disconnect(struct server *s)
 {
-    struct successor *x = &s->successor;
-    ev_io_stop(s->env.loop, &x->on_message);
-    if (x->fd >= 0)
-        close(x->fd);
-    x->fd = -1;
-    server_store_discard(&x->saved);
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    ev_io_stop(s->env.loop, &u->on_message);
+    if (u->fd >= 0)
+        close(u->fd);
+    u->fd = -1;
+    server_store_discard(&u->saved_path);
 }
 
 /* Rejects the upgrade, sends the reason to the new process, and listens for the next request. */
-static void refuse(struct server *s, const char *why)
+static void refuse(struct server *s, const char *reason)
 {
     char text[ERR_TEXT_MAX + 4];
-    snprintf(text, sizeof(text), "no %s", why);
-    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(s->successor.pid), "reason", why, NULL);
-    handover_say(s->successor.fd, text); /* If this fails, the peer still sees the disconnect. */
-    part(s);
-    set_stage(s, SUCCESSOR_NONE);
-    ev_io_start(s->env.loop, &s->successor.on_connect);
+    snprintf(text, sizeof(text), "no %s", reason);
+    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(s->upgrade_out.pid), "reason", reason, NULL);
+    handover_send_text(s->upgrade_out.fd, text); /* If this fails, the peer still sees the disconnect. */
+    disconnect(s);
+    set_stage(s, HANDOVER_IDLE);
+    ev_io_start(s->env.loop, &s->upgrade_out.on_connect);
 }
 
 /* ── sockets ── */
@@ -68,50 +68,50 @@ static void refuse(struct server *s, const char *why)
 /* Sends the batched descriptors as "sockets OWNERS", with one owner letter per descriptor, and starts a new batch. */
 static int flush_sockets(struct server *s, struct handover_message *m)
 {
-    int rc = m->n_fds > 0 ? handover_send(s->successor.fd, m) : 0;
+    int rc = m->n_fds > 0 ? handover_send(s->upgrade_out.fd, m) : 0;
     m->n_fds = 0;
     snprintf(m->text, sizeof(m->text), "sockets ");
     return rc;
 }
 
-struct sending {
+struct socket_batch {
     struct server *server;
     struct handover_message message;
 };
 
 static int send_socket(void *arg, int fd, enum socket_owner owner)
 {
-    struct sending *to = arg;
-    struct handover_message *m = &to->message;
+    struct socket_batch *batch = arg;
+    struct handover_message *m = &batch->message;
     m->fds[m->n_fds++] = fd;
-    strcat(m->text, owner == SOCKET_IS_LENT ? "l" : "o");
-    return m->n_fds == HANDOVER_FDS_MAX ? flush_sockets(to->server, m) : 0;
+    strcat(m->text, owner == SOCKET_IS_SYSTEMD ? "l" : "o");
+    return m->n_fds == HANDOVER_FDS_MAX ? flush_sockets(batch->server, m) : 0;
 }
 
-static int greet(struct server *s)
+static int send_greeting(struct server *s)
 {
-    struct sending to = {.server = s};
-    const char *supervisor = supervisor_name();
-    snprintf(to.message.text, sizeof(to.message.text), "rollcalld %d " PACKAGE_VERSION, HANDOVER_FORMAT);
-    int rc = handover_say(s->successor.fd, to.message.text);
+    struct socket_batch batch = {.server = s};
+    const char *supervisor = sd_notify_socket();
+    snprintf(batch.message.text, sizeof(batch.message.text), "rollcalld %d " PACKAGE_VERSION, HANDOVER_VERSION);
+    int rc = handover_send_text(s->upgrade_out.fd, batch.message.text);
     if (rc == 0 && supervisor != NULL) {
-        snprintf(to.message.text, sizeof(to.message.text), "supervisor %s", supervisor);
-        rc = handover_say(s->successor.fd, to.message.text);
+        snprintf(batch.message.text, sizeof(batch.message.text), "supervisor %s", supervisor);
+        rc = handover_send_text(s->upgrade_out.fd, batch.message.text);
     }
     if (rc == 0)
-        rc = flush_sockets(s, &to.message);
+        rc = flush_sockets(s, &batch.message);
     if (rc == 0)
-        rc = sockets_each(&s->sockets, send_socket, &to);
+        rc = sockets_each(&s->sockets, send_socket, &batch);
     if (rc == 0)
-        rc = flush_sockets(s, &to.message);
-    snprintf(to.message.text, sizeof(to.message.text), "store %s %s", s->env.store_vtable->name,
+        rc = flush_sockets(s, &batch.message);
+    snprintf(batch.message.text, sizeof(batch.message.text), "store %s %s", s->env.store_vtable->name,
              s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
-    return rc == 0 ? handover_say(s->successor.fd, to.message.text) : rc;
+    return rc == 0 ? handover_send_text(s->upgrade_out.fd, batch.message.text) : rc;
 }
 
 /* ── upgrade preconditions ── */
 
-static size_t read_groups(const char *path, char *out, size_t cap)
+static size_t read_cgroups(const char *path, char *out, size_t cap)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd >= 0 ? read(fd, out, cap) : 0;
@@ -122,20 +122,20 @@ static size_t read_groups(const char *path, char *out, size_t cap)
 
 /* Returns true if `pid` is in our cgroup. Otherwise systemd would not accept it as the service's main process, and
  * would stop the service when this process exits. */
-static bool is_of_service(pid_t pid)
+static bool is_in_same_cgroup(pid_t pid)
 {
     char path[64], ours[4096], theirs[4096];
     snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
-    size_t n = read_groups("/proc/self/cgroup", ours, sizeof(ours));
-    return read_groups(path, theirs, sizeof(theirs)) == n && memcmp(ours, theirs, n) == 0;
+    size_t n = read_cgroups("/proc/self/cgroup", ours, sizeof(ours));
+    return read_cgroups(path, theirs, sizeof(theirs)) == n && memcmp(ours, theirs, n) == 0;
 }
 
 /* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */
-static const char *obstacle(pid_t pid)
+static const char *refusal_reason(pid_t pid)
 {
     if (getpid() == 1 || pid == 0)
         return "cannot replace PID 1 of a container, because the container would stop; replace the container";
-    if (supervisor_name() != NULL && !is_of_service(pid))
+    if (sd_notify_socket() != NULL && !is_in_same_cgroup(pid))
         return "the server is managed by systemd; use `systemctl reload rollcalld`, which also upgrades to a new "
                "binary";
     return NULL;
@@ -145,7 +145,7 @@ static const char *obstacle(pid_t pid)
 
 static bool is_settled(const struct server *s)
 {
-    return core_is_settled(s->env.core) && registry_next_ms(s->env.registry) > s->env.time->now_ms &&
+    return core_is_idle(s->env.core) && registry_next_ms(s->env.registry) > s->env.time->now_ms &&
            !modules_status(&s->modules).has_pending;
 }
 
@@ -153,16 +153,16 @@ static bool is_settled(const struct server *s)
 static int change_store(struct server *s, const struct store_vtable *vtable, struct err *e)
 {
     struct store *store;
-    const struct store_vtable *next = vtable != NULL ? vtable : s->successor.store;
-    int rc = next->open(s->store_path, turn_wake, s->env.turn, &store, e);
+    const struct store_vtable *next = vtable != NULL ? vtable : s->upgrade_out.released_store;
+    int rc = next->open(s->store_path, main_loop_wake, s->env.main_loop, &store, e);
     if (rc == 0) {
-        rc = server_store_carry(s->env.store, store, e);
+        rc = server_store_copy_kv(s->env.store, store, e);
         if (rc != 0)
             next->close(store);
     }
     if (rc == 0) {
         s->env.store_vtable->close(s->env.store);
-        s->successor.store = vtable != NULL ? s->env.store_vtable : NULL;
+        s->upgrade_out.released_store = vtable != NULL ? s->env.store_vtable : NULL;
         s->env.store_vtable = next;
         s->env.store = store;
         core_set_store(s->env.core, next, store);
@@ -178,10 +178,10 @@ static int release_registry(struct server *s, struct err *e)
     if (s->env.store_vtable->is_shared)
         return 0;
     return s->env.store_vtable->is_durable ? change_store(s, &store_memory, e)
-                                           : server_store_save(s, &s->successor.saved, e);
+                                           : server_store_save(s, &s->upgrade_out.saved_path, e);
 }
 
-static void give(struct server *s)
+static void send_registry(struct server *s)
 {
     struct err e;
     struct handover_message m = {.n_fds = 0};
@@ -190,32 +190,32 @@ static void give(struct server *s)
         refuse(s, e.text);
         return;
     }
-    set_stage(s, SUCCESSOR_READS);
-    FILE *const memory[] = {server_hosts_write(s), server_leases_write(s)};
-    const size_t n = sizeof(memory) / sizeof(memory[0]);
-    for (size_t i = 0; i < n && memory[0] != NULL && memory[1] != NULL; i++)
-        m.fds[m.n_fds++] = fileno(memory[i]);
+    set_stage(s, HANDOVER_REGISTRY_SENT);
+    FILE *const memfds[] = {server_hosts_write(s), server_leases_write(s)};
+    const size_t n = sizeof(memfds) / sizeof(memfds[0]);
+    for (size_t i = 0; i < n && memfds[0] != NULL && memfds[1] != NULL; i++)
+        m.fds[m.n_fds++] = fileno(memfds[i]);
     snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id,
-             registry_revision(s->env.registry), s->successor.saved != NULL ? s->successor.saved : "");
-    (void)!handover_send(s->successor.fd, &m); /* on_message detects it if the new process has exited. */
+             registry_revision(s->env.registry), s->upgrade_out.saved_path != NULL ? s->upgrade_out.saved_path : "");
+    (void)!handover_send(s->upgrade_out.fd, &m); /* on_message detects it if the new process has exited. */
     for (size_t i = 0; i < n; i++)
-        if (memory[i] != NULL)
-            fclose(memory[i]);
+        if (memfds[i] != NULL)
+            fclose(memfds[i]);
 }
 
-static void take_back(struct server *s)
+static void reclaim_registry(struct server *s)
 {
     struct err e;
-    const struct timespec moment = {.tv_nsec = REOPEN_MS * 1000000L};
-    int rc = s->successor.store != NULL ? ERR_UNAVAILABLE : 0;
-    for (int i = 0; i < REOPEN_TRIES && rc == ERR_UNAVAILABLE; i++) {
+    const struct timespec delay = {.tv_nsec = REOPEN_MS * 1000000L};
+    int rc = s->upgrade_out.released_store != NULL ? ERR_UNAVAILABLE : 0;
+    for (int i = 0; i < REOPEN_ATTEMPTS && rc == ERR_UNAVAILABLE; i++) {
         rc = change_store(s, NULL, &e);
         if (rc == ERR_UNAVAILABLE)
-            (void)nanosleep(&moment, NULL);
+            (void)nanosleep(&delay, NULL);
         else if (rc == 0)
-            server_store_mend(s);
+            server_store_repair(s);
     }
-    set_stage(s, SUCCESSOR_NONE);
+    set_stage(s, HANDOVER_IDLE);
     modules_emit(&s->modules, MODULE_RETAKE);
     if (rc != 0) {
         log_event(LOG_LEVEL_ERROR, "store_reopen_failed", "reason", e.text, NULL);
@@ -223,70 +223,70 @@ static void take_back(struct server *s)
         return;
     }
     server_pause(s, false);
-    ev_io_start(s->env.loop, &s->successor.on_connect);
+    ev_io_start(s->env.loop, &s->upgrade_out.on_connect);
 }
 
 /* ── draining and exit ── */
 
-static void step_down(struct server *s)
+static void start_draining(struct server *s)
 {
     char state[32];
-    struct successor *x = &s->successor;
-    set_stage(s, SUCCESSOR_SERVES);
-    x->end_ms = s->env.time->mono_ms + END_MS;
-    snprintf(state, sizeof(state), "MAINPID=%d", (int)x->pid);
-    supervisor_tell(state);
-    sockets_leave(&s->sockets);
-    close(x->on_connect.fd); /* releases the socket name for the new process */
-    x->on_connect.fd = -1;
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    set_stage(s, HANDOVER_DRAINING);
+    u->deadline_ms = s->env.time->mono_ms + DRAIN_TIMEOUT_MS;
+    snprintf(state, sizeof(state), "MAINPID=%d", (int)u->pid);
+    sd_notify_send(state);
+    sockets_disown(&s->sockets);
+    close(u->on_connect.fd); /* releases the socket name for the new process */
+    u->on_connect.fd = -1;
     for (unsigned i = 0; i < s->env.n_workers; i++)
-        worker_finish(s->env.nameserver->workers[i]);
+        worker_drain(s->env.nameserver->workers[i]);
 }
 
 /* The stage that all workers have reached. */
 static enum worker_stage workers_stage(const struct server *s)
 {
-    enum worker_stage least = WORKER_IS_DONE;
+    enum worker_stage least = WORKER_DONE;
     for (unsigned i = 0; i < s->env.n_workers; i++) {
-        enum worker_stage one = worker_stage(s->env.nameserver->workers[i]);
-        least = one < least ? one : least;
+        enum worker_stage stage = worker_stage(s->env.nameserver->workers[i]);
+        least = stage < least ? stage : least;
     }
     return least;
 }
 
-static void see_off(struct server *s)
+static void exit_when_drained(struct server *s)
 {
-    struct successor *x = &s->successor;
-    if (!x->is_over && workers_stage(s) >= WORKER_FINISHES) {
-        x->is_over = true;
-        handover_say(x->fd, "over");
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    if (!u->is_final_sent && workers_stage(s) >= WORKER_DRAINING) {
+        u->is_final_sent = true;
+        handover_send_text(u->fd, "over");
         modules_emit(&s->modules, MODULE_FINISH);
         return;
     }
-    struct module_status now = modules_status(&s->modules);
-    bool is_done = x->is_over && workers_stage(s) == WORKER_IS_DONE && !now.has_connections && !now.is_leaving;
-    if (is_done || s->env.time->mono_ms >= x->end_ms)
+    struct module_status status = modules_status(&s->modules);
+    bool is_done = u->is_final_sent && workers_stage(s) == WORKER_DONE && !status.has_connections && !status.is_leaving;
+    if (is_done || s->env.time->mono_ms >= u->deadline_ms)
         module_shut_down(&s->env, STOP_REPLACED);
 }
 
 /* ── events ── */
 
-static void on_gone(struct server *s)
+static void on_disconnect(struct server *s)
 {
-    struct successor *x = &s->successor;
-    part(s);
-    if (x->stage == SUCCESSOR_SERVES)
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    disconnect(s);
+    if (u->stage == HANDOVER_DRAINING)
         return; /* The handover is complete and cannot be rolled back. */
-    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(x->pid), "reason",
+    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(u->pid), "reason",
               "the new process exited before it was ready to serve", NULL);
-    if (x->stage == SUCCESSOR_READS) {
-        set_stage(s, SUCCESSOR_FAILED);
+    if (u->stage == HANDOVER_REGISTRY_SENT) {
+        set_stage(s, HANDOVER_FAILED);
         return;
     }
-    if (x->stage == SUCCESSOR_WAITS)
+    if (u->stage == HANDOVER_SETTLING)
         server_pause(s, false);
-    set_stage(s, SUCCESSOR_NONE);
-    ev_io_start(s->env.loop, &x->on_connect);
+    set_stage(s, HANDOVER_IDLE);
+    ev_io_start(s->env.loop, &u->on_connect);
 }
 
 static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
@@ -297,96 +297,96 @@ static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
     if (rc == ERR_MORE)
         return;
     if (rc != 0) {
-        on_gone(s);
-    } else if (s->successor.stage == SUCCESSOR_STARTS && strcmp(m.text, "give") == 0) {
+        on_disconnect(s);
+    } else if (s->upgrade_out.stage == HANDOVER_SOCKETS_SENT && strcmp(m.text, "give") == 0) {
         server_pause(s, true);
-        set_stage(s, SUCCESSOR_WAITS);
-    } else if (s->successor.stage == SUCCESSOR_READS && strcmp(m.text, "serving") == 0) {
-        step_down(s);
+        set_stage(s, HANDOVER_SETTLING);
+    } else if (s->upgrade_out.stage == HANDOVER_REGISTRY_SENT && strcmp(m.text, "serving") == 0) {
+        start_draining(s);
     }
 }
 
 static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
 {
     struct server *s = io->data;
-    struct successor *x = &s->successor;
-    x->fd = handover_accept(io->fd, &x->pid);
-    if (x->fd < 0)
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    u->fd = handover_accept(io->fd, &u->pid);
+    if (u->fd < 0)
         return;
     ev_io_stop(loop, io); /* Allow only one upgrade at a time. */
-    const char *why = obstacle(x->pid);
-    if (why != NULL) {
-        refuse(s, why);
+    const char *reason = refusal_reason(u->pid);
+    if (reason != NULL) {
+        refuse(s, reason);
         return;
     }
-    log_event(LOG_LEVEL_INFO, "upgrade_started", "pid", LOG_NUM(x->pid), NULL);
-    set_stage(s, SUCCESSOR_STARTS);
-    x->end_ms = s->env.time->mono_ms + TAKE_MS;
-    ev_io_set(&x->on_message, x->fd, EV_READ);
-    ev_io_start(loop, &x->on_message);
-    if (greet(s) != 0)
+    log_event(LOG_LEVEL_INFO, "upgrade_started", "pid", LOG_NUM(u->pid), NULL);
+    set_stage(s, HANDOVER_SOCKETS_SENT);
+    u->deadline_ms = s->env.time->mono_ms + TAKEOVER_TIMEOUT_MS;
+    ev_io_set(&u->on_message, u->fd, EV_READ);
+    ev_io_start(loop, &u->on_message);
+    if (send_greeting(s) != 0)
         refuse(s, "cannot send the sockets to the new process");
 }
 
 /* Kills a new process that has missed its deadline. on_message then sees the disconnect and rolls back. */
-static void end_late(struct successor *x, uint64_t now_ms)
+static void kill_if_overdue(struct outgoing_upgrade *u, uint64_t now_ms)
 {
-    bool is_awaited = x->stage >= SUCCESSOR_STARTS && x->stage <= SUCCESSOR_READS;
-    if (is_awaited && now_ms >= x->end_ms) {
-        log_event(LOG_LEVEL_WARN, "upgrade_timeout", "pid", LOG_NUM(x->pid), "reason",
+    bool is_starting = u->stage >= HANDOVER_SOCKETS_SENT && u->stage <= HANDOVER_REGISTRY_SENT;
+    if (is_starting && now_ms >= u->deadline_ms) {
+        log_event(LOG_LEVEL_WARN, "upgrade_timeout", "pid", LOG_NUM(u->pid), "reason",
                   "the new process did not become ready in time and is being killed", NULL);
-        x->end_ms = now_ms + TAKE_MS;
-        (void)kill(x->pid, SIGKILL);
+        u->deadline_ms = now_ms + TAKEOVER_TIMEOUT_MS;
+        (void)kill(u->pid, SIGKILL);
     }
 }
 
-void successor_turn(struct server *s)
+void old_process_tick(struct server *s)
 {
-    end_late(&s->successor, s->env.time->mono_ms);
-    switch (s->successor.stage) {
-    case SUCCESSOR_WAITS:
+    kill_if_overdue(&s->upgrade_out, s->env.time->mono_ms);
+    switch (s->upgrade_out.stage) {
+    case HANDOVER_SETTLING:
         if (is_settled(s))
-            give(s);
+            send_registry(s);
         break;
-    case SUCCESSOR_FAILED:
-        if (s->env.store_vtable->is_shared || core_is_settled(s->env.core))
-            take_back(s);
+    case HANDOVER_FAILED:
+        if (s->env.store_vtable->is_shared || core_is_idle(s->env.core))
+            reclaim_registry(s);
         break;
-    case SUCCESSOR_SERVES:
-        see_off(s);
+    case HANDOVER_DRAINING:
+        exit_when_drained(s);
         break;
-    case SUCCESSOR_NONE:
-    case SUCCESSOR_STARTS:
-    case SUCCESSOR_READS:
+    case HANDOVER_IDLE:
+    case HANDOVER_SOCKETS_SENT:
+    case HANDOVER_REGISTRY_SENT:
         break;
     }
 }
 
-void successor_await(struct server *s)
+void old_process_listen(struct server *s)
 {
-    struct successor *x = &s->successor;
+    struct outgoing_upgrade *u = &s->upgrade_out;
     int fd = s->sockets.n_dns > 0 ? handover_listen(&s->sockets.dns[0]) : -1;
-    x->fd = -1;
-    ev_io_init(&x->on_message, on_message, -1, EV_READ);
-    ev_io_init(&x->on_connect, on_connect, fd, EV_READ);
-    x->on_message.data = x->on_connect.data = s;
+    u->fd = -1;
+    ev_io_init(&u->on_message, on_message, -1, EV_READ);
+    ev_io_init(&u->on_connect, on_connect, fd, EV_READ);
+    u->on_message.data = u->on_connect.data = s;
     if (fd >= 0) {
-        ev_io_start(s->env.loop, &x->on_connect);
+        ev_io_start(s->env.loop, &u->on_connect);
     } else {
         log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason",
                   s->sockets.n_dns > 0 ? strerror(errno) : "the server has no DNS listener", NULL);
     }
 }
 
-void successor_stop(struct server *s)
+void old_process_stop(struct server *s)
 {
-    struct successor *x = &s->successor;
-    if (x->on_connect.data == NULL)
+    struct outgoing_upgrade *u = &s->upgrade_out;
+    if (u->on_connect.data == NULL)
         return;
-    ev_io_stop(s->env.loop, &x->on_connect);
-    if (x->on_connect.fd >= 0)
-        close(x->on_connect.fd);
-    if (x->stage == SUCCESSOR_READS && s->env.stop == STOP_SIGNAL)
-        (void)kill(x->pid, SIGTERM); /* The service is being stopped, but the new process would keep running. */
-    part(s);
+    ev_io_stop(s->env.loop, &u->on_connect);
+    if (u->on_connect.fd >= 0)
+        close(u->on_connect.fd);
+    if (u->stage == HANDOVER_REGISTRY_SENT && s->env.stop == STOP_SIGNAL)
+        (void)kill(u->pid, SIGTERM); /* The service is being stopped, but the new process would keep running. */
+    disconnect(s);
 }

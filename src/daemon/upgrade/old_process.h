@@ -23,34 +23,34 @@
 
 struct server;
 
-enum successor_stage {
-    SUCCESSOR_NONE,
-    SUCCESSOR_STARTS,
-    SUCCESSOR_WAITS,  /* The new process waits for the registry while pending requests complete. */
-    SUCCESSOR_READS,  /* The new process has the registry and is loading it. */
-    SUCCESSOR_FAILED, /* The new process exited after receiving the registry, which must be reclaimed. */
-    SUCCESSOR_SERVES,
+enum handover_stage {
+    HANDOVER_IDLE,
+    HANDOVER_SOCKETS_SENT,
+    HANDOVER_SETTLING,      /* The new process waits for the registry while pending requests complete. */
+    HANDOVER_REGISTRY_SENT, /* The new process has the registry and is loading it. */
+    HANDOVER_FAILED,        /* The new process exited after receiving the registry, which must be reclaimed. */
+    HANDOVER_DRAINING,
 };
 
 /* The old process's state while it hands over to a new process. */
-struct successor {
-    enum successor_stage stage;
+struct outgoing_upgrade {
+    enum handover_stage stage;
     struct ev_io on_connect, on_message;
     int fd; /* connection to the new process, or -1 */
     pid_t pid;
-    char *saved;                      /* temporary registry file written for the new process, or NULL */
-    const struct store_vtable *store; /* original backend while a memory store replaces it, or NULL */
-    bool is_over;                     /* The final message, "over", has been sent. */
+    char *saved_path;                          /* temporary registry file written for the new process, or NULL */
+    const struct store_vtable *released_store; /* original backend while a memory store replaces it, or NULL */
+    bool is_final_sent;                        /* The final message, "over", has been sent. */
     /* Monotonic time by which the new process must serve. Once it serves, the time by which this process exits, even if
      * clients are still connected. */
-    uint64_t end_ms;
+    uint64_t deadline_ms;
 };
 
 /* Starts listening for upgrade requests. Logs a warning if that fails. */
-void successor_await(struct server *s);
-/* Advances the upgrade. Call at the end of each event loop iteration, after core_turn. */
-void successor_turn(struct server *s);
+void old_process_listen(struct server *s);
+/* Advances the upgrade. Call at the end of each event loop iteration, after core_tick. */
+void old_process_tick(struct server *s);
 /* Closes the handover sockets at shutdown. */
-void successor_stop(struct server *s);
+void old_process_stop(struct server *s);
 
 #endif

@@ -25,7 +25,7 @@ static int read_file(const char *path, struct buf *text, struct err *e)
         else if (text->failed && text->len + n > ZONE_FILE_MAX)
             rc = err_set(e, ERR_LIMIT, "%.160s: the zone file exceeds 64 MiB", path);
         else if (text->failed)
-            rc = err_set(e, ERR_NOMEM, "%.160s: %s", path, err_meaning(ERR_NOMEM));
+            rc = err_set(e, ERR_NOMEM, "%.160s: %s", path, err_string(ERR_NOMEM));
     }
     fclose(f);
     return rc;

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WATCH_MS 5000 /* Timeout for etcd to confirm a new watch. */
+#define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
 
 struct etcd_watcher {
     struct etcd_rpc *rpc;
@@ -18,12 +18,13 @@ struct etcd_watcher {
     int64_t next; /* First revision that has not been delivered yet. */
 };
 
-static void begin(const struct etcd_caller *k, int code, struct etcd_bytes message, const struct etcd_rpc_options *o)
+static void start_call(const struct etcd_caller *k, int code, struct etcd_bytes message,
+                       const struct etcd_rpc_options *o)
 {
     if (code == 0 && etcd_rpc_start(k, message, o) == NULL)
         code = ERR_NOMEM;
     if (code != 0)
-        etcd_rpc_refuse(k, code);
+        etcd_rpc_reject(k, code);
 }
 
 static struct etcd_client *client_of(struct etcd *e)
@@ -34,46 +35,46 @@ static struct etcd_client *client_of(struct etcd *e)
 #define MALFORMED "malformed response from etcd"
 
 /* Maps a decoding error to ERR_UNAVAILABLE, because the outcome of the request is unknown. */
-static int decoded(int code, const char **why)
+static int check_decoded(int code, const char **reason)
 {
     if (code == 0)
         return 0;
-    *why = MALFORMED;
+    *reason = MALFORMED;
     return ERR_UNAVAILABLE;
 }
 
 /* ── reading and writing ── */
 
-static void finish_range(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_range(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_range_result r;
     if (code == 0)
-        code = decoded(etcd_decode_range(&k->client->in, answer, &r), &why);
-    ((etcd_range_done *)k->done)(k->arg, code, why, code == 0 ? &r : NULL);
+        code = check_decoded(etcd_decode_range(&k->client->in, response, &r), &reason);
+    ((etcd_range_done *)k->done)(k->arg, code, reason, code == 0 ? &r : NULL);
 }
 
-static void finish_txn(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_txn(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_txn_result r;
     if (code == 0)
-        code = decoded(etcd_decode_txn(&k->client->in, answer, &r), &why);
-    ((etcd_txn_done *)k->done)(k->arg, code, why, code == 0 ? &r : NULL);
+        code = check_decoded(etcd_decode_txn(&k->client->in, response, &r), &reason);
+    ((etcd_txn_done *)k->done)(k->arg, code, reason, code == 0 ? &r : NULL);
 }
 
-static void finish_plain(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_plain(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
-    ((etcd_done *)k->done)(k->arg, code, why);
+    ((etcd_done *)k->done)(k->arg, code, reason);
 }
 
 static void call_range(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done,
                        void *arg)
 {
     static const struct etcd_method method = {
-        .path = "/etcdserverpb.KV/Range", .is_repeatable = true, .needs_leader = true, .finish = finish_range};
+        .path = "/etcdserverpb.KV/Range", .is_idempotent = true, .needs_leader = true, .finish = finish_range};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_range(&k.client->out, r, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .is_local = r->is_serializable});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .is_local = r->is_serializable});
 }
 
 static void call_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg)
@@ -83,7 +84,7 @@ static void call_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_txn(&k.client->out, t, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, etcd_done *done, void *arg)
@@ -93,72 +94,72 @@ static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, 
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_compact(&k.client->out, revision, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 /* ── leases ── */
 
-static void finish_lease(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_lease(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_lease l = {.id = k->lease};
     if (code == 0)
-        code = decoded(etcd_decode_lease(&k->client->in, answer, &l), &why);
-    ((etcd_lease_done *)k->done)(k->arg, code, why, l.id, code == 0 ? l.ttl_s : 0);
+        code = check_decoded(etcd_decode_lease(&k->client->in, response, &l), &reason);
+    ((etcd_lease_done *)k->done)(k->arg, code, reason, l.id, code == 0 ? l.ttl_s : 0);
 }
 
 static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
 {
     /* A retry is safe: at worst it creates an unused lease, which expires by itself. */
     static const struct etcd_method method = {
-        .path = "/etcdserverpb.Lease/LeaseGrant", .is_repeatable = true, .needs_leader = true, .finish = finish_lease};
+        .path = "/etcdserverpb.Lease/LeaseGrant", .is_idempotent = true, .needs_leader = true, .finish = finish_lease};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_grant(&k.client->out, ttl_s, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
 {
     /* etcd defines this method as a stream, but this client sends one request and reads one response. */
     static const struct etcd_method method = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
-                                              .is_repeatable = true,
+                                              .is_idempotent = true,
                                               .needs_leader = true,
                                               .finish = finish_lease};
     struct etcd_caller k = {
         .client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg, .lease = lease};
     struct etcd_bytes message;
     int code = etcd_encode_lease(&k.client->out, lease, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_done *done, void *arg)
 {
     static const struct etcd_method method = {
-        .path = "/etcdserverpb.Lease/LeaseRevoke", .is_repeatable = true, .needs_leader = true, .finish = finish_plain};
+        .path = "/etcdserverpb.Lease/LeaseRevoke", .is_idempotent = true, .needs_leader = true, .finish = finish_plain};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_lease(&k.client->out, lease, &message);
-    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+    start_call(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
 }
 
 /* ── members ── */
 
 /* Strips the "ENDPOINT: " prefix from an error message, because the status callback receives the endpoint anyway. */
-static const char *without_endpoint(const char *why, const char *endpoint)
+static const char *without_endpoint(const char *reason, const char *endpoint)
 {
     size_t len = strlen(endpoint);
-    return strncmp(why, endpoint, len) == 0 && strncmp(why + len, ": ", 2) == 0 ? why + len + 2 : why;
+    return strncmp(reason, endpoint, len) == 0 && strncmp(reason + len, ": ", 2) == 0 ? reason + len + 2 : reason;
 }
 
-static void finish_status(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_status(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_status s = {.endpoint = NULL};
     if (code == 0)
-        code = decoded(etcd_decode_status(&k->client->in, answer, &s), &why);
+        code = check_decoded(etcd_decode_status(&k->client->in, response, &s), &reason);
     s.endpoint = k->endpoint;
     if (s.endpoint != NULL)
-        why = without_endpoint(why, s.endpoint);
-    ((etcd_status_done *)k->done)(k->arg, code, why, s.endpoint != NULL ? &s : NULL);
+        reason = without_endpoint(reason, s.endpoint);
+    ((etcd_status_done *)k->done)(k->arg, code, reason, s.endpoint != NULL ? &s : NULL);
 }
 
 static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_status_done *done, void *arg)
@@ -170,69 +171,71 @@ static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, et
     if (p != NULL)
         k.endpoint = p->text;
     int code = p == NULL ? ERR_BADARG : etcd_endpoint_connect(p);
-    begin(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
+    start_call(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
 }
 
 /* ── watches ── */
 
-static void finish_watch(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish_watch(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_watcher *w = k->arg;
     struct etcd_watch_handler handler = w->handler;
     free(w);
-    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? why : "etcd canceled the watch");
+    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? reason : "etcd canceled the watch");
 }
 
-static void end_watch(const struct etcd_caller *k, int code, const char *why)
+static void end_watch(const struct etcd_caller *k, int code, const char *reason)
 {
     struct etcd_watcher *w = k->arg;
     etcd_rpc_cancel(w->rpc);
-    finish_watch(k, code, why, (struct etcd_bytes){0});
+    finish_watch(k, code, reason, (struct etcd_bytes){0});
 }
 
-static void cancelled(const struct etcd_caller *k, const struct etcd_news *news)
+static void on_watch_cancelled(const struct etcd_caller *k, const struct etcd_watch_response *update)
 {
     struct etcd_watcher *w = k->arg;
-    char why[ERR_TEXT_MAX];
-    bool is_denied = strstr(news->reason, "permission denied") != NULL || etcd_login_is_refused(GRPC_OK, news->reason);
-    if (is_denied && k->client->user != NULL && etcd_rpc_log_in_again(w->rpc))
+    char reason[ERR_TEXT_MAX];
+    bool is_denied = strstr(update->reason, "permission denied") != NULL || etcd_is_auth_error(GRPC_OK, update->reason);
+    if (is_denied && k->client->user != NULL && etcd_rpc_reauthenticate(w->rpc))
         return;
-    if (news->compacted != 0)
-        snprintf(why, sizeof(why), "revision %lld is compacted; the oldest available is %lld", (long long)w->next,
-                 (long long)news->compacted);
+    if (update->compacted != 0)
+        snprintf(reason, sizeof(reason), "revision %lld is compacted; the oldest available is %lld", (long long)w->next,
+                 (long long)update->compacted);
     else
-        snprintf(why, sizeof(why), "%s", news->reason[0] != '\0' ? news->reason : "etcd canceled the watch");
-    end_watch(k, news->compacted != 0 ? ERR_NOTFOUND : is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, why);
+        snprintf(reason, sizeof(reason), "%s", update->reason[0] != '\0' ? update->reason : "etcd canceled the watch");
+    end_watch(k, update->compacted != 0 ? ERR_NOTFOUND : is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, reason);
 }
 
-static void watch_news(const struct etcd_caller *k, struct etcd_bytes message)
+static void on_watch_message(const struct etcd_caller *k, struct etcd_bytes message)
 {
     struct etcd_watcher *w = k->arg;
-    struct etcd_news news;
-    if (etcd_decode_news(&k->client->in, message, &news) != 0) {
+    struct etcd_watch_response update;
+    if (etcd_decode_watch(&k->client->in, message, &update) != 0) {
         end_watch(k, ERR_UNAVAILABLE, MALFORMED);
         return;
     }
-    if (news.is_cancelled) {
-        cancelled(k, &news);
+    if (update.is_cancelled) {
+        on_watch_cancelled(k, &update);
         return;
     }
-    etcd_rpc_settle(w->rpc);
-    while (news.n > 0 && news.events[0].kv.mod_revision < w->next) {
-        news.events++;
-        news.n--;
+    etcd_rpc_established(w->rpc);
+    while (update.n > 0 && update.events[0].kv.mod_revision < w->next) {
+        update.events++;
+        update.n--;
     }
-    if (news.n == 0)
+    if (update.n == 0)
         return;
-    w->next = news.events[news.n - 1].kv.mod_revision + 1;
-    w->handler.events(w->handler.arg, &news.header, news.events, news.n); /* The callback may free `w`. */
+    w->next = update.events[update.n - 1].kv.mod_revision + 1;
+    w->handler.events(w->handler.arg, &update.header, update.events, update.n); /* The callback may free `w`. */
 }
 
 static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *watch,
                                        const struct etcd_watch_handler *h)
 {
-    static const struct etcd_method method = {
-        .path = "/etcdserverpb.Watch/Watch", .is_repeatable = true, .finish = finish_watch, .news = watch_news};
+    static const struct etcd_method method = {.path = "/etcdserverpb.Watch/Watch",
+                                              .is_idempotent = true,
+                                              .finish = finish_watch,
+                                              .on_message = on_watch_message};
     struct etcd_watcher *w = malloc(sizeof(*w));
     struct etcd_caller k = {.client = client_of(e), .method = &method, .arg = w};
     struct etcd_bytes message;
@@ -240,7 +243,7 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
         return NULL;
     *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
     if (etcd_encode_watch(&k.client->out, watch, &message) == 0)
-        w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_MS});
+        w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_TIMEOUT_MS});
     if (w->rpc == NULL) {
         free(w);
         return NULL;

@@ -14,49 +14,49 @@
 #include "base/io/clock.h"
 
 #define LOGIN_MS 5000 /* Timeout of a login request. */
-#define PAUSE_MS 1000 /* Delay before the next attempt after a rejected login. */
+#define RETRY_MS 1000 /* Delay before the next attempt after a rejected login. */
 
 bool etcd_login_is_done(const struct etcd_client *c)
 {
     return c->user == NULL || c->token != NULL;
 }
 
-void etcd_login_forget(struct etcd_client *c, unsigned login)
+void etcd_login_invalidate(struct etcd_client *c, unsigned token_serial)
 {
-    if (login != c->login)
+    if (token_serial != c->token_serial)
         return;
     free(c->token);
     c->token = NULL;
 }
 
-bool etcd_login_is_refused(int status, const char *why)
+bool etcd_is_auth_error(int status, const char *reason)
 {
-    return status == GRPC_UNAUTHENTICATED || strstr(why, "invalid auth token") != NULL ||
-           strstr(why, "revision of auth store is old") != NULL || strstr(why, "user name is empty") != NULL;
+    return status == GRPC_UNAUTHENTICATED || strstr(reason, "invalid auth token") != NULL ||
+           strstr(reason, "revision of auth store is old") != NULL || strstr(reason, "user name is empty") != NULL;
 }
 
-static void finish(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+static void finish(const struct etcd_caller *k, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_client *c = k->client;
     const char *token = "";
     c->is_logging_in = false;
     if (code == 0)
-        code = etcd_decode_login(&c->in, answer, &token);
-    bool is_needed = code == 0 || strstr(why, "authentication is not enabled") == NULL;
+        code = etcd_decode_login(&c->in, response, &token);
+    bool is_needed = code == 0 || strstr(reason, "authentication is not enabled") == NULL;
     if (code == 0 || !is_needed) {
         c->token = strdup(token);
-        c->login++;
+        c->token_serial++;
         etcd_rpc_send_waiting(c);
     } else if (code != ERR_UNAVAILABLE) {
-        c->login_ms = clock_mono_ms() + PAUSE_MS;
-        etcd_rpc_end_waiting(c, NULL, ERR_NOAUTH, why);
+        c->login_ms = clock_mono_ms() + RETRY_MS;
+        etcd_rpc_fail_waiting(c, NULL, ERR_NOAUTH, reason);
     }
     if (!etcd_login_is_done(c))
-        etcd_client_look(c, ETCD_AGAIN_MS);
+        etcd_client_schedule(c, ETCD_RETRY_MS);
 }
 
 static const struct etcd_method method = {.path = "/etcdserverpb.Auth/Authenticate",
-                                          .is_repeatable = true,
+                                          .is_idempotent = true,
                                           .needs_leader = true,
                                           .needs_no_token = true,
                                           .finish = finish};
@@ -69,11 +69,11 @@ void etcd_login_begin(struct etcd_client *c)
     if (c->is_logging_in)
         return;
     if (now_ms < c->login_ms) {
-        etcd_client_look(c, (uint32_t)(c->login_ms - now_ms));
+        etcd_client_schedule(c, (uint32_t)(c->login_ms - now_ms));
         return;
     }
     c->is_logging_in = etcd_encode_login(&c->out, c->user, c->password, &message) == 0 &&
                        etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS}) != NULL;
     if (!c->is_logging_in)
-        etcd_client_look(c, ETCD_AGAIN_MS);
+        etcd_client_schedule(c, ETCD_RETRY_MS);
 }

@@ -18,17 +18,17 @@ enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
 
-static void *take(void *arena, size_t n)
+static void *pb_alloc(void *arena, size_t n)
 {
     return arena_alloc(arena, n);
 }
 
-static void keep(void *arena, void *p)
+static void pb_free(void *arena, void *p)
 {
     /* Nothing to do: the arena is freed as a whole. */
 }
 
-static void *take_message(struct arena *s, const ProtobufCMessageDescriptor *type)
+static void *alloc_message(struct arena *s, const ProtobufCMessageDescriptor *type)
 {
     void *m = arena_alloc(s, type->sizeof_message);
     if (m != NULL)
@@ -37,7 +37,7 @@ static void *take_message(struct arena *s, const ProtobufCMessageDescriptor *typ
 }
 
 /* Allocates at least one element, so that NULL always means out of memory. */
-static void *take_array(struct arena *s, size_t n, size_t size)
+static void *alloc_array(struct arena *s, size_t n, size_t size)
 {
     return arena_alloc(s, (n > 0 ? n : 1) * size);
 }
@@ -45,7 +45,7 @@ static void *take_array(struct arena *s, size_t n, size_t size)
 static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *out)
 {
     size_t len = protobuf_c_message_get_packed_size(m);
-    uint8_t *data = take_array(s, len, 1);
+    uint8_t *data = alloc_array(s, len, 1);
     if (data == NULL)
         return ERR_NOMEM;
     *out = (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
@@ -56,13 +56,13 @@ static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *o
  * puts expand 40 times, but there are few of them. */
 static size_t unpacked_max(size_t len)
 {
-    size_t of_small = 16384 + 64 * len, of_large = (64 << 20) + 4 * len;
-    return of_small < of_large ? of_small : of_large;
+    size_t small_limit = 16384 + 64 * len, large_limit = (64 << 20) + 4 * len;
+    return small_limit < large_limit ? small_limit : large_limit;
 }
 
 static void *unpack(struct arena *s, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
 {
-    ProtobufCAllocator allocator = {.alloc = take, .free = keep, .allocator_data = s};
+    ProtobufCAllocator allocator = {.alloc = pb_alloc, .free = pb_free, .allocator_data = s};
     arena_reset(s, unpacked_max(in.len));
     return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
 }
@@ -101,17 +101,17 @@ static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
     case ETCD_MOD:
         m->target = COMPARE_MOD;
         m->target_union_case = PB__COMPARE__TARGET_UNION_MOD_REVISION;
-        m->mod_revision = c->is;
+        m->mod_revision = c->expected;
         break;
     case ETCD_CREATE:
         m->target = COMPARE_CREATE;
         m->target_union_case = PB__COMPARE__TARGET_UNION_CREATE_REVISION;
-        m->create_revision = c->is;
+        m->create_revision = c->expected;
         break;
     case ETCD_LEASE:
         m->target = COMPARE_LEASE;
         m->target_union_case = PB__COMPARE__TARGET_UNION_LEASE;
-        m->lease = c->is;
+        m->lease = c->expected;
         break;
     }
 }
@@ -120,13 +120,13 @@ static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, P
 
 static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
 {
-    Pb__RequestOp *m = *out = take_message(s, &pb__request_op__descriptor);
+    Pb__RequestOp *m = *out = alloc_message(s, &pb__request_op__descriptor);
     if (m == NULL)
         return ERR_NOMEM;
     switch (op->type) {
     case ETCD_PUT:
         m->request_case = PB__REQUEST_OP__REQUEST_PUT;
-        m->put = take_message(s, &pb__put_request__descriptor);
+        m->put = alloc_message(s, &pb__put_request__descriptor);
         if (m->put == NULL)
             return ERR_NOMEM;
         m->put->key = bytes_of(op->key, op->key_len);
@@ -135,14 +135,14 @@ static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb
         return 0;
     case ETCD_DELETE:
         m->request_case = PB__REQUEST_OP__REQUEST_DELETE_RANGE;
-        m->delete_range = take_message(s, &pb__delete_request__descriptor);
+        m->delete_range = alloc_message(s, &pb__delete_request__descriptor);
         if (m->delete_range == NULL)
             return ERR_NOMEM;
         m->delete_range->key = bytes_of(op->key, op->key_len);
         return 0;
     case ETCD_GET:
         m->request_case = PB__REQUEST_OP__REQUEST_RANGE;
-        m->range = take_message(s, &pb__range_request__descriptor);
+        m->range = alloc_message(s, &pb__range_request__descriptor);
         if (m->range == NULL)
             return ERR_NOMEM;
         fill_range(m->range, &(struct etcd_range){.key = op->key, .key_len = op->key_len});
@@ -156,7 +156,7 @@ static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb
 
 static int make_ops(struct arena *s, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
 {
-    *out = take_array(s, n, sizeof(**out));
+    *out = alloc_array(s, n, sizeof(**out));
     int rc = *out != NULL ? 0 : ERR_NOMEM;
     for (size_t i = 0; rc == 0 && i < n; i++)
         rc = make_op(s, &ops[i], depth, &(*out)[i]);
@@ -165,11 +165,11 @@ static int make_ops(struct arena *s, const struct etcd_op *ops, size_t n, unsign
 
 static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
 {
-    Pb__TxnRequest *m = *out = take_message(s, &pb__txn_request__descriptor);
-    if (m == NULL || (m->compare = take_array(s, t->n_compares, sizeof(*m->compare))) == NULL)
+    Pb__TxnRequest *m = *out = alloc_message(s, &pb__txn_request__descriptor);
+    if (m == NULL || (m->compare = alloc_array(s, t->n_compares, sizeof(*m->compare))) == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < t->n_compares; i++) {
-        m->compare[i] = take_message(s, &pb__compare__descriptor);
+        m->compare[i] = alloc_message(s, &pb__compare__descriptor);
         if (m->compare[i] == NULL)
             return ERR_NOMEM;
         fill_compare(m->compare[i], &t->compares[i]);
@@ -228,7 +228,7 @@ int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out)
 int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out)
 {
     arena_reset(s, REQUEST_MAX);
-    Pb__AuthenticateRequest *m = take_message(s, &pb__authenticate_request__descriptor);
+    Pb__AuthenticateRequest *m = alloc_message(s, &pb__authenticate_request__descriptor);
     if (m == NULL)
         return ERR_NOMEM;
     m->name = (char *)(uintptr_t)user;
@@ -259,7 +259,7 @@ static struct etcd_kv kv_of(const Pb__KeyValue *kv)
 int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out)
 {
     const Pb__RangeResponse *m = unpack(s, &pb__range_response__descriptor, in);
-    struct etcd_kv *kvs = m != NULL ? take_array(s, m->n_kvs, sizeof(*kvs)) : NULL;
+    struct etcd_kv *kvs = m != NULL ? alloc_array(s, m->n_kvs, sizeof(*kvs)) : NULL;
     if (kvs == NULL)
         return ERR_FORMAT;
     for (size_t i = 0; i < m->n_kvs; i++)
@@ -270,7 +270,7 @@ int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_r
 }
 
 /* Converts the result of an ETCD_GET operation, which has at most one key. */
-static int fill_got(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
+static int fill_get_result(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
 {
     struct etcd_kv *kv = m->n_kvs > 0 ? arena_alloc(s, sizeof(*kv)) : NULL;
     if (kv != NULL)
@@ -282,7 +282,7 @@ static int fill_got(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_
 static int fill_plain(struct arena *s, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
 {
     if (range != NULL)
-        return fill_got(s, range, out);
+        return fill_get_result(s, range, out);
     *out = (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
     return 0;
 }
@@ -290,7 +290,7 @@ static int fill_plain(struct arena *s, const Pb__RangeResponse *range, bool is_d
 static int fill_inner(struct arena *s, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
 {
     struct etcd_txn_result *txn = arena_alloc(s, sizeof(*txn));
-    struct etcd_op_result *ops = take_array(s, m->n_responses, sizeof(*ops));
+    struct etcd_op_result *ops = alloc_array(s, m->n_responses, sizeof(*ops));
     int rc = txn != NULL && ops != NULL ? 0 : ERR_FORMAT;
     for (size_t i = 0; rc == 0 && i < m->n_responses; i++)
         rc = fill_plain(s, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
@@ -304,7 +304,7 @@ static int fill_inner(struct arena *s, const Pb__InnerTxnResponse *m, struct etc
 int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out)
 {
     const Pb__TxnResponse *m = unpack(s, &pb__txn_response__descriptor, in);
-    struct etcd_op_result *ops = m != NULL ? take_array(s, m->n_responses, sizeof(*ops)) : NULL;
+    struct etcd_op_result *ops = m != NULL ? alloc_array(s, m->n_responses, sizeof(*ops)) : NULL;
     int rc = ops != NULL ? 0 : ERR_FORMAT;
     for (size_t i = 0; rc == 0 && i < m->n_responses; i++) {
         const Pb__ResponseOp *op = m->responses[i];
@@ -317,10 +317,10 @@ int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_resul
     return rc;
 }
 
-int etcd_decode_news(struct arena *s, struct etcd_bytes in, struct etcd_news *out)
+int etcd_decode_watch(struct arena *s, struct etcd_bytes in, struct etcd_watch_response *out)
 {
     const Pb__WatchResponse *m = unpack(s, &pb__watch_response__descriptor, in);
-    struct etcd_event *events = m != NULL ? take_array(s, m->n_events, sizeof(*events)) : NULL;
+    struct etcd_event *events = m != NULL ? alloc_array(s, m->n_events, sizeof(*events)) : NULL;
     if (events == NULL)
         return ERR_FORMAT;
     for (size_t i = 0; i < m->n_events; i++) {
@@ -328,12 +328,12 @@ int etcd_decode_news(struct arena *s, struct etcd_bytes in, struct etcd_news *ou
             return ERR_FORMAT;
         events[i] = (struct etcd_event){.is_delete = m->events[i]->type == EVENT_DELETE, .kv = kv_of(m->events[i]->kv)};
     }
-    *out = (struct etcd_news){.header = header_of(m->header),
-                              .is_cancelled = m->canceled,
-                              .compacted = m->compact_revision,
-                              .reason = m->cancel_reason,
-                              .events = events,
-                              .n = m->n_events};
+    *out = (struct etcd_watch_response){.header = header_of(m->header),
+                                        .is_cancelled = m->canceled,
+                                        .compacted = m->compact_revision,
+                                        .reason = m->cancel_reason,
+                                        .events = events,
+                                        .n = m->n_events};
     return 0;
 }
 

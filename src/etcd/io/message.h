@@ -28,7 +28,7 @@ int etcd_encode_grant(struct arena *s, int64_t ttl_s, struct etcd_bytes *out) MU
 int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out) MUST_CHECK;
 int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
 
-struct etcd_news { /* One message of a watch stream. */
+struct etcd_watch_response { /* One message of a watch stream. */
     struct etcd_header header;
     bool is_cancelled;
     int64_t compacted;  /* Oldest available revision if compaction cancelled the watch, otherwise 0. */
@@ -44,7 +44,7 @@ struct etcd_lease {
 /* The decoders return 0, ERR_FORMAT if the message is malformed, or ERR_NOMEM. */
 int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out) MUST_CHECK;
 int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out) MUST_CHECK;
-int etcd_decode_news(struct arena *s, struct etcd_bytes in, struct etcd_news *out) MUST_CHECK;
+int etcd_decode_watch(struct arena *s, struct etcd_bytes in, struct etcd_watch_response *out) MUST_CHECK;
 int etcd_decode_lease(struct arena *s, struct etcd_bytes in, struct etcd_lease *out) MUST_CHECK;
 int etcd_decode_status(struct arena *s, struct etcd_bytes in,
                        struct etcd_status *out) MUST_CHECK; /* Does not set out->endpoint. */

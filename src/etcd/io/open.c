@@ -26,7 +26,7 @@ void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_
     size_t len;
     if (c->has_tls && c->cert_file != NULL &&
         secret_load(c->cert_file, "cert_file", CERTIFICATE_FILE_MAX, false, &pem, &len, NULL) == 0) {
-        *expiry_us = tls_certificate_ends_us(pem);
+        *expiry_us = tls_certificate_expiry_us(pem);
         secret_free(pem);
     }
 }

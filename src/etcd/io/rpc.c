@@ -25,14 +25,14 @@ struct etcd_rpc {
     struct grpc_call *call;
     ev_timer timer;
     uint64_t deadline_ms;
-    unsigned login, n_logins; /* Serial number of the token that was sent; number of rejected tokens. */
-    bool is_fixed;            /* The call may be sent only to `endpoint`. */
-    bool needs_leader, is_settled;
+    unsigned token_serial, n_logins; /* Serial number of the token that was sent; number of rejected tokens. */
+    bool is_pinned;                  /* The call may be sent only to `endpoint`. */
+    bool needs_leader, is_established;
     size_t len;
     uint8_t message[];
 };
 
-static void drop(struct etcd_rpc *r)
+static void rpc_free(struct etcd_rpc *r)
 {
     if (r->call != NULL)
         grpc_cancel(r->call);
@@ -41,22 +41,22 @@ static void drop(struct etcd_rpc *r)
     free(r);
 }
 
-static void finish(struct etcd_rpc *r, int code, const char *why, struct etcd_bytes answer)
+static void finish(struct etcd_rpc *r, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_caller k = r->caller;
-    drop(r);
-    k.method->finish(&k, code, why, answer);
+    rpc_free(r);
+    k.method->finish(&k, code, reason, response);
 }
 
-static void fail(struct etcd_rpc *r, int code, const char *why)
+static void fail(struct etcd_rpc *r, int code, const char *reason)
 {
     char text[ERR_TEXT_MAX];
     snprintf(text, sizeof(text), "%.100s%s%s", r->endpoint != NULL ? r->endpoint->text : "",
-             r->endpoint != NULL ? ": " : "", why);
+             r->endpoint != NULL ? ": " : "", reason);
     finish(r, code, text, (struct etcd_bytes){0});
 }
 
-static void wait(struct etcd_rpc *r)
+static void requeue(struct etcd_rpc *r)
 {
     list_remove(&r->link);
     list_push(&r->caller.client->waiting, &r->link);
@@ -64,7 +64,7 @@ static void wait(struct etcd_rpc *r)
 
 /* ── completion ── */
 
-static int code_of(int status, const char *why)
+static int code_of(int status, const char *reason)
 {
     switch (status) {
     case GRPC_INVALID_ARGUMENT:
@@ -73,9 +73,9 @@ static int code_of(int status, const char *why)
     case GRPC_NOT_FOUND:
         return ERR_NOTFOUND;
     case GRPC_OUT_OF_RANGE: /* The revision is compacted or in the future. */
-        return strstr(why, "compacted") != NULL ? ERR_NOTFOUND : ERR_BADARG;
+        return strstr(reason, "compacted") != NULL ? ERR_NOTFOUND : ERR_BADARG;
     case GRPC_RESOURCE_EXHAUSTED: /* "too many requests" is worth a retry, but an exhausted quota is not. */
-        return strstr(why, "space exceeded") != NULL ? ERR_LIMIT : ERR_UNAVAILABLE;
+        return strstr(reason, "space exceeded") != NULL ? ERR_LIMIT : ERR_UNAVAILABLE;
     case GRPC_PERMISSION_DENIED:
     case GRPC_UNAUTHENTICATED:
         return ERR_NOAUTH;
@@ -85,23 +85,23 @@ static int code_of(int status, const char *why)
 
 static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
 {
-    bool is_refused = !r->caller.method->needs_no_token && etcd_login_is_refused(end->status, end->why);
-    if (is_refused && etcd_rpc_log_in_again(r))
+    bool is_auth_error = !r->caller.method->needs_no_token && etcd_is_auth_error(end->status, end->reason);
+    if (is_auth_error && etcd_rpc_reauthenticate(r))
         return;
     struct etcd_client *c = r->caller.client;
     struct etcd_endpoint *p = r->endpoint;
-    int code = is_refused ? ERR_NOAUTH : code_of(end->status, end->why);
-    bool is_doubtful = code == ERR_UNAVAILABLE && r->needs_leader;
-    bool may_repeat =
-        end->is_unprocessed || (code == ERR_UNAVAILABLE && r->caller.method->is_repeatable && !r->is_settled);
-    if (may_repeat && !r->is_fixed) {
-        wait(r);
-        etcd_client_look(c, ETCD_AGAIN_MS);
+    int code = is_auth_error ? ERR_NOAUTH : code_of(end->status, end->reason);
+    bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
+    bool may_retry =
+        end->is_unprocessed || (code == ERR_UNAVAILABLE && r->caller.method->is_idempotent && !r->is_established);
+    if (may_retry && !r->is_pinned) {
+        requeue(r);
+        etcd_client_schedule(c, ETCD_RETRY_MS);
     } else {
-        fail(r, code, end->why);
+        fail(r, code, end->reason);
     }
-    if (is_doubtful)
-        etcd_endpoint_doubt(p, end->why);
+    if (is_leader_suspect)
+        etcd_endpoint_failed(p, end->reason);
 }
 
 static void on_ended(void *arg, const struct grpc_end *end)
@@ -113,37 +113,37 @@ static void on_ended(void *arg, const struct grpc_end *end)
         return;
     }
     if (r->needs_leader)
-        etcd_endpoint_well(r->endpoint);
-    finish(r, 0, "", (struct etcd_bytes){end->answer, end->len});
+        etcd_endpoint_succeeded(r->endpoint);
+    finish(r, 0, "", (struct etcd_bytes){end->response, end->len});
 }
 
 static void on_message(void *arg, const uint8_t *message, size_t len)
 {
     struct etcd_rpc *r = arg;
     struct etcd_caller k = r->caller;
-    k.method->news(&k, (struct etcd_bytes){message, len});
+    k.method->on_message(&k, (struct etcd_bytes){message, len});
 }
 
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_rpc *r = timer->data;
     struct etcd_client *c = r->caller.client;
-    struct etcd_endpoint *doubtful = r->call != NULL && r->needs_leader ? r->endpoint : NULL;
-    if (r->call != NULL || c->why[0] == '\0')
+    struct etcd_endpoint *suspect = r->call != NULL && r->needs_leader ? r->endpoint : NULL;
+    if (r->call != NULL || c->last_error[0] == '\0')
         fail(r, ERR_UNAVAILABLE, "request timed out");
     else
-        finish(r, ERR_UNAVAILABLE, c->why, (struct etcd_bytes){0});
-    if (doubtful != NULL)
-        etcd_endpoint_doubt(doubtful, "request timed out");
+        finish(r, ERR_UNAVAILABLE, c->last_error, (struct etcd_bytes){0});
+    if (suspect != NULL)
+        etcd_endpoint_failed(suspect, "request timed out");
 }
 
 /* ── sending ── */
 
 /* Returns the endpoint to which the call can be sent now, or NULL if the call must wait. */
-static struct etcd_endpoint *way(const struct etcd_rpc *r)
+static struct etcd_endpoint *ready_endpoint(const struct etcd_rpc *r)
 {
     struct etcd_client *c = r->caller.client;
-    struct etcd_endpoint *p = r->is_fixed ? r->endpoint : c->current;
+    struct etcd_endpoint *p = r->is_pinned ? r->endpoint : c->current;
     return p != NULL && p->grpc != NULL && grpc_is_ready(p->grpc) &&
                    (r->caller.method->needs_no_token || etcd_login_is_done(c))
                ? p
@@ -157,7 +157,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     struct grpc_header headers[GRPC_HEADERS_MAX];
     struct grpc_request request = {.path = method->path, .message = r->message, .len = r->len, .headers = headers};
     uint64_t now_ms = clock_mono_ms();
-    if (method->news != NULL) {
+    if (method->on_message != NULL) {
         request.is_stream = true;
         headers[request.n_headers++] =
             (struct grpc_header){"hasleader", "true"}; /* Makes etcd end the stream if it has no leader. */
@@ -170,7 +170,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     if (r->call == NULL) /* Out of memory: the call stays in the waiting list. */
         return;
     r->endpoint = p;
-    r->login = c->login;
+    r->token_serial = c->token_serial;
     list_remove(&r->link);
     list_push(&c->sent, &r->link);
 }
@@ -182,8 +182,8 @@ void etcd_rpc_send_waiting(struct etcd_client *c)
     list_splice(&all, &c->waiting);
     while (!list_is_empty(&all)) {
         struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
-        wait(r);
-        struct etcd_endpoint *p = way(r);
+        requeue(r);
+        struct etcd_endpoint *p = ready_endpoint(r);
         if (p != NULL)
             send_rpc(r, p);
     }
@@ -198,7 +198,7 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
         return NULL;
     *r = (struct etcd_rpc){.caller = *k,
                            .endpoint = o->endpoint,
-                           .is_fixed = o->endpoint != NULL,
+                           .is_pinned = o->endpoint != NULL,
                            .needs_leader = k->method->needs_leader && !o->is_local,
                            .deadline_ms = clock_mono_ms() + o->timeout_ms,
                            .len = message.len};
@@ -210,11 +210,11 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
     r->timer.data = r;
     ev_now_update(c->loop); /* Count the timeout from now, not from the start of this event loop iteration. */
     ev_timer_start(c->loop, &r->timer);
-    struct etcd_endpoint *p = way(r);
+    struct etcd_endpoint *p = ready_endpoint(r);
     if (p != NULL)
         send_rpc(r, p);
     else
-        etcd_client_look(c, 0);
+        etcd_client_schedule(c, 0);
     return r;
 }
 
@@ -222,16 +222,16 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
 
 void etcd_rpc_cancel(struct etcd_rpc *r)
 {
-    drop(r);
+    rpc_free(r);
 }
 
-void etcd_rpc_settle(struct etcd_rpc *r)
+void etcd_rpc_established(struct etcd_rpc *r)
 {
-    r->is_settled = true;
+    r->is_established = true;
     ev_timer_stop(r->caller.client->loop, &r->timer);
 }
 
-bool etcd_rpc_log_in_again(struct etcd_rpc *r)
+bool etcd_rpc_reauthenticate(struct etcd_rpc *r)
 {
     struct etcd_client *c = r->caller.client;
     if (r->n_logins == LOGINS_MAX)
@@ -240,13 +240,13 @@ bool etcd_rpc_log_in_again(struct etcd_rpc *r)
     if (r->call != NULL)
         grpc_cancel(r->call);
     r->call = NULL;
-    etcd_login_forget(c, r->login);
-    wait(r);
-    etcd_client_look(c, 0);
+    etcd_login_invalidate(c, r->token_serial);
+    requeue(r);
+    etcd_client_schedule(c, 0);
     return true;
 }
 
-void etcd_rpc_leave(struct etcd_endpoint *p, const char *why)
+void etcd_rpc_fail_over(struct etcd_endpoint *p, const char *reason)
 {
     struct etcd_client *c = p->client;
     struct list all;
@@ -256,27 +256,27 @@ void etcd_rpc_leave(struct etcd_endpoint *p, const char *why)
         struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
         list_remove(&r->link);
         list_push(&c->sent, &r->link);
-        if (r->endpoint != p || r->is_fixed || !r->caller.method->is_repeatable)
+        if (r->endpoint != p || r->is_pinned || !r->caller.method->is_idempotent)
             continue;
         grpc_cancel(r->call);
         r->call = NULL;
-        if (r->is_settled)
-            fail(r, ERR_UNAVAILABLE, why);
+        if (r->is_established)
+            fail(r, ERR_UNAVAILABLE, reason);
         else
-            wait(r);
+            requeue(r);
     }
 }
 
-void etcd_rpc_end_waiting(struct etcd_client *c, const struct etcd_endpoint *p, int code, const char *why)
+void etcd_rpc_fail_waiting(struct etcd_client *c, const struct etcd_endpoint *p, int code, const char *reason)
 {
     struct list all;
     list_init(&all);
     list_splice(&all, &c->waiting);
     while (!list_is_empty(&all)) {
         struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
-        wait(r);
-        if (p == NULL || (r->is_fixed && r->endpoint == p))
-            fail(r, code, why);
+        requeue(r);
+        if (p == NULL || (r->is_pinned && r->endpoint == p))
+            fail(r, code, reason);
     }
 }
 
@@ -285,16 +285,16 @@ void etcd_rpc_free_all(struct etcd_client *c)
     list_splice(&c->sent, &c->waiting);
     while (!list_is_empty(&c->sent)) {
         struct etcd_rpc *r = CONTAINER_OF(c->sent.next, struct etcd_rpc, link);
-        if (r->caller.method->news != NULL)
+        if (r->caller.method->on_message != NULL)
             free(r->caller.arg); /* A stream owns its struct etcd_watcher. */
-        drop(r);
+        rpc_free(r);
     }
 }
 
-void etcd_rpc_refuse(const struct etcd_caller *k, int code)
+void etcd_rpc_reject(const struct etcd_caller *k, int code)
 {
     struct etcd_client *c = k->client;
-    must(c->n_refusals < ETCD_REFUSALS_MAX);
-    c->refusals[c->n_refusals++] = (struct etcd_refusal){.caller = *k, .code = code};
-    ev_timer_start(c->loop, &c->refuse);
+    must(c->n_rejected < ETCD_REJECTED_MAX);
+    c->rejected[c->n_rejected++] = (struct etcd_rejection){.caller = *k, .code = code};
+    ev_timer_start(c->loop, &c->reject);
 }

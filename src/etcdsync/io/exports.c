@@ -10,35 +10,35 @@
 #include "etcd/options.h"
 #include "sys/random.h"
 
-#define OUTLIVE_S 60 /* Minimum lease TTL, long enough that readers do not notice a restart or a leader election. */
+#define TTL_MIN_S 60 /* Minimum lease TTL, long enough that readers do not notice a restart or a leader election. */
 
 struct exports {
     struct module_env *env;
     struct export *export;
-    char waits[ERR_TEXT_MAX]; /* Current etcd error, or "". */
+    char error[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 };
 
-static void on_tell(void *arg, const char *why)
+static void on_report(void *arg, const char *reason)
 {
     struct exports *x = arg;
-    snprintf(x->waits, sizeof(x->waits), "%s", why != NULL ? why : "");
-    if (why != NULL)
-        log_event(LOG_LEVEL_WARN, "export_stalled", "reason", why, "impact", "the operation will be retried", NULL);
+    snprintf(x->error, sizeof(x->error), "%s", reason != NULL ? reason : "");
+    if (reason != NULL)
+        log_event(LOG_LEVEL_WARN, "export_stalled", "reason", reason, "impact", "the operation will be retried", NULL);
     else
         log_event(LOG_LEVEL_INFO, "export_resumed", NULL);
 }
 
 static void on_wake(void *arg)
 {
-    turn_wake(((struct exports *)arg)->env->turn);
+    main_loop_wake(((struct exports *)arg)->env->main_loop);
 }
 
 static int make_export(struct exports *x, struct etcd *etcd)
 {
     const struct config *c = x->env->config;
-    const struct export_sink sink = {.arg = x, .tell = on_tell, .wake = on_wake};
-    uint32_t outlive_s = 2 * etcd_config(c)->session_s; /* A new leader is elected only after the session expires. */
-    struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = random_u64()};
+    const struct export_sink sink = {.arg = x, .report = on_report, .wake = on_wake};
+    uint32_t ttl_s = 2 * etcd_config(c)->session_s; /* A new leader is elected only after the session expires. */
+    struct export_options o = {.ttl_s = ttl_s > TTL_MIN_S ? ttl_s : TTL_MIN_S, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->export, etcd_config(c)->n_export, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
@@ -82,11 +82,11 @@ void exports_change(struct exports *x, const struct effect *change)
         export_change(x->export, change);
 }
 
-void exports_turn(struct exports *x)
+void exports_tick(struct exports *x)
 {
     if (x != NULL) {
         bool has_registry = x->env->upgrade == UPGRADE_NONE || x->env->upgrade == UPGRADE_SETTLING;
-        export_turn(x->export, has_registry && x->env->is_leader, x->env->time->mono_ms);
+        export_tick(x->export, has_registry && x->env->is_leader, x->env->time->mono_ms);
     }
 }
 
@@ -95,9 +95,9 @@ uint64_t exports_next_ms(const struct exports *x)
     return x != NULL ? export_next_ms(x->export) : UINT64_MAX;
 }
 
-const char *exports_waits(const struct exports *x)
+const char *exports_error(const struct exports *x)
 {
-    return x != NULL ? x->waits : "";
+    return x != NULL ? x->error : "";
 }
 
 void exports_counts(const struct exports *x, struct export_counts *out)

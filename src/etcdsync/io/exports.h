@@ -13,10 +13,10 @@ int exports_new(struct module_env *env, struct etcd *etcd, struct exports **out)
 void exports_free(struct exports *x); /* Call after the event loop has stopped, before freeing the registry. */
 void exports_change(struct exports *x, const struct effect *change); /* Call for every registry change. */
 /* Call exports_tick at the end of each event loop iteration. exports_next_ms returns its next deadline (mono_ms). */
-void exports_turn(struct exports *x);
+void exports_tick(struct exports *x);
 uint64_t exports_next_ms(const struct exports *x);
 /* Returns the etcd error that stalls the export, or "" if there is none. */
-const char *exports_waits(const struct exports *x);
+const char *exports_error(const struct exports *x);
 void exports_counts(const struct exports *x, struct export_counts *out);
 
 #endif

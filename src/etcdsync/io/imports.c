@@ -11,14 +11,14 @@
 #include "etcd/options.h"
 #include "sys/random.h"
 
-#define PATIENCE_MS 5000 /* Maximum time that startup waits for the initial import. */
+#define STARTUP_MS 5000 /* Maximum time that startup waits for the initial import. */
 
 /* Passes the effects to the core. The initial import is quiet: it would flood the log, and no client is watching
  * yet. */
-static void carry_out(struct imports *m)
+static void apply_effects(struct imports *m)
 {
     for (size_t i = 0; i < m->effects.n; i++)
-        if (m->patient_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
+        if (m->startup_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
             m->effects.items[i].u.change.is_quiet = true;
     core_effects(m->env->core, &m->effects, m->time);
     effects_clear(&m->effects);
@@ -26,7 +26,7 @@ static void carry_out(struct imports *m)
 
 /* After a graceful upgrade has handed the registry to the new process, this process must not change it. Returning
  * ERR_NOMEM makes the importer retry soon. */
-static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
+static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
     if (m->env->upgrade == UPGRADE_HANDED_OVER)
@@ -38,32 +38,32 @@ static int on_place(void *arg, const struct import_instance *i, const char *key,
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
-    int rc = registry_place(m->env->registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
-    carry_out(m);
+    int rc = registry_add_static(m->env->registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
+    apply_effects(m);
     return rc;
 }
 
-static int on_take(void *arg, const struct import_instance *i)
+static int on_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
     if (m->env->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
-    int rc = registry_unplace(m->env->registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
-    carry_out(m);
-    core_forget(m->env->core, i->service, i->desc->id);
+    int rc = registry_remove_static(m->env->registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
+    apply_effects(m);
+    core_delete_saved_health(m->env->core, i->service, i->desc->id);
     return rc;
 }
 
-static void on_tell(void *arg, const char *key, const char *why)
+static void on_report(void *arg, const char *key, const char *reason)
 {
     struct imports *m = arg;
     if (key != NULL) {
-        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "reason", why, NULL);
+        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "reason", reason, NULL);
         return;
     }
-    snprintf(m->waits, sizeof(m->waits), "%s", why != NULL ? why : "");
-    if (why != NULL) {
-        log_event(LOG_LEVEL_WARN, "import_stalled", "reason", why, "impact",
+    snprintf(m->error, sizeof(m->error), "%s", reason != NULL ? reason : "");
+    if (reason != NULL) {
+        log_event(LOG_LEVEL_WARN, "import_stalled", "reason", reason, "impact",
                   m->is_complete ? "previously imported instances are still served but are not updated"
                                  : "the operation will be retried",
                   NULL);
@@ -74,7 +74,7 @@ static void on_tell(void *arg, const char *key, const char *why)
 
 static void on_wake(void *arg)
 {
-    turn_wake(((struct imports *)arg)->env->turn);
+    main_loop_wake(((struct imports *)arg)->env->main_loop);
 }
 
 static int make_import(struct imports *m, struct etcd *etcd)
@@ -82,16 +82,16 @@ static int make_import(struct imports *m, struct etcd *etcd)
     const struct config *c = m->env->config;
     bool is_shared = m->env->cluster != NULL;
     const struct import_sink sink = {.arg = m,
-                                     .place = is_shared ? imports_want : on_place,
-                                     .take = is_shared ? imports_take : on_take,
-                                     .tell = on_tell,
+                                     .add = is_shared ? imports_cluster_add : on_add,
+                                     .withdraw = is_shared ? imports_cluster_withdraw : on_withdraw,
+                                     .report = on_report,
                                      .wake = on_wake};
     struct import_options o = {.limits = c->registry.options.limits, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
     for (size_t i = 0; rc == 0 && i < o.n_sources; i++)
-        sources[i].is_marked = is_shared;
+        sources[i].records_key = is_shared;
     if (rc == 0) {
         o.sources = sources;
         rc = import_new(&o, &sink, etcd, &m->import);
@@ -111,9 +111,9 @@ int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out)
     m->env = env;
     m->time = env->time;
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
-    m->patient_ms = env->cluster == NULL ? m->time->mono_ms + PATIENCE_MS : 0;
-    m->look_ms = UINT64_MAX;
-    list_init(&m->due);
+    m->startup_ms = env->cluster == NULL ? m->time->mono_ms + STARTUP_MS : 0;
+    m->rescan_ms = UINT64_MAX;
+    list_init(&m->pending);
     effects_init(&m->effects);
     int rc = make_import(m, etcd);
     if (rc != 0) {
@@ -129,7 +129,7 @@ void imports_free(struct imports *m)
 {
     if (m != NULL) {
         import_free(m->import);
-        imports_lead_end(m);
+        imports_cluster_fini(m);
         effects_fini(&m->effects);
         free(m);
     }
@@ -151,28 +151,28 @@ static void finish_startup(struct module_env *env, bool is_complete)
     }
     env->emit(env, MODULE_SYNCED);
     /* The change log omits the initial import, so watchers must start after it. */
-    changes_restart(core_parts(env->core)->changes, registry_revision(env->registry));
+    changelog_reset(core_deps(env->core)->changelog, registry_revision(env->registry));
     env->emit(env, MODULE_HISTORY_CHANGED);
-    answers_set_view(env->answers, VIEW_CURRENT);
+    answer_db_set_view(env->answer_db, VIEW_CURRENT);
 }
 
-void imports_turn(struct imports *m)
+void imports_tick(struct imports *m)
 {
-    struct import_counts now;
+    struct import_counts counts;
     if (m == NULL)
         return;
-    import_turn(m->import, m->time->mono_ms);
-    import_counts(m->import, &now);
-    if (now.is_complete && !m->is_complete) {
+    import_tick(m->import, m->time->mono_ms);
+    import_counts(m->import, &counts);
+    if (counts.is_complete && !m->is_complete) {
         m->is_complete = true;
-        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)now.keys), "instances",
-                  LOG_NUM((long long)now.instances), NULL);
+        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)counts.keys), "instances",
+                  LOG_NUM((long long)counts.instances), NULL);
     }
     if (m->env->cluster != NULL) {
-        imports_lead(m);
-    } else if (m->patient_ms != 0 && (now.is_complete || m->time->mono_ms >= m->patient_ms)) {
-        m->patient_ms = 0;
-        finish_startup(m->env, now.is_complete);
+        imports_cluster_tick(m);
+    } else if (m->startup_ms != 0 && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
+        m->startup_ms = 0;
+        finish_startup(m->env, counts.is_complete);
     }
 }
 
@@ -181,18 +181,20 @@ uint64_t imports_next_ms(const struct imports *m)
     if (m == NULL)
         return UINT64_MAX;
     uint64_t next_ms = import_next_ms(m->import);
-    uint64_t own_ms = m->env->cluster != NULL ? imports_lead_ms(m) : m->patient_ms != 0 ? m->patient_ms : UINT64_MAX;
+    uint64_t own_ms = m->env->cluster != NULL ? imports_cluster_next_ms(m)
+                      : m->startup_ms != 0    ? m->startup_ms
+                                              : UINT64_MAX;
     return own_ms < next_ms ? own_ms : next_ms;
 }
 
 bool imports_is_ready(const struct imports *m)
 {
-    return m == NULL || m->patient_ms == 0;
+    return m == NULL || m->startup_ms == 0;
 }
 
-const char *imports_waits(const struct imports *m)
+const char *imports_error(const struct imports *m)
 {
-    return m != NULL ? m->waits : "";
+    return m != NULL ? m->error : "";
 }
 
 void imports_counts(const struct imports *m, struct import_counts *out)

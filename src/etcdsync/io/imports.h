@@ -14,11 +14,11 @@ struct imports;
 int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out) MUST_CHECK;
 void imports_free(struct imports *m); /* Call after the event loop has stopped. */
 /* Call imports_tick at the end of each event loop iteration. imports_next_ms returns its next deadline (mono_ms). */
-void imports_turn(struct imports *m);
+void imports_tick(struct imports *m);
 uint64_t imports_next_ms(const struct imports *m);
 bool imports_is_ready(const struct imports *m); /* True once startup no longer waits for the import. */
 /* Returns the etcd error that stalls the import, or "" if there is none. */
-const char *imports_waits(const struct imports *m);
+const char *imports_error(const struct imports *m);
 void imports_counts(const struct imports *m, struct import_counts *out);
 
 /* Callbacks from the core, used in a cluster: the reply to a request of the import, and every registry change. */

@@ -14,52 +14,52 @@
 
 #include "base/log.h"
 
-#define AGAIN_MS 5000    /* Delay before a full reconciliation after a rejected request. */
-#define TELL_MS  3600000 /* Minimum interval between log messages about rejected requests. */
+#define RETRY_MS        5000    /* Delay before a full reconciliation after a rejected request. */
+#define LOG_INTERVAL_MS 3600000 /* Minimum interval between log messages about rejected requests. */
 
-struct due {
+struct pending_import {
     struct list link;
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
 };
 
-static int add_due(struct imports *m, const char *service, const char *id)
+static int enqueue(struct imports *m, const char *service, const char *id)
 {
-    struct due *d = malloc(sizeof(*d));
+    struct pending_import *d = malloc(sizeof(*d));
     if (d == NULL)
         return ERR_NOMEM;
     strcpy(d->service, service); /* Both names have been validated, so they fit. */
     strcpy(d->id, id);
-    list_push(&m->due, &d->link);
-    turn_wake(m->env->turn);
+    list_push(&m->pending, &d->link);
+    main_loop_wake(m->env->main_loop);
     return 0;
 }
 
-int imports_take(void *arg, const struct import_instance *i)
+int imports_cluster_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    return m->is_leader ? add_due(m, i->service, i->desc->id) : 0;
+    return m->is_leader ? enqueue(m, i->service, i->desc->id) : 0;
 }
 
-int imports_want(void *arg, const struct import_instance *i, const char *key, struct err *e)
+int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
-    return imports_take(arg, i);
+    return imports_cluster_withdraw(arg, i);
 }
 
 /* ── reconciling one instance ── */
 
-static void settle(struct imports *m, const struct due *d)
+static void reconcile(struct imports *m, const struct pending_import *d)
 {
-    const struct import_instance *wanted = import_find(m->import, d->service, d->id);
-    const struct instance *there = registry_find(m->env->registry, d->service, d->id);
+    const struct import_instance *desired = import_find(m->import, d->service, d->id);
+    const struct instance *existing = registry_find(m->env->registry, d->service, d->id);
     struct event ev = {.request = m->request, .service = d->service, .id = d->id};
-    if (there != NULL && !description_is_imported(there->desc))
+    if (existing != NULL && !spec_is_imported(existing->desc))
         return;
-    if (wanted != NULL && (there == NULL || !description_is_same(there->desc, wanted->desc))) {
+    if (desired != NULL && (existing == NULL || !spec_equal(existing->desc, desired->desc))) {
         ev.type = EVENT_REGISTER;
-        ev.u.reg.desc = wanted->desc;
+        ev.u.reg.desc = desired->desc;
         ev.u.reg.is_imported = true;
         core_event(m->env->core, &ev, m->time);
-    } else if (wanted == NULL && there != NULL) {
+    } else if (desired == NULL && existing != NULL) {
         ev.type = EVENT_DEREGISTER;
         core_event(m->env->core, &ev, m->time);
     }
@@ -68,77 +68,77 @@ static void settle(struct imports *m, const struct due *d)
 void imports_reply(void *arg, const struct effect *reply)
 {
     struct imports *m = arg;
-    const char *why = reply->u.reply.text;
+    const char *reason = reply->u.reply.text;
     if (reply->u.reply.code == 0)
         return;
-    if (m->time->mono_ms >= m->tell_ms) { /* Rate limit: an error usually affects many instances on every retry. */
-        m->tell_ms = m->time->mono_ms + TELL_MS;
-        log_event(LOG_LEVEL_WARN, "import_refused", "reason", why, "impact", "the operation will be retried", NULL);
+    if (m->time->mono_ms >= m->log_ms) { /* Rate limit: an error usually affects many instances on every retry. */
+        m->log_ms = m->time->mono_ms + LOG_INTERVAL_MS;
+        log_event(LOG_LEVEL_WARN, "import_refused", "reason", reason, "impact", "the operation will be retried", NULL);
     }
-    m->look_ms = m->time->mono_ms + AGAIN_MS;
+    m->rescan_ms = m->time->mono_ms + RETRY_MS;
 }
 
 void imports_change(struct imports *m, const struct effect *change)
 {
-    const struct description *old = change->u.change.old_desc;
+    const struct instance_spec *old = change->u.change.old_desc;
     if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_desc)
         return;
     const char *service = change->u.change.service->name;
-    if (import_find(m->import, service, old->id) != NULL && add_due(m, service, old->id) != 0)
-        m->look_ms = m->time->mono_ms + AGAIN_MS;
+    if (import_find(m->import, service, old->id) != NULL && enqueue(m, service, old->id) != 0)
+        m->rescan_ms = m->time->mono_ms + RETRY_MS;
 }
 
 /* ── full reconciliation ── */
 
 /* Queues the imported instances whose keys were deleted, for example while the cluster had no leader. */
-static int look_for_orphans(struct imports *m)
+static int enqueue_orphans(struct imports *m)
 {
     int rc = 0;
     for (struct service *s = registry_each(m->env->registry, NULL); s != NULL; s = registry_each(m->env->registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
-            if (description_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
-                rc = add_due(m, s->name, i->desc->id);
+            if (spec_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
+                rc = enqueue(m, s->name, i->desc->id);
         }
     }
     return rc;
 }
 
-static int look(struct imports *m)
+static int enqueue_all(struct imports *m)
 {
-    int rc = look_for_orphans(m);
+    int rc = enqueue_orphans(m);
     for (const struct import_instance *i = import_each(m->import, NULL); i != NULL && rc == 0;
          i = import_each(m->import, i))
-        rc = add_due(m, i->service, i->desc->id);
+        rc = enqueue(m, i->service, i->desc->id);
     return rc;
 }
 
-void imports_lead(struct imports *m)
+void imports_cluster_tick(struct imports *m)
 {
-    struct import_counts now;
-    import_counts(m->import, &now);
-    bool is_leader = now.is_complete && m->env->upgrade != UPGRADE_HANDED_OVER && m->env->is_leader;
-    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->look_ms))
-        m->look_ms = look(m) == 0 ? UINT64_MAX : m->time->mono_ms + AGAIN_MS;
+    struct import_counts counts;
+    import_counts(m->import, &counts);
+    bool is_leader = counts.is_complete && m->env->upgrade != UPGRADE_HANDED_OVER && m->env->is_leader;
+    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->rescan_ms))
+        m->rescan_ms = enqueue_all(m) == 0 ? UINT64_MAX : m->time->mono_ms + RETRY_MS;
     m->is_leader = is_leader;
-    while (!list_is_empty(&m->due) && !(is_leader && core_is_full(m->env->core))) {
-        struct due *d = CONTAINER_OF(m->due.next, struct due, link);
+    while (!list_is_empty(&m->pending) && !(is_leader && core_is_full(m->env->core))) {
+        struct pending_import *d = CONTAINER_OF(m->pending.next, struct pending_import, link);
         if (is_leader)
-            settle(m, d);
+            reconcile(m, d);
         list_remove(&d->link);
         free(d);
     }
 }
 
-uint64_t imports_lead_ms(const struct imports *m)
+uint64_t imports_cluster_next_ms(const struct imports *m)
 {
-    return !list_is_empty(&m->due) ? 0 : m->is_leader ? m->look_ms : UINT64_MAX;
+    return !list_is_empty(&m->pending) ? 0 : m->is_leader ? m->rescan_ms : UINT64_MAX;
 }
 
-void imports_lead_end(struct imports *m)
+void imports_cluster_fini(struct imports *m)
 {
-    while (!list_is_empty(&m->due)) {
-        struct due *d = CONTAINER_OF(m->due.next, struct due, link);
+    while (!list_is_empty(&m->pending)) {
+        struct pending_import *d = CONTAINER_OF(m->pending.next, struct pending_import, link);
         list_remove(&d->link);
         free(d);
     }

@@ -8,27 +8,27 @@
 
 struct imports {
     struct module_env *env;
-    uint64_t patient_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
+    uint64_t startup_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
     const struct loop_time *time;
     struct import *import;
     struct effects effects;
     bool is_complete;         /* The completion of the initial import has been logged. */
-    char waits[ERR_TEXT_MAX]; /* Current etcd error, or "". */
+    char error[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t request; /* Request ID (event.request) shared by all events that the import submits. */
-    struct list due;  /* Instances to reconcile with the registry (struct pending_import). */
-    uint64_t look_ms; /* Time of the next full reconciliation, or UINT64_MAX if none is needed. */
-    bool is_leader;   /* This node is the leader and has started its first full reconciliation. */
-    uint64_t tell_ms; /* Earliest time to log another rejected request. */
+    uint64_t request;    /* Request ID (event.request) shared by all events that the import submits. */
+    struct list pending; /* Instances to reconcile with the registry (struct pending_import). */
+    uint64_t rescan_ms;  /* Time of the next full reconciliation, or UINT64_MAX if none is needed. */
+    bool is_leader;      /* This node is the leader and has started its first full reconciliation. */
+    uint64_t log_ms;     /* Earliest time to log another rejected request. */
 };
 
 /* imports_cluster.c. The import_sink callbacks of a cluster node queue the instance for reconciliation. */
-int imports_want(void *arg, const struct import_instance *i, const char *key, struct err *e) MUST_CHECK;
-int imports_take(void *arg, const struct import_instance *i) MUST_CHECK;
+int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e) MUST_CHECK;
+int imports_cluster_withdraw(void *arg, const struct import_instance *i) MUST_CHECK;
 /* Reconcile the queued instances if this node is the leader, return the time of the next run, and free the queue. */
-void imports_lead(struct imports *m);
-uint64_t imports_lead_ms(const struct imports *m);
-void imports_lead_end(struct imports *m);
+void imports_cluster_tick(struct imports *m);
+uint64_t imports_cluster_next_ms(const struct imports *m);
+void imports_cluster_fini(struct imports *m);
 
 #endif

@@ -41,9 +41,9 @@ static void on_event(void *self, enum module_event event)
 {
     struct etcdsync *s = self;
     if (event == MODULE_BEFORE_CORE) {
-        imports_turn(s->imports);
+        imports_tick(s->imports);
     } else if (event == MODULE_FLUSH) {
-        exports_turn(s->exports);
+        exports_tick(s->exports);
     } else if (event == MODULE_CERTIFICATE_CHECK && s->env->cluster == NULL) {
         etcd_read_certificate_expiry(s->config, &s->certificate_expiry_us);
         alerting_check_certificate(s->env->alerting, "etcd client certificate", s->certificate_expiry_us);

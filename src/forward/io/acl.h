@@ -5,17 +5,18 @@
 #include "answer/answer.h"
 #include "net/acl.h"
 
-struct acl_outside {
+struct forward_acl {
     bool is_forwarding;
     struct acl allow;
 };
 
 /* Returns how to handle an out-of-zone query from `peer`. Inline because it runs for every datagram. */
-static inline enum answer_outside acl_for_outside(const struct acl_outside *o, const struct sockaddr_storage *peer)
+static inline enum answer_out_of_zone forward_acl_check(const struct forward_acl *o,
+                                                        const struct sockaddr_storage *peer)
 {
     if (!o->is_forwarding)
-        return OUTSIDE_IS_REFUSED;
-    return acl_permits(&o->allow, peer) ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_PROHIBITED;
+        return OUT_OF_ZONE_REFUSED;
+    return acl_permits(&o->allow, peer) ? OUT_OF_ZONE_FORWARDED : OUT_OF_ZONE_PROHIBITED;
 }
 
 #endif

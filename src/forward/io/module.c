@@ -18,7 +18,7 @@
 #define POLL_S      2.0
 #define SYSTEM_FILE "/etc/resolv.conf"
 
-struct gathering {
+struct route_builder {
     const struct forwarding *forwarding;
     const struct sockets *sockets;
     struct forward_options *o;
@@ -49,13 +49,13 @@ static bool is_this_server(const struct sockets *s, const struct forward_server 
             continue;
         if (at->is_v6 == server->is_v6 && memcmp(at->address, server->address, at->is_v6 ? 16 : 4) == 0)
             return true;
-        if (listen_is_wildcard(at) && host_networks(on_own_address, &a) == 0 && a.is_own)
+        if (listen_is_wildcard(at) && netconf_networks(on_own_address, &a) == 0 && a.is_own)
             return true;
     }
     return false;
 }
 
-static void add_server(struct gathering *g, const struct forward_server *server, bool is_named)
+static void add_server(struct route_builder *g, const struct forward_server *server, bool is_named)
 {
     struct forward_options *o = g->o;
     size_t i = 0;
@@ -77,11 +77,11 @@ static void add_server(struct gathering *g, const struct forward_server *server,
     g->servers |= bit;
 }
 
-static void add_file(struct gathering *g, const char *path)
+static void add_file(struct route_builder *g, const char *path)
 {
     struct forward_server servers[CONFIG_LIST_MAX];
     memset(servers, 0, sizeof(servers));
-    int n = host_name_servers(path, servers, CONFIG_LIST_MAX);
+    int n = netconf_name_servers(path, servers, CONFIG_LIST_MAX);
     if (n < 0)
         log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
                   "cannot read this file, which is listed in [forward] upstreams", NULL);
@@ -90,14 +90,14 @@ static void add_file(struct gathering *g, const char *path)
 }
 
 /* Adds the addresses of an upstream that is configured by host name. Adds nothing until the name is resolved. */
-static void add_host(struct gathering *g, const struct config_upstream *u)
+static void add_host(struct route_builder *g, const struct config_upstream *u)
 {
     size_t at = 0;
     while (at < g->forwarding->n_hosts && strcmp(g->forwarding->hosts[at].name, u->host) != 0)
         at++;
     if (at == g->forwarding->n_hosts)
         return;
-    const struct host_addresses *a = hosts_addresses(&g->forwarding->hosts[at].follower);
+    const struct host_addresses *a = host_cache_addresses(&g->forwarding->hosts[at].subscriber);
     for (size_t i = 0; i < (size_t)a->n_v4 + a->n_v6; i++) {
         struct forward_server server;
         memset(&server, 0, sizeof(server));
@@ -108,7 +108,7 @@ static void add_host(struct gathering *g, const struct config_upstream *u)
     }
 }
 
-static void add_upstream(struct gathering *g, const struct config_upstream *u)
+static void add_upstream(struct route_builder *g, const struct config_upstream *u)
 {
     struct forward_server server;
     memset(&server, 0, sizeof(server));
@@ -124,7 +124,7 @@ static void add_upstream(struct gathering *g, const struct config_upstream *u)
 }
 
 /* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
-static void add_route(struct gathering *g, const struct config_forward *section, uint32_t number)
+static void add_route(struct route_builder *g, const struct config_forward *section, uint32_t number)
 {
     struct forward_options *o = g->o;
     char name[DNS_NAME_TEXT_MAX];
@@ -144,7 +144,7 @@ static void add_route(struct gathering *g, const struct config_forward *section,
                   "no upstream other than this server itself is available; set [forward] upstreams", NULL);
     }
     o->table.routes[o->table.n_routes++] = (struct forward_route){.domain = section->domain,
-                                                                  .as = section->as,
+                                                                  .remote_domain = section->remote_domain,
                                                                   .number = number,
                                                                   .servers = g->servers,
                                                                   .is_cluster = section->is_cluster};
@@ -160,10 +160,10 @@ static bool has_only_hosts(const struct config_forward *section)
 
 /* Selects the upstreams that resolve host names. The default route omits upstreams configured by name, which could not
  * be found again after an address change. If there are no others, it uses the servers in /etc/resolv.conf. */
-static void choose_for_names(const struct gathering *all, const struct config_forward *root,
-                             struct forward_options *out)
+static void build_resolver_routes(const struct route_builder *all, const struct config_forward *root,
+                                  struct forward_options *out)
 {
-    struct gathering g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
+    struct route_builder g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
     memcpy(out, all->o, sizeof(*out));
     bool has_root = out->table.n_routes > 0 && out->table.routes[0].domain.len == 1;
     if (!has_root && out->table.n_routes == FORWARD_ROUTES_MAX)
@@ -181,7 +181,7 @@ static void choose_for_names(const struct gathering *all, const struct config_fo
 
 /* ── access lists ── */
 
-struct visit {
+struct network_visitor {
     networks_add *add;
     void *list;
     bool is_full;
@@ -189,7 +189,7 @@ struct visit {
 
 static void on_network(void *arg, const struct config_network *network, const uint8_t *address)
 {
-    struct visit *v = arg;
+    struct network_visitor *v = arg;
     v->is_full |= network->prefix_len > 0 && !v->add(v->list, network);
 }
 
@@ -197,18 +197,18 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
 {
     static const struct config_network loopback = {.prefix_len = 8, .address = {127}};
     static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
-    struct visit v = {.add = add, .list = list};
-    bool is_well = true;
+    struct network_visitor v = {.add = add, .list = list};
+    bool is_ok = true;
     if (c->has_local) /* Local networks go first, because they send the most queries. */
-        is_well = add(list, &loopback) && add(list, &loopback_v6) && host_networks(on_network, &v) == 0;
+        is_ok = add(list, &loopback) && add(list, &loopback_v6) && netconf_networks(on_network, &v) == 0;
     for (size_t i = 0; i < c->n; i++)
-        is_well = add(list, &c->networks[i]) && is_well;
+        is_ok = add(list, &c->networks[i]) && is_ok;
     if (v.is_full) {
         log_event(LOG_LEVEL_WARN, "too_many_networks", "reason",
                   "this host has too many networks for an access list; the keyword local does not cover all of them",
                   NULL);
     }
-    if (!is_well)
+    if (!is_ok)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "reason",
                   "an access list is incomplete: it is full, or the networks of this host cannot be listed", NULL);
 }
@@ -228,22 +228,22 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
 static void update_options(struct forwarding *f)
 {
     const struct config_forward *c = forward_config(f->env->config);
-    struct gathering g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
+    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)
         add_route(&g, c, 0);
     for (size_t i = 0; i < c->n_domains; i++)
         add_route(&g, &c->domains[i], (uint32_t)i + 1);
-    choose_for_names(&g, c, &resolver);
+    build_resolver_routes(&g, c, &resolver);
     f->options.timeout_ms = c->timeout_ms;
     f->options.tries = c->tries;
     f->options.has_random_case = c->has_random_case;
     f->options.cache_bytes = c->cache;
     f->options.stale_ms = c->serve_stale_ms;
-    f->options.mark = f->loop_token;
-    f->outside.is_forwarding = f->options.table.n_routes > 0;
-    forwarding_clients(&c->allow, &f->outside.allow);
+    f->options.loop_token = f->loop_token;
+    f->acl.is_forwarding = f->options.table.n_routes > 0;
+    forwarding_clients(&c->allow, &f->acl.allow);
     resolver_configure(f->env->resolver, &resolver.table);
 }
 
@@ -267,14 +267,14 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     struct forwarding *f = timer->data;
     bool has_changed = false;
     for (size_t i = 0; i < f->n_files; i++) {
-        uint64_t digest = host_name_servers_digest(f->files[i].path);
+        uint64_t digest = netconf_name_servers_digest(f->files[i].path);
         if (digest != f->files[i].digest) {
             log_event(LOG_LEVEL_INFO, "forward_file_changed", "file", f->files[i].path, NULL);
             f->files[i].digest = digest;
             has_changed = true;
         }
     }
-    uint64_t networks = host_networks_digest();
+    uint64_t networks = netconf_networks_digest();
     if (networks != f->networks) {
         log_event(LOG_LEVEL_INFO, "networks_changed", "impact",
                   "access lists that use the keyword local now match this host's current networks", NULL);
@@ -285,16 +285,16 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
         update_workers(f);
 }
 
-static void on_host(struct host_follower *follower)
+static void on_host(struct host_subscriber *subscriber)
 {
-    struct forwarding *f = CONTAINER_OF(follower, struct forwarding_host, follower)->owner;
+    struct forwarding *f = CONTAINER_OF(subscriber, struct forwarding_host, subscriber)->owner;
     update_workers(f);
 }
 
 static void watch_file(struct forwarding *f, const char *path)
 {
     if (f->n_files < FORWARDING_FILES)
-        f->files[f->n_files++] = (struct forwarding_file){path, host_name_servers_digest(path)};
+        f->files[f->n_files++] = (struct forwarding_file){path, netconf_name_servers_digest(path)};
 }
 
 static void watch_host(struct forwarding *f, const char *name)
@@ -302,8 +302,8 @@ static void watch_host(struct forwarding *f, const char *name)
     if (f->n_hosts == FORWARD_SERVERS_MAX)
         return;
     struct forwarding_host *host = &f->hosts[f->n_hosts];
-    *host = (struct forwarding_host){.owner = f, .name = name, .follower = {.told = on_host, .is_urgent = true}};
-    if (hosts_follow(f->env->hosts, name, clock_mono_ms(), &host->follower) == 0)
+    *host = (struct forwarding_host){.owner = f, .name = name, .subscriber = {.on_update = on_host, .is_urgent = true}};
+    if (host_cache_subscribe(f->env->host_cache, name, clock_mono_ms(), &host->subscriber) == 0)
         f->n_hosts++;
     else
         log_event(LOG_LEVEL_WARN, "upstream_lookup_failed", "name", name, "reason", "out of memory", NULL);
@@ -323,7 +323,7 @@ static void watch_section(struct forwarding *f, const struct config_forward *sec
 static void unwatch(struct forwarding *f)
 {
     for (size_t i = 0; i < f->n_hosts; i++)
-        hosts_leave(f->env->hosts, &f->hosts[i].follower);
+        host_cache_unsubscribe(f->env->host_cache, &f->hosts[i].subscriber);
     f->n_files = f->n_hosts = 0;
 }
 
@@ -339,7 +339,7 @@ static void reloaded(void *self, const void *files)
         watch_section(f, &c->domains[i]);
     if (has_only_hosts(c))
         watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
-    f->networks = host_networks_digest();
+    f->networks = netconf_networks_digest();
     ev_timer_again(f->env->loop, &f->poll);
     update_options(f);
 }

@@ -12,7 +12,7 @@
 #define FORWARDING_FILES CONFIG_LIST_MAX
 
 struct forwarding_host {
-    struct host_follower follower;
+    struct host_subscriber subscriber;
     struct forwarding *owner;
     const char *name; /* Host name of the upstream, borrowed from the configuration. */
 };
@@ -24,7 +24,7 @@ struct forwarding_file {
 
 struct forwarding {
     struct forward_options options; /* Forwarding options for the workers. */
-    struct acl_outside outside;     /* Access list for the workers. */
+    struct forward_acl acl;         /* Access list for the workers. */
     const struct forward **workers; /* The name server adds the forwarder of each worker, up to env->n_workers. */
     unsigned n_workers;
 

@@ -10,10 +10,10 @@
 #include "forward/io/module.h"
 #include "forward/options.h"
 
-#define POLL_S     1.0
-#define POLLS      3 /* Consecutive polls with all upstreams failing before a warning is logged. */
-#define ERRORS_MIN 5 /* Consecutive errors that mark an upstream as failing. Some names fail on any server. */
-#define SILENT_MIN 2 /* Consecutive timeouts that mark an upstream as failing. One may be packet loss. */
+#define POLL_S       1.0
+#define POLLS        3 /* Consecutive polls with all upstreams failing before a warning is logged. */
+#define ERRORS_MIN   5 /* Consecutive errors that mark an upstream as failing. Some names fail on any server. */
+#define TIMEOUTS_MIN 2 /* Consecutive timeouts that mark an upstream as failing. One may be packet loss. */
 
 static struct forward_health health(const struct forwarding *f, size_t server)
 {
@@ -21,9 +21,9 @@ static struct forward_health health(const struct forwarding *f, size_t server)
     bool is_loop = false;
     for (unsigned i = 0; i < f->n_workers; i++) {
         struct forward_health h = forward_health(f->workers[i], server);
-        bool is_known = h.rtt_us != 0 || h.silent != 0, is_first = best.rtt_us == 0 && best.silent == 0;
-        uint64_t troubles = (uint64_t)h.silent + h.errors, least = (uint64_t)best.silent + best.errors;
-        if (is_known && (is_first || troubles < least || (troubles == least && h.rtt_us < best.rtt_us)))
+        bool is_known = h.rtt_us != 0 || h.timeouts != 0, is_first = best.rtt_us == 0 && best.timeouts == 0;
+        uint64_t failures = (uint64_t)h.timeouts + h.errors, fewest = (uint64_t)best.timeouts + best.errors;
+        if (is_known && (is_first || failures < fewest || (failures == fewest && h.rtt_us < best.rtt_us)))
             best = h;
         is_loop |= h.is_loop;
     }
@@ -35,7 +35,7 @@ static const char *state_of(const struct forward_health *h)
 {
     if (h->is_loop)
         return "forwarding_loop";
-    if (h->silent > 0)
+    if (h->timeouts > 0)
         return "unresponsive";
     if (h->errors > 0)
         return h->rcode == DNS_REFUSED ? "refusing" : "failing";
@@ -75,33 +75,34 @@ void forwarding_collect(const void *self, const struct module_env *env, struct m
 
 static void log_failing(const struct forwarding *f, uint32_t servers)
 {
-    struct buf why;
-    buf_init(&why, 0);
+    struct buf reason;
+    buf_init(&reason, 0);
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
         char text[LISTEN_TEXT_MAX];
         size_t i = (size_t)__builtin_ctz(rest);
         struct forward_health h = health(f, i);
-        buf_printf(&why, "%s%s %s", why.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text), state_of(&h));
+        buf_printf(&reason, "%s%s %s", reason.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text),
+                   state_of(&h));
     }
-    log_event(LOG_LEVEL_WARN, "upstreams_failing", "reason", buf_cstr(&why), "impact",
+    log_event(LOG_LEVEL_WARN, "upstreams_failing", "reason", buf_cstr(&reason), "impact",
               "queries for names outside the served domains fail", NULL);
-    buf_fini(&why);
+    buf_fini(&reason);
 }
 
 /* Combines all workers' observations of an upstream. Returns 1 if it is healthy, -1 if failing, and 0 if unknown. */
-static int judge(const struct forwarding *f, size_t server)
+static int classify(const struct forwarding *f, size_t server)
 {
-    uint64_t errors = 0, silent = 0;
+    uint64_t errors = 0, timeouts = 0;
     bool is_healthy = false;
     for (unsigned i = 0; i < f->n_workers; i++) {
         struct forward_health h = forward_health(f->workers[i], server);
         if (h.is_loop)
             return -1;
-        is_healthy |= h.rtt_us > 0 && h.silent == 0 && h.errors == 0;
+        is_healthy |= h.rtt_us > 0 && h.timeouts == 0 && h.errors == 0;
         errors += h.errors;
-        silent += h.silent;
+        timeouts += h.timeouts;
     }
-    return is_healthy ? 1 : errors >= ERRORS_MIN || silent >= SILENT_MIN ? -1 : 0;
+    return is_healthy ? 1 : errors >= ERRORS_MIN || timeouts >= TIMEOUTS_MIN ? -1 : 0;
 }
 
 /* Logs once when all default upstreams are failing, and once when one of them recovers. */
@@ -112,9 +113,9 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     uint32_t servers = root != NULL ? root->servers : 0;
     bool is_failing = servers != 0, is_healthy = false;
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
-        int judgement = judge(f, (size_t)__builtin_ctz(rest));
-        is_failing &= judgement < 0;
-        is_healthy |= judgement > 0;
+        int state = classify(f, (size_t)__builtin_ctz(rest));
+        is_failing &= state < 0;
+        is_healthy |= state > 0;
     }
     if (f->is_failing && is_healthy) {
         log_event(LOG_LEVEL_INFO, "upstreams_recovered", NULL);

@@ -26,8 +26,8 @@
 #include "net/acl.h"
 #include "net/sockopt.h"
 
-#define RANDOM_WORDS 512
-#define RECEIVE_TURN 32 /* Maximum datagrams read from one socket per callback, so that others do not starve. */
+#define RANDOM_WORDS  512
+#define RECEIVE_BATCH 32 /* Maximum datagrams read from one socket per callback, so that others do not starve. */
 
 struct upstream_stream { /* Buffers of a TCP connection to an upstream. */
     uint8_t out[2 + FORWARD_QUERY_MAX];
@@ -37,7 +37,7 @@ struct upstream_stream { /* Buffers of a TCP connection to an upstream. */
     uint8_t *in;
 };
 
-struct path {
+struct upstream_socket {
     struct ev_io io;
     struct forwarder *forwarder;
     uint32_t serial;                /* Incremented on close, to detect that the slot was closed or reused. */
@@ -59,18 +59,18 @@ struct forwarder {
     struct ev_timer timer;
     uint64_t armed_ms; /* Deadline of `timer`, or UINT64_MAX if it is stopped. */
     uint64_t key;
-    struct forward *step;
+    struct forward *state;
     struct waiter *waiters;
-    struct path paths[FORWARD_PATHS_MAX];
+    struct upstream_socket sockets[FORWARD_SOCKETS_MAX];
     uint64_t random[RANDOM_WORDS];
     size_t n_random; /* Unused words left in `random`. */
     uint8_t packet[DNS_TCP_MAX];
 };
 
 /* Arms the timer for the next retry or timeout. */
-static void settle(struct forwarder *f)
+static void arm_timer(struct forwarder *f)
 {
-    uint64_t next_ms = forward_next_ms(f->step);
+    uint64_t next_ms = forward_next_ms(f->state);
     if (next_ms == f->armed_ms)
         return;
     f->armed_ms = next_ms;
@@ -87,8 +87,8 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarder *f = CONTAINER_OF(timer, struct forwarder, timer);
     f->armed_ms = UINT64_MAX;
-    forward_turn(f->step, clock_mono_ms());
-    settle(f);
+    forward_tick(f->state, clock_mono_ms());
+    arm_timer(f);
 }
 
 /* ── sockets ── */
@@ -113,26 +113,26 @@ static socklen_t server_address(const struct forward_server *s, struct sockaddr_
 
 static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
 {
-    struct path *p = CONTAINER_OF(io, struct path, io);
+    struct upstream_socket *p = CONTAINER_OF(io, struct upstream_socket, io);
     struct forwarder *f = p->forwarder;
-    uint32_t path = (uint32_t)(p - f->paths), serial = p->serial;
+    uint32_t sock = (uint32_t)(p - f->sockets), serial = p->serial;
     if ((events & EV_ERROR) != 0)
-        forward_lost(f->step, path, clock_mono_ms());
-    for (int i = 0; i < RECEIVE_TURN && p->serial == serial;
+        forward_socket_failed(f->state, sock, clock_mono_ms());
+    for (int i = 0; i < RECEIVE_BATCH && p->serial == serial;
          i++) { /* Stop if handling a response has closed the socket or reused its slot. */
         ssize_t n = recv(io->fd, f->packet, sizeof(f->packet), MSG_DONTWAIT);
         if (n >= 0)
-            forward_receive(f->step, path, f->packet, (size_t)n, clock_mono_ms());
+            forward_receive(f->state, sock, f->packet, (size_t)n, clock_mono_ms());
         else if (errno == EAGAIN)
             break;
         else if (errno != EINTR)
-            forward_lost(f->step, path, clock_mono_ms());
+            forward_socket_failed(f->state, sock, clock_mono_ms());
     }
-    settle(f);
+    arm_timer(f);
 }
 
 /* Writes the rest of the query. Returns false if the connection has failed. */
-static bool stream_write(struct path *p)
+static bool stream_write(struct upstream_socket *p)
 {
     struct upstream_stream *s = p->stream;
     ssize_t n = send(p->io.fd, s->out + s->out_at, (size_t)(s->out_len - s->out_at), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -148,12 +148,12 @@ static bool stream_write(struct path *p)
 }
 
 /* Reads the length prefix, then the response, and sets `*len` once it is complete. Returns false on failure. */
-static bool stream_read(struct path *p, size_t *len)
+static bool stream_read(struct upstream_socket *p, size_t *len)
 {
     struct upstream_stream *s = p->stream;
-    size_t want = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
+    size_t needed = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
     uint8_t *to = s->in_at < 2 ? s->head + s->in_at : s->in + s->in_at - 2;
-    ssize_t n = recv(p->io.fd, to, want - s->in_at, MSG_DONTWAIT);
+    ssize_t n = recv(p->io.fd, to, needed - s->in_at, MSG_DONTWAIT);
     if (n <= 0)
         return n < 0 && (errno == EAGAIN || errno == EINTR);
     s->in_at += (size_t)n;
@@ -161,34 +161,34 @@ static bool stream_read(struct path *p, size_t *len)
         s->in = malloc(wire_get16(s->head));
         return s->in != NULL && wire_get16(s->head) > 0;
     }
-    *len = s->in_at > 2 && s->in_at == want ? want - 2 : 0;
+    *len = s->in_at > 2 && s->in_at == needed ? needed - 2 : 0;
     return true;
 }
 
 static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
 {
-    struct path *p = CONTAINER_OF(io, struct path, io);
+    struct upstream_socket *p = CONTAINER_OF(io, struct upstream_socket, io);
     struct forwarder *f = p->forwarder;
-    uint32_t path = (uint32_t)(p - f->paths);
+    uint32_t sock = (uint32_t)(p - f->sockets);
     size_t len = 0;
-    bool is_well = p->stream->out_at < p->stream->out_len ? stream_write(p) : stream_read(p, &len);
+    bool is_ok = p->stream->out_at < p->stream->out_len ? stream_write(p) : stream_read(p, &len);
     if (len > 0) {
         uint32_t serial = p->serial;
         memcpy(f->packet, p->stream->in, len); /* forward_receive may close the socket and free its buffer. */
-        forward_receive(f->step, path, f->packet, len, clock_mono_ms());
-        is_well = p->serial != serial; /* If the socket is still open, the response did not match the query. */
+        forward_receive(f->state, sock, f->packet, len, clock_mono_ms());
+        is_ok = p->serial != serial; /* If the socket is still open, the response did not match the query. */
     }
-    if (!is_well)
-        forward_lost(f->step, path, clock_mono_ms());
-    settle(f);
+    if (!is_ok)
+        forward_socket_failed(f->state, sock, clock_mono_ms());
+    arm_timer(f);
 }
 
 /* ── forward_callbacks ── */
 
-static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct forwarder *f = arg;
-    struct path *p = &f->paths[path];
+    struct upstream_socket *p = &f->sockets[sock];
     struct sockaddr_storage address;
     socklen_t len = server_address(to, &address);
     int type = (is_tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_NONBLOCK | SOCK_CLOEXEC;
@@ -209,10 +209,10 @@ static bool on_open(void *arg, uint32_t path, const struct forward_server *to, b
     return true;
 }
 
-static void on_close(void *arg, uint32_t path)
+static void on_close(void *arg, uint32_t sock)
 {
     struct forwarder *f = arg;
-    struct path *p = &f->paths[path];
+    struct upstream_socket *p = &f->sockets[sock];
     ev_io_stop(f->loop, &p->io);
     close(p->io.fd);
     p->io.fd = -1;
@@ -225,10 +225,10 @@ static void on_close(void *arg, uint32_t path)
 }
 
 /* A UDP send error may stem from an earlier datagram, so it is reported later, as a failure of the whole socket. */
-static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
 {
     struct forwarder *f = arg;
-    struct path *p = &f->paths[path];
+    struct upstream_socket *p = &f->sockets[sock];
     if (p->stream != NULL) { /* TCP: the query is sent once the connection is established. */
         wire_put16(p->stream->out, (uint16_t)len);
         memcpy(p->stream->out + 2, query, len);
@@ -245,7 +245,7 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     struct waiter *w = &f->waiters[waiter];
     if (w->client != NULL) {
         list_remove(&w->link);
-        w->client->answer(w->client, packet, len);
+        w->client->on_response(w->client, packet, len);
         return;
     }
     struct iovec iov = {.iov_base = packet, .iov_len = len};
@@ -258,7 +258,7 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     (void)sendmsg(w->fd, &h, MSG_DONTWAIT);
 }
 
-static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+static size_t on_answer_locally(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
 {
     const struct forwarder *f = arg;
     const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = is_tcp};
@@ -267,7 +267,7 @@ static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool
     return item.len;
 }
 
-static uint64_t on_draw(void *arg)
+static uint64_t on_random(void *arg)
 {
     struct forwarder *f = arg;
     if (f->n_random == 0) {
@@ -291,26 +291,28 @@ static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, b
     return hash_bytes(address, is_v6 ? 16 : 4, f->key);
 }
 
-static struct waiter *ask(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp, uint64_t now_ms)
+static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp,
+                             uint64_t now_ms)
 {
-    struct forward_question q = {.packet = item->packet,
-                                 .len = item->outside,
-                                 .cap = item->cap,
-                                 .client = client,
-                                 .is_tcp = is_tcp,
-                                 .address = item->client,
-                                 .has_no_ra = !item->is_ra,
-                                 .elsewhere = item->elsewhere};
+    struct forward_request q = {.packet = item->packet,
+                                .len = item->forward_len,
+                                .cap = item->cap,
+                                .client = client,
+                                .is_tcp = is_tcp,
+                                .address = item->client,
+                                .has_no_ra = !item->is_ra,
+                                .failover = item->failover};
     uint32_t waiter;
-    item->len = forward_ask(f->step, &q, now_ms, &waiter);
-    settle(f);
+    item->len = forward_submit(f->state, &q, now_ms, &waiter);
+    arm_timer(f);
     return item->len == 0 ? &f->waiters[waiter] : NULL;
 }
 
-void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item, uint64_t now_ms)
+void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item,
+                          uint64_t now_ms)
 {
     struct cookie_client client = acl_client(h->msg_name, NULL);
-    struct waiter *w = ask(f, item, client_hash(f, client.address, client.len == 16), false, now_ms);
+    struct waiter *w = submit(f, item, client_hash(f, client.address, client.len == 16), false, now_ms);
     if (w == NULL)
         return;
     must(h->msg_namelen <= sizeof(w->peer) && h->msg_controllen <= sizeof(w->control));
@@ -323,9 +325,9 @@ void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct a
         memcpy(w->control, h->msg_control, w->control_len);
 }
 
-void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
+void forwarder_submit_tcp(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
 {
-    struct waiter *w = ask(f, item, c->address, true, now_ms);
+    struct waiter *w = submit(f, item, c->address, true, now_ms);
     if (w != NULL) {
         w->client = c;
         list_push(&c->waiting, &w->link);
@@ -338,12 +340,12 @@ void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, cons
     c->address = client_hash(f, address, is_v6);
 }
 
-void forwarder_client_leave(struct forwarder *f, struct forwarder_client *c)
+void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c)
 {
     while (!list_is_empty(&c->waiting)) {
         struct waiter *w = CONTAINER_OF(c->waiting.next, struct waiter, link);
         list_remove(&w->link);
-        forward_forget(f->step, (uint32_t)(w - f->waiters));
+        forward_cancel(f->state, (uint32_t)(w - f->waiters));
     }
 }
 
@@ -355,25 +357,25 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
     struct forwarder *f = calloc(1, sizeof(*f));
     if (f == NULL)
         return ERR_NOMEM;
-    const struct forward_hooks hooks = {.arg = f,
-                                        .open = on_open,
-                                        .close = on_close,
-                                        .send = on_send,
-                                        .reply = on_reply,
-                                        .answer = on_answer,
-                                        .draw = on_draw};
+    const struct forward_callbacks callbacks = {.arg = f,
+                                                .open = on_open,
+                                                .close = on_close,
+                                                .send = on_send,
+                                                .reply = on_reply,
+                                                .answer_locally = on_answer_locally,
+                                                .random = on_random};
     f->loop = loop;
     f->reader = reader;
     f->key = key;
     f->armed_ms = UINT64_MAX;
     ev_timer_init(&f->timer, on_timer, 0, 0);
     ev_set_priority(&f->timer, EV_MINPRI);
-    for (size_t i = 0; i < FORWARD_PATHS_MAX; i++) {
-        f->paths[i].forwarder = f;
-        f->paths[i].io.fd = -1;
+    for (size_t i = 0; i < FORWARD_SOCKETS_MAX; i++) {
+        f->sockets[i].forwarder = f;
+        f->sockets[i].io.fd = -1;
     }
     f->waiters = calloc(outstanding, sizeof(*f->waiters));
-    if (f->waiters == NULL || forward_new(&hooks, outstanding, clock_mono_ms(), &f->step) != 0) {
+    if (f->waiters == NULL || forward_new(&callbacks, outstanding, clock_mono_ms(), &f->state) != 0) {
         forwarder_free(f);
         return ERR_NOMEM;
     }
@@ -385,10 +387,10 @@ void forwarder_free(struct forwarder *f)
 {
     if (f == NULL)
         return;
-    forward_free(f->step);
-    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++)
-        if (f->paths[path].io.fd >= 0)
-            on_close(f, path);
+    forward_free(f->state);
+    for (uint32_t sock = 0; sock < FORWARD_SOCKETS_MAX; sock++)
+        if (f->sockets[sock].io.fd >= 0)
+            on_close(f, sock);
     ev_timer_stop(f->loop, &f->timer);
     free(f->waiters);
     free(f);
@@ -396,11 +398,11 @@ void forwarder_free(struct forwarder *f)
 
 void forwarder_configure(struct forwarder *f, const struct forward_options *o)
 {
-    forward_configure(f->step, o, clock_mono_ms());
-    settle(f);
+    forward_configure(f->state, o, clock_mono_ms());
+    arm_timer(f);
 }
 
-const struct forward *forwarder_step(const struct forwarder *f)
+const struct forward *forwarder_state(const struct forwarder *f)
 {
-    return f->step;
+    return f->state;
 }

@@ -17,7 +17,7 @@ struct forwarder_client {
     struct list waiting;
     uint64_t address; /* Keyed hash of the client's address. */
     /* Delivers one response. The callback may modify `packet` until it returns, but must not submit a query. */
-    void (*answer)(struct forwarder_client *c, uint8_t *packet, size_t len);
+    void (*on_response)(struct forwarder_client *c, uint8_t *packet, size_t len);
 };
 
 /* Creates a forwarder for up to `outstanding` waiting queries. `key` seeds the client address hash, and `reader` must
@@ -30,14 +30,15 @@ void forwarder_configure(struct forwarder *f, const struct forward_options *o);
 
 /* Forwards a UDP query that answer_batch has marked for forwarding. An immediate response is left in `item`. A later
  * one is sent on `fd`, which must outlive the forwarder, using the peer address and control data of `h`. */
-void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item, uint64_t now_ms);
+void forwarder_submit_udp(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item,
+                          uint64_t now_ms);
 /* Like forwarder_submit_udp, but a later response goes to the callback of `c`, which must be initialised. */
-void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms);
+void forwarder_submit_tcp(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms);
 void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, const uint8_t *address, bool is_v6);
 /* Cancels all pending queries of the client. */
-void forwarder_client_leave(struct forwarder *f, struct forwarder_client *c);
+void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c);
 
 /* Returns the forwarding state, for reading its counters and upstream health. Safe to call from any thread. */
-const struct forward *forwarder_step(const struct forwarder *f);
+const struct forward *forwarder_state(const struct forwarder *f);
 
 #endif

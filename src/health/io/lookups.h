@@ -8,22 +8,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define LOOKUPS_LEFT_MAX 256
-#define LOOKUP_MS        30000 /* assumed lookup duration; by default libc tries two servers twice, 5 s each */
+#define LOOKUPS_ABANDONED_MAX 256
+#define LOOKUP_MS             30000 /* assumed lookup duration; by default libc tries two servers twice, 5 s each */
 
-struct lookups {                       /* must be zero-initialised */
-    uint64_t end_ms[LOOKUPS_LEFT_MAX]; /* ring of the estimated end times of abandoned lookups */
+struct lookups {                            /* must be zero-initialised */
+    uint64_t end_ms[LOOKUPS_ABANDONED_MAX]; /* ring of the estimated end times of abandoned lookups */
     unsigned next;
 };
 
 /* Records that a probe timed out while its lookup was still running. */
-static inline void lookups_leave(struct lookups *l, uint64_t now_ms)
+static inline void lookups_abandon(struct lookups *l, uint64_t now_ms)
 {
     l->end_ms[l->next] = now_ms + LOOKUP_MS;
-    l->next = (l->next + 1) % LOOKUPS_LEFT_MAX;
+    l->next = (l->next + 1) % LOOKUPS_ABANDONED_MAX;
 }
 
-static inline bool lookups_are_too_many(const struct lookups *l, uint64_t now_ms)
+static inline bool lookups_at_limit(const struct lookups *l, uint64_t now_ms)
 {
     return l->end_ms[l->next] > now_ms; /* `next` indexes the oldest entry */
 }

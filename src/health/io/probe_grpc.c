@@ -20,9 +20,9 @@
 #include "net/grpc.h"
 #include "proto/health.pb-c.h"
 
-#define ANSWER_MAX 4096
-#define LATER_MS   1000 /* added to gRPC timeouts so that the probe's own timer fires first */
-#define PATH       "/grpc.health.v1.Health/Check"
+#define RESPONSE_MAX 4096
+#define MARGIN_MS    1000 /* added to gRPC timeouts so that the probe's own timer fires first */
+#define PATH         "/grpc.health.v1.Health/Check"
 
 enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
 
@@ -69,7 +69,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     struct probe *p = timer->data;
     char text[64], timeout[DURATION_TEXT_MAX];
     if (grpc_is_resolving(p->grpc))
-        lookups_leave(p->owner->lookups, clock_mono_ms());
+        lookups_abandon(p->owner->lookups, clock_mono_ms());
     snprintf(text, sizeof(text), "timeout after %s", duration_format(p->spec->timeout_ms, timeout));
     finish(p, CHECK_CRITICAL, text);
 }
@@ -78,7 +78,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 
 static int status_of(const struct grpc_end *end)
 {
-    Pb__HealthCheckResponse *m = pb__health_check_response__unpack(NULL, end->len, end->answer);
+    Pb__HealthCheckResponse *m = pb__health_check_response__unpack(NULL, end->len, end->response);
     int status = m != NULL ? m->status : -1;
     if (m != NULL)
         pb__health_check_response__free_unpacked(m, NULL);
@@ -102,7 +102,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
         snprintf(text, sizeof(text), "%s",
                  status == NOT_SERVING ? "NOT_SERVING" : "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
-        snprintf(text, sizeof(text), "%s", end->why);
+        snprintf(text, sizeof(text), "%s", end->reason);
     finish(p, CHECK_CRITICAL, text);
 }
 
@@ -114,19 +114,19 @@ static void on_opened(void *arg)
         return;
     }
     struct grpc_request r = {
-        .path = PATH, .message = p->request, .len = p->len, .timeout_ms = p->spec->timeout_ms + LATER_MS};
+        .path = PATH, .message = p->request, .len = p->len, .timeout_ms = p->spec->timeout_ms + MARGIN_MS};
     if (grpc_call(p->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) == NULL)
         finish(p, CHECK_NONE, "out of memory");
 }
 
-static void on_closed(void *arg, int code, const char *why)
+static void on_closed(void *arg, int code, const char *reason)
 {
-    finish(arg, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, why);
+    finish(arg, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
 }
 
 /* ── connection setup ── */
 
-static int trust(struct probe_grpc *g, const struct check_spec *spec, struct tls **out, struct err *e)
+static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct tls **out, struct err *e)
 {
     *out = NULL;
     if (spec->type == CHECK_GRPC)
@@ -140,23 +140,23 @@ static int trust(struct probe_grpc *g, const struct check_spec *spec, struct tls
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
 {
     const struct check_spec *spec = job->spec;
-    const struct description *d = job->desc;
+    const struct instance_spec *d = job->desc;
     char address[ADDRESS_TEXT_MAX];
     struct grpc_options o = {.loop = g->loop,
                              .host = spec->host,
                              .port = spec->port != 0 ? spec->port : d->port,
-                             .open_ms = spec->timeout_ms + LATER_MS,
-                             .hold_max = ANSWER_MAX};
+                             .open_ms = spec->timeout_ms + MARGIN_MS,
+                             .buffer_max = RESPONSE_MAX};
     if (spec->host[0] == '\0') {
-        o.host = description_target(d, job->resolved, address);
+        o.host = spec_target(d, job->resolved, address);
         o.server_name = d->has_host ? d->more->host : NULL;
     }
-    int rc = trust(g, spec, &o.tls, e);
+    int rc = get_tls(g, spec, &o.tls, e);
     if (rc != 0)
         return rc;
-    struct grpc_hooks hooks = {.arg = p, .opened = on_opened, .closed = on_closed};
-    rc = grpc_new(&o, &hooks, &p->grpc);
-    return rc == 0 ? 0 : err_set(e, rc, "%s", err_meaning(rc));
+    struct grpc_callbacks callbacks = {.arg = p, .opened = on_opened, .closed = on_closed};
+    rc = grpc_new(&o, &callbacks, &p->grpc);
+    return rc == 0 ? 0 : err_set(e, rc, "%s", err_string(rc));
 }
 
 int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct err *e)

@@ -28,11 +28,11 @@
 
 #define BODY_MAX       (64 * 1024)
 #define SHARDS         64    /* targets are spread over this many libcurl multi handles; see shard_of */
-#define RICH_SHARDS    8     /* shards reserved for HTTPS checks and checks that name a host */
-#define SHARD_KEPT_MIN 8     /* minimum capacity of each shard's idle connection cache */
+#define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
+#define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
 #define POOL_MAX       128   /* maximum number of idle libcurl handles kept for reuse */
-#define CA_KEPT_S      3600L /* how long libcurl caches the CA certificates */
-#define NAMES_KEPT_S   60L   /* how long libcurl caches a resolved host name */
+#define CA_CACHE_S     3600L /* how long libcurl caches the CA certificates */
+#define DNS_CACHE_S    60L   /* how long libcurl caches a resolved host name */
 #define URL_MAX        (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
 
 struct probe_transfer {
@@ -43,14 +43,14 @@ struct probe_transfer {
     uint64_t probe;
     const struct check_spec *spec;
     size_t body_len;
-    int open_errno;            /* errno of a failed socket() call, which libcurl does not report */
-    char why[CURL_ERROR_SIZE]; /* libcurl's error message */
+    int open_errno;              /* errno of a failed socket() call, which libcurl does not report */
+    char error[CURL_ERROR_SIZE]; /* libcurl's error message */
 };
 
 struct probe_net {
     struct ev_loop *loop;
     struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
-    size_t max_kept;
+    size_t max_idle;
     uint64_t seed;
     char *ca_file;
     struct list running, idle;
@@ -63,16 +63,16 @@ struct probe_net {
 /* ── results ── */
 
 /* Returns true if the probe failed because this host, not the target, ran out of resources. */
-static bool is_ours(CURLcode code, long os_errno)
+static bool is_local_error(CURLcode code, long os_errno)
 {
     if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
         return true;
-    bool is_short = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                    os_errno == EADDRNOTAVAIL; /* out of ephemeral ports */
-    return is_short && code == CURLE_COULDNT_CONNECT;
+    bool is_exhausted = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
+                        os_errno == EADDRNOTAVAIL; /* out of ephemeral ports */
+    return is_exhausted && code == CURLE_COULDNT_CONNECT;
 }
 
-static void explain(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
+static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     char timeout[DURATION_TEXT_MAX];
     if (code == CURLE_OPERATION_TIMEDOUT) {
@@ -88,20 +88,20 @@ static void explain(const struct probe_transfer *t, CURLcode code, long os_errno
         if (out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a')
             out[0] = (char)(out[0] - 'A' + 'a');
     } else {
-        snprintf(out, cap, "%s", t->why[0] != '\0' ? t->why : curl_easy_strerror(code));
+        snprintf(out, cap, "%s", t->error[0] != '\0' ? t->error : curl_easy_strerror(code));
     }
 }
 
-static enum check_status judge(const struct probe_transfer *t, CURLcode code, char *out, size_t cap)
+static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, char *out, size_t cap)
 {
-    bool is_cut = code == CURLE_WRITE_ERROR && t->body_len > BODY_MAX;
-    if (code != CURLE_OK && !is_cut) {
+    bool is_truncated = code == CURLE_WRITE_ERROR && t->body_len > BODY_MAX;
+    if (code != CURLE_OK && !is_truncated) {
         long os_errno = 0;
         curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
         if (os_errno == 0)
             os_errno = t->open_errno;
-        explain(t, code, os_errno, out, cap);
-        return is_ours(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
+        format_error(t, code, os_errno, out, cap);
+        return is_local_error(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
     }
     if (t->spec->type == CHECK_TCP) {
         snprintf(out, cap, "connected");
@@ -126,7 +126,7 @@ static void transfer_free(struct probe_transfer *t)
     free(t);
 }
 
-static void transfer_put_back(struct probe_net *n, struct probe_transfer *t)
+static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
     list_remove(&t->link);
     if (n->n_idle == POOL_MAX) {
@@ -143,13 +143,13 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     struct probe_transfer *t = NULL;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     char output[CHECK_OUTPUT_MAX];
-    enum check_status status = judge(t, code, output, sizeof(output));
+    enum check_status status = evaluate(t, code, output, sizeof(output));
     uint64_t probe = t->probe;
     curl_off_t looked_up_us = 0;
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
-        lookups_leave(n->lookups, clock_mono_ms());
-    transfer_put_back(n, t);
+        lookups_abandon(n->lookups, clock_mono_ms());
+    transfer_release(n, t);
     n->done(n->arg, probe, status, output);
 }
 
@@ -174,7 +174,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 {
     CURL *e = t->easy;
     bool is_set = curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->why) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, drop_body) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
@@ -191,7 +191,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   /* With CAPATH, libcurl reloads all certificates for each connection, which blocks for 14 ms. A CA
                    * file is cached. */
                   curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_KEPT_S) == CURLE_OK;
+                  curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_CACHE_S) == CURLE_OK;
     if (is_set && n->ca_file != NULL)
         is_set = curl_easy_setopt(e, CURLOPT_CAINFO, n->ca_file) == CURLE_OK;
     return is_set;
@@ -221,7 +221,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
 static void host_of(const struct probe_job *job, char *out, size_t cap)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *host = job->spec->host[0] != '\0' ? job->spec->host : description_target(job->desc, NULL, address);
+    const char *host = job->spec->host[0] != '\0' ? job->spec->host : spec_target(job->desc, NULL, address);
     snprintf(out, cap, strchr(host, ':') != NULL ? "[%s]" : "%s", host);
 }
 
@@ -232,7 +232,7 @@ static bool set_address(struct probe_transfer *t, const struct probe_job *job)
     curl_slist_free_all(t->address);
     t->address = NULL;
     if (job->resolved != NULL && job->spec->host[0] == '\0') {
-        description_target(job->desc, job->resolved, address);
+        spec_target(job->desc, job->resolved, address);
         snprintf(text, sizeof(text), strchr(address, ':') != NULL ? "::[%s]:" : "::%s:", address);
         t->address = curl_slist_append(NULL, text);
         if (t->address == NULL)
@@ -251,10 +251,11 @@ static int shard_of(struct probe_net *n, const struct probe_job *job, const char
                     struct curl_loop **out)
 {
     uint64_t hash = hash_bytes(host, strlen(host), n->seed + port);
-    bool is_rich = job->spec->type == CHECK_HTTPS || job->spec->host[0] != '\0';
-    struct curl_loop **at = &n->shards[is_rich ? hash % RICH_SHARDS : RICH_SHARDS + hash % (SHARDS - RICH_SHARDS)];
-    long kept = (long)(n->max_kept / (SHARDS - RICH_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
-    int rc = *at == NULL ? curl_loop_new(n->loop, kept > SHARD_KEPT_MIN ? kept : SHARD_KEPT_MIN, on_done, n, at) : 0;
+    bool needs_cache = job->spec->type == CHECK_HTTPS || job->spec->host[0] != '\0';
+    struct curl_loop **at =
+        &n->shards[needs_cache ? hash % CACHING_SHARDS : CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS)];
+    long idle = (long)(n->max_idle / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
+    int rc = *at == NULL ? curl_loop_new(n->loop, idle > SHARD_IDLE_MIN ? idle : SHARD_IDLE_MIN, on_done, n, at) : 0;
     *out = *at;
     return rc;
 }
@@ -270,16 +271,16 @@ static bool set_job(struct probe_net *n, struct probe_transfer *t, const struct 
         return false;
     snprintf(url, sizeof(url), "%s://%s:%u%s", spec->type == CHECK_HTTPS ? "https" : "http", host, port,
              is_tcp ? "/" : spec->path);
-    long remember_s = spec->host[0] != '\0' ? NAMES_KEPT_S : 0;
+    long dns_cache_s = spec->host[0] != '\0' ? DNS_CACHE_S : 0;
     t->probe = job->probe;
     t->spec = spec;
     t->body_len = 0;
     t->open_errno = 0;
-    t->why[0] = '\0';
+    t->error[0] = '\0';
     return set_address(t, job) && curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, spec->is_insecure ? 0L : 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, spec->is_insecure ? 0L : 2L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, remember_s) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, is_tcp ? 1L : 0L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)spec->timeout_ms) == CURLE_OK;
 }
@@ -291,7 +292,7 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
     if (!set_job(n, t, job) || curl_loop_add(t->loop, t->easy) != 0) {
-        transfer_put_back(n, t);
+        transfer_release(n, t);
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     }
     return 0;
@@ -307,7 +308,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     list_init(&n->running);
     list_init(&n->idle);
     n->loop = o->loop;
-    n->max_kept = o->max_kept;
+    n->max_idle = o->max_idle;
     n->seed = o->seed;
     n->lookups = o->lookups;
     n->done = o->done;

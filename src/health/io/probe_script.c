@@ -9,7 +9,7 @@
 #include "sys/exec_env.h"
 
 /* A metadata key becomes a variable only if it consists of these characters. */
-#define WORD "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
+#define KEY_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
 struct script_runner {
     struct program_runner *programs;
@@ -35,16 +35,16 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
 /* A check may shorten the script's configured timeout, but not extend it. */
 static uint32_t timeout_of(const struct program *s, const struct check_spec *spec)
 {
-    bool is_less = spec->timeout_ms != 0 && spec->timeout_ms < s->timeout_ms;
-    return is_less ? spec->timeout_ms : s->timeout_ms;
+    bool is_shorter = spec->timeout_ms != 0 && spec->timeout_ms < s->timeout_ms;
+    return is_shorter ? spec->timeout_ms : s->timeout_ms;
 }
 
 static void put_addresses(struct exec_env *e, const struct probe_job *job)
 {
-    const struct description *d = job->desc;
+    const struct instance_spec *d = job->desc;
     const struct host_addresses *host = job->resolved;
     char text[ADDRESS_TEXT_MAX];
-    exec_env_put(e, "ROLLCALL_ADDRESS", "", description_target(d, host, text));
+    exec_env_put(e, "ROLLCALL_ADDRESS", "", spec_target(d, host, text));
     if (d->has_v4 || (host != NULL && host->n_v4 > 0))
         exec_env_put(e, "ROLLCALL_ADDRESS_V4", "",
                      inet_ntop(AF_INET, d->has_v4 ? d->v4 : host->v4[0], text, sizeof(text)));
@@ -57,7 +57,7 @@ static void put_addresses(struct exec_env *e, const struct probe_job *job)
 
 static void put_instance(struct exec_env *e, const struct probe_job *job)
 {
-    const struct description *d = job->desc;
+    const struct instance_spec *d = job->desc;
     put_addresses(e, job);
     exec_env_put_number(e, "ROLLCALL_PORT", "", d->port);
     for (uint16_t i = 0; i < d->n_ports; i++)
@@ -68,7 +68,7 @@ static void put_instance(struct exec_env *e, const struct probe_job *job)
     buf_putc(&e->text, '\0');
     e->n++;
     for (uint16_t i = 0; i < d->n_meta; i++)
-        if (d->more->meta[i].key[0] != '\0' && d->more->meta[i].key[strspn(d->more->meta[i].key, WORD)] == '\0')
+        if (d->more->meta[i].key[0] != '\0' && d->more->meta[i].key[strspn(d->more->meta[i].key, KEY_CHARS)] == '\0')
             exec_env_put(e, "ROLLCALL_META_", d->more->meta[i].key, d->more->meta[i].value);
 }
 
@@ -87,7 +87,7 @@ int script_start(struct script_runner *r, const struct program *s, const struct 
 {
     char **env = script_env(job);
     if (env == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     const struct program_job program = {
         .arg = r, .number = job->probe, .program = s, .env = env, .timeout_ms = timeout_of(s, job->spec)};
     int rc = program_start(r->programs, &program, e);

@@ -20,7 +20,7 @@
 #include "health/io/probe_script.h"
 #include "sys/exec_table.h"
 
-struct answer { /* a result that is known immediately but must be reported asynchronously */
+struct queued_result { /* a result that is known immediately but must be reported asynchronously */
     struct list link;
     uint64_t probe;
     char output[CHECK_SCRIPT_NAME_MAX + 64];
@@ -35,49 +35,48 @@ struct prober {
     struct script_runner *runner;
     struct program_table *scripts;
     struct lookups lookups;
-    struct list answers;
-    ev_timer answer_timer;
+    struct list results;
+    ev_timer result_timer;
 };
 
-static void give_answers(struct ev_loop *loop, ev_timer *timer, int revents)
+static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct prober *p = timer->data;
-    while (!list_is_empty(&p->answers)) {
-        struct answer *a = CONTAINER_OF(p->answers.next, struct answer, link);
+    while (!list_is_empty(&p->results)) {
+        struct queued_result *a = CONTAINER_OF(p->results.next, struct queued_result, link);
         list_remove(&a->link);
         p->done(p->arg, a->probe, CHECK_CRITICAL, a->output);
         free(a);
     }
 }
 
-static int answer_no_script(struct prober *p, const struct probe_job *job, struct err *e)
+static int report_missing_script(struct prober *p, const struct probe_job *job, struct err *e)
 {
-    struct answer *a = malloc(sizeof(*a));
+    struct queued_result *a = malloc(sizeof(*a));
     if (a == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     a->probe = job->probe;
     snprintf(a->output, sizeof(a->output), "there is no [script %s] in the configuration", job->spec->script);
-    list_push(&p->answers, &a->link);
-    if (!ev_is_active(&p->answer_timer)) {
-        ev_timer_set(&p->answer_timer, 0., 0.);
-        ev_timer_start(p->loop, &p->answer_timer);
+    list_push(&p->results, &a->link);
+    if (!ev_is_active(&p->result_timer)) {
+        ev_timer_set(&p->result_timer, 0., 0.);
+        ev_timer_start(p->loop, &p->result_timer);
     }
     return 0;
 }
 
-static bool needs_name(const struct probe_job *job)
+static bool needs_lookup(const struct probe_job *job)
 {
     char text[ADDRESS_TEXT_MAX];
     uint8_t address[16];
-    const char *host =
-        job->spec->host[0] != '\0' ? job->spec->host : description_target(job->desc, job->resolved, text);
+    const char *host = job->spec->host[0] != '\0' ? job->spec->host : spec_target(job->desc, job->resolved, text);
     return job->spec->type != CHECK_SCRIPT && inet_pton(AF_INET, host, address) != 1 &&
            inet_pton(AF_INET6, host, address) != 1;
 }
 
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
 {
-    if (lookups_are_too_many(&p->lookups, clock_mono_ms()) && needs_name(job))
+    if (lookups_at_limit(&p->lookups, clock_mono_ms()) && needs_lookup(job))
         return err_set(e, ERR_LIMIT, "too many host name lookups are stalled; check this host's name servers");
     switch (job->spec->type) {
     case CHECK_HTTP:
@@ -86,7 +85,7 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
         return probe_net_start(p->net, job, e);
     case CHECK_SCRIPT: {
         const struct program *s = program_table_find(p->scripts, job->spec->script);
-        return s == NULL ? answer_no_script(p, job, e) : script_start(p->runner, s, job, e);
+        return s == NULL ? report_missing_script(p, job, e) : script_start(p->runner, s, job, e);
     }
     case CHECK_GRPC:
     case CHECK_GRPCS:
@@ -97,7 +96,7 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
     return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(job->spec->type));
 }
 
-static void warn_of_root(const struct config_script *scripts, size_t n)
+static void warn_if_root(const struct config_script *scripts, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         if (scripts[i].user == NULL && geteuid() == 0)
@@ -111,7 +110,7 @@ int prober_set_scripts(struct prober *p, const struct config_script *scripts, si
     int rc = program_table_new(scripts, n, &table, e);
     if (rc != 0)
         return rc;
-    warn_of_root(scripts, n);
+    warn_if_root(scripts, n);
     program_table_free(p->scripts);
     p->scripts = table;
     return 0;
@@ -121,19 +120,19 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
 {
     struct prober *p = calloc(1, sizeof(*p));
     if (p == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     *p = (struct prober){.loop = o->loop, .done = o->done, .arg = o->arg};
-    list_init(&p->answers);
-    ev_timer_init(&p->answer_timer, give_answers, 0., 0.);
-    p->answer_timer.data = p;
+    list_init(&p->results);
+    ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
+    p->result_timer.data = p;
     int rc = o->ca_file != NULL && access(o->ca_file, R_OK) != 0
                  ? err_set(e, ERR_BADARG, "[health] ca_file %s: %s", o->ca_file, strerror(errno))
                  : prober_set_scripts(p, o->scripts, o->n_scripts, e);
-    struct prober_options parts = *o;
-    parts.lookups = &p->lookups;
+    struct prober_options options = *o;
+    options.lookups = &p->lookups;
     if (rc == 0 && (script_runner_new(o->loop, o->done, o->arg, &p->runner) != 0 ||
-                    probe_net_new(&parts, &p->net) != 0 || probe_grpc_new(&parts, &p->grpc) != 0))
-        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+                    probe_net_new(&options, &p->net) != 0 || probe_grpc_new(&options, &p->grpc) != 0))
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (rc != 0) {
         prober_free(p);
         return rc;
@@ -150,9 +149,9 @@ void prober_free(struct prober *p)
     probe_grpc_free(p->grpc);
     script_runner_free(p->runner);
     program_table_free(p->scripts);
-    ev_timer_stop(p->loop, &p->answer_timer);
-    while (!list_is_empty(&p->answers)) {
-        struct answer *a = CONTAINER_OF(p->answers.next, struct answer, link);
+    ev_timer_stop(p->loop, &p->result_timer);
+    while (!list_is_empty(&p->results)) {
+        struct queued_result *a = CONTAINER_OF(p->results.next, struct queued_result, link);
         list_remove(&a->link);
         free(a);
     }

@@ -32,7 +32,7 @@ struct prober_options {
     const char *ca_file;
     const struct config_script *scripts; /* the [script NAME] sections; the prober copies them */
     size_t n_scripts;
-    size_t max_kept; /* approximate limit on idle HTTP connections; 0 selects a small minimum */
+    size_t max_idle; /* approximate limit on idle HTTP connections; 0 selects a small minimum */
     uint64_t seed;   /* random hash seed, so that clients cannot force their targets into one shard */
     probe_done_fn *done;
     void *arg;

@@ -5,18 +5,18 @@
 #include "base/json.h"
 #include "http/http.h"
 
-typedef enum http_outcome own_handler(struct http_call *call);
-own_handler own_events;                                           /* events.c */
-own_handler own_services, own_service, own_drain, own_deregister; /* services.c */
-own_handler own_history;                                          /* history.c */
-own_handler own_query;                                            /* query.c */
-own_handler own_targets, own_endpoints;                           /* discovery.c */
-own_handler own_metrics, own_alive, own_ready, own_server;        /* status.c */
+typedef enum http_outcome api_handler(struct http_call *call);
+api_handler api_events;                                           /* events.c */
+api_handler api_services, api_service, api_drain, api_deregister; /* services.c */
+api_handler api_history;                                          /* history.c */
+api_handler api_query;                                            /* query.c */
+api_handler api_targets, api_endpoints;                           /* discovery.c */
+api_handler api_metrics, api_alive, api_ready, api_server;        /* status.c */
 
 /* Writes the JSON member "states": the number of instances in each state. `s` may be NULL. */
-void own_states(struct json *j, const struct service *s);
+void api_write_states(struct json *j, const struct service *s);
 /* Starts an uncacheable JSON response with an X-Rollcall-Revision header. Returns false if out of memory; the handler
  * must then return HTTP_RESPONDED. */
-bool own_begin(struct http_call *call, struct json *j) MUST_CHECK;
+bool api_begin(struct http_call *call, struct json *j) MUST_CHECK;
 
 #endif

@@ -19,7 +19,7 @@
 /* ── Prometheus ── */
 
 /* Surrounds each tag with commas, so that a relabeling rule can match ",v2,". */
-static void write_tags(struct json *j, const struct description *d)
+static void write_tags(struct json *j, const struct instance_spec *d)
 {
     struct buf tags;
     buf_init(&tags, 0);
@@ -42,7 +42,7 @@ static void write_meta(struct json *j, const struct meta *m)
     json_text_named(j, name, m->value);
 }
 
-static const struct named_port *named_port(const struct description *d, const char *name)
+static const struct named_port *named_port(const struct instance_spec *d, const char *name)
 {
     for (uint16_t i = 0; i < d->n_ports; i++)
         if (strcmp(d->more->ports[i].name, name) == 0)
@@ -50,7 +50,7 @@ static const struct named_port *named_port(const struct description *d, const ch
     return NULL;
 }
 
-static bool has_tag(const struct description *d, const char *tag)
+static bool has_tag(const struct instance_spec *d, const char *tag)
 {
     for (uint16_t i = 0; i < d->n_tags; i++)
         if (strcmp(d->more->tags[i], tag) == 0)
@@ -61,14 +61,14 @@ static bool has_tag(const struct description *d, const char *tag)
 /* Writes one target group. Skips an instance that lacks the requested port or tag. */
 static void write_target(struct http_call *call, struct json *j, struct instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     const char *port_name = http_param(call, "port"), *tag = http_param(call, "tag");
     const struct named_port *named = port_name != NULL ? named_port(d, port_name) : NULL;
     char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + 10];
     uint16_t port = named != NULL ? named->number : d->port;
     if ((port_name != NULL && named == NULL) || port == 0 || (tag != NULL && !has_tag(d, tag)))
         return;
-    description_address(d, address);
+    spec_address(d, address);
     address[strcspn(address, ",")] = '\0';
     snprintf(target, sizeof(target), strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, port);
     json_open(j, NULL, '{');
@@ -88,20 +88,20 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     json_close(j, '}');
 }
 
-enum http_outcome own_targets(struct http_call *call)
+enum http_outcome api_targets(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_target};
     struct json j;
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
     if (call->args[0] == NULL)
         return http_list(call, &kind);
-    const struct service *s = registry_service(call->server->parts->registry, call->args[0]);
+    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     json_open(&j, NULL, '[');
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
         write_target(call, &j, CONTAINER_OF(at, struct instance, link));
     json_close(&j, ']');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 /* ── Envoy ── */
@@ -124,7 +124,7 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_open(j, "address", '{');
     json_open(j, "socket_address", '{');
     /* Envoy requires an IP address here, not a host name. */
-    json_text(j, "address", description_target(i->desc, registry_addresses(r, i), address));
+    json_text(j, "address", spec_target(i->desc, registry_addresses(r, i), address));
     json_uint(j, "port_value", i->desc->port);
     json_close(j, '}');
     json_close(j, '}');
@@ -159,16 +159,16 @@ static const struct instance **endpoints_of(const struct service *s, size_t *n)
 }
 
 /* Returns NULL both for an unknown service and for one that the token may not read, to hide its existence. */
-static const struct service *readable(const struct http_call *call, const char *name)
+static const struct service *find_readable(const struct http_call *call, const char *name)
 {
-    const struct service *s = name != NULL ? registry_service(call->server->parts->registry, name) : NULL;
-    return s != NULL && http_may(call, RIGHT_READ, s->name) ? s : NULL;
+    const struct service *s = name != NULL ? registry_service(call->server->deps->registry, name) : NULL;
+    return s != NULL && http_is_allowed(call, RIGHT_READ, s->name) ? s : NULL;
 }
 
 /* Envoy requires consecutive priorities, so SRV priorities 0, 10 and 500 become 0, 1 and 2. */
 static void write_assignment(struct http_call *call, struct json *j, const char *cluster)
 {
-    const struct service *s = readable(call, cluster);
+    const struct service *s = find_readable(call, cluster);
     size_t n = 0;
     const struct instance **all = s != NULL ? endpoints_of(s, &n) : NULL;
     j->out->failed |= s != NULL && all == NULL;
@@ -182,7 +182,7 @@ static void write_assignment(struct http_call *call, struct json *j, const char 
         json_uint(j, "priority", rank);
         json_open(j, "lb_endpoints", '[');
         for (; i < n && all[i]->desc->priority == priority; i++)
-            write_endpoint(j, call->server->parts->registry, all[i]);
+            write_endpoint(j, call->server->deps->registry, all[i]);
         json_close(j, ']');
         json_close(j, '}');
     }
@@ -192,12 +192,12 @@ static void write_assignment(struct http_call *call, struct json *j, const char 
 }
 
 /* Duplicates are rejected because repeating a large service a thousand times in a response would exhaust memory. */
-static bool has_twins(const struct http_call *call, const json_t *names)
+static bool has_duplicates(const struct http_call *call, const json_t *names)
 {
     const struct service *seen[CLUSTERS_MAX];
     size_t n = 0;
     for (size_t i = 0; i < json_array_size(names); i++) {
-        const struct service *s = readable(call, json_string_value(json_array_get(names, i)));
+        const struct service *s = find_readable(call, json_string_value(json_array_get(names, i)));
         for (size_t k = 0; s != NULL && k < n; k++)
             if (seen[k] == s)
                 return true;
@@ -213,11 +213,11 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
     uint64_t version = HASH_C1;
     for (size_t i = 0; i < json_array_size(names); i++) {
         const char *name = json_string_value(json_array_get(names, i));
-        const struct service *s = readable(call, name);
+        const struct service *s = find_readable(call, name);
         if (name != NULL)
             version = hash_bytes(name, strlen(name), version);
         if (s != NULL)
-            version = hash_mix(version ^ s->revision, HASH_C2 ^ s->is_guarded);
+            version = hash_mix(version ^ s->revision, HASH_C2 ^ s->is_protected);
     }
     return version;
 }
@@ -225,20 +225,20 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
 static enum http_outcome discover(struct http_call *call, const json_t *request)
 {
     const json_t *names = json_object_get(request, "resource_names");
-    const char *known = json_string_value(json_object_get(request, "version_info"));
+    const char *client_version = json_string_value(json_object_get(request, "version_info"));
     char version[24];
     struct json j;
     if (!json_is_array(names) || json_array_size(names) == 0 || json_array_size(names) > CLUSTERS_MAX)
         return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
-    if (has_twins(call, names))
+    if (has_duplicates(call, names))
         return http_fail(call, 400, "resource_names lists a service twice");
     snprintf(version, sizeof(version), "%016" PRIx64, version_of(call, names));
-    if (known != NULL && strcmp(known, version) == 0) {
-        (void)!http_reply_begin(call, 304, NULL);
-        return HTTP_REPLIED;
+    if (client_version != NULL && strcmp(client_version, version) == 0) {
+        (void)!http_response_begin(call, 304, NULL);
+        return HTTP_RESPONDED;
     }
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
     json_text(&j, "version_info", version);
     json_text(&j, "type_url", ENDPOINT_TYPE);
@@ -248,10 +248,10 @@ static enum http_outcome discover(struct http_call *call, const json_t *request)
             write_assignment(call, &j, json_string_value(json_array_get(names, i)));
     json_close(&j, ']');
     json_close(&j, '}');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
-enum http_outcome own_endpoints(struct http_call *call)
+enum http_outcome api_endpoints(struct http_call *call)
 {
     json_error_t e;
     json_t *request = json_loadb(call->request->body, call->request->body_len, 0, &e);

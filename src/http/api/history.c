@@ -5,19 +5,19 @@
 #include "http/api/api.h"
 #include "notify/alert_json.h"
 
-#define SHOWN 100 /* events returned if the request has no ?count */
+#define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
 
-static bool is_shown(const struct http_call *call, const char *folded, const struct notice *n)
+static bool is_visible(const struct http_call *call, const char *folded, const struct alert_event *n)
 {
-    return notice_is_of(n, folded) && (n->service == NULL || http_may(call, RIGHT_READ, n->service));
+    return alert_event_matches(n, folded) && (n->service == NULL || http_is_allowed(call, RIGHT_READ, n->service));
 }
 
-enum http_outcome own_history(struct http_call *call)
+enum http_outcome api_history(struct http_call *call)
 {
-    const struct notices *notices = call->server->notices;
+    const struct alert_tracker *events = call->server->alert_events;
     const char *service = http_param(call, "service"), *count = http_param(call, "count");
     char folded[SERVICE_NAME_MAX + 1] = "";
-    size_t most = count != NULL ? strtoul(count, NULL, 10) : SHOWN, n = 0;
+    size_t limit = count != NULL ? strtoul(count, NULL, 10) : COUNT_DEFAULT, n = 0;
     struct json j;
     struct err e;
     if (service != NULL && service_name_check(service, &e) != 0)
@@ -26,18 +26,20 @@ enum http_outcome own_history(struct http_call *call)
         return http_fail(call, 400, "invalid count: expected a number");
     if (service != NULL)
         (void)label_fold(service, folded);
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
-    for (const struct notice *x = notices_after(notices, 0); x != NULL; x = notices_after(notices, x->number))
-        n += is_shown(call, folded, x);
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    for (const struct alert_event *x = alert_history_next(events, 0); x != NULL;
+         x = alert_history_next(events, x->number))
+        n += is_visible(call, folded, x);
     json_open(&j, NULL, '[');
-    for (const struct notice *x = notices_after(notices, 0); x != NULL; x = notices_after(notices, x->number)) {
-        if (!is_shown(call, folded, x) || n-- > most)
+    for (const struct alert_event *x = alert_history_next(events, 0); x != NULL;
+         x = alert_history_next(events, x->number)) {
+        if (!is_visible(call, folded, x) || n-- > limit)
             continue;
         json_open(&j, NULL, '{');
-        notice_json(&j, x);
+        alert_event_json(&j, x);
         json_close(&j, '}');
     }
     json_close(&j, ']');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }

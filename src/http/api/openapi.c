@@ -134,9 +134,9 @@ static void head(struct json *j, const char *version)
 
 static enum http_outcome openapi(struct http_call *call)
 {
-    if (!http_reply_begin(call, 200, "application/json"))
-        return HTTP_REPLIED;
-    struct json j = json_begin(&call->reply->body, http_param(call, "pretty") != NULL);
+    if (!http_response_begin(call, 200, "application/json"))
+        return HTTP_RESPONDED;
+    struct json j = json_begin(&call->response->body, http_param(call, "pretty") != NULL);
     json_open(&j, NULL, '{');
     head(&j, call->server->version);
     json_open(&j, "paths", '{');
@@ -147,7 +147,7 @@ static enum http_outcome openapi(struct http_call *call)
     }
     json_close(&j, '}');
     json_close(&j, '}');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 const struct http_route http_openapi_routes[] = {

@@ -16,31 +16,31 @@
 #include "dns/message.h"
 #include "dns/wire.h"
 
-#define EDNS_SIZE DNS_UDP_MAX
-#define TOLD_MAX  8 /* maximum number of excluded instances named in the explanation */
+#define EDNS_SIZE    DNS_UDP_MAX
+#define EXCLUDED_MAX 8 /* maximum number of excluded instances named in the explanation */
 
 struct query {
     struct dns_name name; /* query name, in the client's letter case */
     uint16_t type;
     const char *type_name;
     uint16_t flags; /* DNS_RD at first; 0 to retry with local data only if the query would be forwarded */
-    bool is_theirs; /* only another cluster can answer, even without DNS_RD */
+    bool is_remote; /* only another cluster can answer, even without DNS_RD */
     uint8_t round;
-    uint32_t wanted; /* retry the query when this build request has completed; see answer/answer.h */
+    uint32_t build_seq; /* retry the query when this build request has completed; see answer/answer.h */
     uint8_t packet[DNS_TCP_MAX];
 };
 
-static enum http_outcome begin(struct http_call *call)
+static enum http_outcome parse_request(struct http_call *call)
 {
     const char *name = http_param(call, "name"), *type = http_param(call, "type");
     struct query *q = malloc(sizeof(*q));
     struct err e;
     if (q == NULL)
-        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     call->state = q;
     call->free_state = free;
     q->flags = DNS_RD;
-    q->is_theirs = false;
+    q->is_remote = false;
     q->round = 0;
     q->type_name = type != NULL && *type != '\0' ? type : "A";
     q->type = message_type(q->type_name);
@@ -75,18 +75,18 @@ static size_t write_query(struct query *q)
 }
 
 /* Returns the length of the DNS response, or 0 if the query was deferred or would be forwarded. */
-static size_t ask(struct http_call *call, struct query *q)
+static size_t run_query(struct http_call *call, struct query *q)
 {
     struct answer_reader *reader = call->server->reader;
-    const struct answer_request rq = {.now_ms = call->server->time->mono_ms, .is_tcp = true, .round = q->round};
+    const struct answer_request rq = {.now_ms = call->server->time->mono_ms, .is_tcp = true, .retries = q->round};
     struct answer_item item = {.packet = q->packet, .len = write_query(q), .cap = sizeof(q->packet)};
     answer_reader_online(reader);
     answer_batch(reader, &rq, &item, 1);
     answer_reader_offline(reader);
-    q->round += item.is_wanted;
-    q->wanted = answer_reader_posted(reader);
-    if (item.outside != 0) {
-        q->is_theirs = q->flags == 0;
+    q->round += item.is_build_queued;
+    q->build_seq = answer_reader_posted(reader);
+    if (item.forward_len != 0) {
+        q->is_remote = q->flags == 0;
         q->flags = 0;
     }
     return item.len;
@@ -94,7 +94,7 @@ static size_t ask(struct http_call *call, struct query *q)
 
 /* ── explanation ── */
 
-static void say_left_out(struct json *j, const struct instance *i)
+static void explain_excluded(struct json *j, const struct instance *i)
 {
     const char *output = NULL;
     char text[CHECK_OUTPUT_MAX + 128];
@@ -106,13 +106,13 @@ static void say_left_out(struct json *j, const struct instance *i)
     json_text(j, NULL, text);
 }
 
-static void say_whose(struct json *j, struct publish_whose w)
+static void explain_service(struct json *j, struct publish_lookup w)
 {
-    struct publish_whose again = w;
+    struct publish_lookup second_pass = w;
     const struct instance *i;
-    unsigned n = 0, n_served = 0, n_told = 0;
+    unsigned n = 0, n_served = 0, n_listed = 0;
     char text[256];
-    for (; (i = publish_whose_next(&w)) != NULL; n++)
+    for (; (i = publish_lookup_next(&w)) != NULL; n++)
         n_served += instance_is_served(i);
     if (w.is_id)
         snprintf(text, sizeof(text),
@@ -122,17 +122,17 @@ static void say_whose(struct json *j, struct publish_whose w)
         snprintf(text, sizeof(text), "%u instance%s of %s%s%s, %u of them included in responses.", n, n == 1 ? "" : "s",
                  w.service->name, w.label[0] != '\0' ? " with " : "", w.label, n_served);
     json_text(j, NULL, text);
-    if (!w.is_id && w.service->is_guarded)
+    if (!w.is_id && w.service->is_protected)
         json_text(j, NULL, "Too few instances are healthy, so protection mode also serves the failed ones.");
-    while (!w.is_id && n_told < TOLD_MAX && (i = publish_whose_next(&again)) != NULL) {
+    while (!w.is_id && n_listed < EXCLUDED_MAX && (i = publish_lookup_next(&second_pass)) != NULL) {
         if (!instance_is_served(i)) {
-            say_left_out(j, i);
-            n_told++;
+            explain_excluded(j, i);
+            n_listed++;
         }
     }
 }
 
-static void say_at_address(struct json *j, const struct publish_whose *w)
+static void explain_address(struct json *j, const struct publish_lookup *w)
 {
     char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 64];
     for (size_t i = 0; i < w->n_at_address; i++) {
@@ -143,7 +143,7 @@ static void say_at_address(struct json *j, const struct publish_whose *w)
 }
 
 /* Explains the RCODE for a name that does not belong to a service. */
-static const char *meaning(const char *rcode)
+static const char *explain_rcode(const char *rcode)
 {
     if (strcmp(rcode, "REFUSED") == 0)
         return "The name is outside this server's domains.";
@@ -152,14 +152,15 @@ static const char *meaning(const char *rcode)
     return strcmp(rcode, "NOERROR") == 0 ? "The name is defined by static zone data." : "";
 }
 
-static void write_why(struct json *j, const struct query *q, const struct publish_whose *whose, const char *rcode)
+static void write_explanation(struct json *j, const struct query *q, const struct publish_lookup *match,
+                              const char *rcode)
 {
     json_open(j, "explanation", '[');
-    say_at_address(j, whose);
-    if (whose->service != NULL)
-        say_whose(j, *whose);
-    else if (whose->n_at_address == 0)
-        json_text(j, NULL, meaning(rcode));
+    explain_address(j, match);
+    if (match->service != NULL)
+        explain_service(j, *match);
+    else if (match->n_at_address == 0)
+        json_text(j, NULL, explain_rcode(rcode));
     if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
         json_text(j, NULL, "The name has no record of this type.");
     if (q->flags == 0)
@@ -168,28 +169,28 @@ static void write_why(struct json *j, const struct query *q, const struct publis
 }
 
 /* Returns true if the token may read every service that the response reveals. */
-static bool may_read(struct http_call *call, const struct publish_whose *w)
+static bool may_read(struct http_call *call, const struct publish_lookup *w)
 {
-    bool may = w->service == NULL || http_may(call, RIGHT_READ, w->service->name);
+    bool is_allowed = w->service == NULL || http_is_allowed(call, RIGHT_READ, w->service->name);
     for (size_t i = 0; i < w->n_at_address; i++)
-        may = may && http_may(call, RIGHT_READ, w->at_address[i]->service->name);
-    return may;
+        is_allowed = is_allowed && http_is_allowed(call, RIGHT_READ, w->at_address[i]->service->name);
+    return is_allowed;
 }
 
-static enum http_outcome reply(struct http_call *call, const struct query *q, size_t len)
+static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
 {
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
     struct dns_name folded = q->name;
-    struct publish_whose whose;
+    struct publish_lookup match;
     struct buf text, reason;
     struct json j;
     dns_name_fold_exact(&folded);
-    if (publish_whose(call->server->parts->publisher, &folded, &whose) != 0)
-        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
-    if (!may_read(call, &whose))
+    if (publish_lookup(call->server->deps->publisher, &folded, &match) != 0)
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    if (!may_read(call, &match))
         return http_fail(call, 403, "Permission denied");
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
     buf_init(&text, 0);
     buf_init(&reason, 0);
     int rc = message_text(q->packet, len, &text, &reason, rcode);
@@ -200,27 +201,27 @@ static enum http_outcome reply(struct http_call *call, const struct query *q, si
         json_text(&j, "status", rcode);
         json_uint(&j, "answers", wire_get16(q->packet + 6));
         json_text(&j, "extended_error", buf_cstr(&reason));
-        write_why(&j, q, &whose, rcode);
+        write_explanation(&j, q, &match, rcode);
         json_text(&j, "text", buf_cstr(&text));
         json_close(&j, '}');
     }
     buf_fini(&text);
     buf_fini(&reason);
-    return rc == 0 ? HTTP_REPLIED : http_fail(call, 500, "%s", err_meaning(rc));
+    return rc == 0 ? HTTP_RESPONDED : http_fail(call, 500, "%s", err_string(rc));
 }
 
-enum http_outcome own_query(struct http_call *call)
+enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
         return http_fail(call, 503, "this server does not serve DNS");
-    if (call->state == NULL && begin(call) == HTTP_REPLIED)
-        return HTTP_REPLIED;
+    if (call->state == NULL && parse_request(call) == HTTP_RESPONDED)
+        return HTTP_RESPONDED;
     struct query *q = call->state;
-    bool is_due = q->round == 0 || answer_is_served(q->wanted, answer_reader_served(call->server->reader));
-    size_t len = is_due ? ask(call, q) : 0;
+    bool is_due = q->round == 0 || answer_is_built(q->build_seq, answer_reader_completed(call->server->reader));
+    size_t len = is_due ? run_query(call, q) : 0;
     if (len > 0)
-        return reply(call, q, len);
-    if (q->is_theirs)
+        return respond(call, q, len);
+    if (q->is_remote)
         return http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
     call->wait = (struct http_wait){.topic = TOPIC_ALL, .until_ms = call->server->time->now_ms};
     return HTTP_WAIT;

@@ -4,15 +4,16 @@
 
 #include "http/api/api.h"
 #include "http/consul/consul.h"
-#include "registry/description_text.h"
+#include "registry/spec_text.h"
 
-bool own_begin(struct http_call *call, struct json *j)
+bool api_begin(struct http_call *call, struct json *j)
 {
-    if (!http_reply_begin(call, 200, "application/json"))
+    if (!http_response_begin(call, 200, "application/json"))
         return false;
-    http_reply_header(call->reply, "Cache-Control", "no-store");
-    http_reply_header(call->reply, "X-Rollcall-Revision", "%" PRIu64, registry_revision(call->server->parts->registry));
-    *j = json_begin(&call->reply->body, http_param(call, "pretty") != NULL);
+    http_response_header(call->response, "Cache-Control", "no-store");
+    http_response_header(call->response, "X-Rollcall-Revision", "%" PRIu64,
+                         registry_revision(call->server->deps->registry));
+    *j = json_begin(&call->response->body, http_param(call, "pretty") != NULL);
     return true;
 }
 
@@ -23,7 +24,7 @@ static uint64_t until_ms(uint64_t now_ms, uint64_t then_ms)
     return then_ms > now_ms && then_ms != UINT64_MAX ? then_ms - now_ms : 0;
 }
 
-void own_states(struct json *j, const struct service *s)
+void api_write_states(struct json *j, const struct service *s)
 {
     json_open(j, "states", '{');
     for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
@@ -37,10 +38,10 @@ static void service_members(struct json *j, const char *name, const struct servi
 {
     json_text(j, "name", name);
     json_uint(j, "registered", s != NULL ? s->n_registered : 0);
-    json_uint(j, "served", s != NULL ? service_in_answers(s) : 0);
-    own_states(j, s);
+    json_uint(j, "served", s != NULL ? service_served_count(s) : 0);
+    api_write_states(j, s);
     json_uint(j, "revision", s != NULL ? s->revision : 0);
-    json_uint(j, "protection_ms", s != NULL ? until_ms(now_ms, service_guard_end_ms(s)) : 0);
+    json_uint(j, "protection_ms", s != NULL ? until_ms(now_ms, service_protection_end_ms(s)) : 0);
 }
 
 static void list_service(struct http_call *call, struct json *j, struct service *s)
@@ -50,11 +51,11 @@ static void list_service(struct http_call *call, struct json *j, struct service 
     json_close(j, '}');
 }
 
-enum http_outcome own_services(struct http_call *call)
+enum http_outcome api_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .service = list_service};
     struct json j;
-    return own_begin(call, &j) ? http_list(call, &kind) : HTTP_REPLIED;
+    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
 }
 
 static void write_checks(struct json *j, const struct instance *i, uint64_t now_ms)
@@ -73,7 +74,7 @@ static void write_checks(struct json *j, const struct instance *i, uint64_t now_
     json_close(j, ']');
 }
 
-static void write_ports(struct json *j, const struct description *d)
+static void write_ports(struct json *j, const struct instance_spec *d)
 {
     json_open(j, "ports", '[');
     for (uint16_t i = 0; i < d->n_ports; i++) {
@@ -99,23 +100,23 @@ static void write_lease_end(struct json *j, const struct instance *i, uint64_t n
 }
 
 /* Writes the resolved addresses of the instance's host name, and the reason if they are missing or may be stale. */
-static void write_host(struct json *j, const struct core_parts *parts, const struct instance *i)
+static void write_host(struct json *j, const struct core_deps *deps, const struct instance *i)
 {
-    const struct host_addresses *a = registry_addresses(parts->registry, i);
-    char text[ONE_ADDRESS_TEXT_MAX];
+    const struct host_addresses *a = registry_addresses(deps->registry, i);
+    char text[IP_ADDRESS_TEXT_MAX];
     json_open(j, "resolved", '[');
     for (unsigned n = 0; a != NULL && host_addresses_text(a, n, text) != NULL; n++)
         json_text(j, NULL, text);
     json_close(j, ']');
-    json_text(j, "unresolved", residents_why(parts->residents, i));
+    json_text(j, "unresolved", host_instances_error(deps->host_instances, i));
 }
 
-static void write_instance(struct json *j, const struct core_parts *parts, const struct instance *i, uint64_t now_ms)
+static void write_instance(struct json *j, const struct core_deps *deps, const struct instance *i, uint64_t now_ms)
 {
     char address[ADDRESS_TEXT_MAX];
     json_open(j, NULL, '{');
     json_text(j, "id", i->desc->id);
-    json_text(j, "address", description_address(i->desc, address));
+    json_text(j, "address", spec_address(i->desc, address));
     json_uint(j, "port", i->desc->port);
     json_text(j, "state", instance_state_name(i->state));
     json_bool(j, "served", instance_is_served(i));
@@ -125,10 +126,10 @@ static void write_instance(struct json *j, const struct core_parts *parts, const
     write_lease_end(j, i, now_ms);
     json_uint(j, "registered_ms", now_ms > i->registered_ms ? now_ms - i->registered_ms : 0);
     json_uint(j, "revision", i->revision);
-    json_text(j, "file", registry_file(parts->registry, i));
-    json_text(j, "in_region", publish_region_of(parts->publisher, i));
+    json_text(j, "file", registry_file(deps->registry, i));
+    json_text(j, "in_region", publish_region_of(deps->publisher, i));
     if (i->desc->has_host)
-        write_host(j, parts, i);
+        write_host(j, deps, i);
     ATTRIBUTE_FOREACH (id)
         if (id == ATTRIBUTE_PORT)
             write_ports(j, i->desc);
@@ -141,22 +142,22 @@ static void write_instance(struct json *j, const struct core_parts *parts, const
 /* Writes the same data as the REGIONS command. In "answered_by", the region's own percentage comes first. */
 static void write_regions(struct json *j, struct publisher *p, const struct service *s)
 {
-    struct publish_shares now = {.n = 0};
+    struct publish_shares regions = {.n = 0};
     if (s != NULL)
-        publish_shares(p, s, &now);
+        publish_shares(p, s, &regions);
     json_open(j, "regions", '[');
-    for (size_t i = 0; i < now.n; i++) {
+    for (size_t i = 0; i < regions.n; i++) {
         json_open(j, NULL, '{');
         json_text(j, "region", publish_region_name(p, i));
-        json_uint(j, "served", now.served[i]);
-        json_uint(j, "registered", now.present[i]);
-        json_uint(j, "expected", now.expected[i]);
+        json_uint(j, "served", regions.served[i]);
+        json_uint(j, "registered", regions.present[i]);
+        json_uint(j, "expected", regions.expected[i]);
         json_open(j, "answered_by", '{');
-        for (size_t k = 0; now.is_regional && k < now.n; k++) {
-            size_t to = (i + k) % now.n;
-            uint8_t share = now.shares[i * now.n + to];
+        for (size_t k = 0; regions.is_regional && k < regions.n; k++) {
+            size_t to = (i + k) % regions.n;
+            uint8_t share = regions.shares[i * regions.n + to];
             if (share > 0)
-                json_uint(j, publish_region_name(p, to), spill_percent(share));
+                json_uint(j, publish_region_name(p, to), spillover_percent(share));
         }
         json_close(j, '}');
         json_close(j, '}');
@@ -164,39 +165,39 @@ static void write_regions(struct json *j, struct publisher *p, const struct serv
     json_close(j, ']');
 }
 
-enum http_outcome own_service(struct http_call *call)
+enum http_outcome api_service(struct http_call *call)
 {
-    const struct registry *r = call->server->parts->registry;
+    const struct registry *r = call->server->deps->registry;
     const struct service *s = registry_service(r, call->args[0]);
     uint64_t now_ms = call->server->time->now_ms, index = consul_index(call->server, s);
     struct json j;
     if (consul_must_wait(call, call->args[0], index))
         return HTTP_WAIT;
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
-    http_reply_header(call->reply, "X-Consul-Index", "%" PRIu64, index);
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    http_response_header(call->response, "X-Consul-Index", "%" PRIu64, index);
     json_open(&j, NULL, '{');
     service_members(&j, s != NULL ? s->name : call->args[0], s, now_ms);
     json_open(&j, "instances", '[');
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
-        write_instance(&j, call->server->parts, CONTAINER_OF(at, struct instance, link), now_ms);
+        write_instance(&j, call->server->deps, CONTAINER_OF(at, struct instance, link), now_ms);
     json_close(&j, ']');
-    write_regions(&j, call->server->parts->publisher, s);
+    write_regions(&j, call->server->deps->publisher, s);
     json_close(&j, '}');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 /* ── drain and deregister ── */
 
-static enum http_outcome refused(struct http_call *call)
+static enum http_outcome fail_event(struct http_call *call)
 {
-    int code = call->answer->u.reply.code;
+    int code = call->result->u.reply.code;
     uint16_t status = code == ERR_UNAVAILABLE ? 503 : code == ERR_NOTFOUND || code == ERR_NOLEASE ? 404 : 400;
-    return http_fail(call, status, "%s", call->answer->u.reply.text);
+    return http_fail(call, status, "%s", call->result->u.reply.text);
 }
 
 /* The first run submits the event for the instance named in the path. The second run responds with the result. */
-static enum http_outcome act(struct http_call *call, enum event_type type, bool is_off)
+static enum http_outcome modify_instance(struct http_call *call, enum event_type type, bool is_off)
 {
     struct json j;
     if (call->step == 0) {
@@ -205,29 +206,29 @@ static enum http_outcome act(struct http_call *call, enum event_type type, bool 
             call->event.u.drain.off = is_off;
         return HTTP_EVENT;
     }
-    if (call->answer->u.reply.code != 0)
-        return refused(call);
-    if (!own_begin(call, &j))
-        return HTTP_REPLIED;
+    if (call->result->u.reply.code != 0)
+        return fail_event(call);
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
     if (type == EVENT_DRAIN)
-        json_uint(&j, "safe_s", call->answer->u.reply.safe_s);
+        json_uint(&j, "safe_s", call->result->u.reply.safe_s);
     else
-        json_bool(&j, "removed", call->answer->u.reply.removed);
+        json_bool(&j, "removed", call->result->u.reply.removed);
     json_close(&j, '}');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
-enum http_outcome own_drain(struct http_call *call)
+enum http_outcome api_drain(struct http_call *call)
 {
     const char *drain = http_param(call, "drain");
     bool is_off = drain != NULL && strcmp(drain, "no") == 0;
     if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0))
         return http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
-    return act(call, EVENT_DRAIN, is_off);
+    return modify_instance(call, EVENT_DRAIN, is_off);
 }
 
-enum http_outcome own_deregister(struct http_call *call)
+enum http_outcome api_deregister(struct http_call *call)
 {
-    return act(call, EVENT_DEREGISTER, false);
+    return modify_instance(call, EVENT_DEREGISTER, false);
 }

@@ -7,9 +7,9 @@
 
 #include "base/hash.h"
 
-static bool is_own(const struct instance *i)
+static bool is_agent_instance(const struct instance *i)
 {
-    return i->owner == NULL && description_meta(i->desc, META_NODE) == NULL;
+    return i->owner == NULL && spec_meta(i->desc, META_NODE) == NULL;
 }
 
 /* ── services ── */
@@ -23,7 +23,7 @@ static void members(struct json *j, const struct instance *i)
     consul_meta(j, "Meta", i, false);
     json_uint(j, "Port", i->desc->port);
     json_text(j, "Address", consul_address(i, address));
-    consul_tagged(j, "TaggedAddresses", i);
+    consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_weights(j, "Weights", i);
     consul_locality(j, i);
     json_bool(j, "EnableTagOverride", false);
@@ -40,7 +40,7 @@ static void agent_service(struct json *j, const char *key, const struct instance
 static void list_service(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (!is_own(i))
+    if (!is_agent_instance(i))
         return;
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
@@ -63,25 +63,26 @@ enum http_outcome consul_agent_service(struct http_call *call)
     struct json j;
     char hash[17];
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
-    if (i != NULL && !http_may(call, RIGHT_READ, i->service->name))
+    if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
     if (i == NULL)
         return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
     if (!consul_begin(call, 0, &j))
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
-    size_t from = call->reply->body.len;
+    size_t from = call->response->body.len;
     members(&j, i);
     snprintf(hash, sizeof(hash), "%016" PRIx64,
-             hash_bytes(call->reply->body.data + from, call->reply->body.len - from, 1));
-    const char *known = http_param(call, "hash");
-    if (known != NULL && strcmp(known, hash) == 0 && http_may_wait(call, TOPIC_SERVICE, i->service->name))
+             hash_bytes(call->response->body.data + from, call->response->body.len - from, 1));
+    const char *client_hash = http_param(call, "hash");
+    if (client_hash != NULL && strcmp(client_hash, hash) == 0 &&
+        http_prepare_wait(call, TOPIC_SERVICE, i->service->name))
         return HTTP_WAIT;
     json_text(&j, "ContentHash", hash);
     json_text(&j, "Datacenter", CONSUL_DATACENTER);
     json_close(&j, '}');
-    http_reply_header(call->reply, "X-Consul-Contenthash", "%s", hash);
-    return HTTP_REPLIED;
+    http_response_header(call->response, "X-Consul-Contenthash", "%s", hash);
+    return HTTP_RESPONDED;
 }
 
 /* ── checks ── */
@@ -89,7 +90,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
 static void list_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     struct consul_check check;
-    for (uint16_t k = 0; is_own(i) && consul_check_at(i, k, &check); k++) {
+    for (uint16_t k = 0; is_agent_instance(i) && consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
         consul_check(j, check.id, call->server, i, &check, 0);
         http_filter_apply(http_param(call, "filter"), j, &mark);
@@ -129,12 +130,12 @@ static bool health_begin(struct http_call *call, enum check_status worst, struct
     const char *format = http_param(call, "format");
     if (!consul_begin(call, 0, j))
         return false;
-    call->reply->status = http_status_of(worst);
-    http_reply_header(call->reply, "X-Consul-Reason", "%s", consul_status(worst));
+    call->response->status = http_status_of(worst);
+    http_response_header(call->response, "X-Consul-Reason", "%s", consul_status(worst));
     if (format == NULL || strcmp(format, "text") != 0)
         return true;
-    call->reply->type = "text/plain";
-    buf_puts(&call->reply->body, consul_status(worst));
+    call->response->type = "text/plain";
+    buf_puts(&call->response->body, consul_status(worst));
     return false;
 }
 
@@ -145,43 +146,43 @@ static enum http_outcome no_service(struct http_call *call, const char *what)
     if (format != NULL && strcmp(format, "text") == 0)
         return http_fail(call, 404, "%s %.200s", what, call->args[0]);
     if (consul_begin(call, 0, &j)) {
-        call->reply->status = 404;
+        call->response->status = 404;
         json_text(&j, NULL, NULL);
     }
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome consul_agent_health_name(struct http_call *call)
 {
-    const struct service *s = registry_service(call->server->parts->registry, call->args[0]);
+    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     enum check_status worst = CHECK_NONE;
     struct json j;
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (is_own(i) && consul_instance_status(i) > worst)
+        if (is_agent_instance(i) && consul_instance_status(i) > worst)
             worst = consul_instance_status(i);
     }
     if (worst == CHECK_NONE)
         return no_service(call, "ServiceName");
     if (!health_begin(call, worst, &j))
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '[');
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (is_own(i))
+        if (is_agent_instance(i))
             health_entry(&j, call, i);
     json_close(&j, ']');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome consul_agent_health_id(struct http_call *call)
 {
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
     struct json j;
-    if (i != NULL && !http_may(call, RIGHT_READ, i->service->name))
+    if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
     if (i == NULL)
         return no_service(call, "ServiceId");
     if (health_begin(call, consul_instance_status(i), &j))
         health_entry(&j, call, i);
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }

@@ -5,7 +5,7 @@
 
 /* ── services: their names, and the tags of all their instances ── */
 
-static int compare_texts(const void *a, const void *b)
+static int compare_strings(const void *a, const void *b)
 {
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
@@ -21,11 +21,11 @@ static void write_tags(struct json *j, struct service *s)
         return;
     }
     LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
-        const struct description *d = instance->desc;
+        const struct instance_spec *d = instance->desc;
         for (uint16_t k = 0; k < d->n_tags; k++)
             tags[n++] = d->more->tags[k];
     }
-    qsort(tags, n, sizeof(*tags), compare_texts);
+    qsort(tags, n, sizeof(*tags), compare_strings);
     for (size_t i = 0; i < n; i++)
         if (i == 0 || strcmp(tags[i], tags[i - 1]) != 0)
             json_text(j, NULL, tags[i]);
@@ -65,7 +65,7 @@ static void catalog_service(struct http_call *call, struct json *j, struct insta
     json_text(j, "ServiceName", i->service->name);
     consul_tags(j, "ServiceTags", i);
     json_text(j, "ServiceAddress", consul_address(i, address));
-    consul_tagged(j, "ServiceTaggedAddresses", i);
+    consul_tagged_addresses(j, "ServiceTaggedAddresses", i);
     consul_weights(j, "ServiceWeights", i);
     consul_meta(j, "ServiceMeta", i, false);
     json_uint(j, "ServicePort", i->desc->port);
@@ -88,8 +88,8 @@ enum http_outcome consul_catalog_service(struct http_call *call)
 /* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
-    const char *node = description_meta(i->desc, META_NODE);
-    if (node == NULL || http_ids_of_node(call->server->ids, node) != i)
+    const char *node = spec_meta(i->desc, META_NODE);
+    if (node == NULL || http_ids_node_instance(call->server->ids, node) != i)
         return;
     struct http_mark mark = http_filter_mark(j);
     consul_node(j, NULL, call->server, i);
@@ -124,7 +124,7 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 
 static void open_node(struct http_call *call, struct json *j)
 {
-    const struct instance *i = http_ids_of_node(call->server->ids, call->args[0]);
+    const struct instance *i = http_ids_node_instance(call->server->ids, call->args[0]);
     consul_node(j, "Node", call->server, i);
     json_open(j, "Services", '{');
 }
@@ -138,15 +138,16 @@ enum http_outcome consul_catalog_node(struct http_call *call)
 {
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
-    uint64_t index = registry_revision(call->server->parts->registry);
+    uint64_t index = registry_revision(call->server->deps->registry);
     struct json j;
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    if (strcmp(call->args[0], call->server->node) == 0 || http_ids_of_node(call->server->ids, call->args[0]) != NULL)
+    if (strcmp(call->args[0], call->server->node) == 0 ||
+        http_ids_node_instance(call->server->ids, call->args[0]) != NULL)
         return consul_list(call, index, &kind);
     if (consul_begin(call, index, &j))
         json_text(&j, NULL, NULL);
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome consul_catalog_datacenters(struct http_call *call)
@@ -157,5 +158,5 @@ enum http_outcome consul_catalog_datacenters(struct http_call *call)
         json_text(&j, NULL, CONSUL_DATACENTER);
         json_close(&j, ']');
     }
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }

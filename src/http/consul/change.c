@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 /* Prepares an event for an instance. The event can borrow the instance's names, because the registry copies them. */
-static enum http_outcome feed(struct http_call *call, enum event_type type, const struct instance *i)
+static enum http_outcome prepare_event(struct http_call *call, enum event_type type, const struct instance *i)
 {
     call->event = (struct event){.type = type, .service = i->service->name, .id = i->desc->id};
     return HTTP_EVENT;
@@ -23,11 +23,12 @@ static enum http_outcome denied(struct http_call *call)
 enum http_outcome consul_deregister(struct http_call *call)
 {
     if (call->step > 0)
-        return call->answer->u.reply.code != 0 ? consul_refused(call, call->answer) : consul_done(call, false);
+        return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
     if (i == NULL)
         return consul_done(call, false);
-    return http_may(call, RIGHT_WRITE, i->service->name) ? feed(call, EVENT_DEREGISTER, i) : denied(call);
+    return http_is_allowed(call, RIGHT_WRITE, i->service->name) ? prepare_event(call, EVENT_DEREGISTER, i)
+                                                                : denied(call);
 }
 
 static bool read_bool(const char *text, bool *out)
@@ -48,7 +49,7 @@ enum http_outcome consul_maintenance(struct http_call *call)
     const char *enable = http_param(call, "enable");
     bool is_on;
     if (call->step > 0)
-        return call->answer->u.reply.code != 0 ? consul_refused(call, call->answer) : consul_done(call, false);
+        return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
     if (enable == NULL)
         return http_fail(call, 400, "Missing value for enable");
     if (!read_bool(enable, &is_on))
@@ -56,9 +57,9 @@ enum http_outcome consul_maintenance(struct http_call *call)
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
     if (i == NULL)
         return http_fail(call, 404, "No service registered with ID \"%.200s\"", call->args[0]);
-    if (!http_may(call, RIGHT_WRITE, i->service->name))
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return denied(call);
-    (void)feed(call, EVENT_DRAIN, i);
+    (void)prepare_event(call, EVENT_DRAIN, i);
     call->event.u.drain.off = !is_on;
     return HTTP_EVENT;
 }
@@ -73,19 +74,19 @@ static enum http_outcome no_ttl(struct http_call *call)
 static enum http_outcome report(struct http_call *call, enum check_status status, const char *note)
 {
     uint16_t check;
-    if (call->step > 0 && call->answer->u.reply.code != 0)
-        return call->answer->u.reply.code == ERR_UNAVAILABLE ? consul_refused(call, call->answer) : no_ttl(call);
+    if (call->step > 0 && call->result->u.reply.code != 0)
+        return call->result->u.reply.code == ERR_UNAVAILABLE ? consul_fail_event(call, call->result) : no_ttl(call);
     if (call->step > 0)
         return consul_done(call, false);
     const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
     if (i == NULL)
         return no_ttl(call);
-    if (!http_may(call, RIGHT_WRITE, i->service->name))
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return denied(call);
     const struct check_spec *specs = i->checks != NULL ? i->checks->specs : i->desc->more->checks;
     if (specs[check].type != CHECK_TTL)
         return no_ttl(call);
-    (void)feed(call, EVENT_REPORT, i);
+    (void)prepare_event(call, EVENT_REPORT, i);
     call->event.u.report.status = status;
     call->event.u.report.note = note;
     return HTTP_EVENT;
@@ -114,7 +115,7 @@ enum http_outcome consul_check_update(struct http_call *call)
         return report(call, CHECK_NONE, NULL);
     json_t *json = consul_body(call);
     if (json == NULL)
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     /* The event's note points into the JSON, so keep the JSON until the call ends. */
     call->state = json;
     call->free_state = consul_free_json;
@@ -128,29 +129,29 @@ enum http_outcome consul_check_update(struct http_call *call)
 
 /* ── catalog/deregister: one or all instances of a node ── */
 
-struct leaving {
+struct consul_removal {
     char node[HTTP_ID_MAX], service_id[HTTP_ID_MAX]; /* an empty service_id selects all instances of the node */
 };
 
 /* A ServiceID is unique only within a node, so the node must match too. */
-static const struct instance *service_of_node(const struct http_call *call, const struct leaving *l)
+static const struct instance *service_of_node(const struct http_call *call, const struct consul_removal *l)
 {
     const struct http_server *s = call->server;
-    const struct instance *i = http_ids_same(s->ids, strcmp(l->node, s->node) == 0 ? NULL : l->node, l->service_id);
+    const struct instance *i = http_ids_on_node(s->ids, strcmp(l->node, s->node) == 0 ? NULL : l->node, l->service_id);
     if (i == NULL)
         i = http_ids_service(s->ids, l->service_id);
     return i != NULL && strcmp(consul_node_name(s, i), l->node) == 0 ? i : NULL;
 }
 
 /* Returns the next instance to deregister, or NULL if none is left. */
-static const struct instance *next_leaving(struct http_call *call, const struct leaving *l)
+static const struct instance *next_to_remove(struct http_call *call, const struct consul_removal *l)
 {
     if (l->service_id[0] != '\0')
         return call->step == 0 ? service_of_node(call, l) : NULL;
-    return http_ids_of_node(call->server->ids, l->node);
+    return http_ids_node_instance(call->server->ids, l->node);
 }
 
-static int read_leaving(const json_t *json, struct leaving *l, struct err *e)
+static int read_removal(const json_t *json, struct consul_removal *l, struct err *e)
 {
     const char *node, *service_id, *check_id;
     int rc = consul_text(json, "node", &node, e);
@@ -171,24 +172,25 @@ static int read_leaving(const json_t *json, struct leaving *l, struct err *e)
 enum http_outcome consul_catalog_deregister(struct http_call *call)
 {
     struct err e;
-    if (call->step > 0 && call->answer->u.reply.code != 0)
-        return consul_refused(call, call->answer);
+    if (call->step > 0 && call->result->u.reply.code != 0)
+        return consul_fail_event(call, call->result);
     if (call->step == 0) {
         json_t *json = consul_body(call);
-        struct leaving *l = json != NULL ? calloc(1, sizeof(*l)) : NULL;
+        struct consul_removal *l = json != NULL ? calloc(1, sizeof(*l)) : NULL;
         if (l == NULL) {
             json_decref(json);
-            return HTTP_REPLIED;
+            return HTTP_RESPONDED;
         }
         call->state = l;
         call->free_state = free;
-        int rc = read_leaving(json, l, &e);
+        int rc = read_removal(json, l, &e);
         json_decref(json);
         if (rc != 0)
             return http_fail(call, 400, "%s", e.text);
     }
-    const struct instance *i = next_leaving(call, call->state);
+    const struct instance *i = next_to_remove(call, call->state);
     if (i == NULL)
         return consul_done(call, true);
-    return http_may(call, RIGHT_WRITE, i->service->name) ? feed(call, EVENT_DEREGISTER, i) : denied(call);
+    return http_is_allowed(call, RIGHT_WRITE, i->service->name) ? prepare_event(call, EVENT_DEREGISTER, i)
+                                                                : denied(call);
 }

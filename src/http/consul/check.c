@@ -22,7 +22,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     char key[32];
     const struct check_spec *spec = spec_at(i, k);
     snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    const char *name = description_meta(i->desc, key);
+    const char *name = spec_meta(i->desc, key);
     snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
              name != NULL ? name : i->service->name);
     http_check_id(i, k, out->id);
@@ -33,7 +33,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
 }
 
 /* Builds the synthetic critical check for an instance state that the real checks do not explain. */
-static void fill_state(const struct instance *i, struct consul_check *out)
+static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     bool is_drained = i->is_draining || i->state == STATE_MAINTENANCE;
@@ -58,13 +58,13 @@ bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *
         worst = status_at(i, c) > worst ? status_at(i, c) : worst;
     if (k > n || (!i->is_draining && consul_instance_status(i) <= worst))
         return false;
-    fill_state(i, out);
+    fill_synthetic(i, out);
     return true;
 }
 
 /* ── JSON ── */
 
-static void members(struct json *j, const char *node, const struct consul_check *c)
+static void write_head(struct json *j, const char *node, const struct consul_check *c)
 {
     json_text(j, "Node", node);
     json_text(j, "CheckID", c->id);
@@ -74,7 +74,7 @@ static void members(struct json *j, const char *node, const struct consul_check 
     json_text(j, "Output", c->output);
 }
 
-static void rest(struct json *j, const char *type, uint64_t revision)
+static void write_tail(struct json *j, const char *type, uint64_t revision)
 {
     json_text(j, "Type", type);
     json_text(j, "Interval", "");
@@ -94,11 +94,11 @@ void consul_check(struct json *j, const char *key, const struct http_server *s, 
     if (key != NULL)
         json_name(j, key);
     json_open(j, NULL, '{');
-    members(j, consul_node_name(s, i), c);
+    write_head(j, consul_node_name(s, i), c);
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_tags(j, "ServiceTags", i);
-    rest(j, c->type, revision);
+    write_tail(j, c->type, revision);
 }
 
 void consul_node_check(struct json *j, const struct http_server *s)
@@ -109,10 +109,10 @@ void consul_node_check(struct json *j, const struct http_server *s)
                                               .notes = "",
                                               .output = "Agent alive and reachable"};
     json_open(j, NULL, '{');
-    members(j, s->node, &alive);
+    write_head(j, s->node, &alive);
     json_text(j, "ServiceID", "");
     json_text(j, "ServiceName", "");
     json_open(j, "ServiceTags", '[');
     json_close(j, ']');
-    rest(j, "", 1);
+    write_tail(j, "", 1);
 }

@@ -45,7 +45,7 @@ void consul_node(struct json *j, const char *key, const struct http_server *s, c
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
 /* These write an instance's tags, tagged addresses, user metadata and weights. */
 void consul_tags(struct json *j, const char *key, const struct instance *i);
-void consul_tagged(struct json *j, const char *key, const struct instance *i);
+void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i);
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty);
 void consul_weights(struct json *j, const char *key, const struct instance *i);
 void consul_locality(struct json *j, const struct instance *i); /* writes nothing without a region attribute */

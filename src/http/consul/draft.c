@@ -63,7 +63,7 @@ static int make_unique(struct consul_draft *d, size_t index, const char *period)
     uint64_t ms;
     snprintf(text, sizeof(text), "%.*s", len, period);
     if (!is_duplicate(d, index, spec) || duration_parse(text, &ms) != 0)
-        return 0; /* description_new reports an invalid duration */
+        return 0; /* spec_new reports an invalid duration */
     do
         snprintf(unique, sizeof(unique), "%.*s%s%s", (int)(period - spec), spec, duration_format(++ms, text),
                  period + len);
@@ -97,7 +97,7 @@ static int add_check(struct consul_draft *d, const struct definition_check *c)
 int consul_draft_add_check(struct consul_draft *d, json_t *json)
 {
     struct definition_check check;
-    int rc = definition_decode_check(&d->decoder, &(struct place){.value = json}, &check);
+    int rc = definition_decode_check(&d->decoder, &(struct json_pos){.value = json}, &check);
     return rc == 0 ? add_check(d, &check) : rc;
 }
 
@@ -109,11 +109,11 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
     int rc = consul_text(json, name_key, &d->service, &d->error);
     if (rc == 0 && (d->service == NULL || d->service[0] == '\0'))
         return err_set(&d->error, ERR_BADARG, "Missing service name");
-    rc = rc == 0 ? definition_decode(&d->decoder, &(struct place){.value = json}, def) : rc;
+    rc = rc == 0 ? definition_decode(&d->decoder, &(struct json_pos){.value = json}, def) : rc;
     if (rc == 0 && (def->lease.ms != 0 || def->draining.text != NULL))
         return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
     for (const struct definition_item *i = def->first[ATTRIBUTE_META]; rc == 0 && i != NULL; i = i->next)
-        if (http_meta_is_ours(i->key))
+        if (http_meta_is_reserved(i->key))
             return err_set(&d->error, ERR_BADARG, "Invalid Service Meta: the key '%.64s' is reserved", i->key);
     for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; rc == 0 && i != NULL; i = i->next)
         rc = add_check(d, &i->check);
@@ -124,41 +124,40 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
 
 /* ── from a registered instance ── */
 
-static int take_check(struct consul_draft *d, const struct instance *i, uint16_t k)
+static int copy_check(struct consul_draft *d, const struct instance *i, uint16_t k)
 {
     char key[META_KEY_MAX], id[HTTP_ID_MAX];
     if (d->n_checks == DRAFT_CHECKS_MAX)
         return too_many_checks(d);
     struct draft_check *c = &d->checks[d->n_checks++];
     snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    *c = (struct draft_check){i->desc->more->checks[k].text, .name = description_meta(i->desc, key),
-                              .is_registered = true};
+    *c = (struct draft_check){i->desc->more->checks[k].text, .name = spec_meta(i->desc, key), .is_registered = true};
     return decoder_copy(&d->decoder, http_check_id(i, k, id), &c->id);
 }
 
-static int take_item(struct consul_draft *d, enum attribute_id id, size_t k)
+static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
 {
     struct attribute_item item;
     attribute_get(d->registered, id, k, &item);
-    if (id == ATTRIBUTE_META && http_meta_is_ours(item.key))
+    if (id == ATTRIBUTE_META && http_meta_is_reserved(item.key))
         return 0;
     int rc = decoder_copy(&d->decoder, item.value, &item.value);
     return rc == 0 ? definition_add(&d->decoder, &d->definition, id, item.key, item.value) : rc;
 }
 
-int consul_draft_take(struct consul_draft *d, const struct instance *i)
+int consul_draft_copy(struct consul_draft *d, const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
     d->registered = i->desc;
     d->service = i->service->name;
-    d->service_id = description_meta(i->desc, META_ID);
-    d->node = description_meta(i->desc, META_NODE);
+    d->service_id = spec_meta(i->desc, META_ID);
+    d->node = spec_meta(i->desc, META_NODE);
     snprintf(port, sizeof(port), "%u", i->desc->port);
-    int rc = decoder_copy(&d->decoder, description_address(i->desc, address), &d->definition.address.text);
+    int rc = decoder_copy(&d->decoder, spec_address(i->desc, address), &d->definition.address.text);
     rc = rc == 0 ? decoder_copy(&d->decoder, port, &d->definition.port.text) : rc;
     ATTRIBUTE_FOREACH (id)
         for (uint16_t k = 0; rc == 0 && k < attribute_count(i->desc, id); k++)
-            rc = id == ATTRIBUTE_CHECK ? take_check(d, i, k) : take_item(d, id, k);
+            rc = id == ATTRIBUTE_CHECK ? copy_check(d, i, k) : copy_item(d, id, k);
     return rc;
 }
 
@@ -166,12 +165,12 @@ int consul_draft_take(struct consul_draft *d, const struct instance *i)
 
 static bool has_default_id(const struct consul_draft *d, size_t check)
 {
-    char plain[2 * HTTP_ID_MAX], number[24] = "";
+    char default_id[2 * HTTP_ID_MAX], number[24] = "";
     const char *service_id = d->service_id != NULL && d->service_id[0] != '\0' ? d->service_id : d->service;
     if (d->n_checks > 1)
         snprintf(number, sizeof(number), ":%zu", check + 1);
-    snprintf(plain, sizeof(plain), "service:%s%s", service_id, number);
-    return d->checks[check].id == NULL || strcmp(plain, d->checks[check].id) == 0;
+    snprintf(default_id, sizeof(default_id), "service:%s%s", service_id, number);
+    return d->checks[check].id == NULL || strcmp(default_id, d->checks[check].id) == 0;
 }
 
 /* Does nothing if `value` is NULL. */
@@ -194,13 +193,14 @@ static int build_check(struct consul_draft *d, size_t i)
 }
 
 int consul_draft_build(struct consul_draft *d, const struct http_server *server, const char *address,
-                       struct description **out)
+                       struct instance_spec **out)
 {
-    struct description_input in;
+    struct spec_input in;
     char label[INSTANCE_ID_MAX + 1];
     const char *meta_id = d->service_id, *id = d->registered != NULL ? d->registered->id : NULL;
-    if (id == NULL || d->apart != NULL)
-        id = http_instance_id(d->service, d->service_id, d->apart != NULL ? d->apart : d->node, label, &meta_id);
+    if (id == NULL || d->id_suffix != NULL)
+        id =
+            http_instance_id(d->service, d->service_id, d->id_suffix != NULL ? d->id_suffix : d->node, label, &meta_id);
     int rc = add_meta(d, META_ID, meta_id);
     rc = rc == 0 ? add_meta(d, META_NODE, d->node) : rc;
     for (size_t i = 0; rc == 0 && i < d->n_checks; i++)
@@ -212,5 +212,5 @@ int consul_draft_build(struct consul_draft *d, const struct http_server *server,
     in.address = in.address != NULL ? in.address : address;
     in.port = in.port != NULL ? in.port : "0";
     in.lease_ms = d->registered != NULL ? d->registered->lease_ms : 0;
-    return publish_describe(server->parts->publisher, d->service, &in, &server->options->limits, out, &d->error);
+    return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
 }

@@ -18,24 +18,24 @@ struct filter_parser {
     const char *at;
     const json_t *element;
     unsigned depth;
-    bool is_wrong;
+    bool is_invalid;
     char word[WORD_MAX]; /* the most recently read token */
     bool is_quoted;
 };
 
-static bool either(struct filter_parser *r);
+static bool eval_or(struct filter_parser *r);
 
 /* ── tokens ── */
 
-static void skip_blanks(struct filter_parser *r)
+static void skip_spaces(struct filter_parser *r)
 {
     r->at += strspn(r->at, " \t\n");
 }
 
-static void take(struct filter_parser *r, const char *from, size_t len)
+static void set_word(struct filter_parser *r, const char *from, size_t len)
 {
     if (len >= WORD_MAX) {
-        r->is_wrong = true;
+        r->is_invalid = true;
         len = 0;
     }
     memcpy(r->word, from, len);
@@ -45,13 +45,13 @@ static void take(struct filter_parser *r, const char *from, size_t len)
 /* Reads a quoted string, or a token that ends at white space or an operator, into r->word. */
 static bool word(struct filter_parser *r)
 {
-    skip_blanks(r);
+    skip_spaces(r);
     r->is_quoted = *r->at == '"' || *r->at == '`';
     if (r->is_quoted) {
         const char *from = r->at + 1, *end = strchr(from, *r->at);
         if (end == NULL)
             return false;
-        take(r, from, (size_t)(end - from));
+        set_word(r, from, (size_t)(end - from));
         r->at = end + 1;
         return true;
     }
@@ -60,7 +60,7 @@ static bool word(struct filter_parser *r)
         const char *end = r->at[len] == '[' ? strchr(r->at + len, ']') : NULL;
         len = end != NULL ? (size_t)(end - r->at) + 1 : len + 1;
     }
-    take(r, r->at, len);
+    set_word(r, r->at, len);
     r->at += len;
     return len > 0;
 }
@@ -68,7 +68,7 @@ static bool word(struct filter_parser *r)
 static bool consume(struct filter_parser *r, const char *text)
 {
     size_t len = strlen(text);
-    skip_blanks(r);
+    skip_spaces(r);
     bool is_name = text[0] >= 'a' && text[0] <= 'z';
     if (strncmp(r->at, text, len) != 0 || (is_name && r->at[len] != '\0' && strchr(" \t\n(\"`", r->at[len]) == NULL))
         return false;
@@ -79,7 +79,7 @@ static bool consume(struct filter_parser *r, const char *text)
 /* ── values ── */
 
 /* Resolves the selector in r->word, such as Service.Port or Meta["a.b"], and clobbers it. Returns NULL if absent. */
-static const json_t *selected(struct filter_parser *r)
+static const json_t *resolve_selector(struct filter_parser *r)
 {
     const json_t *at = r->element;
     char *name = r->word;
@@ -137,94 +137,94 @@ static bool is_empty(const json_t *value)
 
 /* ── expressions ── */
 
-static bool wrong(struct filter_parser *r)
+static bool syntax_error(struct filter_parser *r)
 {
-    r->is_wrong = true;
+    r->is_invalid = true;
     return false;
 }
 
 /* Evaluates the operator and operand that follow a selector. */
-static bool test(struct filter_parser *r, const json_t *value)
+static bool eval_test(struct filter_parser *r, const json_t *value)
 {
     if (consume(r, "is")) {
-        bool is_not = consume(r, "not");
-        return consume(r, "empty") ? is_empty(value) != is_not : wrong(r);
+        bool is_negated = consume(r, "not");
+        return consume(r, "empty") ? is_empty(value) != is_negated : syntax_error(r);
     }
-    bool is_not = consume(r, "!=");
-    if (is_not || consume(r, "=="))
-        return word(r) ? is_equal(value, r->word) != is_not : wrong(r);
-    is_not = consume(r, "not");
+    bool is_negated = consume(r, "!=");
+    if (is_negated || consume(r, "=="))
+        return word(r) ? is_equal(value, r->word) != is_negated : syntax_error(r);
+    is_negated = consume(r, "not");
     if (consume(r, "contains"))
-        return word(r) ? contains(value, r->word) != is_not : wrong(r);
-    return wrong(r);
+        return word(r) ? contains(value, r->word) != is_negated : syntax_error(r);
+    return syntax_error(r);
 }
 
-static bool comparison(struct filter_parser *r)
+static bool eval_comparison(struct filter_parser *r)
 {
     char value[WORD_MAX];
     if (!word(r))
-        return wrong(r);
+        return syntax_error(r);
     const char *after = r->at;
-    bool is_not = consume(r, "not");
+    bool is_negated = consume(r, "not");
     if (consume(r, "in")) {
         memcpy(value, r->word, sizeof(value));
-        return word(r) ? contains(selected(r), value) != is_not : wrong(r);
+        return word(r) ? contains(resolve_selector(r), value) != is_negated : syntax_error(r);
     }
     r->at = after;
-    return r->is_quoted ? wrong(r) : test(r, selected(r));
+    return r->is_quoted ? syntax_error(r) : eval_test(r, resolve_selector(r));
 }
 
-static bool one(struct filter_parser *r)
+static bool eval_term(struct filter_parser *r)
 {
-    bool is;
-    if (r->is_wrong || ++r->depth > DEPTH_MAX)
-        return wrong(r);
+    bool result;
+    if (r->is_invalid || ++r->depth > DEPTH_MAX)
+        return syntax_error(r);
     if (consume(r, "not")) {
-        is = !one(r);
+        result = !eval_term(r);
     } else if (consume(r, "(")) {
-        is = either(r);
+        result = eval_or(r);
         if (!consume(r, ")"))
-            return wrong(r);
+            return syntax_error(r);
     } else {
-        is = comparison(r);
+        result = eval_comparison(r);
     }
     r->depth--;
-    return is;
+    return result;
 }
 
-static bool both(struct filter_parser *r)
+static bool eval_and(struct filter_parser *r)
 {
-    bool is = one(r);
-    while (!r->is_wrong && consume(r, "and"))
-        is = one(r) && is;
-    return is;
+    bool result = eval_term(r);
+    while (!r->is_invalid && consume(r, "and"))
+        result = eval_term(r) && result;
+    return result;
 }
 
-static bool either(struct filter_parser *r)
+static bool eval_or(struct filter_parser *r)
 {
-    bool is = both(r);
-    while (!r->is_wrong && consume(r, "or"))
-        is = both(r) || is;
-    return is;
+    bool result = eval_and(r);
+    while (!r->is_invalid && consume(r, "or"))
+        result = eval_and(r) || result;
+    return result;
 }
 
-static bool decide(const char *text, const json_t *element, bool *is_wrong)
+static bool evaluate(const char *text, const json_t *element, bool *is_invalid)
 {
     struct filter_parser r = {.at = text, .element = element};
-    bool is = either(&r);
-    skip_blanks(&r);
-    *is_wrong = r.is_wrong || *r.at != '\0';
-    return is && !*is_wrong;
+    bool result = eval_or(&r);
+    skip_spaces(&r);
+    *is_invalid = r.is_invalid || *r.at != '\0';
+    return result && !*is_invalid;
 }
 
 int http_filter_check(const char *text, struct err *e)
 {
-    bool is_wrong = false;
+    bool is_invalid = false;
     if (text != NULL && strlen(text) > TEXT_MAX)
         return err_set(e, ERR_BADARG, "the filter exceeds %d bytes", TEXT_MAX);
     if (text != NULL && text[0] != '\0')
-        (void)decide(text, NULL, &is_wrong);
-    return is_wrong ? err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator: \"%.100s\"", text) : 0;
+        (void)evaluate(text, NULL, &is_invalid);
+    return is_invalid ? err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator: \"%.100s\"", text) : 0;
 }
 
 /* ── elements ── */
@@ -247,13 +247,13 @@ static const char *value_of(const char *at)
 
 void http_filter_apply(const char *text, struct json *j, const struct http_mark *mark)
 {
-    bool is_wrong;
+    bool is_invalid;
     if (text == NULL || text[0] == '\0' || j->out->failed)
         return;
     json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
-    bool fits = element != NULL && decide(text, element, &is_wrong);
+    bool matches = element != NULL && evaluate(text, element, &is_invalid);
     json_decref(element);
-    if (!fits) {
+    if (!matches) {
         j->out->len = mark->len;
         *j = mark->before;
     }

@@ -36,7 +36,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     consul_node(j, "Node", call->server, i);
     consul_service(j, "Service", i);
     json_open(j, "Checks", '[');
-    if (description_meta(i->desc, META_NODE) == NULL)
+    if (spec_meta(i->desc, META_NODE) == NULL)
         consul_node_check(j, call->server);
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call->server, i, &check, i->revision);
@@ -88,14 +88,14 @@ static void list_in_state(struct http_call *call, struct json *j, struct instanc
 
 enum http_outcome consul_health_state(struct http_call *call)
 {
-    static const struct http_list_kind some = {.bracket = '[', .instance = list_in_state},
-                                       passing = {.bracket = '[', .first = node_check, .instance = list_in_state};
+    static const struct http_list_kind without_node = {.bracket = '[', .instance = list_in_state},
+                                       with_node = {.bracket = '[', .first = node_check, .instance = list_in_state};
     const char *state = call->args[0];
-    uint64_t index = registry_revision(call->server->parts->registry);
+    uint64_t index = registry_revision(call->server->deps->registry);
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     bool has_node = strcmp(state, "any") == 0 || strcmp(state, "passing") == 0;
-    return consul_list(call, index, has_node ? &passing : &some);
+    return consul_list(call, index, has_node ? &with_node : &without_node);
 }
 
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
@@ -108,7 +108,7 @@ enum http_outcome consul_health_node(struct http_call *call)
 {
     static const struct http_list_kind other = {.bracket = '[', .instance = list_of_node},
                                        self = {.bracket = '[', .first = node_check, .instance = list_of_node};
-    uint64_t index = registry_revision(call->server->parts->registry);
+    uint64_t index = registry_revision(call->server->deps->registry);
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, strcmp(call->args[0], call->server->node) == 0 ? &self : &other);

@@ -26,7 +26,7 @@ enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
 struct consul_id_entry {
     struct map_node by_text; /* in the map only if is_newest */
     struct map_node by_instance;
-    struct list same; /* ring of entries with the same kind and text, newest first */
+    struct list duplicates; /* ring of entries with the same kind and text, newest first */
     struct instance *instance;
     const char *text; /* borrowed from the instance spec */
     uint16_t check;
@@ -48,7 +48,7 @@ static bool has_prefix(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-bool http_meta_is_ours(const char *key)
+bool http_meta_is_reserved(const char *key)
 {
     return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0 || has_prefix(key, META_CHECK) ||
            has_prefix(key, META_CHECKNAME);
@@ -93,7 +93,7 @@ static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t k
 
 static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
 {
-    struct consul_id_entry *next = CONTAINER_OF(e->same.next, struct consul_id_entry, same);
+    struct consul_id_entry *next = CONTAINER_OF(e->duplicates.next, struct consul_id_entry, duplicates);
     return next->is_newest ? NULL : next;
 }
 
@@ -108,11 +108,11 @@ static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct
 static void insert(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *before = first_entry(ids, e->kind, e->text);
-    list_init(&e->same);
+    list_init(&e->duplicates);
     if (before != NULL) {
         map_remove(&ids->by_text, &before->by_text);
         before->is_newest = false;
-        list_push(&before->same, &e->same);
+        list_push(&before->duplicates, &e->duplicates);
     }
     e->is_newest = true;
     map_insert(&ids->by_text, &e->by_text, hash_of(ids, e->kind, e->text));
@@ -129,14 +129,14 @@ static void drop(struct http_ids *ids, struct consul_id_entry *e)
         next->is_newest = true;
         map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
     }
-    list_remove(&e->same);
+    list_remove(&e->duplicates);
     map_remove(&ids->by_instance, &e->by_instance);
     free(e);
 }
 
 static void add(struct http_ids *ids, struct instance *i)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
         struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
         if (!kind_of(&d->more->meta[k], &e.kind, &e.check))
@@ -193,17 +193,17 @@ void http_ids_free(struct http_ids *ids)
 
 void http_ids_change(struct http_ids *ids, const struct effect *x)
 {
-    if (x->u.change.instance == NULL || (x->u.change.old_desc == x->u.change.new_desc && !x->u.change.gone))
+    if (x->u.change.instance == NULL || (x->u.change.old_desc == x->u.change.new_desc && !x->u.change.is_removed))
         return;
     for (struct consul_id_entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
         drop(ids, e);
-    if (!x->u.change.gone)
+    if (!x->u.change.is_removed)
         add(ids, x->u.change.instance);
 }
 
 /* ── lookup ── */
 
-static struct consul_id_entry *first(struct http_ids *ids, uint8_t kind, const char *text)
+static struct consul_id_entry *lookup(struct http_ids *ids, uint8_t kind, const char *text)
 {
     if (ids->is_partial) {
         clear(ids);
@@ -213,7 +213,7 @@ static struct consul_id_entry *first(struct http_ids *ids, uint8_t kind, const c
 }
 
 /* Metadata set through another interface may refer to a check that does not exist. */
-static bool is_there(const struct consul_id_entry *e)
+static bool is_valid(const struct consul_id_entry *e)
 {
     return e->kind != ENTRY_CHECK || e->check < http_n_checks(e->instance);
 }
@@ -221,31 +221,31 @@ static bool is_there(const struct consul_id_entry *e)
 /* Ranks instances that share an ID: 0 for this agent, 1 for another cluster node, 2 for an external node. */
 static int distance(const struct instance *i)
 {
-    return description_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
+    return spec_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
 }
 
 static struct consul_id_entry *find(struct http_ids *ids, uint8_t kind, const char *text)
 {
     struct consul_id_entry *best = NULL;
-    for (struct consul_id_entry *e = first(ids, kind, text);
+    for (struct consul_id_entry *e = lookup(ids, kind, text);
          e != NULL && (best == NULL || distance(best->instance) > 0); e = next_entry(e))
-        if (is_there(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
+        if (is_valid(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
             best = e;
     return best;
 }
 
-struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id)
+struct instance *http_ids_on_node(struct http_ids *ids, const char *node, const char *service_id)
 {
-    for (struct consul_id_entry *e = first(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
-        const char *its = description_meta(e->instance->desc, META_NODE);
-        if (node != NULL ? its != NULL && strcmp(its, node) == 0 : distance(e->instance) == 0)
+    for (struct consul_id_entry *e = lookup(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
+        const char *instance_node = spec_meta(e->instance->desc, META_NODE);
+        if (node != NULL ? instance_node != NULL && strcmp(instance_node, node) == 0 : distance(e->instance) == 0)
             return e->instance;
     }
     return NULL;
 }
 
 /* Finds an instance without META_ID by its implicit ServiceID, such as "web:10-0-0-5-8080". */
-static struct instance *find_plain(const struct http_ids *ids, const char *text)
+static struct instance *find_implicit(const struct http_ids *ids, const char *text)
 {
     char name[SERVICE_NAME_MAX + 1];
     size_t len = strcspn(text, ":");
@@ -254,13 +254,13 @@ static struct instance *find_plain(const struct http_ids *ids, const char *text)
     memcpy(name, text, len);
     name[len] = '\0';
     struct instance *i = registry_find(ids->registry, name, text + len + 1);
-    return i != NULL && description_meta(i->desc, META_ID) == NULL ? i : NULL;
+    return i != NULL && spec_meta(i->desc, META_ID) == NULL ? i : NULL;
 }
 
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
 {
     const struct consul_id_entry *e = find(ids, ENTRY_SERVICE, service_id);
-    return e != NULL ? e->instance : find_plain(ids, service_id);
+    return e != NULL ? e->instance : find_implicit(ids, service_id);
 }
 
 struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
@@ -288,9 +288,9 @@ struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint
     return NULL;
 }
 
-struct instance *http_ids_of_node(struct http_ids *ids, const char *node)
+struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
 {
-    struct consul_id_entry *e = first(ids, ENTRY_NODE, node);
+    struct consul_id_entry *e = lookup(ids, ENTRY_NODE, node);
     return e != NULL ? e->instance : NULL;
 }
 
@@ -303,7 +303,7 @@ uint16_t http_n_checks(const struct instance *i)
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 {
-    const char *id = description_meta(i->desc, META_ID);
+    const char *id = spec_meta(i->desc, META_ID);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
     else
@@ -315,7 +315,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
 {
     char key[32], service_id[HTTP_ID_MAX];
     snprintf(key, sizeof(key), META_CHECK "%u", check + 1U);
-    const char *id = description_meta(i->desc, key);
+    const char *id = spec_meta(i->desc, key);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
     else if (http_n_checks(i) > 1)
@@ -349,24 +349,24 @@ static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
 }
 
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
-                             char out[INSTANCE_ID_MAX + 1], const char **keep)
+                             char out[INSTANCE_ID_MAX + 1], const char **meta_id)
 {
-    char a[HTTP_ID_MAX], b[HTTP_ID_MAX], both[2 * HTTP_ID_MAX];
+    char a[HTTP_ID_MAX], b[HTTP_ID_MAX], qualified[2 * HTTP_ID_MAX];
     size_t len = strlen(service);
     if (service_id == NULL || service_id[0] == '\0')
         service_id = service;
-    *keep = service_id;
+    *meta_id = service_id;
     if (strlen(service_id) >= HTTP_ID_MAX || len >= HTTP_ID_MAX)
         return NULL; /* the registry will reject the overlong value */
     if (strcmp(label_fold(service, a), label_fold(service_id, b)) == 0)
         return NULL;
     if (node != NULL) { /* include the node name, because another node may use the same ServiceID */
-        snprintf(both, sizeof(both), "%s:%.254s", service_id, node);
-        make_label(both, out);
+        snprintf(qualified, sizeof(qualified), "%s:%.254s", service_id, node);
+        make_label(qualified, out);
         return out;
     }
     if (strncmp(a, b, len) == 0 && service_id[len] == ':' && instance_id_check(service_id + len + 1, NULL) == 0) {
-        *keep = NULL;
+        *meta_id = NULL;
         return strcpy(out, service_id + len + 1);
     }
     if (instance_id_check(service_id, NULL) == 0)

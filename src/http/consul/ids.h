@@ -29,13 +29,13 @@ void http_ids_free(struct http_ids *ids);                                /* acce
 void http_ids_change(struct http_ids *ids, const struct effect *change); /* call for every applied registry change */
 
 /* Returns the instance with this ServiceID on an external node, or on this agent if `node` is NULL; NULL if none. */
-struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id);
+struct instance *http_ids_on_node(struct http_ids *ids, const char *node, const char *service_id);
 /* Finds an instance by ServiceID, preferring this node's if several nodes use the ID. Returns NULL if not found. */
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id);
 /* Finds an instance by CheckID and sets *check to the index of that check. Returns NULL if not found. */
 struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check);
 /* Returns the newest instance of an external node (META_NODE), or NULL. */
-struct instance *http_ids_of_node(struct http_ids *ids, const char *node);
+struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
 
 /* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);
@@ -45,9 +45,9 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
 /* Derives an instance ID from the ServiceID and the external node; both may be NULL. Returns `out`, or NULL to select
  * the default ID. Sets *meta_id to the value for META_ID, or to NULL if none is needed. */
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
-                             char out[INSTANCE_ID_MAX + 1], const char **keep);
+                             char out[INSTANCE_ID_MAX + 1], const char **meta_id);
 
 /* Returns true for the META_* keys above, which Consul clients cannot set or see. */
-bool http_meta_is_ours(const char *key);
+bool http_meta_is_reserved(const char *key);
 
 #endif

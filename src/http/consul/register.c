@@ -12,22 +12,22 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-struct registering {
+struct consul_registration {
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];         /* the instance being registered */
     char old_service[SERVICE_NAME_MAX + 1], old_id[INSTANCE_ID_MAX + 1]; /* previous holder of the ServiceID */
     enum check_status initial; /* TTL check status still to report, or CHECK_NONE */
     bool has_old;
-    bool is_apart;   /* another node already uses the derived instance ID */
-    bool is_catalog; /* the request is catalog/register, whose response body is `true` */
+    bool has_id_conflict; /* another node already uses the derived instance ID */
+    bool is_catalog;      /* the request is catalog/register, whose response body is `true` */
 };
 
 /* ── responses ── */
 
-enum http_outcome consul_refused(struct http_call *call, const struct effect *x)
+enum http_outcome consul_fail_event(struct http_call *call, const struct effect *x)
 {
     int code = x->u.reply.code;
-    bool is_bad = code == ERR_BADARG || code == ERR_LIMIT;
-    return http_fail(call, is_bad ? 400 : code == ERR_NOLEASE ? 404 : 500, "%s", x->u.reply.text);
+    bool is_invalid = code == ERR_BADARG || code == ERR_LIMIT;
+    return http_fail(call, is_invalid ? 400 : code == ERR_NOLEASE ? 404 : 500, "%s", x->u.reply.text);
 }
 
 enum http_outcome consul_done(struct http_call *call, bool is_catalog)
@@ -37,12 +37,12 @@ enum http_outcome consul_done(struct http_call *call, bool is_catalog)
         if (is_catalog)
             json_raw(&j, NULL, "true", 4);
         else
-            call->reply->type = NULL;
+            call->response->type = NULL;
     }
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
-static enum http_outcome bad(struct http_call *call, const struct err *e)
+static enum http_outcome fail_request(struct http_call *call, const struct err *e)
 {
     return http_fail(call, e->code == ERR_NOMEM ? 500 : 400, "%s", e->text);
 }
@@ -66,32 +66,32 @@ void consul_free_json(void *json)
 
 /* ── event sequence ── */
 
-static enum http_outcome report_initial(struct http_call *call, struct registering *r)
+static enum http_outcome report_initial(struct http_call *call, struct consul_registration *r)
 {
-    const struct instance *i = registry_find(call->server->parts->registry, r->service, r->id);
+    const struct instance *i = registry_find(call->server->deps->registry, r->service, r->id);
     enum check_status status = r->initial;
     r->initial = CHECK_NONE;
     if (i == NULL || i->state != STATE_STARTING)
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     call->event = (struct event){.type = EVENT_REPORT, .service = r->service, .id = r->id, .u.report.status = status};
     return HTTP_EVENT;
 }
 
-static bool is_same(const char *a, const char *b)
+static bool is_same_label(const char *a, const char *b)
 {
     char x[HTTP_ID_MAX], y[HTTP_ID_MAX];
     return strcmp(label_fold(a, x), label_fold(b, y)) == 0;
 }
 
 /* Runs after each event completes. Only the registration can fail the request; follow-up events are best effort. */
-static enum http_outcome go_on(struct http_call *call)
+static enum http_outcome next_step(struct http_call *call)
 {
-    struct registering *r = call->state;
-    if (call->step == 1 && call->answer->u.reply.code != 0)
-        return consul_refused(call, call->answer);
+    struct consul_registration *r = call->state;
+    if (call->step == 1 && call->result->u.reply.code != 0)
+        return consul_fail_event(call, call->result);
     if (r->initial != CHECK_NONE && report_initial(call, r) == HTTP_EVENT)
         return HTTP_EVENT;
-    if (r->has_old && !(is_same(r->old_id, r->id) && is_same(r->old_service, r->service))) {
+    if (r->has_old && !(is_same_label(r->old_id, r->id) && is_same_label(r->old_service, r->service))) {
         r->has_old = false;
         call->event = (struct event){.type = EVENT_DEREGISTER, .service = r->old_service, .id = r->old_id};
         return HTTP_EVENT;
@@ -103,24 +103,24 @@ static enum http_outcome go_on(struct http_call *call)
  * currently has it. */
 static bool may_use_ids(struct http_call *call, const struct consul_draft *d, const struct instance *old)
 {
-    bool may = old == NULL || http_may(call, RIGHT_WRITE, old->service->name);
-    for (size_t k = 0; may && k < d->n_checks; k++) {
+    bool is_allowed = old == NULL || http_is_allowed(call, RIGHT_WRITE, old->service->name);
+    for (size_t k = 0; is_allowed && k < d->n_checks; k++) {
         uint16_t ignored;
         const char *id = d->checks[k].is_registered ? NULL : d->checks[k].id;
         const struct instance *i = id != NULL ? http_ids_check(call->server->ids, id, &ignored) : NULL;
-        may = i == NULL || http_may(call, RIGHT_WRITE, i->service->name);
+        is_allowed = i == NULL || http_is_allowed(call, RIGHT_WRITE, i->service->name);
     }
-    return may;
+    return is_allowed;
 }
 
 /* Records the previous holder of the ServiceID for deregistration. Returns false if the token may not replace it. */
-static bool remember_old(struct http_call *call, struct registering *r, const struct consul_draft *d)
+static bool remember_old(struct http_call *call, struct consul_registration *r, const struct consul_draft *d)
 {
     const char *service_id = d->service_id != NULL && d->service_id[0] != '\0' ? d->service_id : d->service;
-    const struct instance *old = http_ids_same(call->server->ids, d->node, service_id);
+    const struct instance *old = http_ids_on_node(call->server->ids, d->node, service_id);
     if (!may_use_ids(call, d, old))
         return false;
-    if (old == NULL || registry_file(call->server->parts->registry, old) != NULL)
+    if (old == NULL || registry_file(call->server->deps->registry, old) != NULL)
         return true;
     r->has_old = true;
     snprintf(r->old_service, sizeof(r->old_service), "%s", old->service->name);
@@ -130,39 +130,39 @@ static bool remember_old(struct http_call *call, struct registering *r, const st
 
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d, const char *address, bool is_catalog)
 {
-    struct description *desc;
-    if (!http_may(call, RIGHT_WRITE, d->service))
+    struct instance_spec *desc;
+    if (!http_is_allowed(call, RIGHT_WRITE, d->service))
         return http_fail(call, 403, "Permission denied");
-    struct registering *r = call->state;
+    struct consul_registration *r = call->state;
     if (r == NULL && (r = calloc(1, sizeof(*r))) == NULL)
-        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     call->state = r;
     call->free_state = free;
-    d->apart = r->is_apart ? call->server->node : NULL;
+    d->id_suffix = r->has_id_conflict ? call->server->node : NULL;
     if (service_name_check(d->service, &d->error) != 0 || consul_draft_build(d, call->server, address, &desc) != 0)
-        return bad(call, &d->error);
+        return fail_request(call, &d->error);
     r->initial = d->initial;
     r->is_catalog = is_catalog;
     snprintf(r->service, sizeof(r->service), "%s", d->service);
     snprintf(r->id, sizeof(r->id), "%s", desc->id);
     if (!remember_old(call, r, d)) {
-        description_unref(desc);
+        spec_unref(desc);
         return http_fail(call, 403, "Permission denied");
     }
     call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = r->id};
     call->event.u.reg.desc = desc;
-    call->event.u.reg.spares_others = d->node == NULL && !r->is_apart;
+    call->event.u.reg.no_takeover = d->node == NULL && !r->has_id_conflict;
     return HTTP_EVENT;
 }
 
 /* Returns true if the registration has a result to continue with. ERR_MOVED means that another cluster node uses the
  * instance ID. The request then restarts with this node's name added to the ID. If the address and port also match,
  * there is no conflict: the instance has moved to this node. */
-static bool is_answered(struct http_call *call)
+static bool has_result(struct http_call *call)
 {
-    struct registering *r = call->state;
-    if (call->step == 1 && call->answer->u.reply.code == ERR_MOVED) {
-        r->is_apart = true;
+    struct consul_registration *r = call->state;
+    if (call->step == 1 && call->result->u.reply.code == ERR_MOVED) {
+        r->has_id_conflict = true;
         call->step = 0;
     }
     return call->step > 0;
@@ -179,14 +179,14 @@ static const char *default_address(const struct http_call *call)
 enum http_outcome consul_register(struct http_call *call)
 {
     struct consul_draft d;
-    if (is_answered(call))
-        return go_on(call);
+    if (has_result(call))
+        return next_step(call);
     json_t *json = consul_body(call);
     if (json == NULL)
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     consul_draft_init(&d);
     int rc = consul_draft_read(&d, json, "name");
-    enum http_outcome out = rc == 0 ? submit(call, &d, default_address(call), false) : bad(call, &d.error);
+    enum http_outcome out = rc == 0 ? submit(call, &d, default_address(call), false) : fail_request(call, &d.error);
     consul_draft_fini(&d);
     json_decref(json);
     return out;
@@ -194,24 +194,25 @@ enum http_outcome consul_register(struct http_call *call)
 
 /* ── adding and removing checks of a registered instance ── */
 
-static enum http_outcome resubmit(struct http_call *call, const struct instance *i, json_t *check, int without)
+static enum http_outcome resubmit(struct http_call *call, const struct instance *i, json_t *check, int remove_index)
 {
     struct consul_draft d;
     consul_draft_init(&d);
-    int rc = consul_draft_take(&d, i);
+    int rc = consul_draft_copy(&d, i);
     if (rc == 0 && check != NULL)
         rc = consul_draft_add_check(&d, check);
-    if (rc == 0 && without >= 0) {
+    if (rc == 0 && remove_index >= 0) {
         d.n_checks--;
-        memmove(&d.checks[without], &d.checks[without + 1], (d.n_checks - (size_t)without) * sizeof(*d.checks));
+        memmove(&d.checks[remove_index], &d.checks[remove_index + 1],
+                (d.n_checks - (size_t)remove_index) * sizeof(*d.checks));
     }
-    enum http_outcome out = rc == 0 ? submit(call, &d, NULL, false) : bad(call, &d.error);
+    enum http_outcome out = rc == 0 ? submit(call, &d, NULL, false) : fail_request(call, &d.error);
     consul_draft_fini(&d);
     return out;
 }
 
 /* Uses the check's name as its CheckID if the request has none. */
-static json_t *name_check(json_t *json, const char *name)
+static json_t *set_default_check_id(json_t *json, const char *name)
 {
     if (consul_member(json, "checkid") == NULL && consul_member(json, "id") == NULL)
         (void)json_object_set_new(json, "CheckID", json_string(name)); /* if out of memory, the default ID applies */
@@ -222,15 +223,15 @@ enum http_outcome consul_check_register(struct http_call *call)
 {
     const char *name, *service_id;
     struct err e;
-    if (is_answered(call))
-        return go_on(call);
+    if (has_result(call))
+        return next_step(call);
     json_t *json = consul_body(call);
     if (json == NULL)
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     enum http_outcome out;
     const struct instance *i = NULL;
     if (consul_text(json, "name", &name, &e) != 0 || consul_text(json, "serviceid", &service_id, &e) != 0)
-        out = bad(call, &e);
+        out = fail_request(call, &e);
     else if (name == NULL || name[0] == '\0')
         out = http_fail(call, 400, "Missing check name");
     else if (service_id == NULL || service_id[0] == '\0')
@@ -238,7 +239,7 @@ enum http_outcome consul_check_register(struct http_call *call)
     else if ((i = http_ids_service(call->server->ids, service_id)) == NULL)
         out = http_fail(call, 500, "ServiceID \"%.200s\" does not exist", service_id);
     else
-        out = resubmit(call, i, name_check(json, name), -1);
+        out = resubmit(call, i, set_default_check_id(json, name), -1);
     json_decref(json);
     return out;
 }
@@ -246,8 +247,8 @@ enum http_outcome consul_check_register(struct http_call *call)
 enum http_outcome consul_check_deregister(struct http_call *call)
 {
     uint16_t check;
-    if (is_answered(call))
-        return go_on(call);
+    if (has_result(call))
+        return next_step(call);
     const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
     if (i == NULL || check >= i->desc->n_checks) /* checks from a [service NAME] section cannot be removed */
         return consul_done(call, false);
@@ -266,7 +267,7 @@ static bool has_check_type(const json_t *check)
 }
 
 /* A catalog check reports the result of an external probe. Unless it is passing, a long TTL check stores its status. */
-static int take_status(struct consul_draft *d, json_t *body)
+static int add_catalog_status(struct consul_draft *d, json_t *body)
 {
     json_t *check = consul_member(body, "check"), *list = consul_member(body, "checks");
     if (check == NULL)
@@ -286,11 +287,11 @@ enum http_outcome consul_catalog_register(struct http_call *call)
 {
     const char *node = NULL, *address = NULL;
     struct consul_draft d;
-    if (is_answered(call))
-        return go_on(call);
+    if (has_result(call))
+        return next_step(call);
     json_t *json = consul_body(call);
     if (json == NULL)
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     consul_draft_init(&d);
     json_t *service = consul_member(json, "service");
     int rc = consul_text(json, "node", &node, &d.error);
@@ -300,10 +301,10 @@ enum http_outcome consul_catalog_register(struct http_call *call)
     if (rc == 0 && !json_is_object(service))
         rc = err_set(&d.error, ERR_BADARG, "Must provide a service: nodes without services are not supported");
     rc = rc == 0 ? consul_draft_read(&d, service, "service") : rc;
-    rc = rc == 0 ? take_status(&d, json) : rc;
+    rc = rc == 0 ? add_catalog_status(&d, json) : rc;
     if (rc == 0 && strcmp(node, call->server->node) != 0)
         d.node = node;
-    enum http_outcome out = rc == 0 ? submit(call, &d, address, true) : bad(call, &d.error);
+    enum http_outcome out = rc == 0 ? submit(call, &d, address, true) : fail_request(call, &d.error);
     consul_draft_fini(&d);
     json_decref(json);
     return out;

@@ -4,8 +4,8 @@
 #include "http/routes.h"
 
 #define READ(pattern, right, run) HTTP_GET, pattern, right, run
-#define WRITE(pattern, run)       HTTP_PUT, pattern, RIGHT_OWN, run
-#define WRITE_OLD(pattern, run)   HTTP_PUT | HTTP_GET, pattern, RIGHT_OWN, run, .is_write = true
+#define WRITE(pattern, run)       HTTP_PUT, pattern, RIGHT_CUSTOM, run
+#define WRITE_OLD(pattern, run)   HTTP_PUT | HTTP_GET, pattern, RIGHT_CUSTOM, run, .is_write = true
 
 const struct http_route http_consul_routes[] = {
     {READ("/v1/health/service/:service", RIGHT_READ, consul_health_service), .can_wait = true,
@@ -48,13 +48,13 @@ const struct http_route http_consul_routes[] = {
      .help = "Lists the checks of a node and of its instances."},
     {READ("/v1/agent/services", RIGHT_ANY, consul_agent_services), .query = "filter",
      .help = "Lists the instances that this server owns."},
-    {READ("/v1/agent/service/:service", RIGHT_OWN, consul_agent_service), .query = "hash wait",
+    {READ("/v1/agent/service/:service", RIGHT_CUSTOM, consul_agent_service), .query = "hash wait",
      .help = "Returns one instance; with the hash parameter, blocks until it changes."},
     {READ("/v1/agent/checks", RIGHT_ANY, consul_agent_checks), .query = "filter",
      .help = "Lists the checks of the instances that this server owns."},
     {READ("/v1/agent/health/service/name/:service", RIGHT_READ, consul_agent_health_name), .query = "format",
      .help = "Returns a service's health on this server: 200, 429 (warning), 503 (critical)."},
-    {READ("/v1/agent/health/service/id/:service", RIGHT_OWN, consul_agent_health_id), .query = "format",
+    {READ("/v1/agent/health/service/id/:service", RIGHT_CUSTOM, consul_agent_health_id), .query = "format",
      .help = "Returns the health of one instance: status 200, 429 (warning) or 503 (critical)."},
     {READ("/v1/agent/self", RIGHT_ANY, consul_agent_self), .help = "Describes this server as a Consul agent."},
     {READ("/v1/agent/members", RIGHT_ANY, consul_agent_members), .query = "wan segment",

@@ -21,7 +21,7 @@ enum http_outcome consul_leader(struct http_call *call)
     address(call, text);
     if (consul_begin(call, 0, &j))
         json_text(&j, NULL, text);
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome consul_peers(struct http_call *call)
@@ -34,7 +34,7 @@ enum http_outcome consul_peers(struct http_call *call)
         json_text(&j, NULL, text);
         json_close(&j, ']');
     }
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 static void member(struct json *j, const char *key, const struct http_server *s)
@@ -66,7 +66,7 @@ enum http_outcome consul_agent_members(struct http_call *call)
         member(&j, NULL, call->server);
         json_close(&j, ']');
     }
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }
 
 enum http_outcome consul_agent_self(struct http_call *call)
@@ -75,7 +75,7 @@ enum http_outcome consul_agent_self(struct http_call *call)
     char id[CONSUL_NODE_ID_MAX];
     struct json j;
     if (!consul_begin(call, 0, &j))
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
     json_open(&j, "Config", '{');
     json_text(&j, "Datacenter", CONSUL_DATACENTER);
@@ -95,5 +95,5 @@ enum http_outcome consul_agent_self(struct http_call *call)
     json_text(&j, "consul-network-segment", "");
     json_close(&j, '}');
     json_close(&j, '}');
-    return HTTP_REPLIED;
+    return HTTP_RESPONDED;
 }

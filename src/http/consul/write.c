@@ -13,15 +13,15 @@
 
 bool consul_begin(struct http_call *call, uint64_t revision, struct json *j)
 {
-    if (!http_reply_begin(call, 200, "application/json"))
+    if (!http_response_begin(call, 200, "application/json"))
         return false;
-    struct http_reply *r = call->reply;
+    struct http_response *r = call->response;
     if (revision != 0) {
-        http_reply_header(r, "X-Consul-Effective-Consistency", "%s", call->is_synced ? "consistent" : "leader");
-        http_reply_header(r, "X-Consul-Index", "%" PRIu64, revision);
-        http_reply_header(r, "X-Consul-Knownleader", "true");
-        http_reply_header(r, "X-Consul-Lastcontact", "0");
-        http_reply_header(r, "X-Consul-Query-Backend", "blocking-query");
+        http_response_header(r, "X-Consul-Effective-Consistency", "%s", call->is_synced ? "consistent" : "leader");
+        http_response_header(r, "X-Consul-Index", "%" PRIu64, revision);
+        http_response_header(r, "X-Consul-Knownleader", "true");
+        http_response_header(r, "X-Consul-Lastcontact", "0");
+        http_response_header(r, "X-Consul-Query-Backend", "blocking-query");
     }
     *j = json_begin(&r->body, http_param(call, "pretty") != NULL);
     return true;
@@ -30,47 +30,48 @@ bool consul_begin(struct http_call *call, uint64_t revision, struct json *j)
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;
-    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_REPLIED;
+    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_RESPONDED;
 }
 
 /* Protection mode starts with a new revision but can end without one, so the low bit of the index marks its end. */
-static uint64_t index_of(uint64_t revision, bool is_guarded)
+static uint64_t index_of(uint64_t revision, bool is_protected)
 {
-    return 2 * revision + !is_guarded;
+    return 2 * revision + !is_protected;
 }
 
 uint64_t consul_index(const struct http_server *s, const struct service *service)
 {
     if (service == NULL || service->revision == 0)
-        return index_of(s->end_revision, false);
-    return index_of(service->revision, service->is_guarded);
+        return index_of(s->removal_revision, false);
+    return index_of(service->revision, service->is_protected);
 }
 
 bool consul_must_wait(struct http_call *call, const char *service, uint64_t index)
 {
     const char *text = http_param(call, "index");
-    uint64_t known = text != NULL ? strtoull(text, NULL, 10) : 0;
-    return known != 0 && index <= known && known <= index_of(registry_revision(call->server->parts->registry), false) &&
-           http_may_wait(call, TOPIC_SERVICE, service);
+    uint64_t client_index = text != NULL ? strtoull(text, NULL, 10) : 0;
+    return client_index != 0 && index <= client_index &&
+           client_index <= index_of(registry_revision(call->server->deps->registry), false) &&
+           http_prepare_wait(call, TOPIC_SERVICE, service);
 }
 
 enum http_outcome consul_instances(struct http_call *call,
                                    void (*write)(struct http_call *call, struct json *j, struct instance *i))
 {
-    const struct service *s = registry_service(call->server->parts->registry, call->args[0]);
+    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     uint64_t index = consul_index(call->server, s), version;
     struct json j;
     if (consul_must_wait(call, call->args[0], index))
         return HTTP_WAIT;
     version = http_cache_version(s, index);
     if (http_cache_find(call, version) || !consul_begin(call, index, &j))
-        return HTTP_REPLIED;
+        return HTTP_RESPONDED;
     json_open(&j, NULL, '[');
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
         write(call, &j, CONTAINER_OF(at, struct instance, link));
     json_close(&j, ']');
-    http_cache_keep(call, version);
-    return HTTP_REPLIED;
+    http_cache_put(call, version);
+    return HTTP_RESPONDED;
 }
 
 /* ── states ── */
@@ -90,12 +91,12 @@ enum check_status consul_instance_status(const struct instance *i)
 /* Returns true if catalog/register placed the instance on a node that has no agent. */
 static bool is_external(const struct instance *i)
 {
-    return i != NULL && description_meta(i->desc, META_NODE) != NULL;
+    return i != NULL && spec_meta(i->desc, META_NODE) != NULL;
 }
 
 const char *consul_node_name(const struct http_server *s, const struct instance *i)
 {
-    const char *node = i != NULL ? description_meta(i->desc, META_NODE) : NULL;
+    const char *node = i != NULL ? spec_meta(i->desc, META_NODE) : NULL;
     return node != NULL ? node : i != NULL && i->owner != NULL ? i->owner->name : s->node;
 }
 
@@ -107,7 +108,7 @@ char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
     return out;
 }
 
-static void tagged(struct json *j, const char *address)
+static void node_tagged_addresses(struct json *j, const char *address)
 {
     bool is_v6 = strchr(address, ':') != NULL;
     json_open(j, "TaggedAddresses", '{');
@@ -123,7 +124,7 @@ void consul_node_members(struct json *j, const struct http_server *s, const stru
     char id[CONSUL_NODE_ID_MAX], address[ADDRESS_TEXT_MAX];
     const char *name = consul_node_name(s, i), *at = s->node_address;
     if (name != s->node) {
-        description_address(i->desc, address);
+        spec_address(i->desc, address);
         address[strcspn(address, ",")] = '\0';
         at = address;
     }
@@ -135,7 +136,7 @@ void consul_node_members(struct json *j, const struct http_server *s, const stru
     if (is_external(i))
         json_text(j, "TaggedAddresses", NULL);
     else
-        tagged(j, at);
+        node_tagged_addresses(j, at);
 }
 
 void consul_node_meta(struct json *j, const char *key, const struct instance *i)
@@ -171,20 +172,20 @@ void consul_tags(struct json *j, const char *key, const struct instance *i)
 
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
 {
-    return description_target(i->desc, NULL, out);
+    return spec_target(i->desc, NULL, out);
 }
 
-void consul_tagged(struct json *j, const char *key, const struct instance *i)
+void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i)
 {
     static const char *const names[2][2] = {{"lan_ipv4", "wan_ipv4"}, {"lan_ipv6", "wan_ipv6"}};
     char text[ADDRESS_TEXT_MAX];
-    char *comma = strchr(description_address(i->desc, text), ',');
+    char *comma = strchr(spec_address(i->desc, text), ',');
     if (comma != NULL)
         *comma = '\0';
     json_open(j, key, '{');
-    for (int wide = 0; wide < 2 && !i->desc->has_host; wide++) {
+    for (int wan = 0; wan < 2 && !i->desc->has_host; wan++) {
         for (const char *at = text; at != NULL; at = at == text && comma != NULL ? comma + 1 : NULL) {
-            json_open(j, names[strchr(at, ':') != NULL][wide], '{');
+            json_open(j, names[strchr(at, ':') != NULL][wan], '{');
             json_text(j, "Address", at);
             json_uint(j, "Port", i->desc->port);
             json_close(j, '}');
@@ -195,17 +196,17 @@ void consul_tagged(struct json *j, const char *key, const struct instance *i)
 
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
 {
-    const struct description *d = i->desc;
+    const struct instance_spec *d = i->desc;
     uint16_t n = 0;
     for (uint16_t k = 0; k < d->n_meta; k++)
-        n += !http_meta_is_ours(d->more->meta[k].key);
+        n += !http_meta_is_reserved(d->more->meta[k].key);
     if (n == 0 && is_null_if_empty) {
         json_text(j, key, NULL);
         return;
     }
     json_open(j, key, '{');
     for (uint16_t k = 0; k < d->n_meta; k++)
-        if (!http_meta_is_ours(d->more->meta[k].key))
+        if (!http_meta_is_reserved(d->more->meta[k].key))
             json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
     json_close(j, '}');
 }
@@ -248,7 +249,7 @@ static void service_members(struct json *j, const struct instance *i)
     json_text(j, "Service", i->service->name);
     consul_tags(j, "Tags", i);
     json_text(j, "Address", consul_address(i, address));
-    consul_tagged(j, "TaggedAddresses", i);
+    consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_meta(j, "Meta", i, true);
     json_uint(j, "Port", i->desc->port);
     consul_weights(j, "Weights", i);

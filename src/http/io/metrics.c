@@ -6,7 +6,7 @@ static const struct metric rows[] = {
     {"http_connections", "rollcall_http_clients", "Open HTTP connections.", AT(open)},
     {"http_accepted", NULL, "HTTP connections accepted.", AT(accepted)},
     {"http_refused", NULL, "HTTP connections rejected.", AT(refused)},
-    {"http_timeouts", NULL, "HTTP connections closed by the request timeout.", AT(slow)},
+    {"http_timeouts", NULL, "HTTP connections closed by the request timeout.", AT(timed_out)},
     {"http_requests", "rollcall_http_requests_total", "HTTP requests received.", AT(requests)},
     {"http_waiting", "rollcall_http_watchers", "Blocking queries and event streams waiting for a change.", AT(waiting)},
     {"http_streams", NULL, "Open event streams.", AT(streams)},

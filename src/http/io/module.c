@@ -64,7 +64,7 @@ static int read_tls_files(void *self, struct module_env *env, struct err *e)
     if (c->n_tls_listen == 0)
         return 0;
     s->certificate_path = c->tls_cert;
-    s->certificate_digest = host_file_digest(c->tls_cert);
+    s->certificate_digest = netconf_file_digest(c->tls_cert);
     int rc = secret_load(c->tls_cert, "tls_cert", FILE_MAX, false, &s->tls.certificate, &len, e);
     if (rc == 0)
         rc = secret_load(c->tls_key, "tls_key", FILE_MAX, true, &s->tls.key, &len, e);
@@ -118,7 +118,7 @@ static int start(void *self, struct module_env *env, const void *tokens, struct 
     struct http_state *s = self;
     bool has_tls = s->certificate_path != NULL;
     s->env = env;
-    s->certificate_expiry_us = has_tls ? tls_certificate_ends_us(s->tls.certificate) : 0;
+    s->certificate_expiry_us = has_tls ? tls_certificate_expiry_us(s->tls.certificate) : 0;
     set_address(s);
     int rc = httpd_new(env, s->address, has_tls ? &s->tls : NULL, &s->httpd, e);
     wipe_tls_files(s);
@@ -134,7 +134,7 @@ static void reloaded(void *self, const void *tokens)
 {
     struct http_state *s = self;
     httpd_configure(s->httpd, s->env->config, tokens);
-    uint64_t digest = s->certificate_digest != 0 ? host_file_digest(s->certificate_path) : 0;
+    uint64_t digest = s->certificate_digest != 0 ? netconf_file_digest(s->certificate_path) : 0;
     if (digest != 0 && digest != s->certificate_digest) {
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "reason",
                   "the certificate file changed, but a reload does not read it; restart the server or run rollcalld "
@@ -170,12 +170,12 @@ static uint64_t next_ms(const void *self)
 static void status(const void *self, struct module_status *out)
 {
     const struct http_state *s = self;
-    struct httpd_counts now;
+    struct httpd_counts counts;
     if (s->env->upgrade == UPGRADE_SETTLING) {
         out->has_pending |= !httpd_is_settled(s->httpd);
     } else if (s->env->upgrade == UPGRADE_HANDED_OVER) {
-        httpd_counts(s->httpd, &now);
-        out->has_connections |= now.open > 0;
+        httpd_counts(s->httpd, &counts);
+        out->has_connections |= counts.open > 0;
     }
 }
 

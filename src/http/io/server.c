@@ -1,7 +1,7 @@
 /* Runs libmicrohttpd in the control thread's event loop, which watches the library's epoll descriptor and calls MHD_run
  * when it is readable.
  *
- * In each iteration, requests run as they arrive, core_turn processes their events, and httpd_flush wakes the requests
+ * In each iteration, requests run as they arrive, core_tick processes their events, and httpd_flush wakes the requests
  * that wait for a change and sends the responses. The work is limited to RUN_MS to avoid starving other modules. If any
  * remains, httpd_next_ms schedules another iteration immediately.
  *
@@ -23,7 +23,7 @@
 #define RUN_MS       10    /* time budget for new and woken requests per event loop iteration */
 #define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
 
-bool httpd_is_over(struct httpd *h)
+bool httpd_is_busy(struct httpd *h)
 {
     if (h->is_paused)
         return true;
@@ -36,7 +36,7 @@ bool httpd_is_over(struct httpd *h)
 
 /* ── libmicrohttpd ── */
 
-static void run(struct httpd *h)
+static void run_daemons(struct httpd *h)
 {
     h->must_run = false;
     for (int i = 0; i < N_DAEMONS; i++)
@@ -45,7 +45,7 @@ static void run(struct httpd *h)
 }
 
 /* Returns true if libmicrohttpd has pending work that its epoll descriptor does not signal. */
-static bool has_more(const struct httpd *h)
+static bool has_daemon_work(const struct httpd *h)
 {
     for (int i = 0; i < N_DAEMONS; i++) {
         MHD_UNSIGNED_LONG_LONG timeout;
@@ -63,21 +63,21 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 static int start_daemon(struct httpd *h, int which, const struct httpd_tls *tls)
 {
     struct httpd_daemon *d = &h->daemons[which];
-    struct MHD_OptionItem secrets[] = {
+    struct MHD_OptionItem tls_options[] = {
         {MHD_OPTION_HTTPS_MEM_CERT, 0, tls != NULL ? (void *)(uintptr_t)tls->certificate : NULL},
         {MHD_OPTION_HTTPS_MEM_KEY, 0, tls != NULL ? (void *)(uintptr_t)tls->key : NULL},
         {tls != NULL && tls->client_ca != NULL ? MHD_OPTION_HTTPS_MEM_TRUST : MHD_OPTION_END, 0,
          tls != NULL ? (void *)(uintptr_t)tls->client_ca : NULL},
         {MHD_OPTION_END, 0, NULL}};
     if (tls == NULL)
-        secrets[0].option = MHD_OPTION_END;
+        tls_options[0].option = MHD_OPTION_END;
     d->httpd = h;
     d->mhd = MHD_start_daemon(
         MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET | (tls != NULL ? MHD_USE_TLS : 0), 0, NULL,
         NULL, exchange_request, h, MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h, MHD_OPTION_NOTIFY_COMPLETED,
         exchange_completed, h, MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)MEMORY_LIMIT, MHD_OPTION_CONNECTION_LIMIT, 1000000U, MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
-        MHD_OPTION_ARRAY, secrets, MHD_OPTION_END);
+        MHD_OPTION_ARRAY, tls_options, MHD_OPTION_END);
     if (d->mhd == NULL)
         return tls != NULL ? ERR_BADARG : ERR_NOMEM;
     ev_io_init(&d->io, on_ready, MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, EV_READ);
@@ -98,9 +98,9 @@ static void on_reply(void *arg, const struct effect *reply)
 {
     struct httpd *h = arg;
     uint64_t id = reply->u.reply.request;
-    for (struct map_node *n = map_first(&h->asked, id); n != NULL; n = map_next(n)) {
+    for (struct map_node *n = map_first(&h->pending, id); n != NULL; n = map_next(n)) {
         struct exchange *x = CONTAINER_OF(n, struct exchange, node);
-        map_remove(&h->asked, n);
+        map_remove(&h->pending, n);
         x->id = 0;
         exchange_run(x, reply, false);
         return;
@@ -117,32 +117,32 @@ void httpd_change(struct httpd *h, const struct effect *x)
 /* ── event loop iteration ── */
 
 /* Runs queued requests, then woken waiters, until the time budget is exhausted. */
-static void work(struct httpd *h)
+static void run_pending(struct httpd *h)
 {
     struct http_waiter *w;
-    while (!list_is_empty(&h->later) && !httpd_is_over(h)) {
-        struct exchange *x = CONTAINER_OF(h->later.next, struct exchange, later);
-        list_remove(&x->later);
+    while (!list_is_empty(&h->run_queue) && !httpd_is_busy(h)) {
+        struct exchange *x = CONTAINER_OF(h->run_queue.next, struct exchange, queue_link);
+        list_remove(&x->queue_link);
         exchange_begin(x);
     }
-    while (!httpd_is_over(h) && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL)
-        exchange_run(CONTAINER_OF(w, struct exchange, waiter), NULL, w->is_over);
+    while (!httpd_is_busy(h) && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL)
+        exchange_run(CONTAINER_OF(w, struct exchange, waiter), NULL, w->is_timed_out);
 }
 
 void httpd_flush(struct httpd *h)
 {
     h->busy_since_ms = 0;
     peers_expire(h);
-    work(h);
-    if (h->must_run || has_more(h))
-        run(h);
+    run_pending(h);
+    if (h->must_run || has_daemon_work(h))
+        run_daemons(h);
     h->busy_since_ms = 0;
 }
 
 uint64_t httpd_next_ms(const struct httpd *h)
 {
-    if ((!list_is_empty(&h->later) && !h->is_paused) || (h->is_finishing && h->deadlines.n > 0) || h->must_run ||
-        has_more(h))
+    if ((!list_is_empty(&h->run_queue) && !h->is_paused) || (h->is_finishing && h->deadlines.n > 0) || h->must_run ||
+        has_daemon_work(h))
         return 0;
     uint64_t a = h->is_paused ? UINT64_MAX : http_waiters_next_ms(&h->waiters), b = wheel_next_ms(&h->deadlines);
     return a < b ? a : b;
@@ -158,7 +158,7 @@ void httpd_pause(struct httpd *h, bool is_paused)
 
 bool httpd_is_settled(const struct httpd *h)
 {
-    return h->asked.len == 0;
+    return h->pending.len == 0;
 }
 
 void httpd_finish(struct httpd *h)
@@ -175,47 +175,47 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    const struct core_parts *parts = core_parts(env->core);
-    uint64_t revision = registry_revision(parts->registry);
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    const struct core_deps *deps = core_deps(env->core);
+    uint64_t revision = registry_revision(deps->registry);
     h->loop = env->loop;
     h->core = env->core;
     h->key = random_u64();
     h->server = (struct http_server){
-        .parts = parts,
+        .deps = deps,
         .time = env->time,
         .version = PACKAGE_VERSION,
         .node = env->node_name,
         .node_address = address,
         .rng = {.state = random_u64()},
         .catalog_revision = revision,
-        .end_revision = revision,
-        .notices = env->alerting->notices,
-        .reader = answers_reader(env->answers, env->n_workers),
-        .app = {.arg = env, .collect = env->collect, .is_unready = env->not_ready},
+        .removal_revision = revision,
+        .alert_events = env->alerting->tracker,
+        .reader = answer_db_reader(env->answer_db, env->n_workers),
+        .app = {.arg = env, .collect = env->collect, .not_ready_reason = env->not_ready},
     };
     listeners_init(&h->listeners, h->loop,
-                   &(struct listeners_hooks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
+                   &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->exchanges);
-    list_init(&h->later);
+    list_init(&h->run_queue);
     int rc = peers_init(h);
     if (rc == 0)
         rc = http_waiters_init(&h->waiters, random_u64(), env->time->now_ms);
     if (rc == 0)
-        rc = map_init(&h->asked);
+        rc = map_init(&h->pending);
     if (rc == 0)
-        rc = http_ids_new(parts->registry, random_u64(), &h->server.ids);
+        rc = http_ids_new(deps->registry, random_u64(), &h->server.ids);
     if (rc == 0 && (h->server.cache = http_cache_new(random_u64())) == NULL)
         rc = ERR_NOMEM;
     if (rc == 0)
         rc = start_daemon(h, DAEMON_PLAIN, NULL);
     if (rc == 0 && tls != NULL)
         rc = start_daemon(h, DAEMON_TLS, tls);
-    h->wants_certificate = tls != NULL && tls->client_ca != NULL;
+    h->requires_client_cert = tls != NULL && tls->client_ca != NULL;
     if (rc != 0) {
         httpd_free(h);
         return err_set(e, rc, "http: %s",
-                       rc == ERR_BADARG ? "cannot load the TLS certificate and key" : err_meaning(rc));
+                       rc == ERR_BADARG ? "cannot load the TLS certificate and key" : err_string(rc));
     }
     h->last_id = core_add_reply_handler(env->core, on_reply, h); /* returns the base for this module's request IDs */
     *out = h;
@@ -238,7 +238,7 @@ void httpd_free(struct httpd *h)
     http_ids_free(h->server.ids);
     http_cache_free(h->server.cache);
     http_waiters_fini(&h->waiters);
-    map_fini(&h->asked);
+    map_fini(&h->pending);
     peers_fini(h);
     free(h);
 }
@@ -251,7 +251,7 @@ void httpd_configure(struct httpd *h, const struct config *c, const struct http_
     h->server.options = &c->registry.options;
     h->server.tokens = tokens;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
-        exchange_renew(exchange);
+        exchange_reauthorize(exchange);
 }
 
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)

@@ -48,15 +48,15 @@ void httpd_finish(struct httpd *h);
 
 /* Updates the ID index and wakes waiting requests. Call it for every registry change, including quiet ones. */
 void httpd_change(struct httpd *h, const struct effect *change);
-/* Runs queued and woken requests and sends their responses. Call it after core_turn. */
+/* Runs queued and woken requests and sends their responses. Call it after core_tick. */
 void httpd_flush(struct httpd *h);
 /* Returns when httpd_flush must next run, on the lease clock: 0 for immediately, UINT64_MAX if nothing is pending. */
 uint64_t httpd_next_ms(const struct httpd *h);
 
 struct httpd_counts {
-    uint64_t accepted, refused, slow; /* connection totals; `timed_out` counts incomplete requests */
-    uint64_t requests, by_class[6];   /* by_class counts responses by the first digit of the status code */
-    uint64_t open, waiting, streams;  /* gauges: connections, requests waiting for a change, and streams */
+    uint64_t accepted, refused, timed_out; /* connection totals; `timed_out` counts incomplete requests */
+    uint64_t requests, by_class[6];        /* by_class counts responses by the first digit of the status code */
+    uint64_t open, waiting, streams;       /* gauges: connections, requests waiting for a change, and streams */
 };
 void httpd_counts(const struct httpd *h, struct httpd_counts *out);
 

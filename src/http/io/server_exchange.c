@@ -14,20 +14,20 @@
 
 #include "http/io/server_private.h"
 
-#define STREAM_BLOCK  2048  /* libmicrohttpd's buffer size per stream */
-#define STREAM_BUDGET 16384 /* bytes that a stream generates per pump call */
-#define BODY_SMALL    16384 /* request bodies up to this size are exempt from BODIES_MAX; any registration fits */
-#define BODIES_MAX    (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
-#define REPLY_SMALL   65536               /* responses up to this size are exempt from RESPONSES_MAX */
-#define SLEEP_MAX_S   3600U               /* any nonzero value works; see suspend_until_done */
-#define REPLIES_MAX   (128 * 1024 * 1024) /* total bytes of buffered response bodies */
+#define STREAM_BLOCK      2048  /* libmicrohttpd's buffer size per stream */
+#define STREAM_BUDGET     16384 /* bytes that a stream generates per pump call */
+#define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; any registration fits */
+#define BODIES_MAX        (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
+#define RESPONSE_SMALL    65536               /* responses up to this size are exempt from RESPONSES_MAX */
+#define SUSPEND_TIMEOUT_S 3600U               /* any nonzero value works; see suspend_until_done */
+#define RESPONSES_MAX     (128 * 1024 * 1024) /* total bytes of buffered response bodies */
 
 /* ── running and resuming ── */
 
-static void wake(struct exchange *x)
+static void resume(struct exchange *x)
 {
-    if (x->is_asleep) {
-        x->is_asleep = false;
+    if (x->is_suspended) {
+        x->is_suspended = false;
         x->httpd->must_run = true;
         MHD_resume_connection(x->connection);
     }
@@ -36,17 +36,17 @@ static void wake(struct exchange *x)
 static void finish(struct exchange *x)
 {
     x->is_done = true;
-    wake(x);
+    resume(x);
 }
 
 /* Submits the handler's event. If memory is short, the core may deliver the result before core_event returns. */
-static void ask(struct exchange *x)
+static void submit_event(struct exchange *x)
 {
     struct httpd *h = x->httpd;
     struct event ev = x->call.event;
     x->id = ++h->last_id;
     ev.request = x->id;
-    map_insert(&h->asked, &x->node, x->id);
+    map_insert(&h->pending, &x->node, x->id);
     core_event(h->core, &ev, h->server.time);
     http_event_release(&ev);
 }
@@ -59,23 +59,23 @@ static void wait_for(struct exchange *x, const struct http_wait *wait)
     }
 }
 
-void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
+void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out)
 {
     if (x->call.stream != NULL) { /* read_stream generates the output once the connection resumes */
-        x->call.is_over = is_over;
-        wake(x);
+        x->call.is_timed_out = is_timed_out;
+        resume(x);
         return;
     }
-    switch (http_call_run(&x->call, answer, is_over)) {
-    case HTTP_REPLIED:
+    switch (http_call_run(&x->call, result, is_timed_out)) {
+    case HTTP_RESPONDED:
     case HTTP_STREAM:
         finish(x);
         break;
     case HTTP_EVENT:
-        ask(x);
+        submit_event(x);
         break;
     case HTTP_WAIT:
-        if (x->peer->is_hung_up && !is_over)
+        if (x->peer->is_hung_up && !is_timed_out)
             exchange_run(x, NULL, true);
         else /* a wait for the next loop iteration must yield even after a disconnect, so that the data can be built */
             wait_for(x, &x->call.wait);
@@ -86,14 +86,14 @@ void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
 /* ── sending ── */
 
 /* Suspends a stream until its wait ends or, after HTTP_PUMP_MORE, until the next event loop iteration. */
-static ssize_t rest(struct exchange *x, enum http_pump pumped)
+static ssize_t suspend_stream(struct exchange *x, enum http_pump pumped)
 {
-    const struct http_wait next_turn = {.topic = TOPIC_ALL, .until_ms = x->httpd->server.time->now_ms};
+    const struct http_wait next_iteration = {.topic = TOPIC_ALL, .until_ms = x->httpd->server.time->now_ms};
     buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */
     if (http_waiters_add(&x->httpd->waiters, &x->waiter,
-                         pumped == HTTP_PUMP_MORE ? &next_turn : &x->call.stream->wait) != 0)
+                         pumped == HTTP_PUMP_MORE ? &next_iteration : &x->call.stream->wait) != 0)
         return MHD_CONTENT_READER_END_WITH_ERROR;
-    x->is_asleep = true;
+    x->is_suspended = true;
     MHD_suspend_connection(x->connection);
     return 0;
 }
@@ -102,16 +102,16 @@ static ssize_t rest(struct exchange *x, enum http_pump pumped)
 static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
-    if (x->body.len == 0 && !x->is_stream_over) {
+    if (x->body.len == 0 && !x->has_stream_ended) {
         struct http_stream *s = x->call.stream;
-        bool is_over = x->call.is_over;
-        x->call.is_over = false;
-        enum http_pump pumped = s->pump(s, &x->httpd->server, is_over, &x->body, STREAM_BUDGET);
-        x->is_stream_over = pumped == HTTP_PUMP_END;
+        bool is_timed_out = x->call.is_timed_out;
+        x->call.is_timed_out = false;
+        enum http_pump pumped = s->pump(s, &x->httpd->server, is_timed_out, &x->body, STREAM_BUDGET);
+        x->has_stream_ended = pumped == HTTP_PUMP_END;
         if (x->body.failed)
             return MHD_CONTENT_READER_END_WITH_ERROR;
-        if (x->body.len == 0 && !x->is_stream_over)
-            return rest(x, pumped);
+        if (x->body.len == 0 && !x->has_stream_ended)
+            return suspend_stream(x, pumped);
     }
     if (x->body.len == 0)
         return MHD_CONTENT_READER_END_OF_STREAM;
@@ -121,7 +121,7 @@ static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
     return (ssize_t)n;
 }
 
-static void free_sent(void *response)
+static void free_io_response(void *response)
 {
     MHD_destroy_response(response);
 }
@@ -129,9 +129,9 @@ static void free_sent(void *response)
 /* The MHD response borrows the body from call.response, which lives until exchange_completed. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
-    struct http_reply *r = x->call.reply;
-    void *bytes = r->fixed != NULL ? (void *)(uintptr_t)r->fixed : r->body.data;
-    size_t len = r->fixed != NULL ? r->fixed_len : r->body.len;
+    struct http_response *r = x->call.response;
+    void *bytes = r->static_body != NULL ? (void *)(uintptr_t)r->static_body : r->body.data;
+    size_t len = r->static_body != NULL ? r->static_len : r->body.len;
     struct MHD_Response *out =
         x->call.stream != NULL ? MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, x, NULL)
                                : MHD_create_response_from_buffer(len, bytes, MHD_RESPMEM_PERSISTENT);
@@ -144,25 +144,26 @@ static struct MHD_Response *make_response(struct exchange *x)
         MHD_destroy_response(out);
         return NULL;
     }
-    r->sent = out;
-    r->free_sent = free_sent;
-    r->held = &x->httpd->replies;
-    *r->held += r->body.len;
+    r->io_response = out;
+    r->free_io_response = free_io_response;
+    r->total_bytes = &x->httpd->response_bytes;
+    *r->total_bytes += r->body.len;
     return out;
 }
 
-static enum MHD_Result send_reply(struct exchange *x)
+static enum MHD_Result send_response(struct exchange *x)
 {
-    struct http_reply *r = x->call.reply;
-    if (x->has_slept)
+    struct http_response *r = x->call.response;
+    if (x->was_suspended)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    if (r != NULL && r->sent == NULL && r->body.len > REPLY_SMALL && x->httpd->replies > REPLIES_MAX) {
+    if (r != NULL && r->io_response == NULL && r->body.len > RESPONSE_SMALL &&
+        x->httpd->response_bytes > RESPONSES_MAX) {
         (void)http_fail(&x->call, 503, "too many large responses are waiting for slow clients; try again later");
-        r = x->call.reply;
+        r = x->call.response;
     }
     if (r == NULL || r->body.failed)
         return MHD_NO; /* out of memory; close the connection */
-    struct MHD_Response *response = r->sent != NULL ? r->sent : make_response(x);
+    struct MHD_Response *response = r->io_response != NULL ? r->io_response : make_response(x);
     if (response == NULL)
         return MHD_NO;
     x->httpd->counts.by_class[r->status / 100 % 6]++;
@@ -188,7 +189,7 @@ void *exchange_new(void *httpd, const char *target, struct MHD_Connection *conne
     x->peer->exchange = x;
     x->target = strdup(target);
     http_waiter_init(&x->waiter);
-    list_init(&x->later);
+    list_init(&x->queue_link);
     list_init(&x->link);
     list_push(&x->httpd->exchanges, &x->link);
     buf_init(&x->body, 0);
@@ -213,19 +214,19 @@ static enum http_method method_of(const char *name)
     return HTTP_OTHER;
 }
 
-struct said { /* occurrences of headers that must be unique in a request */
+struct header_counts { /* occurrences of headers that must be unique in a request */
     unsigned length, host;
 };
 
-static enum MHD_Result count_said(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
+static enum MHD_Result count_header(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
 {
-    struct said *n = arg;
+    struct header_counts *n = arg;
     n->length += strcasecmp(name, "Content-Length") == 0 || strcasecmp(name, "Transfer-Encoding") == 0;
     n->host += strcasecmp(name, "Host") == 0;
     return MHD_YES;
 }
 
-static void read_head(struct exchange *x, const char *method)
+static void read_headers(struct exchange *x, const char *method)
 {
     const char *bearer = header(x, "Authorization"), *length = header(x, "Content-Length");
     const char *site = header(x, "Sec-Fetch-Site"), *agent = header(x, "User-Agent");
@@ -238,26 +239,26 @@ static void read_head(struct exchange *x, const char *method)
     r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
     r->is_browser = agent != NULL && strncmp(agent, "Mozilla/", 8) == 0;
     r->origin = header(x, "Origin");
-    r->host = peer_is_private(x->connection) ? NULL : header(x, "Host");
+    r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
     r->peer = x->peer->address[0] != '\0' ? x->peer->address : NULL;
     r->last_event_id = header(x, "Last-Event-ID");
     r->if_none_match = header(x, "If-None-Match");
-    struct said n = {.length = 0};
-    (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_said, &n);
+    struct header_counts n = {.length = 0};
+    (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
     x->is_ambiguous = n.length > 1 || n.host > 1;
     x->is_too_large = length != NULL && strtoull(length, NULL, 10) > x->httpd->config->body_max;
 }
 
-static void take_body(struct exchange *x, const char *data, size_t len)
+static void append_body(struct exchange *x, const char *data, size_t len)
 {
     struct httpd *h = x->httpd;
     x->is_too_large |= x->body.len + len > h->config->body_max;
-    x->is_one_too_many |= x->body.len + len > BODY_SMALL && h->bodies + len > BODIES_MAX;
-    if (x->is_too_large || x->is_one_too_many)
+    x->is_over_capacity |= x->body.len + len > BODY_SMALL && h->request_bytes + len > BODIES_MAX;
+    if (x->is_too_large || x->is_over_capacity)
         return;
     buf_append(&x->body, data, len);
-    x->held += len;
-    h->bodies += len;
+    x->body_bytes += len;
+    h->request_bytes += len;
 }
 
 void exchange_begin(struct exchange *x)
@@ -270,8 +271,8 @@ void exchange_begin(struct exchange *x)
     if (rc != 0)
         (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
     else if (x->body.failed)
-        (void)http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
-    else if (!peer_is_known(x->peer, x->connection))
+        (void)http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    else if (!peer_verify(x->peer, x->connection))
         (void)http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
     else if (http_call_begin(call, &x->httpd->server, &x->request)) {
         exchange_run(x, NULL, false);
@@ -282,24 +283,24 @@ void exchange_begin(struct exchange *x)
 
 /* Sets an error response and returns true if the headers or the body size are unacceptable. Duplicate length or Host
  * headers allow request smuggling, because a proxy may use the other value (RFC 9112, 3.2 and 6.3). */
-static bool is_refused(struct exchange *x)
+static bool reject_early(struct exchange *x)
 {
     if (x->is_ambiguous)
         (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
         (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", x->httpd->config->body_max);
-    else if (x->is_one_too_many)
+    else if (x->is_over_capacity)
         (void)http_fail(&x->call, 503, "too many concurrent requests with large bodies; try again later");
-    return x->is_ambiguous || x->is_too_large || x->is_one_too_many;
+    return x->is_ambiguous || x->is_too_large || x->is_over_capacity;
 }
 
 /* On resume, libmicrohttpd normally reads first and closes a half-closed connection before the response is sent. It
  * fetches the response first only if the connection has its own timeout, so set one until then. */
-static void sleep_until_done(struct exchange *x)
+static void suspend_until_done(struct exchange *x)
 {
-    x->is_asleep = x->has_slept = true;
+    x->is_suspended = x->was_suspended = true;
     MHD_suspend_connection(x->connection);
-    (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, SLEEP_MAX_S);
+    (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, SUSPEND_TIMEOUT_S);
 }
 
 enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
@@ -310,71 +311,71 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
     if (x == NULL || x->target == NULL)
         return MHD_NO;
     if (x->request.method_name == NULL) {
-        read_head(x, method);
+        read_headers(x, method);
         if (!x->is_too_large && !x->is_ambiguous)
             return MHD_YES;
     }
     if (*len > 0) {
-        take_body(x, data, *len);
+        append_body(x, data, *len);
         *len = 0;
         return MHD_YES;
     }
-    if (!x->has_begun) {
-        x->has_begun = true;
+    if (!x->is_received) {
+        x->is_received = true;
         h->counts.requests++;
         wheel_disarm(&h->deadlines, &x->peer->deadline);
-        if (is_refused(x))
+        if (reject_early(x))
             x->is_done = true;
-        else if (httpd_is_over(h))
-            list_push(&h->later, &x->later);
+        else if (httpd_is_busy(h))
+            list_push(&h->run_queue, &x->queue_link);
         else
             exchange_begin(x);
     }
     if (x->is_done)
-        return send_reply(x);
-    sleep_until_done(x);
+        return send_response(x);
+    suspend_until_done(x);
     return MHD_YES;
 }
 
 /* Removes the exchange from the waiters, the run queue and the pending events. */
-static void forget(struct exchange *x)
+static void cancel_waits(struct exchange *x)
 {
     http_waiters_remove(&x->httpd->waiters, &x->waiter);
-    list_remove(&x->later);
+    list_remove(&x->queue_link);
     if (x->id != 0)
-        map_remove(&x->httpd->asked, &x->node);
+        map_remove(&x->httpd->pending, &x->node);
     x->id = 0;
 }
 
-void exchange_renew(struct exchange *x)
+void exchange_reauthorize(struct exchange *x)
 {
     bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
-    if (is_sent || x->call.route == NULL || http_call_renew(&x->call))
+    if (is_sent || x->call.route == NULL || http_call_authorize(&x->call))
         return;
     if (x->id != 0)
         return; /* a submitted event completes and reports its result; later steps check permissions again */
-    x->is_stream_over = true;
-    forget(x);
+    x->has_stream_ended = true;
+    cancel_waits(x);
     finish(x);
 }
 
 void exchange_drop(struct exchange *x)
 {
-    forget(x);
-    http_reply_unref(x->is_done ? NULL : x->call.reply);
-    x->call.reply = x->is_done ? x->call.reply : NULL;
-    x->is_stream_over = true;
+    cancel_waits(x);
+    http_response_unref(x->is_done ? NULL : x->call.response);
+    x->call.response = x->is_done ? x->call.response : NULL;
+    x->has_stream_ended = true;
     finish(x);
 }
 
 void exchange_finish(struct exchange *x)
 {
-    if (!list_is_empty(&x->later)) {
+    if (!list_is_empty(&x->queue_link)) {
         exchange_drop(x);
     } else if (x->call.stream != NULL) {
-        x->is_stream_over = true;
+        x->has_stream_ended = true;
         http_waiters_remove(&x->httpd->waiters, &x->waiter);
-        wake(x);
+        resume(x);
     } else if (!list_is_empty(&x->waiter.link)) {
         http_waiters_remove(&x->httpd->waiters, &x->waiter);
         exchange_run(x, NULL, true);
@@ -382,18 +383,18 @@ void exchange_finish(struct exchange *x)
 }
 
 void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
-                        enum MHD_RequestTerminationCode why)
+                        enum MHD_RequestTerminationCode reason)
 {
     struct exchange *x = *exchange;
     struct httpd *h = httpd;
     if (x == NULL)
         return;
-    forget(x);
+    cancel_waits(x);
     list_remove(&x->link);
     h->counts.streams -= x->is_streaming;
-    h->bodies -= x->held;
+    h->request_bytes -= x->body_bytes;
     x->peer->exchange = NULL;
-    peer_await(x->peer);
+    peer_arm_timeout(x->peer);
     http_call_fini(&x->call);
     buf_fini(&x->body);
     free(x->target);

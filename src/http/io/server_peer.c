@@ -20,9 +20,9 @@
 #include "http/io/server_private.h"
 #include "net/sockopt.h"
 
-#define HANGUPS_PER_TURN 256
-#define HUNG_UP_MS       1000  /* time allowed for reading the data that a client sent before disconnecting */
-#define UNSENT_MAX_MS    60000 /* TCP_USER_TIMEOUT: drop a client that accepts no data for this long */
+#define HANGUP_BATCH  256
+#define HUNG_UP_MS    1000  /* time allowed for reading the data that a client sent before disconnecting */
+#define UNSENT_MAX_MS 60000 /* TCP_USER_TIMEOUT: drop a client that accepts no data for this long */
 
 #define REFUSAL(status, text, len)                                                                                     \
     "HTTP/1.1 " status "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: " len      \
@@ -45,13 +45,13 @@ static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
 }
 
 /* Returns true if the client is on this machine: it uses a loopback address or the socket's own address. */
-static bool is_here(int fd, const struct sockaddr_storage *from, const uint8_t address[16])
+static bool is_local_client(int fd, const struct sockaddr_storage *from, const uint8_t address[16])
 {
-    struct sockaddr_storage own = {.ss_family = AF_UNIX};
-    socklen_t len = sizeof(own);
-    uint8_t here[16];
-    return getsockname(fd, (struct sockaddr *)&own, &len) != 0 || !address_of(&own, here) ||
-           memcmp(here, address, 16) == 0 || (from->ss_family == AF_INET && address[0] == 127);
+    struct sockaddr_storage local = {.ss_family = AF_UNIX};
+    socklen_t len = sizeof(local);
+    uint8_t local_address[16];
+    return getsockname(fd, (struct sockaddr *)&local, &len) != 0 || !address_of(&local, local_address) ||
+           memcmp(local_address, address, 16) == 0 || (from->ss_family == AF_INET && address[0] == 127);
 }
 
 static struct httpd_source *source_find(struct httpd *h, const uint8_t address[16], uint64_t hash)
@@ -63,7 +63,7 @@ static struct httpd_source *source_find(struct httpd *h, const uint8_t address[1
 }
 
 /* Increments the connection count of an address. Returns NULL without counting if out of memory. */
-static struct httpd_source *source_enter(struct httpd *h, const uint8_t address[16])
+static struct httpd_source *source_ref(struct httpd *h, const uint8_t address[16])
 {
     uint64_t hash = hash_bytes(address, 16, h->key);
     struct httpd_source *s = source_find(h, address, hash);
@@ -76,7 +76,7 @@ static struct httpd_source *source_enter(struct httpd *h, const uint8_t address[
     return s;
 }
 
-static void source_leave(struct httpd *h, struct httpd_source *s)
+static void source_unref(struct httpd *h, struct httpd_source *s)
 {
     if (s != NULL && --s->n == 0) {
         map_remove(&h->sources, &s->node);
@@ -86,13 +86,13 @@ static void source_leave(struct httpd *h, struct httpd_source *s)
 
 /* ── accepting ── */
 
-static void refuse(struct httpd *h, int fd, bool is_tls, const char *why)
+static void refuse(struct httpd *h, int fd, bool is_tls, const char *response)
 {
-    char early[2048];
+    char unread[2048];
     /* Read pending input first. Closing with unread data would reset the connection and discard the response. */
-    (void)!recv(fd, early, sizeof(early), MSG_DONTWAIT);
+    (void)!recv(fd, unread, sizeof(unread), MSG_DONTWAIT);
     if (!is_tls)
-        (void)!send(fd, why, strlen(why), MSG_NOSIGNAL | MSG_DONTWAIT);
+        (void)!send(fd, response, strlen(response), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     h->counts.refused++;
 }
@@ -129,7 +129,7 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
 
 /* ── connection lifecycle ── */
 
-void peer_await(struct http_connection *p)
+void peer_arm_timeout(struct http_connection *p)
 {
     struct httpd *h = p->httpd;
     wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->config->idle_ms));
@@ -148,10 +148,10 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     }
     *p = (struct http_connection){.httpd = h, .fd = fd};
     wheel_entry_init(&p->deadline);
-    peer_await(p);
+    peer_arm_timeout(p);
     if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address)) {
-        p->source = source_enter(h, address);
-        if (!is_here(fd, &from, address))
+        p->source = source_ref(h, address);
+        if (!is_local_client(fd, &from, address))
             inet_ntop(from.ss_family, address, p->address, sizeof(p->address));
     }
     struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
@@ -161,15 +161,15 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     *peer = p;
 }
 
-void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what)
+void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code)
 {
     struct httpd *h = httpd;
     struct http_connection *p = *peer;
-    if (what == MHD_CONNECTION_NOTIFY_STARTED) {
+    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
         start(h, connection, peer);
     } else if (p != NULL) {
         wheel_disarm(&h->deadlines, &p->deadline);
-        source_leave(h, p->source);
+        source_unref(h, p->source);
         (void)epoll_ctl(h->hangups, EPOLL_CTL_DEL, p->fd, NULL);
         h->counts.open--;
         free(p);
@@ -184,7 +184,7 @@ void peers_expire(struct httpd *h)
     struct wheel_entry *e;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);
-        h->counts.slow += p->exchange != NULL && !p->is_hung_up; /* excludes idle and disconnected clients */
+        h->counts.timed_out += p->exchange != NULL && !p->is_hung_up; /* excludes idle and disconnected clients */
         (void)shutdown(p->fd, SHUT_RDWR);
         h->must_run = true;
     }
@@ -195,13 +195,13 @@ void peers_expire(struct httpd *h)
 static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
 {
     struct httpd *h = CONTAINER_OF(io, struct httpd, on_hangup);
-    struct epoll_event gone[HANGUPS_PER_TURN];
-    int n = epoll_wait(h->hangups, gone, HANGUPS_PER_TURN, 0);
+    struct epoll_event ready[HANGUP_BATCH];
+    int n = epoll_wait(h->hangups, ready, HANGUP_BATCH, 0);
     for (int i = 0; i < n; i++) {
-        struct http_connection *p = gone[i].data.ptr;
+        struct http_connection *p = ready[i].data.ptr;
         p->is_hung_up = true;
-        if (p->exchange == NULL || !p->exchange->has_begun)
-            peer_await(p);
+        if (p->exchange == NULL || !p->exchange->is_received)
+            peer_arm_timeout(p);
         if (p->exchange != NULL && !list_is_empty(&p->exchange->waiter.link)) {
             http_waiters_remove(&h->waiters, &p->exchange->waiter);
             exchange_run(p->exchange, NULL, true);

@@ -40,7 +40,7 @@ struct http_connection {
     struct httpd_source *source;    /* per-address connection counter, or NULL if not counted */
     char address[INET6_ADDRSTRLEN]; /* the client's IP address, or "" if the client is on this machine */
     struct exchange *exchange;      /* the request that is being answered */
-    bool is_known;                  /* the client certificate is valid or not required */
+    bool is_verified;               /* the client certificate is valid or not required */
     bool is_hung_up;                /* the client has closed at least its sending side */
 };
 
@@ -52,19 +52,19 @@ struct exchange {
     struct http_request request;
     struct http_call call;
     struct http_waiter waiter;
-    struct map_node node; /* in httpd->pending while the core processes the event */
-    struct list link;     /* in httpd->exchanges */
-    struct list later;    /* in httpd->run_queue if the server was busy or paused */
-    uint64_t id;          /* request ID of the pending core event, or 0 */
-    struct buf body;      /* the request body; later a stream's unsent output */
+    struct map_node node;   /* in httpd->pending while the core processes the event */
+    struct list link;       /* in httpd->exchanges */
+    struct list queue_link; /* in httpd->run_queue if the server was busy or paused */
+    uint64_t id;            /* request ID of the pending core event, or 0 */
+    struct buf body;        /* the request body; later a stream's unsent output */
     char *target;
-    bool has_begun;    /* the complete request has been received */
-    bool is_done;      /* call.response is ready to send, or is NULL if out of memory */
-    bool is_asleep;    /* suspended with MHD_suspend_connection */
-    bool has_slept;    /* suspend_until_done has set a connection timeout */
-    bool is_streaming; /* the stream's headers are queued, and counts.streams includes it */
-    size_t held;       /* size of the request body, included in httpd->request_bytes */
-    bool is_ambiguous, is_too_large, is_one_too_many, is_stream_over;
+    bool is_received;   /* the complete request has been received */
+    bool is_done;       /* call.response is ready to send, or is NULL if out of memory */
+    bool is_suspended;  /* suspended with MHD_suspend_connection */
+    bool was_suspended; /* suspend_until_done has set a connection timeout */
+    bool is_streaming;  /* the stream's headers are queued, and counts.streams includes it */
+    size_t body_bytes;  /* size of the request body, included in httpd->request_bytes */
+    bool is_ambiguous, is_too_large, is_over_capacity, has_stream_ended;
 };
 
 struct httpd {
@@ -77,22 +77,22 @@ struct httpd {
     struct listeners listeners; /* each listener's `kind` is an index into `daemons` */
     struct http_waiters waiters;
     struct wheel deadlines;
-    struct map sources, asked;
-    struct list exchanges, later;
+    struct map sources, pending;
+    struct list exchanges, run_queue;
     uint64_t last_id, key;
-    size_t bodies, replies; /* total sizes of the buffered bodies */
-    uint64_t busy_since_ms; /* clock_mono_ms at the first request of this loop iteration, or 0 */
-    int hangups;            /* epoll descriptor that reports only client disconnects */
+    size_t request_bytes, response_bytes; /* total sizes of the buffered bodies */
+    uint64_t busy_since_ms;               /* clock_mono_ms at the first request of this loop iteration, or 0 */
+    int hangups;                          /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
-    bool wants_certificate; /* TLS clients must present a certificate */
-    bool must_run;          /* a connection was added, resumed or shut down, so MHD_run is due */
+    bool requires_client_cert; /* TLS clients must present a certificate */
+    bool must_run;             /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;
 };
 
 /* server.c */
 /* Returns true if requests must be queued: the server is paused, the core is full or the time budget is exhausted.
  * Unless paused, each event loop iteration runs at least one request. */
-bool httpd_is_over(struct httpd *h);
+bool httpd_is_busy(struct httpd *h);
 
 /* server_peer.c: connection limits and timeouts. peers_init returns 0 or ERR_NOMEM. */
 int peers_init(struct httpd *h) MUST_CHECK;
@@ -101,27 +101,27 @@ void peers_fini(struct httpd *h);
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon);
 void peer_refused(void *httpd, int fd, int daemon);
 /* libmicrohttpd callback for the start and the close of a connection. */
-void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what);
-void peer_await(struct http_connection *p); /* starts the timeout for the next complete request */
-void peers_expire(struct httpd *h);         /* shuts down connections whose deadline has passed */
+void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code);
+void peer_arm_timeout(struct http_connection *p); /* starts the timeout for the next complete request */
+void peers_expire(struct httpd *h);               /* shuts down connections whose deadline has passed */
 
 /* server_tls.c */
-bool peer_is_private(struct MHD_Connection *connection);
+bool peer_is_tls(struct MHD_Connection *connection);
 /* Returns false if the connection requires a client certificate and has no valid one. */
-bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection);
+bool peer_verify(struct http_connection *p, struct MHD_Connection *connection);
 
 /* server_exchange.c: libmicrohttpd callbacks for the start, the data and the end of a request. */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);
 enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
                                  const char *version, const char *data, size_t *len, void **exchange);
 void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
-                        enum MHD_RequestTerminationCode why);
+                        enum MHD_RequestTerminationCode reason);
 /* Parses and authorizes a complete request, then runs its handler for the first time. */
 void exchange_begin(struct exchange *x);
 /* Runs the handler once. `result` is the core's reply to the previous event, or NULL. */
-void exchange_run(struct exchange *x, const struct effect *answer, bool is_over);
+void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out);
 /* Call after the tokens change. Ends a waiting request or a stream that is no longer authorized. */
-void exchange_renew(struct exchange *x);
+void exchange_reauthorize(struct exchange *x);
 /* Resumes the connection without a response, so that it can be closed at shutdown. */
 void exchange_drop(struct exchange *x);
 /* For graceful shutdown: answers a blocking query with the current data, ends a stream, or drops a queued request. */

@@ -11,17 +11,17 @@ static gnutls_session_t session_of(struct MHD_Connection *connection)
     return info != NULL ? info->tls_session : NULL;
 }
 
-bool peer_is_private(struct MHD_Connection *connection)
+bool peer_is_tls(struct MHD_Connection *connection)
 {
     return session_of(connection) != NULL;
 }
 
-bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection)
+bool peer_verify(struct http_connection *p, struct MHD_Connection *connection)
 {
     unsigned status = 0;
-    if (!p->httpd->wants_certificate || p->is_known)
+    if (!p->httpd->requires_client_cert || p->is_verified)
         return true;
     gnutls_session_t session = session_of(connection);
-    p->is_known = session == NULL || (gnutls_certificate_verify_peers2(session, &status) == 0 && status == 0);
-    return p->is_known;
+    p->is_verified = session == NULL || (gnutls_certificate_verify_peers2(session, &status) == 0 && status == 0);
+    return p->is_verified;
 }

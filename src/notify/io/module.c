@@ -19,7 +19,7 @@
 #define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
 #define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
 
-_Static_assert(NOTIFY_VALUE_MAX <= KEPT_VALUE_MAX, "a store takes what is to be kept");
+_Static_assert(NOTIFY_VALUE_MAX <= KV_VALUE_MAX, "a store takes what is to be kept");
 
 /* ── callbacks ── */
 
@@ -28,12 +28,12 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
 }
 
-static void on_keep(void *arg, const char *key, const void *value, size_t len)
+static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
     /* Errors are ignored: at worst, a notification is repeated after a restart. */
-    if (n->env->store_vtable->keep(n->env->store, key, value, len) == 0)
-        turn_wake(n->env->turn); /* the store writes queued values only when the event loop polls it */
+    if (n->env->store_vtable->kv_put(n->env->store, key, value, len) == 0)
+        main_loop_wake(n->env->main_loop); /* the store writes queued values only when the event loop polls it */
 }
 
 static unsigned on_minute(void *arg, uint64_t wall_us)
@@ -48,59 +48,59 @@ static void on_sent(void *arg, const struct notifier_result *r)
 {
     struct alerting *n = arg;
     char id[NOTIFY_ID_LEN + 1];
-    const struct notify_outcome o = {.code = r->code, .why = r->why, .retry_after_s = r->retry_after_s};
-    bool is_news = notify_sent(n->notify, r->notifier, r->message, &o, n->env->time);
+    const struct notify_outcome o = {.code = r->code, .reason = r->reason, .retry_after_s = r->retry_after_s};
+    bool should_log = notify_sent(n->notify, r->notifier, r->message, &o, n->env->time);
     if (r->code == 0) {
         log_event(r->remedy[0] != '\0' ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier,
-                  "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->why,
-                  "duration_ms", LOG_NUM(r->took_ms), NULL);
-    } else if (is_news) {
-        log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->why, "impact",
+                  "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->reason,
+                  "duration_ms", LOG_NUM(r->duration_ms), NULL);
+    } else if (should_log) {
+        log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->reason, "impact",
                   "delivery will be retried until it succeeds", NULL);
     }
-    turn_wake(n->env->turn);
+    main_loop_wake(n->env->main_loop);
 }
 
 /* ── saved state ── */
 
 static int gather(void *arg, const char *key, const void *value, size_t len)
 {
-    return kept_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
+    return kv_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
 }
 
 static int by_key(const void *a, const void *b)
 {
-    return strcmp((*(const struct kept_value *const *)a)->key, (*(const struct kept_value *const *)b)->key);
+    return strcmp((*(const struct kv_entry *const *)a)->key, (*(const struct kv_entry *const *)b)->key);
 }
 
-static void apply_state(struct alerting *n, const struct kept *all, bool is_leader)
+static void apply_state(struct alerting *n, const struct kv *all, bool is_leader)
 {
     size_t count = 0;
-    const struct kept_value **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
+    const struct kv_entry **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
     for (struct list *at = all->values.next; sorted != NULL && at != &all->values; at = at->next)
-        sorted[count++] = CONTAINER_OF(at, struct kept_value, link);
+        sorted[count++] = CONTAINER_OF(at, struct kv_entry, link);
     qsort(sorted, count, sizeof(*sorted), by_key);
     for (size_t i = 0; i < count; i++) {
-        history_kept(&n->history, sorted[i]->key, sorted[i]->data, sorted[i]->len);
-        if (is_leader || kept_is_by_all(sorted[i]->key))
-            notify_kept(n->notify, sorted[i]->key, sorted[i]->data, sorted[i]->len);
+        history_load(&n->history, sorted[i]->key, sorted[i]->data, sorted[i]->len);
+        if (is_leader || kv_any_node_may_write(sorted[i]->key))
+            notify_load(n->notify, sorted[i]->key, sorted[i]->data, sorted[i]->len);
     }
     free(sorted);
 }
 
 static void restore_state(struct alerting *n, bool is_leader)
 {
-    struct kept all;
+    struct kv all;
     struct err e = {.code = 0};
-    int rc = kept_init(&all);
+    int rc = kv_init(&all);
     if (rc == 0)
-        rc = n->env->store_vtable->kept(n->env->store, gather, &all, &e);
+        rc = n->env->store_vtable->kv_load(n->env->store, gather, &all, &e);
     if (rc != 0) {
-        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_meaning(rc), "impact",
+        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_string(rc), "impact",
                   "notifications that were already delivered may be sent again", NULL);
     }
     apply_state(n, &all, is_leader);
-    kept_fini(&all);
+    kv_fini(&all);
 }
 
 static void set_leader(struct alerting *n, bool is_leader)
@@ -111,24 +111,25 @@ static void set_leader(struct alerting *n, bool is_leader)
         restore_state(n, is_leader);
     n->has_begun = true;
     n->is_leader = is_leader;
-    notify_lead(n->notify, is_leader, n->env->time);
+    notify_set_leader(n->notify, is_leader, n->env->time);
 }
 
 /* ── self-checks ── */
 
 void alerting_report(struct alerting *n, const struct condition *c)
 {
-    notices_condition(n->notices, c, n->env->time->wall_us);
+    alert_tracker_condition(n->tracker, c, n->env->time->wall_us);
 }
 
 void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us)
 {
-    char why[64], date[CLOCK_TEXT_MAX];
+    char reason[64], date[CLOCK_TEXT_MAX];
     if (expiry_us == 0)
         return;
-    snprintf(why, sizeof(why), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
-    bool is_near = n->env->time->wall_us + EXPIRY_WARNING_US > expiry_us;
-    const struct condition c = {.subject = subject, .severity = SEVERITY_WARNING, .why = is_near ? why : NULL};
+    snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
+    bool expires_soon = n->env->time->wall_us + EXPIRY_WARNING_US > expiry_us;
+    const struct condition c = {
+        .subject = subject, .severity = SEVERITY_WARNING, .reason = expires_soon ? reason : NULL};
     alerting_report(n, &c);
 }
 
@@ -139,8 +140,8 @@ static void check_local_store(struct alerting *n)
     if (n->env->store_vtable->is_shared || n->env->store_vtable->status == NULL)
         return;
     n->env->store_vtable->status(n->env->store, &now);
-    const char *why = now.failing[0] != '\0' ? now.failing : NULL;
-    alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .why = why});
+    const char *reason = now.error[0] != '\0' ? now.error : NULL;
+    alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .reason = reason});
 }
 
 /* Every state change wakes the event loop, so an idle server needs no periodic check. */
@@ -166,12 +167,12 @@ static int load(struct config *c, void **files, struct err *e)
 {
     struct config_notify *to = config_values(c, &notify_section)->items;
     for (size_t i = 0; i < notify_config_count(c); i++) {
-        struct err why;
-        int rc = password_load(to[i].password_file, &to[i].password, &why);
+        struct err reason;
+        int rc = password_load(to[i].password_file, &to[i].password, &reason);
         if (rc == 0)
-            rc = password_load(to[i].secret_file, &to[i].secret, &why);
+            rc = password_load(to[i].secret_file, &to[i].secret, &reason);
         if (rc != 0)
-            return err_set(e, rc, "[notify %.63s] %s", to[i].name, why.text);
+            return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
     }
     return 0;
 }
@@ -179,14 +180,14 @@ static int load(struct config *c, void **files, struct err *e)
 static int start(void *self, struct module_env *env, const void *files, struct err *e)
 {
     struct alerting *n = env->alerting = self;
-    const struct notify_hooks hooks = {.arg = n, .send = on_send, .keep = on_keep, .minute = on_minute};
-    const struct notifiers_parts parts = {.loop = env->loop, .sender = env->node_name, .sent = on_sent, .arg = n};
+    const struct notify_callbacks callbacks = {.arg = n, .send = on_send, .save = on_save, .minute = on_minute};
+    const struct notifiers_deps deps = {.loop = env->loop, .sender = env->node_name, .sent = on_sent, .arg = n};
     n->env = env;
-    if (notifiers_new(&parts, &n->notifiers) != 0 ||
-        notices_new(HISTORY, random_u64(), env->registry, &n->notices) != 0 ||
-        notify_new(&hooks, n->notices, env->node_name, &n->notify) != 0)
+    if (notifiers_new(&deps, &n->notifiers) != 0 ||
+        alert_tracker_new(HISTORY, random_u64(), env->registry, &n->tracker) != 0 ||
+        notify_new(&callbacks, n->tracker, env->node_name, &n->notify) != 0)
         return ERR_NOMEM;
-    history_init(&n->history, n->notices, &(struct history_hooks){.arg = n, .keep = on_keep});
+    history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
     return 0;
 }
 
@@ -208,10 +209,10 @@ static void process_alerts(struct alerting *n)
 {
     set_leader(n, n->env->is_leader);
     run_self_checks(n);
-    notify_turn(n->notify, n->env->time);
-    n->history_ms = n->is_leader ? history_turn(&n->history, n->env->time) : UINT64_MAX;
-    if (notices_after(n->notices, n->seen) != NULL) {
-        n->seen = notices_after(n->notices, notices_before(n->notices, 1))->number;
+    notify_tick(n->notify, n->env->time);
+    n->history_ms = n->is_leader ? history_tick(&n->history, n->env->time) : UINT64_MAX;
+    if (alert_history_next(n->tracker, n->seen) != NULL) {
+        n->seen = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1))->number;
         n->env->emit(n->env, MODULE_HISTORY_CHANGED);
     }
 }
@@ -238,7 +239,7 @@ static void on_event(void *self, enum module_event event)
 static void on_change(void *self, const struct effect *change)
 {
     struct alerting *n = self;
-    notices_change(n->notices, change, n->env->time->wall_us);
+    alert_tracker_change(n->tracker, change, n->env->time->wall_us);
 }
 
 static uint64_t next_ms(const void *self)
@@ -268,7 +269,7 @@ static void fini(void *self)
 {
     struct alerting *n = self;
     notify_free(n->notify);
-    notices_free(n->notices);
+    alert_tracker_free(n->tracker);
 }
 
 const struct module notify_module = {

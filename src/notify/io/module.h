@@ -15,7 +15,7 @@
 extern const struct module notify_module;
 
 struct alerting {
-    struct notices *notices;
+    struct alert_tracker *tracker;
     struct notify *notify;
     struct notifiers *notifiers;
 

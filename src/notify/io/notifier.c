@@ -26,7 +26,7 @@
 #include "notify/text.h"
 #include "sys/exec_env.h"
 
-#define PROGRAM_MS         30000
+#define PROGRAM_TIMEOUT_MS 30000
 #define PROGRAM_OUTPUT_MAX 65536
 #define SYSLOG_SOCKET      "/dev/log"
 
@@ -42,44 +42,44 @@ bool notifier_runs_programs(const struct config_notify *c)
 
 /* ── deliveries ── */
 
-static void give(struct delivery *d)
+static void report_result(struct delivery *d)
 {
     const struct notifier_result r = {.notifier = d->owner->config->name,
                                       .message = d->message,
                                       .code = d->code,
                                       .retry_after_s = d->retry_after_s,
-                                      .took_ms = (uint32_t)(clock_mono_ms() - d->began_ms),
-                                      .why = d->why,
+                                      .duration_ms = (uint32_t)(clock_mono_ms() - d->began_ms),
+                                      .reason = d->reason,
                                       .remedy = d->remedy,
-                                      .exchange = buf_cstr(&d->exchange)};
+                                      .transcript = buf_cstr(&d->transcript)};
     d->done(d->arg, &r);
     d->done = NULL;
-    ev_timer_stop(d->owner->loop, &d->ending);
+    ev_timer_stop(d->owner->loop, &d->done_timer);
     transfer_free(d->transfer);
     buf_fini(&d->body);
-    buf_fini(&d->exchange);
+    buf_fini(&d->transcript);
 }
 
-static void on_ending(struct ev_loop *loop, ev_timer *timer, int revents)
+static void on_done_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 {
-    give(CONTAINER_OF(timer, struct delivery, ending));
+    report_result(CONTAINER_OF(timer, struct delivery, done_timer));
 }
 
 void delivery_end(struct delivery *d, int code, const char *remedy, const char *fmt, ...)
 {
     va_list args;
     va_start(args, fmt);
-    (void)vsnprintf(d->why, sizeof(d->why), fmt, args);
+    (void)vsnprintf(d->reason, sizeof(d->reason), fmt, args);
     va_end(args);
     d->code = code;
     d->remedy = remedy;
-    ev_timer_start(d->owner->loop, &d->ending);
+    ev_timer_start(d->owner->loop, &d->done_timer);
 }
 
 /* ── programs ── */
 
 /* Detects a permanent rejection. sendmail-compatible programs print the SMTP reply: "server message: 554 5.7.1". */
-static bool is_refused(const struct program_result *end)
+static bool is_rejected(const struct program_result *end)
 {
     return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;
 }
@@ -87,13 +87,13 @@ static bool is_refused(const struct program_result *end)
 static void on_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct delivery *d = arg;
-    char text[NOTIFIER_WHY_MAX];
+    char text[NOTIFIER_REASON_MAX];
     bool is_mail = is_sendmail(d->owner->config);
-    buf_puts(&d->exchange, end->output);
+    buf_puts(&d->transcript, end->output);
     if (end->status == 0)
         delivery_end(d, 0, "", "%s", d->owner->program.argv[0]);
     else
-        delivery_end(d, is_mail && is_refused(end) ? ERR_BADARG : ERR_IO,
+        delivery_end(d, is_mail && is_rejected(end) ? ERR_BADARG : ERR_IO,
                      is_mail && strstr(end->output, "Permission denied") != NULL
                          ? "setuid and setgid programs do not work in the sandbox; remove the command option to use "
                            "the local mail server"
@@ -111,20 +111,20 @@ char **notifier_env(const struct notify_message *m)
     exec_env_init(&e);
     exec_env_put(&e, "ROLLCALL_NOTIFIER", "", m->notifier);
     exec_env_put(&e, "ROLLCALL_MESSAGE", "", notify_message_id(m, id));
-    exec_env_put(&e, "ROLLCALL_SEVERITY", "", notice_severity_name(m->severity));
+    exec_env_put(&e, "ROLLCALL_SEVERITY", "", alert_severity_name(m->severity));
     exec_env_put(&e, "ROLLCALL_SUMMARY", "", notify_summary(m, summary));
     exec_env_put(&e, "ROLLCALL_TEXT", "", buf_cstr(&text));
     e.text.failed |= text.failed;
     buf_fini(&text);
-    if (m->n_notices > 0) {
-        const struct notice *n = &m->notices[0];
-        uint64_t lasted_ms;
-        exec_env_put(&e, "ROLLCALL_EVENT", "", notice_kind_name(n->kind));
+    if (m->n_events > 0) {
+        const struct alert_event *n = &m->events[0];
+        uint64_t duration_ms;
+        exec_env_put(&e, "ROLLCALL_EVENT", "", alert_kind_name(n->kind));
         exec_env_put(&e, "ROLLCALL_SERVICE", "", n->service != NULL ? n->service : "");
         exec_env_put(&e, "ROLLCALL_ID", "", n->subject != NULL ? n->subject : "");
-        exec_env_put(&e, "ROLLCALL_REASON", "", n->why);
-        if (notice_lasted(n, &lasted_ms))
-            exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", lasted_ms);
+        exec_env_put(&e, "ROLLCALL_REASON", "", n->reason);
+        if (alert_event_duration(n, &duration_ms))
+            exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", duration_ms);
     }
     return exec_env_finish(&e);
 }
@@ -138,9 +138,9 @@ static void run_program(struct delivery *d, const struct notify_message *m)
                                     .env = env,
                                     .input = d->body.data,
                                     .input_len = d->body.len,
-                                    .timeout_ms = PROGRAM_MS};
-    int rc = env != NULL ? program_start(d->owner->programs, &job, &e)
-                         : err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+                                    .timeout_ms = PROGRAM_TIMEOUT_MS};
+    int rc =
+        env != NULL ? program_start(d->owner->programs, &job, &e) : err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (rc != 0)
         delivery_end(d, ERR_IO, "", "%s", e.text);
     free(env);
@@ -150,7 +150,7 @@ static void run_program(struct delivery *d, const struct notify_message *m)
 static int make_program(struct notifier *n, struct err *e)
 {
     const struct config_notify *c = n->config;
-    struct config_script s = {.timeout_ms = PROGRAM_MS, .output_max = PROGRAM_OUTPUT_MAX};
+    struct config_script s = {.timeout_ms = PROGRAM_TIMEOUT_MS, .output_max = PROGRAM_OUTPUT_MAX};
     struct buf command;
     buf_init(&command, 0);
     buf_puts(&command, c->command);
@@ -161,19 +161,19 @@ static int make_program(struct notifier *n, struct err *e)
     }
     buf_putc(&command, '\0');
     s.command = (char *)command.data;
-    int rc = command.failed ? err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM)) : 0;
+    int rc = command.failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
     if (rc == 0)
         rc = program_init(&n->program, &s, e);
     buf_fini(&command);
     if (rc == 0 && program_runner_new(n->loop, on_end, &n->programs) != 0)
-        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     return rc;
 }
 
 /* ── syslog ── */
 
 /* Writes the same header as syslog(3), which is not used because it blocks if the syslog daemon hangs. */
-static void put_syslog_head(const struct notify_message *m, struct buf *out)
+static void put_syslog_header(const struct notify_message *m, struct buf *out)
 {
     static const int priorities[] = {
         [SEVERITY_INFO] = LOG_NOTICE, [SEVERITY_WARNING] = LOG_WARNING, [SEVERITY_CRITICAL] = LOG_CRIT};
@@ -204,7 +204,7 @@ static void send_syslog(struct delivery *d)
 /* ── sending ── */
 
 /* Converts CRLF to LF, because sendmail programs expect local line endings. */
-static void end_lines_for_programs(struct buf *mail)
+static void crlf_to_lf(struct buf *mail)
 {
     size_t len = 0;
     for (size_t i = 0; i < mail->len; i++)
@@ -221,7 +221,7 @@ static void write_body(struct delivery *d, const struct notify_message *m)
     case CONFIG_NOTIFY_MAIL:
         notify_mail(m, &mail, &d->body);
         if (is_sendmail(c))
-            end_lines_for_programs(&d->body);
+            crlf_to_lf(&d->body);
         break;
     case CONFIG_NOTIFY_WEBHOOK:
         notify_body(m, c, &d->body);
@@ -230,7 +230,7 @@ static void write_body(struct delivery *d, const struct notify_message *m)
         notify_message_write(m, &d->body);
         break;
     case CONFIG_NOTIFY_SYSLOG:
-        put_syslog_head(m, &d->body);
+        put_syslog_header(m, &d->body);
         notify_line(m, &d->body);
         break;
     }
@@ -243,8 +243,8 @@ void notifier_send(struct notifier *n, const struct notify_message *m, notifier_
     *d = (struct delivery){.owner = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
     (void)notify_message_id(m, d->id);
     buf_init(&d->body, 0);
-    buf_init(&d->exchange, 0);
-    ev_timer_init(&d->ending, on_ending, 0., 0.);
+    buf_init(&d->transcript, 0);
+    ev_timer_init(&d->done_timer, on_done_timer, 0., 0.);
     write_body(d, m);
     int rc = d->body.failed ? ERR_NOMEM : 0;
     if (rc == 0 && n->programs != NULL)
@@ -254,7 +254,7 @@ void notifier_send(struct notifier *n, const struct notify_message *m, notifier_
     else if (rc == 0)
         rc = transfer_start(d);
     if (rc != 0)
-        delivery_end(d, ERR_IO, "", "%s", err_meaning(rc));
+        delivery_end(d, ERR_IO, "", "%s", err_string(rc));
 }
 
 bool notifier_is_testing(const struct notifier *n)
@@ -274,7 +274,7 @@ static void choose_from(struct notifier *n)
                    c->from == NULL && domain != NULL ? domain : "");
 }
 
-bool notifier_asks_system(const struct config_notify *c)
+bool notifier_needs_system_ca(const struct config_notify *c)
 {
     return c->ca_file == NULL &&
            (c->type == CONFIG_NOTIFY_MAIL ? c->command == NULL && c->has_tls
@@ -312,7 +312,7 @@ int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls
 {
     struct notifier *n = calloc(1, sizeof(*n));
     if (n == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     *n = (struct notifier){.loop = loop, .config = c, .system = system};
     choose_from(n);
     int rc = 0;
@@ -335,9 +335,9 @@ void notifier_free(struct notifier *n)
     for (struct delivery *d = n->deliveries; d < n->deliveries + 2; d++) {
         if (d->done == NULL)
             continue;
-        if (!ev_is_active(&d->ending))
+        if (!ev_is_active(&d->done_timer))
             delivery_end(d, ERR_IO, "", "delivery canceled by a shutdown or configuration reload");
-        give(d);
+        report_result(d);
     }
     program_runner_free(n->programs);
     program_fini(&n->program);

@@ -23,10 +23,10 @@ struct notifier_result {
     uint64_t message;       /* message ID */
     int code;               /* 0 if delivered, ERR_IO for a temporary failure, ERR_BADARG for a permanent rejection */
     uint32_t retry_after_s; /* retry delay requested by the receiver, or 0 if none */
-    uint32_t took_ms;
-    const char *why;      /* one line: the recipients on success, or else the error */
-    const char *remedy;   /* suggested fix, or "" if none is known */
-    const char *exchange; /* protocol dialogue with secrets redacted, or program output; may be "" */
+    uint32_t duration_ms;
+    const char *reason;     /* one line: the recipients on success, or else the error */
+    const char *remedy;     /* suggested fix, or "" if none is known */
+    const char *transcript; /* protocol dialogue with secrets redacted, or program output; may be "" */
 };
 
 /* Called once per message from the event loop. Must not send or free the notifier. `r` is valid during the call. */
@@ -36,7 +36,7 @@ typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
  * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable ca_file. */
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e) MUST_CHECK;
-bool notifier_asks_system(const struct config_notify *c);
+bool notifier_needs_system_ca(const struct config_notify *c);
 const struct config_notify *notifier_config(const struct notifier *n);
 /* Returns true if both sections have the same destination, transport and credentials. */
 bool notifier_is_same(const struct config_notify *a, const struct config_notify *b);

@@ -12,7 +12,7 @@
 #include "sys/random.h"
 
 struct notifiers {
-    struct notifiers_parts parts;
+    struct notifiers_deps deps;
     struct tls *system;    /* the system trust store; owned, and NULL until first needed */
     struct notifier **all; /* owned array of `n`; a reload sets the entries that it reuses to NULL */
     size_t n;
@@ -28,14 +28,14 @@ static struct notifier **find(const struct notifiers *n, const char *name)
 
 void notifiers_send(struct notifiers *n, const char *name, const struct notify_message *m)
 {
-    notifier_send(*find(n, name), m, n->parts.sent, n->parts.arg);
+    notifier_send(*find(n, name), m, n->deps.sent, n->deps.arg);
 }
 
 int notifiers_test(struct notifiers *n, const char *name, notifier_done_fn *done, void *arg, struct err *e)
 {
     struct notifier **to = find(n, name);
     const struct notify_message m = {
-        .id = random_u64(), .notifier = name, .sender = n->parts.sender, .wall_us = clock_wall_us(), .is_test = true};
+        .id = random_u64(), .notifier = name, .sender = n->deps.sender, .wall_us = clock_wall_us(), .is_test = true};
     if (to == NULL)
         return err_set(e, ERR_BADARG, "there is no section [notify %.63s]", name);
     if (notifier_is_testing(*to))
@@ -53,20 +53,21 @@ static void free_all(struct notifier **all, size_t n)
     free(all);
 }
 
-static int make(struct notifiers *n, const struct config_notify *c, struct notifier **out, struct err *e)
+static int create_notifier(struct notifiers *n, const struct config_notify *c, struct notifier **out, struct err *e)
 {
-    int rc = n->system == NULL && notifier_asks_system(c) ? tls_new(&(struct tls_files){.ca = NULL}, &n->system, e) : 0;
-    return rc == 0 ? notifier_new(n->parts.loop, c, n->system, out, e) : rc;
+    int rc =
+        n->system == NULL && notifier_needs_system_ca(c) ? tls_new(&(struct tls_files){.ca = NULL}, &n->system, e) : 0;
+    return rc == 0 ? notifier_new(n->deps.loop, c, n->system, out, e) : rc;
 }
 
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e)
 {
     struct notifier **next = calloc(notify_config_count(c) + 1, sizeof(struct notifier *)), **old;
-    int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
         old = find(n, notify_config(c)[i].name);
         if (old == NULL || !notifier_is_same(&notify_config(c)[i], notifier_config(*old)))
-            rc = make(n, &notify_config(c)[i], &next[i], e);
+            rc = create_notifier(n, &notify_config(c)[i], &next[i], e);
     }
     if (rc != 0) {
         free_all(next, next != NULL ? notify_config_count(c) : 0);
@@ -86,12 +87,12 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
     return 0;
 }
 
-int notifiers_new(const struct notifiers_parts *p, struct notifiers **out)
+int notifiers_new(const struct notifiers_deps *p, struct notifiers **out)
 {
     struct notifiers *n = calloc(1, sizeof(*n));
     if (n == NULL)
         return ERR_NOMEM;
-    n->parts = *p;
+    n->deps = *p;
     *out = n;
     return 0;
 }

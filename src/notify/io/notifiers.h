@@ -6,7 +6,7 @@
 
 struct notifiers;
 
-struct notifiers_parts { /* all pointers are borrowed */
+struct notifiers_deps { /* all pointers are borrowed */
     struct ev_loop *loop;
     const char *sender;     /* node or host name shown in messages */
     notifier_done_fn *sent; /* called once with the result of each notifiers_send */
@@ -14,7 +14,7 @@ struct notifiers_parts { /* all pointers are borrowed */
 };
 
 /* Creates an empty set. Returns 0 or ERR_NOMEM. */
-int notifiers_new(const struct notifiers_parts *p, struct notifiers **out) MUST_CHECK;
+int notifiers_new(const struct notifiers_deps *p, struct notifiers **out) MUST_CHECK;
 /* Cancels deliveries in progress and reports them to `sent` as failed. Accepts NULL. */
 void notifiers_free(struct notifiers *n);
 /* Applies the sections of `c`, which is borrowed. Deliveries in progress fail if their notifier was removed or its

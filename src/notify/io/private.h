@@ -5,8 +5,8 @@
 #include "notify/io/notifier.h"
 #include "sys/exec.h"
 
-#define NOTIFIER_WHY_MAX  320
-#define NOTIFIER_FROM_MAX 300
+#define NOTIFIER_REASON_MAX 320
+#define NOTIFIER_FROM_MAX   300
 
 struct transfer;
 
@@ -19,12 +19,12 @@ struct delivery {
     struct buf body;
     struct transfer *transfer; /* owned; NULL for deliveries by program or syslog */
     uint64_t began_ms;
-    ev_timer ending; /* zero-delay timer that reports the result once it is known */
+    ev_timer done_timer; /* zero-delay timer that reports the result once it is known */
     int code;
     uint32_t retry_after_s;
-    char why[NOTIFIER_WHY_MAX];
+    char reason[NOTIFIER_REASON_MAX];
     const char *remedy;
-    struct buf exchange;
+    struct buf transcript;
 };
 
 struct notifier {

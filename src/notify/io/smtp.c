@@ -11,8 +11,8 @@
 
 #include "notify/io/transfer.h"
 
-#define MAIL_S      120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
-#define REPLIES_MAX 65536 /* limit on the total size of the server's replies, in bytes */
+#define MAIL_TIMEOUT_S 120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
+#define REPLIES_MAX    65536 /* limit on the total size of the server's replies, in bytes */
 
 static void end(struct transfer *t, CURLcode code);
 
@@ -41,19 +41,19 @@ static void send_rest(struct transfer *t)
         end(t, code);
 }
 
-static void say(struct transfer *t, const char *command, const char *address)
+static void send_command(struct transfer *t, const char *command, const char *address)
 {
     struct smtp *s = &t->smtp;
     buf_reset(&s->out);
     s->sent = 0;
     buf_printf(&s->out, address != NULL ? "%s:<%s>\r\n" : "%s\r\n", command, address);
     if (!s->out.failed)
-        (void)transfer_on_said(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
+        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
 }
 
 /* Sends the message body with dot-stuffing (RFC 5321 section 4.5.2). */
-static void say_message(struct transfer *t)
+static void send_message(struct transfer *t)
 {
     const struct buf *body = &t->delivery->body;
     struct smtp *s = &t->smtp;
@@ -67,39 +67,39 @@ static void say_message(struct transfer *t)
         buf_append(&s->out, line, len);
     }
     buf_puts(&s->out, ".\r\n");
-    (void)transfer_on_said(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
+    (void)transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
 }
 
 /* ── handling replies ── */
 
 /* Sends the next RCPT, or DATA after the last one. Rejected recipients, recorded by transfer_on_debug, are skipped. */
-static void ask_next(struct transfer *t)
+static void next_recipient(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
     struct smtp *s = &t->smtp;
     if (s->next_to < c->n_to) {
         s->step = SMTP_TO;
-        say(t, "RCPT TO", c->to[s->next_to++]);
-    } else if (s->n_taken > 0) {
+        send_command(t, "RCPT TO", c->to[s->next_to++]);
+    } else if (s->n_accepted > 0) {
         s->step = SMTP_DATA;
-        t->refusal[0] = '\0'; /* do not report a recipient's rejection as the cause of a later failure */
-        say(t, "DATA", NULL);
+        t->error_reply[0] = '\0'; /* do not report a recipient's rejection as the cause of a later failure */
+        send_command(t, "DATA", NULL);
     } else {
         end(t, CURLE_SEND_ERROR);
     }
 }
 
 /* Advances the transaction after a reply. `kind` is the first digit of the reply code (RFC 5321 section 4.2.1). */
-static void follow(struct transfer *t, char kind)
+static void handle_reply(struct transfer *t, char kind)
 {
     struct smtp *s = &t->smtp;
-    s->n_taken += s->step == SMTP_TO && kind == '2';
+    s->n_accepted += s->step == SMTP_TO && kind == '2';
     if (s->step == SMTP_TO || (s->step == SMTP_FROM && kind == '2')) {
-        ask_next(t);
+        next_recipient(t);
     } else if (s->step == SMTP_DATA && kind == '3') {
         s->step = SMTP_MESSAGE;
-        say_message(t);
+        send_message(t);
     } else {
         (void)snprintf(t->error, sizeof(t->error), "unexpected SMTP reply");
         end(t, s->step == SMTP_MESSAGE && kind == '2' ? CURLE_OK : CURLE_SEND_ERROR);
@@ -107,7 +107,7 @@ static void follow(struct transfer *t, char kind)
 }
 
 /* Processes the complete lines received. The last line of a multiline reply has no hyphen after the code. */
-static void take_lines(struct transfer *t)
+static void process_lines(struct transfer *t)
 {
     struct buf *in = &t->smtp.in;
     const uint8_t *end;
@@ -115,35 +115,35 @@ static void take_lines(struct transfer *t)
         size_t len = (size_t)(end - in->data) + 1;
         char kind = (char)in->data[0];
         bool is_last = len < 5 || in->data[3] != '-';
-        (void)transfer_on_said(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
+        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
         buf_consume(in, len);
         if (is_last)
-            follow(t, kind);
+            handle_reply(t, kind);
     }
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct transfer *t = io->data;
-    char some[1024];
+    char chunk[1024];
     size_t n = 0;
     CURLcode code;
     if ((events & EV_WRITE) != 0)
         send_rest(t);
-    while (ev_is_active(io) && (code = curl_easy_recv(t->easy, some, sizeof(some), &n)) != CURLE_AGAIN) {
+    while (ev_is_active(io) && (code = curl_easy_recv(t->easy, chunk, sizeof(chunk), &n)) != CURLE_AGAIN) {
         t->received += n;
-        buf_append(&t->smtp.in, some, n);
+        buf_append(&t->smtp.in, chunk, n);
         if (code != CURLE_OK || n == 0 || t->received > REPLIES_MAX || t->smtp.in.failed) {
             (void)snprintf(t->error, sizeof(t->error), "%s",
                            n == 0 ? "the mail server closed the connection" : "SMTP reply too long");
             end(t, CURLE_RECV_ERROR);
         } else {
-            take_lines(t);
+            process_lines(t);
         }
     }
 }
 
-static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
+static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct transfer *t = timer->data;
     (void)snprintf(t->error, sizeof(t->error), "request timed out");
@@ -156,7 +156,7 @@ void smtp_stop(struct transfer *t)
 {
     struct ev_loop *loop = t->delivery->owner->loop;
     ev_io_stop(loop, &t->smtp.io);
-    ev_timer_stop(loop, &t->smtp.patience);
+    ev_timer_stop(loop, &t->smtp.timeout);
 }
 
 static void end(struct transfer *t, CURLcode code)
@@ -165,7 +165,7 @@ static void end(struct transfer *t, CURLcode code)
     size_t n;
     smtp_stop(t);
     if (curl_easy_send(t->easy, quit, sizeof(quit) - 1, &n) == CURLE_OK)
-        (void)transfer_on_said(t->easy, CURLINFO_HEADER_OUT, (char *)(uintptr_t)quit, sizeof(quit) - 1, t);
+        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)(uintptr_t)quit, sizeof(quit) - 1, t);
     transfer_end_mail(t, code);
 }
 
@@ -180,8 +180,8 @@ void smtp_begin(struct transfer *t)
         return;
     }
     ev_io_init(&s->io, on_io, fd, EV_READ);
-    ev_timer_init(&s->patience, on_late, MAIL_S, 0.);
-    s->io.data = s->patience.data = t;
-    ev_timer_start(t->delivery->owner->loop, &s->patience);
-    say(t, "MAIL FROM", t->delivery->owner->from);
+    ev_timer_init(&s->timeout, on_timeout, MAIL_TIMEOUT_S, 0.);
+    s->io.data = s->timeout.data = t;
+    ev_timer_start(t->delivery->owner->loop, &s->timeout);
+    send_command(t, "MAIL FROM", t->delivery->owner->from);
 }

@@ -13,10 +13,10 @@
 
 #include "notify/io/transfer.h"
 
-#define EXCHANGE_MAX 16384 /* maximum transcript size, in bytes */
-#define ANSWER_MAX   4096  /* bytes of the body kept; exceeds any secret, as a partial one escapes redaction */
-#define SECRET_MIN   4     /* shorter secrets are not redacted, because they would match unrelated text */
-#define HIDDEN       "(hidden)"
+#define TRANSCRIPT_MAX 16384 /* maximum transcript size, in bytes */
+#define RESPONSE_MAX   4096  /* bytes of the body kept; exceeds any secret, as a partial one escapes redaction */
+#define SECRET_MIN     4     /* shorter secrets are not redacted, because they would match unrelated text */
+#define HIDDEN         "(hidden)"
 
 void transfer_stop_reading(const struct transfer *t)
 {
@@ -28,7 +28,7 @@ void transfer_stop_reading(const struct transfer *t)
 /* ── recording ── */
 
 /* Returns the position just after the header name "Authorization" in the line, or NULL if it does not occur. */
-static const char *find_login(const char *line, size_t len)
+static const char *find_auth_header(const char *line, size_t len)
 {
     static const char login[] = "authorization";
     for (size_t i = 0; i + sizeof(login) - 1 < len; i++)
@@ -38,11 +38,11 @@ static const char *find_login(const char *line, size_t len)
 }
 
 /* Appends a line to the transcript. `mark` is '>' for sent data, '<' for received data and '*' for information. */
-static void note(struct transfer *t, char mark, const char *line, size_t len)
+static void append_line(struct transfer *t, char mark, const char *line, size_t len)
 {
-    struct buf *out = &t->delivery->exchange;
-    const char *login = find_login(line, len);
-    if (out->len + len > EXCHANGE_MAX)
+    struct buf *out = &t->delivery->transcript;
+    const char *login = find_auth_header(line, len);
+    if (out->len + len > TRANSCRIPT_MAX)
         return;
     if (login != NULL) {
         buf_printf(out, "%c %.*s: " HIDDEN "\n", mark, (int)(login - line), line);
@@ -54,63 +54,63 @@ static void note(struct transfer *t, char mark, const char *line, size_t len)
     buf_putc(out, '\n');
 }
 
-static void keep(char to[REPLY_MAX], const char *line, size_t len)
+static void copy_line(char to[REPLY_MAX], const char *line, size_t len)
 {
     (void)snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
 }
 
 /* Records a rejected RCPT, such as "550 5.1.1 no such user". Only the first line of a multiline reply is kept. */
-static void refuse(struct transfer *t)
+static void record_rejected_recipient(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    const char *address = t->said + strlen("RCPT TO:<");
+    const char *address = t->last_command + strlen("RCPT TO:<");
     size_t len = strcspn(address, ">");
     for (size_t i = 0; i < c->n_to; i++) {
-        if ((t->refused & UINT32_C(1) << i) == 0 && strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0) {
-            t->refused |= UINT32_C(1) << i;
-            buf_printf(&t->refusals, "%s%s (%s)", t->refusals.len > 0 ? ", " : "", c->to[i], t->refusal);
+        if ((t->rejected & UINT32_C(1) << i) == 0 && strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0) {
+            t->rejected |= UINT32_C(1) << i;
+            buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "", c->to[i], t->error_reply);
         }
     }
 }
 
 /* Examines an SMTP reply to detect the end of authentication and to record errors. */
-static void follow_reply(struct transfer *t, const char *line, size_t len)
+static void inspect_reply(struct transfer *t, const char *line, size_t len)
 {
     t->is_logging_in = t->is_logging_in && len >= 3 && memcmp(line, "334", 3) == 0;
     if (len < 3 || (line[0] != '4' && line[0] != '5'))
         return;
-    keep(t->refusal, line, len);
-    if (strncmp(t->said, "RCPT TO:<", 9) == 0)
-        refuse(t);
+    copy_line(t->error_reply, line, len);
+    if (strncmp(t->last_command, "RCPT TO:<", 9) == 0)
+        record_rejected_recipient(t);
 }
 
-static void note_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
+static void handle_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
 {
     bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
     if (type == CURLINFO_TEXT) {
-        note(t, '*', line, len);
+        append_line(t, '*', line, len);
     } else if (type == CURLINFO_HEADER_OUT && is_mail && (t->is_logging_in || strncasecmp(line, "AUTH ", 5) == 0)) {
         t->is_logging_in = true;
-        note(t, '>', "AUTH " HIDDEN, strlen("AUTH " HIDDEN));
+        append_line(t, '>', "AUTH " HIDDEN, strlen("AUTH " HIDDEN));
     } else if (type == CURLINFO_HEADER_OUT) {
-        note(t, '>', line, len);
+        append_line(t, '>', line, len);
         if (is_mail && len >= 4 && memcmp(line, "QUIT", 4) == 0)
             transfer_stop_reading(t);
         else
-            keep(t->said, line, len);
+            copy_line(t->last_command, line, len);
     } else {
-        note(t, '<', line, len);
+        append_line(t, '<', line, len);
         if (is_mail)
-            follow_reply(t, line, len);
+            inspect_reply(t, line, len);
     }
 }
 
-int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
+int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
 {
     struct transfer *t = arg;
     char text[48];
     if (type == CURLINFO_DATA_OUT) {
-        note(t, '>', text, (size_t)snprintf(text, sizeof(text), "(%zu bytes of the message)", len));
+        append_line(t, '>', text, (size_t)snprintf(text, sizeof(text), "(%zu bytes of the message)", len));
         return 0;
     }
     while (len > 0 && (type == CURLINFO_TEXT || type == CURLINFO_HEADER_IN || type == CURLINFO_HEADER_OUT ||
@@ -120,30 +120,30 @@ int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, voi
         while (shown > 0 && (data[shown - 1] == '\n' || data[shown - 1] == '\r'))
             shown--;
         if (shown > 0)
-            note_line(t, type, data, shown);
+            handle_line(t, type, data, shown);
         data += whole;
         len -= whole;
     }
     return 0;
 }
 
-void transfer_on_answer(struct transfer *t, const char *data, size_t len)
+void transfer_on_response(struct transfer *t, const char *data, size_t len)
 {
-    size_t room = ANSWER_MAX - t->answer.len;
-    buf_append(&t->answer, data, len < room ? len : room);
+    size_t room = RESPONSE_MAX - t->response.len;
+    buf_append(&t->response, data, len < room ? len : room);
 }
 
 /* Uses the first line of the HTTP response body as the error text, unless it is HTML or may contain credentials. */
-static void keep_answer(struct transfer *t)
+static void extract_http_error(struct transfer *t)
 {
-    const char *text = buf_cstr(&t->answer);
+    const char *text = buf_cstr(&t->response);
     size_t len = strcspn(text, "\r\n");
-    if (len > 0 && text[0] != '<' && find_login(text, len) == NULL)
-        keep(t->refusal, text, len);
+    if (len > 0 && text[0] != '<' && find_auth_header(text, len) == NULL)
+        copy_line(t->error_reply, text, len);
 }
 
 /* Overwrites each occurrence of the secret with asterisks, in place. */
-static void hide_in(char *text, size_t text_len, const char *secret, size_t len)
+static void redact_in(char *text, size_t text_len, const char *secret, size_t len)
 {
     char *at = text;
     while (text_len > 0 && (at = memmem(at, text_len - (size_t)(at - text), secret, len)) != NULL) {
@@ -152,53 +152,53 @@ static void hide_in(char *text, size_t text_len, const char *secret, size_t len)
     }
 }
 
-static void hide(struct transfer *t, const char *secret, size_t len)
+static void redact(struct transfer *t, const char *secret, size_t len)
 {
-    struct buf *exchange = &t->delivery->exchange;
+    struct buf *transcript = &t->delivery->transcript;
     if (len < SECRET_MIN)
         return;
-    hide_in((char *)exchange->data, exchange->len, secret, len);
-    hide_in((char *)t->answer.data, t->answer.len, secret, len);
-    hide_in(t->refusal, strlen(t->refusal), secret, len);
-    hide_in(t->error, strlen(t->error), secret, len);
+    redact_in((char *)transcript->data, transcript->len, secret, len);
+    redact_in((char *)t->response.data, t->response.len, secret, len);
+    redact_in(t->error_reply, strlen(t->error_reply), secret, len);
+    redact_in(t->error, strlen(t->error), secret, len);
 }
 
-static void hide_text(struct transfer *t, const char *secret)
+static void redact_string(struct transfer *t, const char *secret)
 {
     if (secret != NULL)
-        hide(t, secret, strlen(secret));
+        redact(t, secret, strlen(secret));
 }
 
 /* Encodes the HTTP Basic credentials, which a server may echo. The caller frees the result; NULL if out of memory. */
-static char *basic_login(const char *user, const char *password)
+static char *basic_credentials(const char *user, const char *password)
 {
     struct buf plain;
     buf_init(&plain, 0);
     buf_printf(&plain, "%s:%s", user, password);
-    unsigned char *coded = plain.failed ? NULL : malloc(plain.len / 3 * 4 + 5);
-    if (coded != NULL)
-        (void)EVP_EncodeBlock(coded, plain.data, (int)plain.len);
+    unsigned char *encoded = plain.failed ? NULL : malloc(plain.len / 3 * 4 + 5);
+    if (encoded != NULL)
+        (void)EVP_EncodeBlock(encoded, plain.data, (int)plain.len);
     buf_fini(&plain);
-    return (char *)coded;
+    return (char *)encoded;
 }
 
 /* Redacts the URL's path and query as libcurl sends them (without the fragment), except for the first character. */
-static void hide_path(struct transfer *t, const char *url)
+static void redact_path(struct transfer *t, const char *url)
 {
     const char *path = strpbrk(strstr(url, "://") + 3, "/?#");
     if (path != NULL)
-        hide(t, path + 1, strcspn(path + 1, "#"));
+        redact(t, path + 1, strcspn(path + 1, "#"));
 }
 
-void transfer_hide_secrets(struct transfer *t)
+void transfer_redact(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    char *login = c->user != NULL && c->password != NULL ? basic_login(c->user, c->password) : NULL;
-    hide_text(t, login);
+    char *login = c->user != NULL && c->password != NULL ? basic_credentials(c->user, c->password) : NULL;
+    redact_string(t, login);
     free(login);
-    hide_text(t, c->password);
-    hide_text(t, c->secret);
+    redact_string(t, c->password);
+    redact_string(t, c->secret);
     if (c->type == CONFIG_NOTIFY_WEBHOOK)
-        hide_path(t, c->url);
-    keep_answer(t);
+        redact_path(t, c->url);
+    extract_http_error(t);
 }

@@ -21,11 +21,11 @@
 #include "net/dial.h"
 #include "notify/io/transfer.h"
 
-#define TIMEOUT_MS  30000L /* covers a whole webhook request, or SMTP up to authentication */
-#define CONNECT_MS  20000L /* connect timeout; for SMTP it includes the server's greeting */
-#define SECURE_PORT ":465" /* SMTP with implicit TLS (RFC 8314 section 7.3) */
-#define WAIT_MAX_S  600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
-#define BODY_MAX    65536  /* maximum bytes read of an HTTP response body */
+#define TIMEOUT_MS        30000L /* covers a whole webhook request, or SMTP up to authentication */
+#define CONNECT_MS        20000L /* connect timeout; for SMTP it includes the server's greeting */
+#define SECURE_PORT       ":465" /* SMTP with implicit TLS (RFC 8314 section 7.3) */
+#define RETRY_AFTER_MAX_S 600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
+#define BODY_MAX          65536  /* maximum bytes read of an HTTP response body */
 
 /* ── results ── */
 
@@ -61,11 +61,11 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         return "if the server does not use TLS on this port, use smtp:// or http://";
     case CURLE_OPERATION_TIMEDOUT:
         curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
-        return connected_s == 0.               ? firewall
-               : is_mail && t->said[0] == '\0' ? "if the server uses implicit TLS, use smtps://"
-                                               : "";
+        return connected_s == 0.                       ? firewall
+               : is_mail && t->last_command[0] == '\0' ? "if the server uses implicit TLS, use smtps://"
+                                                       : "";
     default:
-        return strncmp(t->refusal, "530", 3) == 0
+        return strncmp(t->error_reply, "530", 3) == 0
                    ? "the server requires a login; set user and password, or password_file"
                    : "";
     }
@@ -75,20 +75,20 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
 static void end_failed(struct transfer *t, CURLcode code)
 {
     char host[CONFIG_HOST_MAX + 1];
-    const char *why = t->error[0] != '\0' ? t->error : curl_easy_strerror(code);
+    const char *reason = t->error[0] != '\0' ? t->error : curl_easy_strerror(code);
     long os_errno = 0;
     if (code == CURLE_COULDNT_CONNECT && curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno) == CURLE_OK &&
         os_errno != 0)
-        why = dial_reason((int)os_errno);
-    bool is_about_mail = strncmp(t->said, "RCPT", 4) == 0 || strncmp(t->said, "DATA", 4) == 0;
-    bool is_final = t->refusal[0] == '5' && is_about_mail && strncmp(t->refusal, "530", 3) != 0;
+        reason = dial_strerror((int)os_errno);
+    bool is_about_mail = strncmp(t->last_command, "RCPT", 4) == 0 || strncmp(t->last_command, "DATA", 4) == 0;
+    bool is_permanent = t->error_reply[0] == '5' && is_about_mail && strncmp(t->error_reply, "530", 3) != 0;
     host_of(t->delivery->owner->config, host);
-    if (t->refused != 0 && (size_t)__builtin_popcount(t->refused) == t->delivery->owner->config->n_to)
-        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s rejected all recipients: %s",
-                     host, buf_cstr(&t->refusals));
+    if (t->rejected != 0 && (size_t)__builtin_popcount(t->rejected) == t->delivery->owner->config->n_to)
+        delivery_end(t->delivery, is_permanent ? ERR_BADARG : ERR_IO, remedy_of(t, code),
+                     "%s rejected all recipients: %s", host, buf_cstr(&t->rejections));
     else
-        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s: %s", host,
-                     t->refusal[0] != '\0' ? t->refusal : why);
+        delivery_end(t->delivery, is_permanent ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s: %s", host,
+                     t->error_reply[0] != '\0' ? t->error_reply : reason);
 }
 
 static void end_delivered(struct transfer *t)
@@ -97,10 +97,10 @@ static void end_delivered(struct transfer *t)
     struct buf to;
     buf_init(&to, 0);
     for (size_t i = 0; i < c->n_to; i++)
-        if ((t->refused & UINT32_C(1) << i) == 0)
+        if ((t->rejected & UINT32_C(1) << i) == 0)
             buf_printf(&to, "%s%s", to.len > 0 ? ", " : "", c->to[i]);
-    delivery_end(t->delivery, 0, t->refused != 0 ? "check the recipient address" : "", "%s%s%s", buf_cstr(&to),
-                 t->refused != 0 ? "; rejected: " : "", buf_cstr(&t->refusals));
+    delivery_end(t->delivery, 0, t->rejected != 0 ? "check the recipient address" : "", "%s%s%s", buf_cstr(&to),
+                 t->rejected != 0 ? "; rejected: " : "", buf_cstr(&t->rejections));
     buf_fini(&to);
 }
 
@@ -113,30 +113,30 @@ static void end_webhook(struct transfer *t)
     host_of(d->owner->config, host);
     curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
     curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
-    wait_s = wait_s < WAIT_MAX_S ? wait_s : WAIT_MAX_S;
+    wait_s = wait_s < RETRY_AFTER_MAX_S ? wait_s : RETRY_AFTER_MAX_S;
     d->retry_after_s = wait_s > 0 ? (uint32_t)wait_s : 0; /* a Retry-After date in the past is negative */
-    const char *colon = t->refusal[0] != '\0' ? ": " : "";
+    const char *colon = t->error_reply[0] != '\0' ? ": " : "";
     if (status >= 200 && status < 300)
         delivery_end(d, 0, "", "%s", host);
     else if (status == 400 || status == 413 || status == 415 || status == 422)
         delivery_end(d, ERR_BADARG, "check that the format option matches what the webhook expects", "%s: HTTP %ld%s%s",
-                     host, status, colon, t->refusal);
+                     host, status, colon, t->error_reply);
     else
         delivery_end(d, ERR_IO,
                      status == 401 || status == 403  ? "check the webhook's user, password or secret"
                      : status == 404                 ? "check the path in the url option"
                      : status >= 300 && status < 400 ? "redirects are not followed; set url to the redirect target"
                                                      : "",
-                     "%s: HTTP %ld%s%s", host, status, colon, t->refusal);
+                     "%s: HTTP %ld%s%s", host, status, colon, t->error_reply);
 }
 
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct transfer *t = arg;
     t->is_running = false;
-    transfer_hide_secrets(t);
-    bool is_cut = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the HTTP status is still valid */
-    if (code != CURLE_OK && !is_cut)
+    transfer_redact(t);
+    bool is_truncated = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the HTTP status is still valid */
+    if (code != CURLE_OK && !is_truncated)
         end_failed(t, code);
     else
         end_webhook(t);
@@ -144,7 +144,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
 
 void transfer_end_mail(struct transfer *t, CURLcode code)
 {
-    transfer_hide_secrets(t);
+    transfer_redact(t);
     if (code != CURLE_OK)
         end_failed(t, code);
     else
@@ -172,8 +172,8 @@ void transfer_free(struct transfer *t)
     curl_slist_free_all(t->headers);
     buf_fini(&t->smtp.out);
     buf_fini(&t->smtp.in);
-    buf_fini(&t->refusals);
-    buf_fini(&t->answer);
+    buf_fini(&t->rejections);
+    buf_fini(&t->response);
     free(t);
 }
 
@@ -200,17 +200,17 @@ static int close_socket(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
-static size_t take_body(char *data, size_t size, size_t n, void *arg)
+static size_t on_body(char *data, size_t size, size_t n, void *arg)
 {
     struct transfer *t = arg;
-    transfer_on_answer(t, data, size * n);
+    transfer_on_response(t, data, size * n);
     t->received += size * n;
     return t->received > BODY_MAX ? 0 : size * n; /* returning 0 aborts the transfer */
 }
 
-static CURLcode lend_trust(CURL *easy, void *ctx, void *arg)
+static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
 {
-    tls_lend_trust(arg, ctx);
+    tls_share_ca_store(arg, ctx);
     return CURLE_OK;
 }
 
@@ -220,9 +220,9 @@ static bool set_common(struct transfer *t)
     const struct notifier *n = t->delivery->owner;
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_said) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_debug) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_DEBUGDATA, t) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, take_body) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
@@ -233,14 +233,14 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, lend_trust) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, set_trust_store) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, n->trust != NULL ? n->trust : n->system) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }
 
 /* Loopback servers skip certificate checks: traffic stays on the host, and certificates rarely name "localhost". */
-static bool is_this_host(const char *host)
+static bool is_loopback(const char *host)
 {
     return strncmp(host, "127.", 4) == 0 || strncmp(host, "[::1]", 5) == 0 ||
            (strncmp(host, "localhost", 9) == 0 && (host[9] == '\0' || host[9] == ':'));
@@ -256,15 +256,15 @@ static bool set_mail(struct transfer *t)
                      (strncmp(c->server, "smtps://", 8) == 0 ||
                       (port != NULL && strcmp(port, SECURE_PORT) == 0 && strncmp(c->server, "smtp://", 7) != 0));
     (void)snprintf(url, sizeof(url), "%s://%s", is_secure ? "smtps" : "smtp", host);
-    bool is_near = is_this_host(host);
-    long tls = !c->has_tls ? CURLUSESSL_NONE : is_near ? CURLUSESSL_TRY : CURLUSESSL_ALL;
+    bool is_local = is_loopback(host);
+    long tls = !c->has_tls ? CURLUSESSL_NONE : is_local ? CURLUSESSL_TRY : CURLUSESSL_ALL;
     curl_loop_stay_connected(t->loop);
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "smtp,smtps") == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USE_SSL, tls) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, is_near ? 0L : 1L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, is_near ? 0L : 2L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, is_local ? 0L : 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, is_local ? 0L : 2L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
 }
@@ -349,8 +349,8 @@ int transfer_start(struct delivery *d)
     bool is_mail = d->owner->config->type == CONFIG_NOTIFY_MAIL;
     buf_init(&t->smtp.out, 0);
     buf_init(&t->smtp.in, 0);
-    buf_init(&t->refusals, 0);
-    buf_init(&t->answer, 0);
+    buf_init(&t->rejections, 0);
+    buf_init(&t->response, 0);
     for (int i = 0; i < SOCKETS_MAX; i++)
         t->sockets[i] = -1;
     t->easy = curl_easy_init();

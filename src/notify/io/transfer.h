@@ -11,10 +11,10 @@
 
 struct smtp { /* state of the mail transaction that follows authentication */
     ev_io io;
-    ev_timer patience;
+    ev_timer timeout;
     struct buf out, in; /* output, of which `sent` bytes are already sent; incomplete input line */
     size_t sent;
-    unsigned next_to, n_taken; /* index of the next recipient; number of accepted recipients */
+    unsigned next_to, n_accepted; /* index of the next recipient; number of accepted recipients */
     enum { SMTP_FROM, SMTP_TO, SMTP_DATA, SMTP_MESSAGE } step;
 };
 
@@ -29,19 +29,19 @@ struct transfer {
     bool is_logging_in;       /* SMTP AUTH is in progress, so outgoing lines must be redacted */
     size_t received;          /* bytes received of the HTTP response body or the SMTP replies */
     char error[CURL_ERROR_SIZE];
-    char said[REPLY_MAX];    /* the most recent SMTP command */
-    char refusal[REPLY_MAX]; /* latest SMTP error reply, or the first line of the HTTP response body */
-    struct buf answer;       /* the beginning of the HTTP response body */
-    uint32_t refused;        /* bitmask of the recipients that the mail server rejected */
-    struct buf refusals;     /* text listing each rejected recipient with the server's reply */
+    char last_command[REPLY_MAX]; /* the most recent SMTP command */
+    char error_reply[REPLY_MAX];  /* latest SMTP error reply, or the first line of the HTTP response body */
+    struct buf response;          /* the beginning of the HTTP response body */
+    uint32_t rejected;            /* bitmask of the recipients that the mail server rejected */
+    struct buf rejections;        /* text listing each rejected recipient with the server's reply */
 };
 
 /* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript. */
-int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
+int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
 /* Saves the beginning of an HTTP response body for error messages. */
-void transfer_on_answer(struct transfer *t, const char *data, size_t len);
+void transfer_on_response(struct transfer *t, const char *data, size_t len);
 /* Redacts secrets from the transcript and the error texts. Call once, when the transfer has ended. */
-void transfer_hide_secrets(struct transfer *t);
+void transfer_redact(struct transfer *t);
 /* Shuts down the sockets for reading, so that libcurl cannot block waiting for a reply. */
 void transfer_stop_reading(const struct transfer *t);
 

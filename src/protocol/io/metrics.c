@@ -1,7 +1,7 @@
 /* Metrics of the protocol server. */
 #include "protocol/io/server.h"
 
-#define AT(member) METRIC_MEMBER(struct control_counts, member)
+#define AT(member) METRIC_MEMBER(struct protocol_counts, member)
 static const struct metric rows[] = {
     {"connected_clients", "rollcall_clients", "Open protocol connections.", AT(open)},
     {"maxclients", NULL, "Maximum number of protocol connections.", AT(max_open)},
@@ -15,9 +15,9 @@ static const struct metric rows[] = {
 };
 const struct metric_table protocol_metrics = METRIC_TABLE(INFO_CLIENTS, rows);
 
-void control_collect(const struct control *c, struct metric_sink *sink)
+void protocol_server_collect(const struct protocol_server *c, struct metric_sink *sink)
 {
-    struct control_counts counts;
-    control_counts(c, &counts);
+    struct protocol_counts counts;
+    protocol_server_counts(c, &counts);
     metrics_emit(sink, &protocol_metrics, &counts);
 }

@@ -11,7 +11,7 @@
 
 struct protocol_state {
     struct module_env *env;
-    struct control *control; /* NULL once the module has stopped */
+    struct protocol_server *server; /* NULL once the module has stopped */
     struct command_notifiers notifiers;
 };
 
@@ -30,7 +30,7 @@ static void write_test(struct resp_writer *w, const void *arg)
 static void write_error(struct resp_writer *w, const void *arg)
 {
     const struct err *e = arg;
-    resp_error(w, err_word(e->code), e->text);
+    resp_error(w, err_prefix(e->code), e->text);
 }
 
 static void on_tested(void *arg, const struct notifier_result *r)
@@ -38,12 +38,12 @@ static void on_tested(void *arg, const struct notifier_result *r)
     struct pending_test *t = arg;
     const struct command_test result = {.name = r->notifier,
                                         .is_delivered = r->code == 0,
-                                        .took_ms = r->took_ms,
-                                        .why = r->why,
+                                        .duration_ms = r->duration_ms,
+                                        .reason = r->reason,
                                         .remedy = r->remedy,
-                                        .exchange = r->exchange};
-    if (t->protocol->control != NULL) /* a shutdown cancels the test after the connections are closed */
-        control_answer(t->protocol->control, t->request, write_test, &result);
+                                        .transcript = r->transcript};
+    if (t->protocol->server != NULL) /* a shutdown cancels the test after the connections are closed */
+        protocol_server_reply(t->protocol->server, t->request, write_test, &result);
     free(t);
 }
 
@@ -57,9 +57,9 @@ static void start_test(void *self, const char *name, uint64_t request)
         if (notifiers_test(p->env->alerting->notifiers, name, on_tested, t, &e) == 0)
             return;
     } else {
-        err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+        err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
-    control_answer(p->control, request, write_error, &e);
+    protocol_server_reply(p->server, request, write_error, &e);
     free(t);
 }
 
@@ -77,9 +77,9 @@ static void reloaded(void *self, const void *password)
 {
     struct protocol_state *p = self;
     const struct config *c = p->env->config;
-    const struct control_limits limits = {
+    const struct protocol_limits limits = {
         .clients = c->registry.clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
-    control_configure(p->control, &limits, &c->registry.options, password);
+    protocol_server_configure(p->server, &limits, &c->registry.options, password);
 }
 
 static int start(void *self, struct module_env *env, const void *files, struct err *e)
@@ -87,11 +87,11 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     struct protocol_state *p = self;
     p->env = env;
     p->notifiers = (struct command_notifiers){.arg = p, .test = start_test};
-    int rc = control_new(env, &p->notifiers, &p->control);
+    int rc = protocol_server_new(env, &p->notifiers, &p->server);
     if (rc == 0)
         reloaded(p, files);
     for (size_t i = 0; rc == 0 && i < env->sockets->registry.n; i++)
-        rc = control_listen(p->control, env->sockets->registry.fds[i]);
+        rc = protocol_server_listen(p->server, env->sockets->registry.fds[i]);
     return rc;
 }
 
@@ -99,37 +99,37 @@ static void on_event(void *self, enum module_event event)
 {
     struct protocol_state *p = self;
     if (event == MODULE_FLUSH)
-        control_flush(p->control);
+        protocol_server_flush(p->server);
     else if (event == MODULE_HISTORY_CHANGED)
-        control_changed(p->control);
+        protocol_server_changed(p->server);
     else if (event == MODULE_SYNCED)
-        control_set_starting(p->control, false);
+        protocol_server_set_starting(p->server, false);
     else if (event == MODULE_PAUSE || event == MODULE_RESUME)
-        control_pause(p->control, event == MODULE_PAUSE);
+        protocol_server_pause(p->server, event == MODULE_PAUSE);
     else if (event == MODULE_FINISH)
-        control_finish(p->control);
+        protocol_server_finish(p->server);
 }
 
 static void status(const void *self, struct module_status *out)
 {
     const struct protocol_state *p = self;
-    struct control_counts now;
+    struct protocol_counts counts;
     if (p->env->upgrade == UPGRADE_HANDED_OVER) {
-        control_counts(p->control, &now);
-        out->has_connections |= now.open > 0;
+        protocol_server_counts(p->server, &counts);
+        out->has_connections |= counts.open > 0;
     }
 }
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
-    control_collect(((const struct protocol_state *)self)->control, sink);
+    protocol_server_collect(((const struct protocol_state *)self)->server, sink);
 }
 
 static void stop(void *self)
 {
     struct protocol_state *p = self;
-    control_free(p->control);
-    p->control = NULL;
+    protocol_server_free(p->server);
+    p->server = NULL;
 }
 
 const struct module protocol_module = {

@@ -2,7 +2,7 @@
  *
  *     readable ──► requests ──► core_event ──► replies, changes ──► protocol_server_flush (one send per client)
  *
- * At the end of each event loop iteration, the caller runs core_turn and then protocol_server_flush. If work remains,
+ * At the end of each event loop iteration, the caller runs core_tick and then protocol_server_flush. If work remains,
  * the server schedules another iteration itself. Memory is bounded by clients x (line_max + output_max). */
 #ifndef PROTOCOL_IO_SERVER_H
 #define PROTOCOL_IO_SERVER_H
@@ -19,49 +19,50 @@
 #include "protocol/command.h"
 #include "sys/module.h"
 
-struct control;
+struct protocol_server;
 
-struct control_limits {
+struct protocol_limits {
     uint32_t clients;  /* maximum connections; further clients receive -LIMIT and are disconnected */
     size_t line_max;   /* maximum request size, in bytes */
     size_t output_max; /* maximum unsent bytes per connection; a larger reply is replaced by -LIMIT */
 };
 
 /* Borrows `env` and `notifiers`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
-int control_new(struct module_env *env, const struct command_notifiers *notifiers, struct control **out) MUST_CHECK;
+int protocol_server_new(struct module_env *env, const struct command_notifiers *notifiers,
+                        struct protocol_server **out) MUST_CHECK;
 /* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
-void control_free(struct control *c);
+void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
-int control_listen(struct control *c, int fd) MUST_CHECK;
+int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
 /* Applies new settings from the next request on; existing connections stay open. Borrows `registry` and `password`. */
-void control_configure(struct control *c, const struct control_limits *limits, const struct registry_options *registry,
-                       const char *password);
+void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
+                               const struct registry_options *registry, const char *password);
 
 /* Sets whether the registry is still loading. Commands that read it are rejected meanwhile. */
-void control_set_starting(struct control *c, bool is_starting);
+void protocol_server_set_starting(struct protocol_server *c, bool is_starting);
 
 /* While paused, the server neither accepts connections nor starts requests, but still sends outstanding replies. */
-void control_pause(struct control *c, bool is_paused);
+void protocol_server_pause(struct protocol_server *c, bool is_paused);
 /* Shuts down a paused server: each connection closes once its outstanding replies are sent. Requests that have not
  * started are discarded. */
-void control_finish(struct control *c);
+void protocol_server_finish(struct protocol_server *c);
 
 /* Wakes the watchers after a change. `server` is a struct protocol_server. */
-void control_changed(void *control);
+void protocol_server_changed(void *server);
 /* Completes an asynchronous request such as NOTIFY TEST. Calls `write` to encode the reply if the client is
  * connected. */
-void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg),
-                    const void *arg);
-/* Sends pending output. Call after core_turn in each event loop iteration. */
-void control_flush(struct control *c);
+void protocol_server_reply(struct protocol_server *c, uint64_t request,
+                           void (*write)(struct resp_writer *w, const void *arg), const void *arg);
+/* Sends pending output. Call after core_tick in each event loop iteration. */
+void protocol_server_flush(struct protocol_server *c);
 
-struct control_counts {
+struct protocol_counts {
     uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* totals since startup */
     uint64_t open, watching, max_open; /* current connections, watchers and limit */
 };
-void control_counts(const struct control *c, struct control_counts *out);
+void protocol_server_counts(const struct protocol_server *c, struct protocol_counts *out);
 
 extern const struct metric_table protocol_metrics;
-void control_collect(const struct control *c, struct metric_sink *sink);
+void protocol_server_collect(const struct protocol_server *c, struct metric_sink *sink);
 
 #endif

@@ -27,16 +27,16 @@
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 
-#define AUTH_QUIET_MS   1000 /* minimum interval between log lines about failed authentication */
-#define UNKNOWN_MAX     4096 /* request size limit before authentication; enough for AUTH or HELLO */
-#define LOOK_EVERY      32   /* check the time budget after this many requests, and after each read command */
-#define ERROR_ROOM      1024 /* extra output bytes for the error that replaces an oversized reply */
-#define WRITE_REPLY_MAX 320  /* maximum size of the reply to a write command, in bytes */
+#define AUTH_LOG_MS       1000 /* minimum interval between log lines about failed authentication */
+#define PRE_AUTH_MAX      4096 /* request size limit before authentication; enough for AUTH or HELLO */
+#define CLOCK_CHECK_EVERY 32   /* check the time budget after this many requests, and after each read command */
+#define ERROR_ROOM        1024 /* extra output bytes for the error that replaces an oversized reply */
+#define WRITE_REPLY_MAX   320  /* maximum size of the reply to a write command, in bytes */
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events);
 
 /* Records the client's IP address, from which PICK determines its region. */
-static void note_address(struct command_client *client, int fd)
+static void record_address(struct command_client *client, int fd)
 {
     struct sockaddr_storage peer = {0};
     socklen_t len = sizeof(peer);
@@ -49,51 +49,51 @@ static void note_address(struct command_client *client, int fd)
     client->address_len = (uint8_t)from.len;
 }
 
-struct conn *conn_new(struct control *control, int fd, uint32_t seat)
+struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
 {
     struct conn *c = calloc(1, sizeof(*c));
 
     if (c == NULL)
         return NULL;
-    c->control = control;
-    c->seat = seat;
-    list_init(&c->touched);
+    c->server = server;
+    c->slot = slot;
+    list_init(&c->dirty);
     list_init(&c->resuming);
     list_init(&c->watching);
     list_init(&c->closing);
-    list_init(&c->unknown);
-    if (control->server.password != NULL)
-        list_push(&control->unknown, &c->unknown);
+    list_init(&c->pre_auth);
+    if (server->shared.password != NULL)
+        list_push(&server->pre_auth, &c->pre_auth);
     buf_init(&c->in, 0);
-    buf_init(&c->out, control->limits.output_max + CONTROL_OUTPUT_SOFT);
-    reply_fifo_init(&c->owed);
-    command_client_init(&c->client, ++control->last_client);
-    note_address(&c->client, fd);
+    buf_init(&c->out, server->limits.output_max + CONN_OUTPUT_SOFT);
+    reply_fifo_init(&c->pending);
+    command_client_init(&c->client, ++server->last_client);
+    record_address(&c->client, fd);
     ev_io_init(&c->io, on_ready, fd, EV_READ);
-    ev_io_start(control->loop, &c->io);
+    ev_io_start(server->loop, &c->io);
     return c;
 }
 
 void conn_free(struct conn *c)
 {
-    list_remove(&c->touched);
+    list_remove(&c->dirty);
     list_remove(&c->resuming);
     list_remove(&c->watching);
     list_remove(&c->closing);
-    list_remove(&c->unknown);
-    ev_io_stop(c->control->loop, &c->io);
+    list_remove(&c->pre_auth);
+    ev_io_stop(c->server->loop, &c->io);
     close(c->io.fd);
     buf_fini(&c->in);
     buf_fini(&c->out);
-    reply_fifo_fini(&c->owed);
+    reply_fifo_fini(&c->pending);
     command_client_fini(&c->client);
     free(c);
 }
 
-void conn_touch(struct conn *c)
+void conn_mark_dirty(struct conn *c)
 {
-    if (list_is_empty(&c->touched))
-        list_push(&c->control->touched, &c->touched);
+    if (list_is_empty(&c->dirty))
+        list_push(&c->server->dirty, &c->dirty);
 }
 
 const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
@@ -111,23 +111,23 @@ const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
 }
 
 /* Discards all output and closes the connection at the next flush, because replies would be missing or misordered. */
-static void doom(struct conn *c)
+static void conn_abort(struct conn *c)
 {
     buf_reset(&c->out);
     c->sent = 0;
-    reply_fifo_fini(&c->owed);
-    c->n_passed = 0;
+    reply_fifo_fini(&c->pending);
+    c->n_proxied = 0;
     listing_free(c->client.listing);
     c->client.listing = NULL;
     c->is_ending = c->is_eof = true;
     c->has_frames = false;
-    conn_touch(c);
+    conn_mark_dirty(c);
 }
 
 /* ── requests ── */
 
 /* If the reply that starts at offset `mark` overflowed the buffer, replaces it with an error reply. */
-static void settle_reply(struct conn *c, struct buf *out, size_t mark)
+static void check_reply_size(struct conn *c, struct buf *out, size_t mark)
 {
     struct resp_writer w = conn_writer(c, out);
 
@@ -136,18 +136,18 @@ static void settle_reply(struct conn *c, struct buf *out, size_t mark)
     out->len = mark;
     out->failed = false;
     out->limit += ERROR_ROOM;
-    resp_error(&w, err_word(ERR_LIMIT), "the reply exceeds the output buffer limit (output_max)");
+    resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit (output_max)");
     out->limit -= ERROR_ROOM;
 }
 
 /* Returns the buffer for an immediate reply: the output, or a scratch buffer if earlier replies are still pending. */
 static struct buf *reply_begin(struct conn *c, size_t *mark)
 {
-    struct buf *out = reply_fifo_is_empty(&c->owed) ? &c->out : &c->control->aside;
+    struct buf *out = reply_fifo_is_empty(&c->pending) ? &c->out : &c->server->scratch;
 
-    if (out == &c->control->aside) {
+    if (out == &c->server->scratch) {
         buf_reset(out);
-        out->limit = c->control->limits.output_max;
+        out->limit = c->server->limits.output_max;
     }
     *mark = out->len;
     return out;
@@ -155,10 +155,10 @@ static struct buf *reply_begin(struct conn *c, size_t *mark)
 
 static void reply_end(struct conn *c, struct buf *out, size_t mark)
 {
-    settle_reply(c, out, mark);
-    if (out->failed || (out != &c->out && reply_fifo_push_ready(&c->owed, out->data, out->len) != 0))
-        doom(c);
-    conn_touch(c);
+    check_reply_size(c, out, mark);
+    if (out->failed || (out != &c->out && reply_fifo_push_ready(&c->pending, out->data, out->len) != 0))
+        conn_abort(c);
+    conn_mark_dirty(c);
 }
 
 static void reply_error(struct conn *c, const struct err *e)
@@ -167,51 +167,51 @@ static void reply_error(struct conn *c, const struct err *e)
     struct buf *out = reply_begin(c, &mark);
     struct resp_writer w = conn_writer(c, out);
 
-    resp_error(&w, err_word(e->code), e->text);
+    resp_error(&w, err_prefix(e->code), e->text);
     reply_end(c, out, mark);
 }
 
 /* Submits the batched renewals to the core. Call before submitting any other event, to preserve request order. */
-static void run_renewals(struct control *control)
+static void run_renewals(struct protocol_server *server)
 {
-    size_t n = control->n_renewals;
+    size_t n = server->n_renewals;
 
-    control->n_renewals = 0;
+    server->n_renewals = 0;
     if (n > 0)
-        core_renewals(control->core, control->renewals, n, control->server.time);
+        core_renewals(server->core, server->renewals, n, server->shared.time);
 }
 
 /* Reserves a position in the reply queue. A proxied request uses the peer's number instead. Returns 0 or ERR_NOMEM. */
-static int owe_reply(struct conn *c, const struct event *ev, uint32_t *seq)
+static int reserve_reply(struct conn *c, const struct event *ev, uint32_t *seq)
 {
-    if (!ev->is_passed)
-        return reply_fifo_push(&c->owed, ev->type, seq);
+    if (!ev->is_proxied)
+        return reply_fifo_push(&c->pending, ev->type, seq);
     *seq = (uint32_t)ev->request;
-    c->n_passed++;
+    c->n_proxied++;
     return 0;
 }
 
 static uint64_t request_number(const struct conn *c, uint32_t seq)
 {
-    return c->control->request_tag | ((uint64_t)c->seat << (GENERATION_BITS + REPLY_SEQ_BITS)) |
-           ((uint64_t)c->control->seats[c->seat].generation << REPLY_SEQ_BITS) | seq;
+    return c->server->request_tag | ((uint64_t)c->slot << (GENERATION_BITS + REPLY_SEQ_BITS)) |
+           ((uint64_t)c->server->slots[c->slot].generation << REPLY_SEQ_BITS) | seq;
 }
 
 static void run_event(struct conn *c, struct event *ev)
 {
-    struct control *control = c->control;
+    struct protocol_server *server = c->server;
     uint32_t seq;
 
-    if (ev->type != EVENT_RENEW || control->n_renewals == CONTROL_RENEWALS)
-        run_renewals(control);
-    if (owe_reply(c, ev, &seq) != 0) {
-        doom(c);
+    if (ev->type != EVENT_RENEW || server->n_renewals == RENEWAL_BATCH)
+        run_renewals(server);
+    if (reserve_reply(c, ev, &seq) != 0) {
+        conn_abort(c);
     } else {
         ev->request = request_number(c, seq);
         if (ev->type == EVENT_RENEW)
-            control->renewals[control->n_renewals++] = *ev; /* a plain copy is safe: RENEW holds no references */
+            server->renewals[server->n_renewals++] = *ev; /* a plain copy is safe: RENEW holds no references */
         else
-            core_event(control->core, ev, control->server.time);
+            core_event(server->core, ev, server->shared.time);
     }
     command_event_release(ev);
 }
@@ -219,11 +219,11 @@ static void run_event(struct conn *c, struct event *ev)
 /* Starts NOTIFY TEST. The reply arrives through conn_reply_with, possibly seconds later. */
 static void run_test(struct conn *c, const char *name)
 {
-    const struct command_notifiers *n = c->control->server.notifiers;
+    const struct command_notifiers *n = c->server->shared.notifiers;
     uint32_t seq;
 
-    if (reply_fifo_push(&c->owed, EVENT_SYNC, &seq) != 0)
-        doom(c);
+    if (reply_fifo_push(&c->pending, EVENT_SYNC, &seq) != 0)
+        conn_abort(c);
     else
         n->test(n->arg, name, request_number(c, seq));
 }
@@ -231,33 +231,33 @@ static void run_test(struct conn *c, const char *name)
 /* Logs at most one failure per second, so that an unauthenticated client cannot fill the disk. */
 static void log_auth_failure(struct conn *c)
 {
-    struct control *control = c->control;
-    uint64_t now_ms = control->server.time->mono_ms;
+    struct protocol_server *server = c->server;
+    uint64_t now_ms = server->shared.time->mono_ms;
     char peer[CONN_PEER_MAX];
 
     if (c->client.auth_failures == c->auth_failures)
         return;
-    control->counts.auth_failures++;
+    server->counts.auth_failures++;
     c->auth_failures = c->client.auth_failures;
-    if (now_ms < control->auth_quiet_until_ms)
+    if (now_ms < server->next_auth_log_ms)
         return;
-    control->auth_quiet_until_ms = now_ms + AUTH_QUIET_MS;
+    server->next_auth_log_ms = now_ms + AUTH_LOG_MS;
     log_event(LOG_LEVEL_WARN, "auth_failed", "client", conn_peer(c, peer), "count",
-              LOG_NUM((long long)control->counts.auth_failures), NULL);
+              LOG_NUM((long long)server->counts.auth_failures), NULL);
 }
 
 /* Updates the server's list of watchers after a request has started, replaced or ended a watch. */
-static void follow_watch(struct conn *c)
+static void update_watchers(struct conn *c)
 {
-    struct control *control = c->control;
+    struct protocol_server *server = c->server;
     bool is_listed = !list_is_empty(&c->watching);
 
     if (c->client.watch != NULL && !is_listed) {
-        list_push(&control->watching, &c->watching);
-        control->n_watching++;
+        list_push(&server->watching, &c->watching);
+        server->n_watching++;
     } else if (c->client.watch == NULL && is_listed) {
         list_remove(&c->watching);
-        control->n_watching--;
+        server->n_watching--;
     }
 }
 
@@ -269,12 +269,12 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     struct command_call call;
     enum command_outcome outcome;
 
-    call.server = &c->control->server;
+    call.server = &c->server->shared;
     call.client = &c->client;
     call.argv = rq->args;
     call.argc = rq->n;
     call.reply = conn_writer(c, out);
-    c->control->counts.requests++;
+    c->server->counts.requests++;
     outcome = command_run(cmd, &call);
     if (outcome == COMMAND_EVENT) {
         run_event(c, &call.event);
@@ -288,27 +288,27 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     c->is_ending |= outcome == COMMAND_CLOSE;
     log_auth_failure(c);
     if (c->client.is_authenticated || c->client.is_node)
-        list_remove(&c->unknown);
+        list_remove(&c->pre_auth);
     if (c->client.watch != watch)
-        follow_watch(c);
+        update_watchers(c);
     if (c->client.watch != watch || c->client.listing != NULL)
-        conn_follow_streams(c);
+        conn_update_streaming(c);
 }
 
 /* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
 static bool must_wait(const struct conn *c)
 {
-    uint32_t n = reply_fifo_len(&c->owed) + c->n_passed;
+    uint32_t n = reply_fifo_len(&c->pending) + c->n_proxied;
 
-    return c->control->is_paused || n >= REPLY_FIFO_MAX || c->client.listing != NULL ||
-           conn_unsent(c) + c->owed.kept > CONTROL_OUTPUT_SOFT ||
-           (size_t)n * WRITE_REPLY_MAX > c->control->limits.output_max;
+    return c->server->is_paused || n >= REPLY_FIFO_MAX || c->client.listing != NULL ||
+           conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT ||
+           (size_t)n * WRITE_REPLY_MAX > c->server->limits.output_max;
 }
 
 /* After a framing error the start of the next request is unknown, so the connection must close. */
-static void lose_framing(struct conn *c)
+static void framing_error(struct conn *c)
 {
-    c->control->counts.framing_errors++;
+    c->server->counts.framing_errors++;
     c->is_ending = true;
 }
 
@@ -319,38 +319,38 @@ static bool must_wait_for_replies(struct conn *c, const struct command *cmd, con
     if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
         return false;
     const struct command_call call = {
-        .server = &c->control->server, .client = &c->client, .argv = rq->args, .argc = rq->n};
-    if (reply_fifo_is_empty(&c->owed) && c->sync == SYNC_NONE && command_is_consistent(cmd, &call)) {
+        .server = &c->server->shared, .client = &c->client, .argv = rq->args, .argc = rq->n};
+    if (reply_fifo_is_empty(&c->pending) && c->sync == SYNC_NONE && command_is_consistent(cmd, &call)) {
         struct event ev = {.type = EVENT_SYNC};
-        c->sync = SYNC_ASKED;
+        c->sync = SYNC_REQUESTED;
         run_event(c, &ev);
     }
-    return !reply_fifo_is_empty(&c->owed);
+    return !reply_fifo_is_empty(&c->pending);
 }
 
 /* Resets the sync state. Returns false if a CONSISTENT read failed to sync; the error reply is already written. */
 static bool has_synced(struct conn *c)
 {
-    bool has = c->sync != SYNC_FAILED;
+    bool is_synced = c->sync != SYNC_FAILED;
 
     c->sync = SYNC_NONE;
-    return has;
+    return is_synced;
 }
 
 /* Returns the request size limit, which is lower before authentication to bound memory use. */
 static size_t request_max(const struct conn *c)
 {
-    size_t max = c->control->limits.line_max;
+    size_t max = c->server->limits.line_max;
 
-    return list_is_empty(&c->unknown) || max < UNKNOWN_MAX ? max : UNKNOWN_MAX;
+    return list_is_empty(&c->pre_auth) || max < PRE_AUTH_MAX ? max : PRE_AUTH_MAX;
 }
 
 /* Parses and runs requests, and returns the bytes consumed. The caller must submit the remaining batched renewals. */
-static size_t take_requests(struct conn *c, char *data, size_t len)
+static size_t process_requests(struct conn *c, char *data, size_t len)
 {
-    struct resp_request *rq = &c->control->request;
+    struct resp_request *rq = &c->server->request;
     size_t at = 0, n = 0;
-    bool looks = false; /* the first request always runs, regardless of the time budget */
+    bool checks_budget = false; /* the first request always runs, regardless of the time budget */
 
     c->is_waiting = c->waits_for_replies = false;
     while (at < len && !c->is_ending) {
@@ -358,7 +358,7 @@ static size_t take_requests(struct conn *c, char *data, size_t len)
         struct err e;
         int r;
 
-        if (must_wait(c) || (looks && control_is_over(c->control))) {
+        if (must_wait(c) || (checks_budget && protocol_is_over_budget(c->server))) {
             c->is_waiting = true;
             return at;
         }
@@ -375,15 +375,15 @@ static size_t take_requests(struct conn *c, char *data, size_t len)
             if (r == 0 && has_synced(c))
                 run_request(c, cmd, rq);
             if (rq->is_inline)
-                run_renewals(c->control); /* the next inline request would overwrite the arguments */
+                run_renewals(c->server); /* the next inline request would overwrite the arguments */
         }
         if (r != 0)
             reply_error(c, &e);
         if (r != 0 && rq->consumed == 0)
-            lose_framing(c);
+            framing_error(c);
         at += rq->consumed;
-        c->control->has_run = true;
-        looks = ++n % LOOK_EVERY == 0 || (cmd != NULL && (cmd->flags & COMMAND_READS) != 0);
+        c->server->has_run = true;
+        checks_budget = ++n % CLOCK_CHECK_EVERY == 0 || (cmd != NULL && (cmd->flags & COMMAND_READS) != 0);
     }
     return c->is_ending ? len : at;
 }
@@ -391,16 +391,16 @@ static size_t take_requests(struct conn *c, char *data, size_t len)
 /* Runs the requests in data[0..len). Returns the number of bytes consumed. */
 static size_t run_requests(struct conn *c, char *data, size_t len)
 {
-    size_t done = take_requests(c, data, len);
+    size_t done = process_requests(c, data, len);
 
-    run_renewals(c->control);
+    run_renewals(c->server);
     return done;
 }
 
 /* ── reading ── */
 
 /* Runs the requests in the connection's input buffer, and frees the buffer once it is empty. */
-static void run_kept(struct conn *c)
+static void run_buffered(struct conn *c)
 {
     size_t done = run_requests(c, (char *)c->in.data, c->in.len);
 
@@ -410,20 +410,20 @@ static void run_kept(struct conn *c)
         buf_consume(&c->in, done);
 }
 
-static void take_bytes(struct conn *c, char *data, size_t len)
+static void handle_input(struct conn *c, char *data, size_t len)
 {
-    bool has_kept = c->in.len > 0, is_over = control_is_over(c->control);
-    size_t done = has_kept || is_over ? 0 : run_requests(c, data, len);
+    bool has_buffered = c->in.len > 0, is_over_budget = protocol_is_over_budget(c->server);
+    size_t done = has_buffered || is_over_budget ? 0 : run_requests(c, data, len);
 
     if (done == len)
         return;
     buf_append(&c->in, data + done, len - done);
     if (c->in.failed)
-        doom(c);
-    else if (is_over)
+        conn_abort(c);
+    else if (is_over_budget)
         c->is_waiting = true;
-    else if (has_kept)
-        run_kept(c);
+    else if (has_buffered)
+        run_buffered(c);
 }
 
 void conn_finish(struct conn *c)
@@ -431,31 +431,31 @@ void conn_finish(struct conn *c)
     buf_fini(&c->in);
     c->is_waiting = false;
     c->is_ending = true;
-    conn_touch(c);
+    conn_mark_dirty(c);
 }
 
 void conn_resume(struct conn *c)
 {
-    run_kept(c);
-    conn_touch(c);
+    run_buffered(c);
+    conn_mark_dirty(c);
 }
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 {
     struct conn *c = CONTAINER_OF(io, struct conn, io);
-    struct control *control = c->control;
+    struct protocol_server *server = c->server;
     ssize_t n;
 
-    conn_touch(c);
+    conn_mark_dirty(c);
     if ((events & EV_READ) == 0)
         return;
-    n = recv(io->fd, control->read_buffer, sizeof(control->read_buffer), 0);
+    n = recv(io->fd, server->read_buffer, sizeof(server->read_buffer), 0);
     if (n > 0 && !c->is_ending)
-        take_bytes(c, control->read_buffer, (size_t)n);
+        handle_input(c, server->read_buffer, (size_t)n);
     else if (n == 0)
         c->is_eof = true;
     else if (n < 0 && errno != EAGAIN && errno != EINTR)
-        doom(c);
+        conn_abort(c);
 }
 
 /* ── replies ── */
@@ -464,35 +464,36 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
 {
     struct resp_writer w = conn_writer(c, &c->out);
 
-    if (c->n_passed > 0) {
-        c->n_passed--;
-        command_pass_reply(seq, reply, &w);
+    if (c->n_proxied > 0) {
+        c->n_proxied--;
+        command_proxy_reply(seq, reply, &w);
         if (c->out.failed)
-            doom(c);
-        conn_touch(c);
+            conn_abort(c);
+        conn_mark_dirty(c);
         return;
     }
-    if (c->sync == SYNC_ASKED) /* the sync is the only outstanding request, so this is its reply */
+    if (c->sync == SYNC_REQUESTED) /* the sync is the only outstanding request, so this is its reply */
         c->sync = reply->u.reply.code == 0 ? SYNC_DONE : SYNC_FAILED;
-    if (reply_fifo_fill(&c->owed, seq, reply, &w) != 0 || c->out.failed)
-        doom(c);
-    conn_touch(c);
+    if (reply_fifo_fill(&c->pending, seq, reply, &w) != 0 || c->out.failed)
+        conn_abort(c);
+    conn_mark_dirty(c);
 }
 
-void conn_answer(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg), const void *arg)
+void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg),
+                     const void *arg)
 {
     struct buf text;
     struct resp_writer w = conn_writer(c, &text), out = conn_writer(c, &c->out);
 
-    buf_init(&text, c->control->limits.output_max);
+    buf_init(&text, c->server->limits.output_max);
     write(&w, arg);
-    if (text.failed || reply_fifo_fill_ready(&c->owed, seq, text.data, text.len, &out) != 0 || c->out.failed)
-        doom(c);
+    if (text.failed || reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out) != 0 || c->out.failed)
+        conn_abort(c);
     buf_fini(&text);
-    conn_touch(c);
+    conn_mark_dirty(c);
 }
 
-static void want_events(struct conn *c)
+static void update_io_events(struct conn *c)
 {
     bool is_lingering = !list_is_empty(&c->closing);
     bool reads = !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
@@ -500,50 +501,50 @@ static void want_events(struct conn *c)
 
     if (events == (c->io.events & (EV_READ | EV_WRITE)) && (events == 0) == !ev_is_active(&c->io))
         return;
-    ev_io_stop(c->control->loop, &c->io);
+    ev_io_stop(c->server->loop, &c->io);
     ev_io_set(&c->io, c->io.fd, events);
     if (events != 0)
-        ev_io_start(c->control->loop, &c->io);
+        ev_io_start(c->server->loop, &c->io);
 }
 
 /* Called once all output is sent. Closes the connection, or lets it linger until the client stops sending. */
-static void end(struct conn *c)
+static void close_or_linger(struct conn *c)
 {
-    struct control *control = c->control;
+    struct protocol_server *server = c->server;
 
     if (c->is_eof || shutdown(c->io.fd, SHUT_WR) != 0) {
-        control_release(c);
+        conn_release(c);
         return;
     }
     if (list_is_empty(&c->closing)) {
-        c->linger_until_ms = control->server.time->mono_ms + CONTROL_LINGER_MS;
-        list_push(&control->lingering, &c->closing);
+        c->linger_until_ms = server->shared.time->mono_ms + CONN_LINGER_MS;
+        list_push(&server->lingering, &c->closing);
         buf_fini(&c->in);
         buf_fini(&c->out);
-        control_linger(control);
+        protocol_arm_linger(server);
     }
-    want_events(c);
+    update_io_events(c);
 }
 
 void conn_flush(struct conn *c)
 {
     if (!conn_write(c)) {
-        control_release(c);
+        conn_release(c);
         return;
     }
     if (c->is_waiting && !must_wait(c) && list_is_empty(&c->resuming) &&
-        (reply_fifo_is_empty(&c->owed) || !c->waits_for_replies)) {
-        list_push(&c->control->resuming, &c->resuming);
-        control_again(c->control);
+        (reply_fifo_is_empty(&c->pending) || !c->waits_for_replies)) {
+        list_push(&c->server->resuming, &c->resuming);
+        protocol_wake(c->server);
     }
-    if (conn_unsent(c) == 0 && reply_fifo_is_empty(&c->owed) && c->n_passed == 0 && c->client.listing == NULL &&
+    if (conn_unsent(c) == 0 && reply_fifo_is_empty(&c->pending) && c->n_proxied == 0 && c->client.listing == NULL &&
         (c->is_ending || (c->is_eof && !c->is_waiting))) {
-        end(c);
+        close_or_linger(c);
         return;
     }
-    if (c->has_frames && conn_unsent(c) < CONTROL_OUTPUT_SOFT) {
-        conn_touch(c);
-        control_again(c->control);
+    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
+        conn_mark_dirty(c);
+        protocol_wake(c->server);
     }
-    want_events(c);
+    update_io_events(c);
 }

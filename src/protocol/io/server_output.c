@@ -14,15 +14,15 @@
 #include "protocol/watch.h"
 
 /* Bytes of watch and LIST output per event loop iteration, shared by all connections. Keeps delays to milliseconds. */
-#define FRAMES_PER_TURN (1024 * 1024)
-#define FRAMES_MIN      1024  /* minimum byte budget per connection, and minimum charge per chunk written */
-#define KEEP_CAP        16384 /* an empty output buffer larger than this is freed */
+#define STREAM_BUDGET     (1024 * 1024)
+#define STREAM_BUDGET_MIN 1024  /* minimum byte budget per connection, and minimum charge per chunk written */
+#define IDLE_CAP_MAX      16384 /* an empty output buffer larger than this is freed */
 
-void conn_follow_streams(struct conn *c)
+void conn_update_streaming(struct conn *c)
 {
     bool is_streaming = c->client.watch != NULL || c->client.listing != NULL;
 
-    c->control->n_streaming += (uint32_t)is_streaming - (uint32_t)c->is_streaming;
+    c->server->n_streaming += (uint32_t)is_streaming - (uint32_t)c->is_streaming;
     c->is_streaming = c->has_frames = is_streaming;
 }
 
@@ -38,7 +38,7 @@ static bool send_output(struct conn *c)
         c->sent += (size_t)n;
     }
     c->sent = 0;
-    if (c->out.cap > KEEP_CAP)
+    if (c->out.cap > IDLE_CAP_MAX)
         buf_fini(&c->out);
     buf_reset(&c->out);
     return true;
@@ -49,11 +49,11 @@ static bool write_list(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
 
-    if (!listing_pump(c->client.listing, &c->control->server, &w, budget))
+    if (!listing_pump(c->client.listing, &c->server->shared, &w, budget))
         return true;
     listing_free(c->client.listing);
     c->client.listing = NULL;
-    conn_follow_streams(c);
+    conn_update_streaming(c);
     return !c->out.failed;
 }
 
@@ -61,24 +61,24 @@ static bool write_list(struct conn *c, size_t budget)
 static bool write_frames(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
-    enum watch_result r = watch_pump(c->client.watch, &c->control->server, &w, budget);
+    enum watch_result r = watch_pump(c->client.watch, &c->server->shared, &w, budget);
 
     c->has_frames = r == WATCH_MORE;
     return r != WATCH_LOST && !c->out.failed;
 }
 
 /* Detects a watcher that fell behind the change log while its output was full, when watch_pump is never called. */
-static bool is_overtaken(const struct conn *c)
+static bool has_fallen_behind(const struct conn *c)
 {
-    return c->has_frames && c->client.listing == NULL && conn_unsent(c) >= CONTROL_OUTPUT_SOFT &&
-           watch_is_lost(c->client.watch, &c->control->server);
+    return c->has_frames && c->client.listing == NULL && conn_unsent(c) >= CONN_OUTPUT_SOFT &&
+           watch_is_lost(c->client.watch, &c->server->shared);
 }
 
 /* Counts and logs a slow watcher. Always returns false, so that the caller closes the connection. */
 static bool drop_watcher(struct conn *c)
 {
     char peer[CONN_PEER_MAX];
-    c->control->counts.slow_watchers++;
+    c->server->counts.slow_watchers++;
     log_event(LOG_LEVEL_WARN, "watcher_dropped", "client", conn_peer(c, peer), "reason",
               "the client reads too slowly: its next revision is no longer in the change history ([registry] history)",
               NULL);
@@ -86,31 +86,31 @@ static bool drop_watcher(struct conn *c)
 }
 
 /* Returns each streaming connection's byte budget for one event loop iteration. */
-static size_t frames_share(const struct control *control)
+static size_t stream_quota(const struct protocol_server *server)
 {
-    size_t share = FRAMES_PER_TURN / (control->n_streaming > 0 ? control->n_streaming : 1);
-    return share > FRAMES_MIN ? share : FRAMES_MIN;
+    size_t quota = STREAM_BUDGET / (server->n_streaming > 0 ? server->n_streaming : 1);
+    return quota > STREAM_BUDGET_MIN ? quota : STREAM_BUDGET_MIN;
 }
 
 bool conn_write(struct conn *c)
 {
-    size_t share = frames_share(c->control);
+    size_t quota = stream_quota(c->server);
 
-    if (is_overtaken(c))
+    if (has_fallen_behind(c))
         return drop_watcher(c);
     for (;;) {
-        if (c->has_frames && conn_unsent(c) < CONTROL_OUTPUT_SOFT) {
-            size_t before = c->out.len, room = CONTROL_OUTPUT_SOFT - conn_unsent(c), used;
-            size_t budget = room < share ? room : share;
+        if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
+            size_t before = c->out.len, room = CONN_OUTPUT_SOFT - conn_unsent(c), used;
+            size_t budget = room < quota ? room : quota;
             bool is_list = c->client.listing != NULL;
             if (!(is_list ? write_list(c, budget) : write_frames(c, budget)))
                 return is_list ? false : drop_watcher(c);
-            used = c->out.len - before > FRAMES_MIN ? c->out.len - before : FRAMES_MIN;
-            share = share > used ? share - used : 0;
+            used = c->out.len - before > STREAM_BUDGET_MIN ? c->out.len - before : STREAM_BUDGET_MIN;
+            quota = quota > used ? quota - used : 0;
         }
         if (!send_output(c))
             return false;
-        if (conn_unsent(c) > 0 || !c->has_frames || share == 0)
+        if (conn_unsent(c) > 0 || !c->has_frames || quota == 0)
             return true;
     }
 }

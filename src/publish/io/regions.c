@@ -21,7 +21,7 @@ struct region_log {
 /* ── unknown regions ── */
 
 /* Records an unknown region name. Returns false if it is already recorded or the list is full. */
-static bool note(struct region_log *u, const char *name)
+static bool record_unknown(struct region_log *u, const char *name)
 {
     for (size_t i = 0; i < u->n; i++)
         if (strcmp(u->names[i], name) == 0)
@@ -32,7 +32,7 @@ static bool note(struct region_log *u, const char *name)
     return true;
 }
 
-static void check_name(struct region_log *s, const char *service, const char *id, const char *name, const char *so)
+static void check_name(struct region_log *s, const char *service, const char *id, const char *name, const char *reason)
 {
     const struct config *c = s->config;
     struct nearest near;
@@ -42,16 +42,16 @@ static void check_name(struct region_log *s, const char *service, const char *id
             return;
         nearest_offer(&near, c->regions[i].name);
     }
-    if (note(s, name)) {
-        const char *meant = nearest_best(&near);
-        log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "reason", so,
-                  meant != NULL ? "did_you_mean" : NULL, meant, NULL);
+    if (record_unknown(s, name)) {
+        const char *suggestion = nearest_best(&near);
+        log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "reason", reason,
+                  suggestion != NULL ? "did_you_mean" : NULL, suggestion, NULL);
     }
 }
 
-static void check_instance(struct region_log *s, const char *service, const struct description *d)
+static void check_instance(struct region_log *s, const char *service, const struct instance_spec *d)
 {
-    const struct description_extra *r = description_extra(d);
+    const struct spec_extra *r = spec_extra(d);
     const char *region = attribute_text(d, ATTRIBUTE_REGION);
     if (region != NULL) {
         check_name(s, service, d->id, region,
@@ -65,7 +65,7 @@ static void check_instance(struct region_log *s, const char *service, const stru
 static void on_change(void *self, const struct effect *change)
 {
     struct region_log *s = self;
-    const struct description *d = change->u.change.new_desc;
+    const struct instance_spec *d = change->u.change.new_desc;
     if (s->config->n_regions > 0 && d != NULL && change->u.change.kind != CHANGE_STATE)
         check_instance(s, change->u.change.service->name, d);
 }
@@ -75,10 +75,10 @@ static void check_all(struct region_log *s)
     s->n = 0;
     if (s->config->n_regions == 0)
         return;
-    for (struct service *of = registry_each(s->env->registry, NULL); of != NULL;
-         of = registry_each(s->env->registry, of))
-        LIST_FOR_EACH (struct instance, instance, &of->ordered, link)
-            check_instance(s, of->name, instance->desc);
+    for (struct service *service = registry_each(s->env->registry, NULL); service != NULL;
+         service = registry_each(s->env->registry, service))
+        LIST_FOR_EACH (struct instance, instance, &service->ordered, link)
+            check_instance(s, service->name, instance->desc);
 }
 
 /* ── spillover ── */
@@ -88,13 +88,13 @@ static void write_shares(const struct region_log *s, size_t region, const struct
 {
     for (size_t i = 0; i < now->n; i++) {
         size_t k = (region + i) % now->n;
-        unsigned percent = spill_percent(now->shares[region * now->n + k]);
+        unsigned percent = spillover_percent(now->shares[region * now->n + k]);
         if (percent > 0)
             buf_printf(out, "%s%s %u%%", out->len > 0 ? ", " : "", publish_region_name(s->env->publisher, k), percent);
     }
 }
 
-static const char *why(const struct publish_shares *now, size_t region, bool begins)
+static const char *spillover_reason(const struct publish_shares *now, size_t region, bool begins)
 {
     if (!begins)
         return "healthy capacity has returned to region_threshold";
@@ -109,11 +109,11 @@ static void on_spillover(void *self, const struct service *service, size_t regio
     struct buf shares;
     buf_init(&shares, 0);
     write_shares(s, region, now, &shares);
-    bool begins = publish_is_spilling(service, region);
+    bool begins = publish_has_spillover(service, region);
     log_event(LOG_LEVEL_WARN, begins ? "spillover_started" : "spillover_ended", "service", service->name, "region",
               publish_region_name(s->env->publisher, region), "served", LOG_NUM(now->served[region]), "registered",
               LOG_NUM(now->present[region]), "expected", LOG_NUM(now->expected[region]), "answered_by",
-              buf_cstr(&shares), "reason", why(now, region, begins), NULL);
+              buf_cstr(&shares), "reason", spillover_reason(now, region, begins), NULL);
     buf_fini(&shares);
 }
 
@@ -125,7 +125,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     s->env = env;
     s->config = env->config;
     check_all(s);
-    publish_on_spill(env->publisher, on_spillover, s);
+    publish_on_spillover(env->publisher, on_spillover, s);
     return 0;
 }
 

@@ -11,10 +11,10 @@
 
 static int no_memory(struct err *e)
 {
-    return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
-static int reserve(struct names *n, const char *name)
+static int reserve(struct zones *n, const char *name)
 {
     char **grown = array_reserve(n->reserved, sizeof(*grown), n->n_reserved, &n->cap_reserved, 16);
     if (grown == NULL)
@@ -38,7 +38,7 @@ static void relative_text(const struct dns_name *owner, const struct dns_name *a
     out[strlen(out) - 1] = '\0';
 }
 
-static int reserve_zone(struct names *n, const struct zone *z)
+static int reserve_zone(struct zones *n, const struct zone *z)
 {
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
@@ -49,7 +49,7 @@ static int reserve_zone(struct names *n, const struct zone *z)
     return 0;
 }
 
-static int load_domain(const struct config *c, size_t i, struct names *n, struct err *e)
+static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
 {
     struct dns_name apex = c->dns.domains[i];
     dns_name_fold_exact(&apex);
@@ -68,7 +68,7 @@ static int load_domain(const struct config *c, size_t i, struct names *n, struct
 }
 
 /* Returns the index of the local domain that contains a remote cluster's subdomain. */
-static size_t domain_with(const struct config *c, const struct dns_name *cluster, const struct names *n)
+static size_t parent_domain(const struct config *c, const struct dns_name *cluster, const struct zones *n)
 {
     size_t i = 0;
     while (i + 1 < c->dns.n_domains && !dns_name_is_under(cluster, &n->domains[i].apex))
@@ -76,7 +76,8 @@ static size_t domain_with(const struct config *c, const struct dns_name *cluster
     return i;
 }
 
-static int refuse_cluster(const struct dns_name *cluster, const struct dns_name *owner, const char *file, struct err *e)
+static int cluster_conflict(const struct dns_name *cluster, const struct dns_name *owner, const char *file,
+                            struct err *e)
 {
     char domain[DNS_NAME_TEXT_MAX], name[DNS_NAME_TEXT_MAX];
     return err_set(e, ERR_BADARG, "[forward %.100s]: the forwarded domain contains the local name %.100s%s%.100s",
@@ -85,26 +86,26 @@ static int refuse_cluster(const struct dns_name *cluster, const struct dns_name 
 }
 
 /* Adds a remote cluster's subdomain. Fails if a local static name lies within it. */
-static int load_cluster(const struct config *c, const struct dns_name *cluster, struct names *n, struct err *e)
+static int load_cluster(const struct config *c, const struct dns_name *cluster, struct zones *n, struct err *e)
 {
-    size_t i = domain_with(c, cluster, n);
+    size_t i = parent_domain(c, cluster, n);
     const struct dns_name *apex = &n->domains[i].apex;
     const struct zone *z = n->zones[i];
     struct dns_name ns = {.len = (uint8_t)(3 + apex->len), .wire = "\2ns"};
     memcpy(ns.wire + 3, apex->wire, apex->len);
     if (dns_name_is_equal(&ns, cluster) && (z == NULL || zone_find(z, apex, DNS_NS) == NULL))
-        return refuse_cluster(cluster, &ns, NULL, e);
+        return cluster_conflict(cluster, &ns, NULL, e);
     for (size_t k = 0; z != NULL && k < z->n; k++) {
         struct dns_name owner = z->rrsets[k].owner;
         dns_name_fold_exact(&owner);
         if (dns_name_is_under(&owner, cluster))
-            return refuse_cluster(cluster, &owner, c->dns.zone_files[i], e);
+            return cluster_conflict(cluster, &owner, c->dns.zone_files[i], e);
     }
     n->clusters[n->n_clusters++] = *cluster;
     return 0;
 }
 
-static int load_clusters(const struct config *c, struct names *n, struct err *e)
+static int load_clusters(const struct config *c, struct zones *n, struct err *e)
 {
     n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters));
     int rc = n->clusters != NULL ? 0 : no_memory(e);
@@ -112,32 +113,32 @@ static int load_clusters(const struct config *c, struct names *n, struct err *e)
         rc = load_cluster(c, c->clusters[i], n, e);
     for (size_t i = 0; i < n->n_clusters && rc == 0; i++) {
         char part[DNS_NAME_TEXT_MAX];
-        relative_text(&n->clusters[i], &n->domains[domain_with(c, &n->clusters[i], n)].apex, part);
+        relative_text(&n->clusters[i], &n->domains[parent_domain(c, &n->clusters[i], n)].apex, part);
         rc = reserve(n, part) == 0 ? 0 : no_memory(e);
     }
     return rc;
 }
 
-int names_load(const struct config *c, struct names *out, struct err *e)
+int zones_load(const struct config *c, struct zones *out, struct err *e)
 {
     memset(out, 0, sizeof(*out));
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         int rc = load_domain(c, i, out, e);
         if (rc != 0) {
-            names_fini(out);
+            zones_fini(out);
             return rc;
         }
     }
-    int rc = zone_check_between((const struct zone *const *)out->zones, (const char *const *)c->dns.zone_files,
-                                c->dns.n_domains, e);
+    int rc = zone_check_cname_chains((const struct zone *const *)out->zones, (const char *const *)c->dns.zone_files,
+                                     c->dns.n_domains, e);
     if (rc == 0)
         rc = load_clusters(c, out, e);
     if (rc != 0)
-        names_fini(out);
+        zones_fini(out);
     return rc;
 }
 
-void names_fini(struct names *n)
+void zones_fini(struct zones *n)
 {
     for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
         zone_free(n->zones[i]);

@@ -6,7 +6,7 @@
 #include "config/config.h"
 #include "publish/publish.h"
 
-struct names {
+struct zones {
     size_t n_domains;
     struct publish_domain domains[CONFIG_LIST_MAX];
     struct zone *zones[CONFIG_LIST_MAX]; /* Owned; NULL for a domain without a zone file. */
@@ -17,7 +17,7 @@ struct names {
 };
 
 /* Reads the zone files; release `out` with zones_fini. On failure, `e` has the first error as "FILE:LINE: ...". */
-int names_load(const struct config *c, struct names *out, struct err *e) MUST_CHECK;
-void names_fini(struct names *n);
+int zones_load(const struct config *c, struct zones *out, struct err *e) MUST_CHECK;
+void zones_fini(struct zones *n);
 
 #endif

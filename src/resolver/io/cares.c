@@ -23,7 +23,7 @@
 #define TRIES       2
 #define BATCH       32 /* Maximum lookups started per event loop iteration, as each reads the hosts file. */
 #define SLEEP_MAX_S 3600.
-#define TOLD_MAX    10 /* While more names than this are failing, they are not logged individually. */
+#define LOGGED_MAX  10 /* While more names than this are failing, they are not logged individually. */
 
 struct channel {
     struct resolver *owner;
@@ -32,15 +32,15 @@ struct channel {
 
 struct resolver {
     struct ev_loop *loop;
-    struct hosts *hosts;
+    struct host_cache *hosts;
     struct forward_table table;
     struct channel channels[FORWARD_ROUTES_MAX]; /* Indexed like table.routes. */
-    struct list sockets, lookups, over;
+    struct list sockets, lookups, completed;
     ev_prepare prepare;
     ev_timer timer;
 };
 
-struct watched { /* The libev watcher of one c-ares socket. */
+struct cares_socket { /* The libev watcher of one c-ares socket. */
     struct list link;
     struct channel *channel;
     ev_io io;
@@ -56,34 +56,34 @@ struct lookup {
     struct list link; /* In resolver->lookups while running, then in resolver->completed. */
     struct resolver *owner;
     struct host *host;
-    unsigned n_open; /* Number of queries still in flight. */
+    unsigned n_pending; /* Number of queries still in flight. */
     struct address_query v4, v6;
     struct host_addresses in_file; /* Addresses from the hosts file. If there are any, no query is sent. */
 };
 
 /* ── c-ares callbacks ── */
 
-static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *found)
+static void on_response(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
     struct address_query *q = arg;
     struct lookup *l = q->lookup;
     q->status = status;
     q->found = found;
-    if (--l->n_open > 0)
+    if (--l->n_pending > 0)
         return;
     list_remove(&l->link);
-    list_push(&l->owner->over, &l->link);
+    list_push(&l->owner->completed, &l->link);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events);
 
-static struct watched *watched_find(struct channel *c, int fd)
+static struct cares_socket *socket_get(struct channel *c, int fd)
 {
     struct resolver *r = c->owner;
-    LIST_FOR_EACH (struct watched, watched, &r->sockets, link)
+    LIST_FOR_EACH (struct cares_socket, watched, &r->sockets, link)
         if (watched->io.fd == fd)
             return watched;
-    struct watched *w = malloc(sizeof(*w));
+    struct cares_socket *w = malloc(sizeof(*w));
     if (w == NULL)
         return NULL;
     w->channel = c;
@@ -95,7 +95,7 @@ static struct watched *watched_find(struct channel *c, int fd)
 static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 {
     struct channel *c = arg;
-    struct watched *w = watched_find(c, fd);
+    struct cares_socket *w = socket_get(c, fd);
     if (w == NULL)
         return;
     ev_io_stop(c->owner->loop, &w->io);
@@ -179,7 +179,7 @@ static void close_channels(struct resolver *r)
 
 /* ── lookup results ── */
 
-static const char *reason(int status)
+static const char *status_text(int status)
 {
     switch (status) {
     case ARES_ENOTFOUND:
@@ -195,13 +195,13 @@ static const char *reason(int status)
     return ares_strerror(status);
 }
 
-static uint32_t lower(uint32_t ttl_s, int other_s)
+static uint32_t min_ttl(uint32_t ttl_s, int other_s)
 {
     return other_s >= 0 && (uint32_t)other_s < ttl_s ? (uint32_t)other_s : ttl_s;
 }
 
 /* Adds one query's addresses and TTL to `out`. Returns true if it was inconclusive (timeout or server error). */
-static bool read_question(const struct address_query *q, struct host_answer *out)
+static bool read_query_result(const struct address_query *q, struct host_answer *out)
 {
     if (q->status != ARES_SUCCESS)
         return q->status != ARES_ENOTFOUND && q->status != ARES_ENODATA;
@@ -210,53 +210,54 @@ static bool read_question(const struct address_query *q, struct host_answer *out
         const struct sockaddr_in *v4 = (const void *)n->ai_addr;
         bool is_v6 = n->ai_family == AF_INET6;
         host_addresses_add(&out->addresses, is_v6, is_v6 ? v6->sin6_addr.s6_addr : (const uint8_t *)&v4->sin_addr);
-        out->ttl_s = lower(out->ttl_s, n->ai_ttl);
+        out->ttl_s = min_ttl(out->ttl_s, n->ai_ttl);
     }
     for (const struct ares_addrinfo_cname *n = q->found->cnames; n != NULL; n = n->next)
-        out->ttl_s = lower(out->ttl_s, n->ttl);
+        out->ttl_s = min_ttl(out->ttl_s, n->ttl);
     return false;
 }
 
-static void read_answer(const struct lookup *l, struct host_answer *out)
+static void read_result(const struct lookup *l, struct host_answer *out)
 {
     *out = (struct host_answer){.addresses = l->in_file, .ttl_s = UINT32_MAX};
     if (host_addresses_has_any(&l->in_file)) {
         out->ttl_s = 0;
         return;
     }
-    out->lacks_v4 = read_question(&l->v4, out);
-    out->lacks_v6 = read_question(&l->v6, out);
-    out->why = reason(out->lacks_v6 ? l->v6.status : l->v4.status);
+    out->is_v4_unknown = read_query_result(&l->v4, out);
+    out->is_v6_unknown = read_query_result(&l->v6, out);
+    out->reason = status_text(out->is_v6_unknown ? l->v6.status : l->v4.status);
 }
 
-static void tell_log(const struct resolver *r, const char *name, const char *why, enum host_turn turn)
+static void log_transition(const struct resolver *r, const char *name, const char *reason,
+                           enum host_transition transition)
 {
-    struct hosts_counts n;
-    hosts_counts(r->hosts, &n);
-    if (turn == HOST_GOES_ON || n.failing > TOLD_MAX)
+    struct host_cache_counts n;
+    host_cache_counts(r->hosts, &n);
+    if (transition == HOST_UNCHANGED || n.failing > LOGGED_MAX)
         return;
-    if (turn == HOST_IS_WELL_AGAIN)
+    if (transition == HOST_RECOVERED)
         log_event(LOG_LEVEL_INFO, "host_resolved", "name", name, NULL);
     else
-        log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "reason", why, NULL);
-    if (turn == HOST_BEGINS_TO_FAIL && n.failing == TOLD_MAX)
+        log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "reason", reason, NULL);
+    if (transition == HOST_STARTED_FAILING && n.failing == LOGGED_MAX)
         log_event(LOG_LEVEL_WARN, "hosts_unresolved", "reason",
                   "too many host names cannot be resolved; further failures are not logged", NULL);
 }
 
-static void give(struct resolver *r)
+static void deliver_results(struct resolver *r)
 {
-    while (!list_is_empty(&r->over)) {
-        struct lookup *l = CONTAINER_OF(r->over.next, struct lookup, link);
+    while (!list_is_empty(&r->completed)) {
+        struct lookup *l = CONTAINER_OF(r->completed.next, struct lookup, link);
         struct host_answer a;
         char name[HOST_NAME_LEN_MAX + 2];
         list_remove(&l->link);
         if (l->v4.status == ARES_EDESTRUCTION || l->v6.status == ARES_EDESTRUCTION) {
-            hosts_again(r->hosts, l->host);
+            host_cache_requeue(r->hosts, l->host);
         } else {
-            read_answer(l, &a);
-            strcpy(name, hosts_name(l->host)); /* Copy the name, because host_cache_done may free the host. */
-            tell_log(r, name, a.why, hosts_done(r->hosts, l->host, &a, clock_mono_ms()));
+            read_result(l, &a);
+            strcpy(name, host_cache_name(l->host)); /* Copy the name, because host_cache_done may free the host. */
+            log_transition(r, name, a.reason, host_cache_done(r->hosts, l->host, &a, clock_mono_ms()));
         }
         ares_freeaddrinfo(l->v4.found);
         ares_freeaddrinfo(l->v6.found);
@@ -268,12 +269,12 @@ static void give(struct resolver *r)
 
 /* Returns true if the hosts file lists the name. Its entries then count as complete, as they do for other programs;
  * c-ares itself would query DNS for a missing address family. */
-static bool is_in_file(struct lookup *l, ares_channel ares)
+static bool read_hosts_file(struct lookup *l, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
     struct hostent *found;
     for (int i = 0; i < 2; i++) {
-        if (ares_gethostbyname_file(ares, hosts_name(l->host), families[i], &found) != ARES_SUCCESS)
+        if (ares_gethostbyname_file(ares, host_cache_name(l->host), families[i], &found) != ARES_SUCCESS)
             continue;
         for (char **at = found->h_addr_list; *at != NULL; at++)
             host_addresses_add(&l->in_file, i == 1, (const uint8_t *)*at);
@@ -291,7 +292,7 @@ static bool has_servers(ares_channel ares)
     return has_any;
 }
 
-static void begin(struct resolver *r, struct host *host)
+static void start_lookup(struct resolver *r, struct host *host)
 {
     static const struct ares_addrinfo_hints v4 = {.ai_flags = ARES_AI_NOSORT,
                                                   .ai_family = AF_INET,
@@ -302,24 +303,24 @@ static void begin(struct resolver *r, struct host *host)
     struct lookup *l = calloc(1, sizeof(*l));
     ares_channel ares = NULL;
     if (l == NULL) {
-        hosts_again(r->hosts, host);
+        host_cache_requeue(r->hosts, host);
         return;
     }
     l->owner = r;
     l->host = host;
-    l->n_open = 2;
+    l->n_pending = 2;
     l->v4.lookup = l->v6.lookup = l;
     list_push(&r->lookups, &l->link);
-    int status = channel_get(r, hosts_name(host), &ares);
-    bool is_known = status == ARES_SUCCESS && is_in_file(l, ares);
+    int status = channel_get(r, host_cache_name(host), &ares);
+    bool is_known = status == ARES_SUCCESS && read_hosts_file(l, ares);
     if (status == ARES_SUCCESS && !is_known && !has_servers(ares))
         status = ARES_ESERVFAIL;
     if (status != ARES_SUCCESS || is_known) {
-        on_answer(&l->v4, status, 0, NULL);
-        on_answer(&l->v6, status, 0, NULL);
+        on_response(&l->v4, status, 0, NULL);
+        on_response(&l->v6, status, 0, NULL);
     } else {
-        ares_getaddrinfo(ares, hosts_name(host), NULL, &v4, on_answer, &l->v4);
-        ares_getaddrinfo(ares, hosts_name(host), NULL, &v6, on_answer, &l->v6);
+        ares_getaddrinfo(ares, host_cache_name(host), NULL, &v4, on_response, &l->v4);
+        ares_getaddrinfo(ares, host_cache_name(host), NULL, &v6, on_response, &l->v6);
     }
 }
 
@@ -327,12 +328,12 @@ static void begin(struct resolver *r, struct host *host)
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
-    const struct watched *w = CONTAINER_OF(io, struct watched, io);
+    const struct cares_socket *w = CONTAINER_OF(io, struct cares_socket, io);
     struct resolver *r = w->channel->owner;
     int fd = io->fd; /* Copied because c-ares may close the socket, which frees `io`. */
     ares_process_fd(w->channel->ares, events & EV_READ ? fd : ARES_SOCKET_BAD,
                     events & EV_WRITE ? fd : ARES_SOCKET_BAD);
-    give(r);
+    deliver_results(r);
 }
 
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
@@ -341,15 +342,15 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     for (size_t i = 0; i < r->table.n_routes; i++)
         if (r->channels[i].ares != NULL)
             ares_process_fd(r->channels[i].ares, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
-    give(r);
+    deliver_results(r);
 }
 
 static double sleep_s(const struct resolver *r)
 {
-    uint64_t next_ms = hosts_next_ms(r->hosts), now_ms = clock_mono_ms();
-    double s = !list_is_empty(&r->over) || next_ms <= now_ms ? 0.
-               : next_ms == UINT64_MAX                       ? SLEEP_MAX_S
-                                                             : (double)(next_ms - now_ms) / 1e3;
+    uint64_t next_ms = host_cache_next_ms(r->hosts), now_ms = clock_mono_ms();
+    double s = !list_is_empty(&r->completed) || next_ms <= now_ms ? 0.
+               : next_ms == UINT64_MAX                            ? SLEEP_MAX_S
+                                                                  : (double)(next_ms - now_ms) / 1e3;
     struct timeval t;
     for (size_t i = 0; !list_is_empty(&r->lookups) && i < r->table.n_routes; i++) {
         if (r->channels[i].ares == NULL || ares_timeout(r->channels[i].ares, NULL, &t) == NULL)
@@ -364,9 +365,9 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 {
     struct resolver *r = prepare->data;
     struct host *due[BATCH];
-    size_t n = hosts_due(r->hosts, clock_mono_ms(), due, BATCH);
+    size_t n = host_cache_due(r->hosts, clock_mono_ms(), due, BATCH);
     for (size_t i = 0; i < n; i++)
-        begin(r, due[i]);
+        start_lookup(r, due[i]);
     ev_timer_stop(loop, &r->timer);
     ev_timer_set(&r->timer, sleep_s(r), 0.);
     ev_timer_start(loop, &r->timer);
@@ -374,7 +375,7 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
 
 /* ── lifecycle ── */
 
-int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out)
+int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out)
 {
     struct resolver *r = calloc(1, sizeof(*r));
     if (r == NULL || ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS) {
@@ -387,7 +388,7 @@ int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **ou
         r->channels[i].owner = r;
     list_init(&r->sockets);
     list_init(&r->lookups);
-    list_init(&r->over);
+    list_init(&r->completed);
     ev_prepare_init(&r->prepare, on_prepare);
     ev_set_priority(&r->prepare, EV_MINPRI); /* Run after the main loop's watcher, which may add subscriptions. */
     ev_timer_init(&r->timer, on_timer, 0., 0.);
@@ -402,7 +403,7 @@ void resolver_free(struct resolver *r)
     if (r == NULL)
         return;
     close_channels(r);
-    give(r);
+    deliver_results(r);
     ev_prepare_stop(r->loop, &r->prepare);
     ev_timer_stop(r->loop, &r->timer);
     ares_library_cleanup();

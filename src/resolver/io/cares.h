@@ -14,7 +14,7 @@
 struct resolver;
 
 /* Creates a resolver, which sends no query before resolver_configure. `hosts` must outlive it. May return ERR_NOMEM. */
-int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out) MUST_CHECK;
+int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver **out) MUST_CHECK;
 /* Frees the resolver and cancels pending lookups without notifying their subscribers. Accepts NULL. */
 void resolver_free(struct resolver *r);
 /* Copies the table of upstreams. If it has changed, pending lookups are restarted. */

@@ -3,7 +3,7 @@
 
 struct servicefile_values {
     const char *dir;
-    struct placed_counts counts;
+    struct static_counts counts;
 };
 
 #define AT(member) METRIC_MEMBER(struct servicefile_values, member)
@@ -15,10 +15,10 @@ static const struct metric rows[] = {
 };
 const struct metric_table servicefile_metrics = METRIC_TABLE(INFO_SERVICES, rows);
 
-void services_collect(const struct placed *placed, const char *dir, struct metric_sink *sink)
+void services_collect(const struct static_set *set, const char *dir, struct metric_sink *sink)
 {
     struct servicefile_values v = {.dir = dir};
-    if (placed != NULL)
-        placed_counts(placed, &v.counts);
+    if (set != NULL)
+        static_set_counts(set, &v.counts);
     metrics_emit(sink, &servicefile_metrics, &v);
 }

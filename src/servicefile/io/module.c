@@ -20,15 +20,15 @@
 struct services {
     const struct module_env *env; /* for `rollcalld -t`, only config, time and registry are set */
     struct services_watch *watch;
-    struct placed *placed;
+    struct static_set *set;
     struct effects effects;
-    void (*tell)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
-    unsigned n_wrong;               /* number of errors reported */
-    bool has_folder;
+    void (*report)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
+    unsigned n_errors;                /* number of errors reported */
+    bool has_dir;
 };
 
 /* State of one scan of the directory. */
-struct reading {
+struct dir_scan {
     struct services *v;
     bool is_forced;
     char **names; /* owned, sorted names of the files found */
@@ -38,24 +38,25 @@ struct reading {
 /* ── reporting ── */
 
 /* Reports an error. `impact` explains to the operator which definitions remain in effect. */
-static void wrong(struct services *v, const char *text, const char *now)
+static void report_error(struct services *v, const char *text, const char *impact)
 {
-    v->n_wrong++;
-    if (v->tell != NULL)
-        v->tell(text);
+    v->n_errors++;
+    if (v->report != NULL)
+        v->report(text);
     else
-        log_event(LOG_LEVEL_ERROR, "service_file", "reason", text, "impact", now, NULL);
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", text, "impact", impact, NULL);
 }
 
-static void wrong_file(struct services *v, const char *name, const char *text)
+static void report_file_error(struct services *v, const char *name, const char *text)
 {
-    wrong(v, text,
-          placed_says(v->placed, name) > 0 ? "the file's last valid contents remain in effect" : "the file is ignored");
+    report_error(v, text,
+                 static_set_n_defined(v->set, name) > 0 ? "the file's last valid contents remain in effect"
+                                                        : "the file is ignored");
 }
 
-static void log_file(const char *what, const char *name, size_t n)
+static void log_file(const char *status, const char *name, size_t n)
 {
-    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", what, "instances", LOG_NUM((long long)n), NULL);
+    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", status, "instances", LOG_NUM((long long)n), NULL);
 }
 
 /* Logs each line of `warnings`, modifying the buffer in the process. */
@@ -83,32 +84,32 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     return service_file_parse(text, len, &o, out, warnings, e);
 }
 
-static int take_file(struct reading *r, const char *name, const char *text, size_t len, uint64_t mark)
+static int load_file(struct dir_scan *r, const char *name, const char *text, size_t len, uint64_t hash)
 {
     struct services *v = r->v;
-    bool is_read = placed_is_read(v->placed, name, mark), is_new;
+    bool is_unchanged = static_set_is_unchanged(v->set, name, hash), is_new;
     struct service_file content;
     struct buf warnings;
     struct err e;
-    if (is_read && !r->is_forced)
+    if (is_unchanged && !r->is_forced)
         return 0;
     buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
     if (rc == 0) {
         size_t n = content.n;
-        rc = placed_put(v->placed, name, mark, &content, &is_new);
-        if (rc == 0 && (is_new || !is_read))
+        rc = static_set_put(v->set, name, hash, &content, &is_new);
+        if (rc == 0 && (is_new || !is_unchanged))
             log_file(is_new ? "loaded" : "changed", name, n);
         log_warnings(&warnings);
     } else if (rc != ERR_NOMEM) {
-        wrong_file(v, name, e.text);
-        rc = placed_spoil(v->placed, name, mark);
+        report_file_error(v, name, e.text);
+        rc = static_set_invalidate(v->set, name, hash);
     }
     buf_fini(&warnings);
     return rc;
 }
 
-static int keep_name(struct reading *r, const char *name)
+static int add_name(struct dir_scan *r, const char *name)
 {
     char **names = array_reserve(r->names, sizeof(*names), r->n_names, &r->cap_names, 16);
     if (names == NULL)
@@ -118,18 +119,18 @@ static int keep_name(struct reading *r, const char *name)
     return r->names[r->n_names] != NULL ? (r->n_names++, 0) : ERR_NOMEM;
 }
 
-static int on_file(void *arg, const char *name, const char *text, size_t len, const struct err *why)
+static int on_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
 {
-    struct reading *r = arg;
-    int rc = keep_name(r, name);
+    struct dir_scan *r = arg;
+    int rc = add_name(r, name);
     if (rc != 0)
         return rc;
     if (text != NULL)
-        return take_file(r, name, text, len, hash_bytes(text, len, 0));
-    uint64_t mark = hash_bytes(why->text, strlen(why->text), 1); /* hash the error so that a new one is logged */
-    if (!placed_is_read(r->v->placed, name, mark) || r->is_forced)
-        wrong_file(r->v, name, why->text);
-    return placed_spoil(r->v->placed, name, mark);
+        return load_file(r, name, text, len, hash_bytes(text, len, 0));
+    uint64_t hash = hash_bytes(error->text, strlen(error->text), 1); /* hash the error so that a new one is logged */
+    if (!static_set_is_unchanged(r->v->set, name, hash) || r->is_forced)
+        report_file_error(r->v, name, error->text);
+    return static_set_invalidate(r->v->set, name, hash);
 }
 
 /* ── directory scan ── */
@@ -141,43 +142,43 @@ static int compare_names(const void *a, const void *b)
 
 static bool has_name(void *arg, const char *name)
 {
-    const struct reading *r = arg;
+    const struct dir_scan *r = arg;
     return r->n_names > 0 && bsearch(&name, r->names, r->n_names, sizeof(*r->names), compare_names) != NULL;
 }
 
-static void on_gone(void *arg, const char *name)
+static void on_file_removed(void *arg, const char *name)
 {
     log_file("removed", name, 0);
 }
 
 /* Logs a missing directory, which is treated as empty. The level is warning if the directory existed before. */
-static void tell_folder(struct services *v, bool is_there, bool is_forced)
+static void log_missing_dir(struct services *v, bool exists, bool is_forced)
 {
     const char *path = v->env->config->registry.services_dir;
-    if (path != NULL && !is_there && (v->has_folder || is_forced)) {
-        log_event(v->has_folder ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
+    if (path != NULL && !exists && (v->has_dir || is_forced)) {
+        log_event(v->has_dir ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
                   "the directory does not exist, so no service files are loaded", NULL);
     }
-    v->has_folder = is_there;
+    v->has_dir = exists;
 }
 
-static int read_folder(struct reading *r)
+static int scan_dir(struct dir_scan *r)
 {
     struct services *v = r->v;
     const char *path = v->env->config->registry.services_dir;
     struct err e;
     int rc = path != NULL ? services_dir_read(path, on_file, r, &e) : ERR_NOTFOUND;
     if (rc == 0 || rc == ERR_NOTFOUND) {
-        tell_folder(v, rc == 0, r->is_forced);
-        placed_drop(v->placed, has_name, on_gone, r);
+        log_missing_dir(v, rc == 0, r->is_forced);
+        static_set_prune(v->set, has_name, on_file_removed, r);
         return 0;
     }
     if (rc != ERR_NOMEM)
-        wrong(v, e.text, "the previously loaded service files remain in effect");
+        report_error(v, e.text, "the previously loaded service files remain in effect");
     return rc;
 }
 
-static int on_place(void *arg, const struct service_file_item *item, const char *file, struct err *e)
+static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
     const char *key = registry_origin(v->env->registry, item->service, item->desc->id, ORIGIN_ETCD);
@@ -185,37 +186,38 @@ static int on_place(void *arg, const struct service_file_item *item, const char 
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->desc->id,
                        item->service, key);
     }
-    int rc = registry_place(v->env->registry, item->service, item->desc, file, v->env->time->now_ms, &v->effects, e);
+    int rc =
+        registry_add_static(v->env->registry, item->service, item->desc, file, v->env->time->now_ms, &v->effects, e);
     if (v->env->core != NULL)
         core_effects(v->env->core, &v->effects, v->env->time);
     effects_clear(&v->effects);
     return rc;
 }
 
-static int on_take(void *arg, const char *service, const char *id)
+static int on_remove(void *arg, const char *service, const char *id)
 {
     struct services *v = arg;
-    int rc = registry_unplace(v->env->registry, service, id, v->env->time->now_ms, &v->effects);
+    int rc = registry_remove_static(v->env->registry, service, id, v->env->time->now_ms, &v->effects);
     if (v->env->core != NULL) {
         core_effects(v->env->core, &v->effects, v->env->time);
-        core_forget(v->env->core, service, id);
+        core_delete_saved_health(v->env->core, service, id);
     }
     effects_clear(&v->effects);
     return rc;
 }
 
-static void on_tell(void *arg, const char *text)
+static void on_error(void *arg, const char *text)
 {
-    wrong(arg, text, "the rest of the file is applied");
+    report_error(arg, text, "the rest of the file is applied");
 }
 
 static int read_and_apply(struct services *v, bool is_forced)
 {
-    const struct placed_sink sink = {.arg = v, .place = on_place, .take = on_take, .tell = on_tell};
-    struct reading r = {.v = v, .is_forced = is_forced};
-    int rc = read_folder(&r);
+    const struct static_sink sink = {.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
+    struct dir_scan r = {.v = v, .is_forced = is_forced};
+    int rc = scan_dir(&r);
     if (rc == 0)
-        rc = placed_apply(v->placed, &sink);
+        rc = static_set_apply(v->set, &sink);
     for (size_t i = 0; i < r.n_names; i++)
         free(r.names[i]);
     free(r.names);
@@ -228,7 +230,7 @@ static void rescan(struct services *v, bool is_forced)
     if (read_and_apply(v, is_forced) == ERR_NOMEM) {
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
                   "loading the service files will be retried shortly", NULL);
-        services_watch_again(v->watch);
+        services_watch_retry(v->watch);
     }
 }
 
@@ -244,7 +246,7 @@ static bool is_enabled(const struct config *c)
     return !config_is_cluster(c);
 }
 
-static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *why)
+static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *error)
 {
     return err_set(arg, ERR_BADARG,
                    "%s: service files are not supported in a cluster; register its instances with `rollcall import "
@@ -266,9 +268,10 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     struct services *v = self;
     v->env = env;
     effects_init(&v->effects);
-    int rc = placed_new(&v->placed);
+    int rc = static_set_new(&v->set);
     if (rc == 0)
-        rc = services_watch_new(env->loop, &(struct services_watch_hooks){.arg = v, .changed = on_changed}, &v->watch);
+        rc = services_watch_new(env->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
+                                &v->watch);
     if (rc == 0)
         rescan(v, true);
     return rc;
@@ -282,14 +285,14 @@ static void reloaded(void *self, const void *files)
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
     if (env->cluster == NULL)
-        services_collect(((const struct services *)self)->placed, env->config->registry.services_dir, sink);
+        services_collect(((const struct services *)self)->set, env->config->registry.services_dir, sink);
 }
 
 static void stop(void *self)
 {
     struct services *v = self;
     services_watch_free(v->watch);
-    placed_free(v->placed);
+    static_set_free(v->set);
     effects_fini(&v->effects);
 }
 
@@ -306,20 +309,20 @@ const struct module servicefile_module = {
 
 /* ── configuration test (rollcalld -t) ── */
 
-int services_check(const struct config *c, const struct names *names, void (*report)(const char *text))
+int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text))
 {
     struct module_env env = {.config = c, .time = &(struct loop_time){.now_ms = 0}};
-    struct services v = {.env = &env, .tell = report};
+    struct services v = {.env = &env, .report = report};
     effects_init(&v.effects);
     int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &env.registry);
     if (rc == 0)
-        rc = placed_new(&v.placed);
+        rc = static_set_new(&v.set);
     if (rc == 0)
         rc = registry_reserve(env.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     if (rc == 0) {
         log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
         rc = read_and_apply(&v, true);
-        rc = rc == 0 && v.n_wrong > 0 ? ERR_BADARG : rc;
+        rc = rc == 0 && v.n_errors > 0 ? ERR_BADARG : rc;
     }
     if (rc == ERR_NOMEM)
         report("out of memory");

@@ -15,10 +15,10 @@ extern const struct module servicefile_module;
 
 /* For `rollcalld -t`: loads all service files into a temporary registry, and passes each error to `report`. Returns 0,
  * ERR_BADARG if a file is invalid, or ERR_NOMEM. */
-int services_check(const struct config *c, const struct names *names, void (*report)(const char *text)) MUST_CHECK;
+int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text)) MUST_CHECK;
 
 extern const struct metric_table servicefile_metrics;
 /* Emits the service file metrics. `set` and `dir` may be NULL. */
-void services_collect(const struct placed *placed, const char *dir, struct metric_sink *sink);
+void services_collect(const struct static_set *set, const char *dir, struct metric_sink *sink);
 
 #endif

@@ -26,17 +26,17 @@
 #include "base/list.h"
 #include "servicefile/file.h"
 
-#define QUIET_S 0.1 /* rescan once no inotify event has arrived for this long */
-#define DELAY_S 1.0 /* maximum delay of a rescan while events keep arriving */
-#define POLL_S  5.0 /* rescan interval if watching is impossible or memory ran out */
+#define DEBOUNCE_S  0.1 /* rescan once no inotify event has arrived for this long */
+#define DELAY_MAX_S 1.0 /* maximum delay of a rescan while events keep arriving */
+#define POLL_S      5.0 /* rescan interval if watching is impossible or memory ran out */
 
 #define FILE_EVENTS                                                                                                    \
     (IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
-#define ABOVE_EVENTS (IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB)
+#define PARENT_EVENTS (IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB)
 
 /* ── reading ── */
 
-static int is_ours(const struct dirent *d)
+static int is_service_file(const struct dirent *d)
 {
     size_t len = strlen(d->d_name);
     return d->d_name[0] != '.' && len > 5 && strcmp(d->d_name + len - 5, ".json") == 0;
@@ -56,12 +56,12 @@ static int read_all(int fd, struct buf *out, struct err *e)
     if (!S_ISREG(st.st_mode))
         return err_set(e, ERR_IO, "not a regular file");
     for (;;) {
-        uint8_t *room = buf_reserve(out, 65536);
-        if (room == NULL && out->len + 65536 > out->limit)
+        uint8_t *buffer = buf_reserve(out, 65536);
+        if (buffer == NULL && out->len + 65536 > out->limit)
             return err_set(e, ERR_LIMIT, "more than %d bytes", SERVICE_FILE_MAX);
-        if (room == NULL)
+        if (buffer == NULL)
             return err_set(e, ERR_NOMEM, "out of memory");
-        ssize_t n = read(fd, room, 65536);
+        ssize_t n = read(fd, buffer, 65536);
         if (n < 0 && errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
         if (n == 0)
@@ -71,9 +71,9 @@ static int read_all(int fd, struct buf *out, struct err *e)
 }
 
 /* Reads one file and passes its contents or error to `each`. Returns ERR_NOTFOUND if the file no longer exists. */
-static int give_file(int dir, const char *name, services_dir_each *each, void *arg)
+static int visit_file(int dir, const char *name, services_file_fn *each, void *arg)
 {
-    struct err e, why;
+    struct err e, error;
     struct buf text;
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
@@ -87,8 +87,8 @@ static int give_file(int dir, const char *name, services_dir_each *each, void *a
         return rc;
     }
     if (rc != 0) {
-        err_set(&why, rc, "%.180s: %.50s", name, e.text);
-        rc = each(arg, name, NULL, 0, &why);
+        err_set(&error, rc, "%.180s: %.50s", name, e.text);
+        rc = each(arg, name, NULL, 0, &error);
     } else {
         rc = each(arg, name, text.len > 0 ? (const char *)text.data : "", text.len, NULL);
     }
@@ -96,11 +96,11 @@ static int give_file(int dir, const char *name, services_dir_each *each, void *a
     return rc;
 }
 
-int services_dir_read(const char *path, services_dir_each *each, void *arg, struct err *e)
+int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e)
 {
     struct dirent **names;
     int rc = 0, dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int n = dir >= 0 ? scandirat(dir, ".", &names, is_ours, compare_names) : -1;
+    int n = dir >= 0 ? scandirat(dir, ".", &names, is_service_file, compare_names) : -1;
     if (n < 0) {
         rc = errno == ENOENT ? ERR_NOTFOUND : errno == ENOMEM ? ERR_NOMEM : ERR_IO;
         err_set(e, rc, "%.180s: %s", path, strerror(errno));
@@ -112,7 +112,7 @@ int services_dir_read(const char *path, services_dir_each *each, void *arg, stru
         rc = err_set(e, ERR_LIMIT, "%.180s: %d service files exceed the limit of %d", path, n, SERVICES_FILES_MAX);
     for (int i = 0; i < n; i++) {
         if (rc == 0)
-            rc = give_file(dir, names[i]->d_name, each, arg);
+            rc = visit_file(dir, names[i]->d_name, each, arg);
         if (rc == ERR_NOTFOUND)
             rc = 0;
         free(names[i]);
@@ -126,39 +126,39 @@ int services_dir_read(const char *path, services_dir_each *each, void *arg, stru
 
 struct services_watch {
     struct ev_loop *loop;
-    struct services_watch_hooks hooks;
-    struct ev_io news;
-    struct ev_timer quiet, delay, poll;
-    char *path;      /* owned path of the watched directory, or NULL */
-    int fd;          /* inotify descriptor, or -1 if inotify is unavailable */
-    int here, above; /* watch descriptors of the directory and its parent, or -1 */
+    struct services_watch_callbacks callbacks;
+    struct ev_io io;
+    struct ev_timer debounce, delay, poll;
+    char *path;            /* owned path of the watched directory, or NULL */
+    int fd;                /* inotify descriptor, or -1 if inotify is unavailable */
+    int dir_wd, parent_wd; /* watch descriptors of the directory and its parent, or -1 */
 };
 
-static void tell(struct services_watch *w)
+static void report_change(struct services_watch *w)
 {
-    ev_timer_stop(w->loop, &w->quiet);
+    ev_timer_stop(w->loop, &w->debounce);
     ev_timer_stop(w->loop, &w->delay);
-    w->hooks.changed(w->hooks.arg);
+    w->callbacks.changed(w->callbacks.arg);
 }
 
-static void on_time(struct ev_loop *loop, struct ev_timer *timer, int events)
+static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
-    tell(timer->data);
+    report_change(timer->data);
 }
 
-static void has_news(struct services_watch *w)
+static void schedule_rescan(struct services_watch *w)
 {
-    ev_timer_stop(w->loop, &w->quiet);
-    ev_timer_set(&w->quiet, QUIET_S, 0);
-    ev_timer_start(w->loop, &w->quiet);
+    ev_timer_stop(w->loop, &w->debounce);
+    ev_timer_set(&w->debounce, DEBOUNCE_S, 0);
+    ev_timer_start(w->loop, &w->debounce);
     if (!ev_is_active(&w->delay)) {
-        ev_timer_set(&w->delay, DELAY_S, 0);
+        ev_timer_set(&w->delay, DELAY_MAX_S, 0);
         ev_timer_start(w->loop, &w->delay);
     }
 }
 
 /* Returns the offset of the last path component, and sets *len to its length without trailing slashes. */
-static size_t name_begin(const char *path, size_t *len)
+static size_t basename_offset(const char *path, size_t *len)
 {
     size_t end = strlen(path), begin;
     while (end > 1 && path[end - 1] == '/')
@@ -170,7 +170,7 @@ static size_t name_begin(const char *path, size_t *len)
 }
 
 /* Returns true if a new entry, such as a link, is complete already. A new regular file must await IN_CLOSE_WRITE. */
-static bool is_made_at_once(const struct services_watch *w, const char *name)
+static bool is_created_complete(const struct services_watch *w, const char *name)
 {
     char path[PATH_MAX];
     struct stat st;
@@ -178,55 +178,56 @@ static bool is_made_at_once(const struct services_watch *w, const char *name)
     return n < 0 || (size_t)n >= sizeof(path) || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink > 1;
 }
 
-static bool is_news(const struct services_watch *w, const struct inotify_event *ev)
+static bool is_relevant(const struct services_watch *w, const struct inotify_event *ev)
 {
     size_t len;
     if ((ev->mask & IN_Q_OVERFLOW) != 0)
         return true;
-    if (w->path == NULL || (ev->wd != w->here && ev->wd != w->above))
+    if (w->path == NULL || (ev->wd != w->dir_wd && ev->wd != w->parent_wd))
         return false;
-    if (ev->wd == w->above && ev->wd != w->here) {
-        size_t begin = name_begin(w->path, &len);
+    if (ev->wd == w->parent_wd && ev->wd != w->dir_wd) {
+        size_t begin = basename_offset(w->path, &len);
         return ev->len > 0 && strlen(ev->name) == len && memcmp(ev->name, w->path + begin, len) == 0;
     }
-    return (ev->mask & IN_CREATE) == 0 || ev->len == 0 || is_made_at_once(w, ev->name);
+    return (ev->mask & IN_CREATE) == 0 || ev->len == 0 || is_created_complete(w, ev->name);
 }
 
-static void on_news(struct ev_loop *loop, struct ev_io *io, int events)
+static void on_inotify(struct ev_loop *loop, struct ev_io *io, int events)
 {
-    struct services_watch *w = CONTAINER_OF(io, struct services_watch, news);
+    struct services_watch *w = CONTAINER_OF(io, struct services_watch, io);
     union {
         struct inotify_event event;
         char bytes[4096];
-    } room;
-    bool is_any = false;
-    for (ssize_t n; (n = read(w->fd, &room, sizeof(room))) > 0;)
+    } buffer;
+    bool has_changed = false;
+    for (ssize_t n; (n = read(w->fd, &buffer, sizeof(buffer))) > 0;)
         for (ssize_t at = 0; at < n;) {
-            const struct inotify_event *ev = (const struct inotify_event *)(const void *)(room.bytes + at);
-            is_any = is_any || is_news(w, ev);
+            const struct inotify_event *ev = (const struct inotify_event *)(const void *)(buffer.bytes + at);
+            has_changed = has_changed || is_relevant(w, ev);
             at += (ssize_t)(sizeof(*ev) + ev->len);
         }
-    if (is_any)
-        has_news(w);
+    if (has_changed)
+        schedule_rescan(w);
 }
 
-int services_watch_new(struct ev_loop *loop, const struct services_watch_hooks *hooks, struct services_watch **out)
+int services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks,
+                       struct services_watch **out)
 {
     struct services_watch *w = calloc(1, sizeof(*w));
     if (w == NULL)
         return ERR_NOMEM;
     w->loop = loop;
-    w->hooks = *hooks;
-    w->here = w->above = -1;
+    w->callbacks = *callbacks;
+    w->dir_wd = w->parent_wd = -1;
     w->fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
     if (w->fd >= 0) {
-        ev_io_init(&w->news, on_news, w->fd, EV_READ);
-        ev_io_start(loop, &w->news);
+        ev_io_init(&w->io, on_inotify, w->fd, EV_READ);
+        ev_io_start(loop, &w->io);
     }
-    ev_timer_init(&w->quiet, on_time, 0, 0);
-    ev_timer_init(&w->delay, on_time, 0, 0);
-    ev_timer_init(&w->poll, on_time, 0, 0);
-    w->quiet.data = w->delay.data = w->poll.data = w;
+    ev_timer_init(&w->debounce, on_timer, 0, 0);
+    ev_timer_init(&w->delay, on_timer, 0, 0);
+    ev_timer_init(&w->poll, on_timer, 0, 0);
+    w->debounce.data = w->delay.data = w->poll.data = w;
     *out = w;
     return 0;
 }
@@ -236,10 +237,10 @@ void services_watch_free(struct services_watch *w)
     if (w == NULL)
         return;
     if (w->fd >= 0) {
-        ev_io_stop(w->loop, &w->news);
+        ev_io_stop(w->loop, &w->io);
         close(w->fd);
     }
-    ev_timer_stop(w->loop, &w->quiet);
+    ev_timer_stop(w->loop, &w->debounce);
     ev_timer_stop(w->loop, &w->delay);
     ev_timer_stop(w->loop, &w->poll);
     free(w->path);
@@ -248,24 +249,24 @@ void services_watch_free(struct services_watch *w)
 
 /* Points *wd at `path`. inotify reuses the descriptor for the same directory, so remove the old one only if it
  * differs. */
-static void watch_anew(struct services_watch *w, int *wd, const char *path, uint32_t mask)
+static void replace_watch(struct services_watch *w, int *wd, const char *path, uint32_t mask)
 {
-    int now = path != NULL && w->fd >= 0 ? inotify_add_watch(w->fd, path, mask | IN_ONLYDIR) : -1;
-    if (*wd != -1 && *wd != now)
+    int new_wd = path != NULL && w->fd >= 0 ? inotify_add_watch(w->fd, path, mask | IN_ONLYDIR) : -1;
+    if (*wd != -1 && *wd != new_wd)
         (void)inotify_rm_watch(w->fd, *wd); /* fails harmlessly if the directory was deleted */
-    *wd = now;
+    *wd = new_wd;
 }
 
 /* Watches the parent directory: "/etc/rollcall/." for "/etc/rollcall/services.d", or "." for "services.d". */
-static void watch_above(struct services_watch *w)
+static void watch_parent(struct services_watch *w)
 {
-    char above[PATH_MAX];
-    size_t len, begin = name_begin(w->path, &len);
-    if (begin + 2 > sizeof(above))
+    char parent[PATH_MAX];
+    size_t len, begin = basename_offset(w->path, &len);
+    if (begin + 2 > sizeof(parent))
         return;
-    memcpy(above, w->path, begin);
-    memcpy(above + begin, ".", 2);
-    watch_anew(w, &w->above, above, ABOVE_EVENTS);
+    memcpy(parent, w->path, begin);
+    memcpy(parent + begin, ".", 2);
+    replace_watch(w, &w->parent_wd, parent, PARENT_EVENTS);
 }
 
 void services_watch_set(struct services_watch *w, const char *path)
@@ -273,17 +274,17 @@ void services_watch_set(struct services_watch *w, const char *path)
     char *copy = path != NULL ? strdup(path) : NULL;
     free(w->path);
     w->path = copy;
-    watch_anew(w, &w->above, NULL, 0);
-    watch_anew(w, &w->here, copy, FILE_EVENTS);
+    replace_watch(w, &w->parent_wd, NULL, 0);
+    replace_watch(w, &w->dir_wd, copy, FILE_EVENTS);
     if (copy != NULL)
-        watch_above(w);
+        watch_parent(w);
     ev_timer_stop(w->loop, &w->poll);
     /* A missing directory needs no polling as long as the watch on its parent can report its creation. */
-    if (path != NULL && (w->above == -1 || copy == NULL))
-        services_watch_again(w);
+    if (path != NULL && (w->parent_wd == -1 || copy == NULL))
+        services_watch_retry(w);
 }
 
-void services_watch_again(struct services_watch *w)
+void services_watch_retry(struct services_watch *w)
 {
     ev_timer_stop(w->loop, &w->poll);
     ev_timer_set(&w->poll, POLL_S, 0);

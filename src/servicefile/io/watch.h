@@ -15,8 +15,8 @@
 /* services_dir_read calls `each` for every file in name order, skipping files deleted meanwhile. For an unreadable
  * file, `text` is NULL and `error` is set. An error from `each` stops the scan. Returns 0, ERR_NOTFOUND if the
  * directory does not exist, ERR_IO or ERR_LIMIT if it cannot be listed, or ERR_NOMEM. */
-typedef int services_dir_each(void *arg, const char *name, const char *text, size_t len, const struct err *why);
-int services_dir_read(const char *path, services_dir_each *each, void *arg, struct err *e) MUST_CHECK;
+typedef int services_file_fn(void *arg, const char *name, const char *text, size_t len, const struct err *error);
+int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
 
 /* ── change detection ── */
 
@@ -24,17 +24,17 @@ struct services_watch;
 
 /* `changed` is called shortly after the directory or its contents may have changed. If watching is impossible (the
  * parent directory is missing or inotify is unavailable), it is called every few seconds. */
-struct services_watch_hooks {
+struct services_watch_callbacks {
     void *arg;
     void (*changed)(void *arg);
 };
 /* Creates a watch, which is idle until services_watch_set. Returns 0 or ERR_NOMEM. */
-int services_watch_new(struct ev_loop *loop, const struct services_watch_hooks *hooks,
+int services_watch_new(struct ev_loop *loop, const struct services_watch_callbacks *callbacks,
                        struct services_watch **out) MUST_CHECK;
 void services_watch_free(struct services_watch *w); /* accepts NULL */
 /* Sets the directory to watch, or none if `path` is NULL. Call before each scan so that no change is missed. */
 void services_watch_set(struct services_watch *w, const char *path);
 /* Schedules a call of `changed` in a few seconds, for example to retry after running out of memory. */
-void services_watch_again(struct services_watch *w);
+void services_watch_retry(struct services_watch *w);
 
 #endif

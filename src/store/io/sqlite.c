@@ -33,14 +33,14 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
-#include "registry/description.h"
-#include "registry/description_text.h"
+#include "registry/spec.h"
+#include "registry/spec_text.h"
 #include "store/io/sqlite_file.h"
 
-#define GROUP_MAX   2048   /* maximum writes per transaction */
-#define PENDING_MAX 262144 /* maximum outstanding writes, about 40 MB */
-#define MARK_MS     1000
-#define HANG_MS     3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
+#define GROUP_MAX    2048   /* maximum writes per transaction */
+#define PENDING_MAX  262144 /* maximum outstanding writes, about 40 MB */
+#define HEARTBEAT_MS 1000
+#define HANG_MS      3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
 
 /* A FIFO queue of writes. */
 struct queue {
@@ -55,27 +55,27 @@ struct sqlite_store {
     char *path;
 
     /* Used only by the control thread. */
-    struct queue gathered;
+    struct queue staged;
     struct buf text; /* scratch buffer for serializing an instance spec */
     size_t n_waiting;
-    bool has_values; /* Key-value state has changed since the last poll. */
+    bool has_kv_changes; /* Key-value state has changed since the last poll. */
 
     pthread_t thread;
     bool is_running;
     pthread_mutex_t lock; /* protects the following members, up to `status` */
     pthread_cond_t work;  /* signalled when there is data to write, and at shutdown */
     struct queue pending, done;
-    struct kept values;         /* key-value changes waiting to be written */
-    bool are_values_due;        /* Write `kv_pending` now instead of at the next heartbeat. */
+    struct kv kv_pending;       /* key-value changes waiting to be written */
+    bool is_kv_due;             /* Write `kv_pending` now instead of at the next heartbeat. */
     struct sqlite_write *group; /* the writes being committed, or NULL */
-    uint64_t busy_ms;           /* monotonic time at which the thread began its current I/O; 0 while idle */
-    bool is_ending;
+    uint64_t busy_since_ms;     /* monotonic time at which the thread began its current I/O; 0 while idle */
+    bool is_stopping;
     struct store_status status;
 
     pthread_mutex_t file_lock; /* serializes access to `file` between the store thread and loads */
     struct sqlite_file *file;
-    uint64_t revision;  /* highest registry revision seen in a write */
-    struct kept saving; /* key-value changes being committed; store thread only */
+    uint64_t revision;      /* highest registry revision seen in a write */
+    struct kv kv_in_flight; /* key-value changes being committed; store thread only */
 };
 
 static void queue_init(struct queue *q)
@@ -123,11 +123,11 @@ static void queue_free(struct queue *q)
 /* ── the store thread ── */
 
 /* Records the result of a transaction in the status. Logs only the first failure and the recovery. */
-static void tell(struct sqlite_store *s, int rc, const struct err *e)
+static void update_status(struct sqlite_store *s, int rc, const struct err *e)
 {
     pthread_mutex_lock(&s->lock);
-    bool was_failing = s->status.failing[0] != '\0';
-    (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s", rc == 0 ? "" : e->text);
+    bool was_failing = s->status.error[0] != '\0';
+    (void)snprintf(s->status.error, sizeof(s->status.error), "%s", rc == 0 ? "" : e->text);
     pthread_mutex_unlock(&s->lock);
     if (rc != 0 && !was_failing)
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", e->text, "impact",
@@ -152,21 +152,21 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
 {
     struct err e;
     pthread_mutex_lock(&s->file_lock);
-    int rc = sqlite_file_commit(s->file, group->first, &s->saving, &e);
+    int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
     for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
-        w->is_done = rc == 0;
+        w->is_committed = rc == 0;
         /* Use the maximum, because the write of a static instance's health state may carry no revision. */
         s->revision = w->revision > s->revision ? w->revision : s->revision;
     }
     pthread_mutex_unlock(&s->file_lock);
-    tell(s, rc, &e);
+    update_status(s, rc, &e);
     pthread_mutex_lock(&s->lock);
     if (rc == 0) {
-        s->status.writes += group->n + s->saving.by_key.len;
+        s->status.writes += group->n + s->kv_in_flight.by_key.len;
         s->status.commits++;
-        kept_clear(&s->saving);
+        kv_clear(&s->kv_in_flight);
     }
-    kept_put_back(&s->values, &s->saving);
+    kv_merge_older(&s->kv_pending, &s->kv_in_flight);
     s->group = NULL;
     while (group->n > 0) {
         struct sqlite_write *w = queue_pop(group);
@@ -179,20 +179,20 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     s->wake(s->wake_arg);
 }
 
-static void mark(struct sqlite_store *s)
+static void heartbeat(struct sqlite_store *s)
 {
     struct err e;
     pthread_mutex_lock(&s->file_lock);
-    int rc = sqlite_file_mark(s->file, s->revision, &e);
+    int rc = sqlite_file_heartbeat(s->file, s->revision, &e);
     pthread_mutex_unlock(&s->file_lock);
-    tell(s, rc, &e);
+    update_status(s, rc, &e);
 }
 
-static struct timespec mark_time(void)
+static struct timespec next_heartbeat(void)
 {
     struct timespec t;
     (void)clock_gettime(CLOCK_MONOTONIC, &t);
-    t.tv_sec += MARK_MS / 1000;
+    t.tv_sec += HEARTBEAT_MS / 1000;
     return t;
 }
 
@@ -201,17 +201,17 @@ static bool wait_for_work(struct sqlite_store *s, const struct timespec *until, 
 {
     int rc = 0;
     pthread_mutex_lock(&s->lock);
-    s->busy_ms = 0;
-    while (s->pending.n == 0 && !s->are_values_due && !s->is_ending && rc == 0)
+    s->busy_since_ms = 0;
+    while (s->pending.n == 0 && !s->is_kv_due && !s->is_stopping && rc == 0)
         rc = pthread_cond_timedwait(&s->work, &s->lock, until);
-    bool is_over = s->is_ending && s->pending.n == 0 && !s->are_values_due;
+    bool should_exit = s->is_stopping && s->pending.n == 0 && !s->is_kv_due;
     take_group(s, group);
-    kept_put_back(&s->saving, &s->values);
-    s->are_values_due = false;
+    kv_merge_older(&s->kv_in_flight, &s->kv_pending);
+    s->is_kv_due = false;
     s->group = group->first;
-    s->busy_ms = clock_mono_ms();
+    s->busy_since_ms = clock_mono_ms();
     pthread_mutex_unlock(&s->lock);
-    return !is_over;
+    return !should_exit;
 }
 
 static bool is_past(const struct timespec *t)
@@ -221,21 +221,21 @@ static bool is_past(const struct timespec *t)
     return now.tv_sec > t->tv_sec || (now.tv_sec == t->tv_sec && now.tv_nsec >= t->tv_nsec);
 }
 
-static void *run(void *arg)
+static void *thread_main(void *arg)
 {
     struct sqlite_store *s = arg;
     struct queue group;
-    struct timespec next = mark_time();
+    struct timespec next = next_heartbeat();
     pthread_setname_np(pthread_self(), "store");
     while (wait_for_work(s, &next, &group)) {
-        if (group.n + s->saving.by_key.len > 0)
+        if (group.n + s->kv_in_flight.by_key.len > 0)
             commit_group(s, &group);
         if (is_past(&next)) {
-            mark(s);
-            next = mark_time();
+            heartbeat(s);
+            next = next_heartbeat();
         }
     }
-    mark(s);
+    heartbeat(s);
     return NULL;
 }
 
@@ -246,7 +246,7 @@ static int start_thread(struct sqlite_store *s, struct err *e)
     sigfillset(&all);
     sigdelset(&all, SIGSYS); /* The strict sandbox reports denied calls through SIGSYS (sys/sandbox.c). */
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(&s->thread, NULL, run, s);
+    int rc = pthread_create(&s->thread, NULL, thread_main, s);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     s->is_running = rc == 0;
     return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
@@ -272,16 +272,16 @@ static void sqlite_close(struct store *store)
         return;
     if (s->is_running) {
         pthread_mutex_lock(&s->lock);
-        queue_join(&s->pending, &s->gathered);
-        s->is_ending = s->are_values_due = true; /* make a last attempt to write the key-value state */
+        queue_join(&s->pending, &s->staged);
+        s->is_stopping = s->is_kv_due = true; /* make a last attempt to write the key-value state */
         pthread_cond_signal(&s->work);
         pthread_mutex_unlock(&s->lock);
         pthread_join(s->thread, NULL);
     }
     sqlite_file_close(s->file);
     queue_free(&s->done);
-    kept_fini(&s->values);
-    kept_fini(&s->saving);
+    kv_fini(&s->kv_pending);
+    kv_fini(&s->kv_in_flight);
     pthread_cond_destroy(&s->work);
     pthread_mutex_destroy(&s->lock);
     pthread_mutex_destroy(&s->file_lock);
@@ -298,19 +298,19 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     s->base.vtable = &store_sqlite;
     s->wake = wake;
     s->wake_arg = wake_arg;
-    queue_init(&s->gathered);
+    queue_init(&s->staged);
     queue_init(&s->pending);
     queue_init(&s->done);
     buf_init(&s->text, 0);
     init_locks(s);
     s->path = strdup(path);
-    bool has_memory = kept_init(&s->values) == 0;
-    has_memory = kept_init(&s->saving) == 0 && has_memory && s->path != NULL;
+    bool has_memory = kv_init(&s->kv_pending) == 0;
+    has_memory = kv_init(&s->kv_in_flight) == 0 && has_memory && s->path != NULL;
     int rc = has_memory ? sqlite_file_open(path, &s->file, e) : err_set(e, ERR_NOMEM, "out of memory");
     if (rc == 0) {
         s->revision = sqlite_file_revision(s->file);
         s->status.path = s->path;
-        s->status.registry = sqlite_file_registry(s->file);
+        s->status.registry_id = sqlite_file_registry_id(s->file);
         rc = start_thread(s, e);
     }
     if (rc != 0) {
@@ -339,7 +339,7 @@ static int sqlite_load(struct store *store, int (*each)(const struct store_recor
 
 /* ── writes ── */
 
-static const char *keep(char **at, const char *text)
+static const char *copy_string(char **at, const char *text)
 {
     size_t size = strlen(text) + 1;
     char *to = memcpy(*at, text, size);
@@ -348,10 +348,10 @@ static const char *keep(char **at, const char *text)
 }
 
 /* Copies the operation and its strings into one allocation. `attributes` may be "". Returns NULL if out of memory. */
-static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *more)
+static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *attributes)
 {
-    size_t room = strlen(op->service) + strlen(op->id) + strlen(address) + strlen(more) + 4;
-    struct sqlite_write *w = malloc(sizeof(*w) + room);
+    size_t size = strlen(op->service) + strlen(op->id) + strlen(address) + strlen(attributes) + 4;
+    struct sqlite_write *w = malloc(sizeof(*w) + size);
     if (w == NULL)
         return NULL;
     char *at = w->bytes;
@@ -362,11 +362,11 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
         .kind = op->kind,
         .state = op->state,
         .is_draining = op->is_draining,
-        .is_wish = op->is_wish,
-        .service = keep(&at, op->service),
-        .id = keep(&at, op->id),
-        .address = keep(&at, address),
-        .more = more[0] != '\0' ? keep(&at, more) : NULL,
+        .is_best_effort = op->is_forced,
+        .service = copy_string(&at, op->service),
+        .id = copy_string(&at, op->id),
+        .address = copy_string(&at, address),
+        .attributes = attributes[0] != '\0' ? copy_string(&at, attributes) : NULL,
     };
     return w;
 }
@@ -374,11 +374,11 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
 static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
-    const struct description *d = op->desc;
+    const struct instance_spec *d = op->desc;
     buf_reset(&s->text);
-    description_text_write(d, &s->text);
-    const char *more = buf_cstr(&s->text);
-    struct sqlite_write *w = s->text.failed ? NULL : make_write(op, description_address(d, address), more);
+    spec_text_write(d, &s->text);
+    const char *attributes = buf_cstr(&s->text);
+    struct sqlite_write *w = s->text.failed ? NULL : make_write(op, spec_address(d, address), attributes);
     if (w != NULL) {
         w->port = d->port;
         w->weight = d->weight;
@@ -396,31 +396,31 @@ static int sqlite_submit(struct store *store, const struct store_op *op)
     struct sqlite_write *w = op->kind == STORE_PUT ? make_put(s, op) : make_write(op, "", "");
     if (w == NULL)
         return ERR_NOMEM;
-    queue_push(&s->gathered, w);
+    queue_push(&s->staged, w);
     s->n_waiting++;
     return 0;
 }
 
 /* Reports queued and in-flight writes as failed if they must not wait for a hung disk (lease expiries and health
  * changes). In-flight writes are only flagged, because the store thread still reads them; it frees them afterwards. */
-static size_t abandon(struct sqlite_store *s, struct store_news *out, size_t cap)
+static size_t abandon(struct sqlite_store *s, struct store_update *out, size_t cap)
 {
     size_t n = 0;
     struct queue others;
     queue_init(&others);
     for (struct sqlite_write *w = s->group; w != NULL && n < cap; w = w->next) {
-        if (!w->is_wish || w->is_abandoned)
+        if (!w->is_best_effort || w->is_abandoned)
             continue;
         w->is_abandoned = true;
-        out[n++] = (struct store_news){.kind = NEWS_FAILED, .ticket = w->ticket};
+        out[n++] = (struct store_update){.kind = UPDATE_FAILED, .ticket = w->ticket};
     }
     while (s->pending.n > 0) {
         struct sqlite_write *w = queue_pop(&s->pending);
-        if (!w->is_wish || n == cap) {
+        if (!w->is_best_effort || n == cap) {
             queue_push(&others, w);
             continue;
         }
-        out[n++] = (struct store_news){.kind = NEWS_FAILED, .ticket = w->ticket};
+        out[n++] = (struct store_update){.kind = UPDATE_FAILED, .ticket = w->ticket};
         free(w);
     }
     queue_join(&s->pending, &others);
@@ -428,38 +428,38 @@ static size_t abandon(struct sqlite_store *s, struct store_news *out, size_t cap
 }
 
 /* Returns true if the store thread has been blocked for HANG_MS, and logs this once. The caller holds s->lock. */
-static bool hangs(struct sqlite_store *s)
+static bool check_hung(struct sqlite_store *s)
 {
-    bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
-    if (is_so && s->status.failing[0] == '\0') {
-        (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: disk I/O is stalled", s->path);
-        log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.failing, "impact",
+    bool is_hung = s->busy_since_ms != 0 && clock_mono_ms() - s->busy_since_ms >= HANG_MS;
+    if (is_hung && s->status.error[0] == '\0') {
+        (void)snprintf(s->status.error, sizeof(s->status.error), "%s: disk I/O is stalled", s->path);
+        log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.error, "impact",
                   "registrations and other changes are delayed until the store responds; lease expiry and health "
                   "checks continue",
                   NULL);
     }
-    return is_so;
+    return is_hung;
 }
 
-static size_t sqlite_poll(struct store *store, struct store_news *out, size_t cap)
+static size_t sqlite_poll(struct store *store, struct store_update *out, size_t cap)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
     size_t n = 0;
-    if (s->n_waiting == 0 && !s->has_values)
+    if (s->n_waiting == 0 && !s->has_kv_changes)
         return 0;
     pthread_mutex_lock(&s->lock);
-    if (s->gathered.n > 0 || s->has_values) {
-        queue_join(&s->pending, &s->gathered);
-        s->are_values_due = s->are_values_due || s->has_values;
-        s->has_values = false;
+    if (s->staged.n > 0 || s->has_kv_changes) {
+        queue_join(&s->pending, &s->staged);
+        s->is_kv_due = s->is_kv_due || s->has_kv_changes;
+        s->has_kv_changes = false;
         pthread_cond_signal(&s->work);
     }
     for (; n < cap && s->done.n > 0; n++) {
         struct sqlite_write *w = queue_pop(&s->done);
-        out[n] = (struct store_news){.kind = w->is_done ? NEWS_DONE : NEWS_FAILED, .ticket = w->ticket};
+        out[n] = (struct store_update){.kind = w->is_committed ? UPDATE_DONE : UPDATE_FAILED, .ticket = w->ticket};
         free(w);
     }
-    if (hangs(s))
+    if (check_hung(s))
         n += abandon(s, out + n, cap - n);
     pthread_mutex_unlock(&s->lock);
     s->n_waiting -= n;
@@ -468,24 +468,24 @@ static size_t sqlite_poll(struct store *store, struct store_news *out, size_t ca
 
 /* ── key-value state ── */
 
-static int sqlite_keep(struct store *store, const char *key, const void *value, size_t len)
+static int sqlite_kv_set(struct store *store, const char *key, const void *value, size_t len)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->lock);
-    int rc = kept_set(&s->values, key, value, len);
+    int rc = kv_set(&s->kv_pending, key, value, len);
     pthread_mutex_unlock(&s->lock);
-    s->has_values = s->has_values || rc == 0;
+    s->has_kv_changes = s->has_kv_changes || rc == 0;
     return rc;
 }
 
-static int sqlite_kept(struct store *store, kept_visit *each, void *arg, struct err *e)
+static int sqlite_kv_each(struct store *store, kv_visit_fn *each, void *arg, struct err *e)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->file_lock);
-    int rc = sqlite_file_kept(s->file, each, arg, e);
+    int rc = sqlite_file_kv_each(s->file, each, arg, e);
     pthread_mutex_lock(&s->lock);
     if (rc == 0)
-        rc = kept_each(&s->values, each, arg);
+        rc = kv_each(&s->kv_pending, each, arg);
     pthread_mutex_unlock(&s->lock);
     pthread_mutex_unlock(&s->file_lock);
     return rc;
@@ -510,6 +510,6 @@ const struct store_vtable store_sqlite = {
     .submit = sqlite_submit,
     .poll = sqlite_poll,
     .status = sqlite_status,
-    .keep = sqlite_keep,
-    .kept = sqlite_kept,
+    .kv_put = sqlite_kv_set,
+    .kv_load = sqlite_kv_each,
 };

@@ -24,12 +24,12 @@
 #include "store/io/sqlite_rows.h"
 #include "store/io/sqlite_schema.h"
 
-#define BUSY_MS        2000                /* time to wait for another program's database lock */
-#define REVISIONS_FREE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
-#define WAL_KEEP       "67108864"          /* bytes of the WAL retained after a checkpoint */
-#define CACHE_KIB      "16384"
-#define BOOT_ID_MAX    40
-#define HOLDS_SPARE    1024 /* minimum number of new `hold` rows before expired ones are purged */
+#define BUSY_MS          2000                /* time to wait for another program's database lock */
+#define REVISION_RESERVE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
+#define WAL_SIZE_LIMIT   "67108864"          /* bytes of the WAL retained after a checkpoint */
+#define CACHE_KIB        "16384"
+#define BOOT_ID_MAX      40
+#define HOLDS_PURGE_MIN  1024 /* minimum number of new `hold` rows before expired ones are purged */
 
 enum statement {
     S_PUT,
@@ -37,11 +37,11 @@ enum statement {
     S_STATE,
     S_HOLD,
     S_UNHOLD,
-    S_NOTE,
-    S_FORGET,
-    S_KEEP,
-    S_UNKEEP,
-    S_MARK,
+    S_STATIC_PUT,
+    S_STATIC_DELETE,
+    S_KV_PUT,
+    S_KV_DELETE,
+    S_HEARTBEAT,
     S_BEGIN,
     S_COMMIT,
     S_ROLLBACK,
@@ -57,12 +57,13 @@ static const char *const statement_sql[N_STATEMENTS] = {
     [S_STATE] = "UPDATE instance SET state = ?3, draining = ?4" SQL_WHERE_NAMED,
     [S_HOLD] = "INSERT OR REPLACE INTO hold (service, id, until_ms) VALUES (?1, ?2, ?3)",
     [S_UNHOLD] = "DELETE FROM hold" SQL_WHERE_NAMED,
-    [S_NOTE] = "INSERT OR REPLACE INTO placed (service, id, state, draining) VALUES (?1, ?2, ?3, ?4)",
-    [S_FORGET] = "DELETE FROM placed" SQL_WHERE_NAMED,
-    [S_KEEP] = "INSERT OR REPLACE INTO kept (key, value) VALUES (?1, ?2)",
-    [S_UNKEEP] = "DELETE FROM kept WHERE key = ?1",
-    [S_MARK] = ("INSERT INTO server (id, alive_ms, boot_id, boot_ms, revision) VALUES (1, ?1, ?2, ?3, ?4) ON CONFLICT "
-                "(id) DO UPDATE SET alive_ms = ?1, boot_id = ?2, boot_ms = ?3, revision = ?4"),
+    [S_STATIC_PUT] = "INSERT OR REPLACE INTO placed (service, id, state, draining) VALUES (?1, ?2, ?3, ?4)",
+    [S_STATIC_DELETE] = "DELETE FROM placed" SQL_WHERE_NAMED,
+    [S_KV_PUT] = "INSERT OR REPLACE INTO kept (key, value) VALUES (?1, ?2)",
+    [S_KV_DELETE] = "DELETE FROM kept WHERE key = ?1",
+    [S_HEARTBEAT] =
+        ("INSERT INTO server (id, alive_ms, boot_id, boot_ms, revision) VALUES (1, ?1, ?2, ?3, ?4) ON CONFLICT "
+         "(id) DO UPDATE SET alive_ms = ?1, boot_id = ?2, boot_ms = ?3, revision = ?4"),
     [S_BEGIN] = "BEGIN IMMEDIATE",
     [S_COMMIT] = "COMMIT",
     [S_ROLLBACK] = "ROLLBACK",
@@ -79,14 +80,14 @@ struct sqlite_file {
     uint64_t n_holds, n_new_holds;
     bool is_in_use;    /* Set by the first load or commit; enables heartbeats. */
     uint64_t revision; /* starting revision for the registry */
-    uint64_t registry;
-    uint64_t away_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
+    uint64_t registry_id;
+    uint64_t downtime_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
     char boot_id[BOOT_ID_MAX];
 };
 
-static int explain(struct sqlite_file *f, struct err *e)
+static int db_error(struct sqlite_file *f, struct err *e)
 {
-    return sqlite_explain(f->db, f->path, e);
+    return sqlite_error(f->db, f->path, e);
 }
 
 static int exec(struct sqlite_file *f, const char *sql)
@@ -96,12 +97,12 @@ static int exec(struct sqlite_file *f, const char *sql)
 
 /* ── opening ── */
 
-static int explain_path(const char *path, struct err *e)
+static int path_error(const char *path, struct err *e)
 {
-    bool is_folder = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
+    bool is_dir_error = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
     return err_set(
         e, ERR_IO, "%s: %s%s", path, strerror(errno),
-        is_folder
+        is_dir_error
             ? "; the directory of [store] path must exist, and the server's user must own it and its files (chown -R)"
             : "");
 }
@@ -114,12 +115,12 @@ static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
     if (real == NULL && errno == ENOENT) {
         int fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
         if (fd < 0)
-            return explain_path(f->path, e);
+            return path_error(f->path, e);
         close(fd); /* Close before SQLite opens the file; a later close would release its POSIX locks. */
         real = realpath(f->path, NULL);
     }
     if (real == NULL)
-        return explain_path(f->path, e);
+        return path_error(f->path, e);
     int n = asprintf(out, "%s.lock", real);
     free(real);
     return n < 0 ? err_set(e, ERR_NOMEM, "out of memory") : 0;
@@ -134,7 +135,7 @@ static int take_lock(struct sqlite_file *f, struct err *e)
         return rc;
     f->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
     if (f->lock_fd < 0) {
-        rc = explain_path(path, e);
+        rc = path_error(path, e);
     } else if (flock(f->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         bool is_taken = errno == EWOULDBLOCK;
         if (is_taken && read(f->lock_fd, holder, sizeof(holder) - 1) > 0)
@@ -180,7 +181,7 @@ static void read_boot_id(struct sqlite_file *f)
 
 /* Returns the age of the heartbeat in row `s`, or UINT64_MAX if unknown. Uses the monotonic clock within the same boot,
  * and the wall clock otherwise. */
-static uint64_t away_ms(const struct sqlite_file *f, sqlite3_stmt *s)
+static uint64_t downtime_ms(const struct sqlite_file *f, sqlite3_stmt *s)
 {
     const char *boot_id = (const char *)sqlite3_column_text(s, 1);
     bool is_same_boot = boot_id != NULL && boot_id[0] != '\0' && strcmp(boot_id, f->boot_id) == 0;
@@ -189,29 +190,29 @@ static uint64_t away_ms(const struct sqlite_file *f, sqlite3_stmt *s)
     return then_ms >= 0 && (uint64_t)then_ms <= now_ms ? now_ms - (uint64_t)then_ms : UINT64_MAX;
 }
 
-static int read_mark(struct sqlite_file *f, struct err *e)
+static int read_heartbeat(struct sqlite_file *f, struct err *e)
 {
     sqlite3_stmt *s;
-    f->away_ms = UINT64_MAX;
+    f->downtime_ms = UINT64_MAX;
     int rc = sqlite3_prepare_v2(f->db, "SELECT alive_ms, boot_id, boot_ms, revision FROM server", -1, &s, NULL);
     if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
-        f->away_ms = away_ms(f, s);
+        f->downtime_ms = downtime_ms(f, s);
         f->revision = (uint64_t)sqlite3_column_int64(s, 3);
     }
     sqlite3_finalize(s);
     uint64_t wall_us = clock_wall_us(); /* lower bound, because a restored backup has an outdated revision */
     f->revision = f->revision > wall_us ? f->revision : wall_us;
-    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : db_error(f, e);
 }
 
-static int read_registry(struct sqlite_file *f, struct err *e)
+static int read_registry_id(struct sqlite_file *f, struct err *e)
 {
     sqlite3_stmt *s;
     int rc = sqlite3_prepare_v2(f->db, "SELECT id FROM registry", -1, &s, NULL);
     if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW)
-        f->registry = (uint64_t)sqlite3_column_int64(s, 0);
+        f->registry_id = (uint64_t)sqlite3_column_int64(s, 0);
     sqlite3_finalize(s);
-    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : db_error(f, e);
 }
 
 /* Enables WAL mode, which is required because it reduces a commit to one write and one fsync. */
@@ -225,7 +226,7 @@ static int use_wal(struct sqlite_file *f, struct err *e)
     if (is_wal)
         return 0;
     if (rc != SQLITE_ROW)
-        return explain(f, e);
+        return db_error(f, e);
     return err_set(e, ERR_IO, "%s: SQLite cannot enable write-ahead logging (WAL); use a directory on a local disk",
                    f->path);
 }
@@ -235,42 +236,42 @@ static int prepare(struct sqlite_file *f, struct err *e)
     for (size_t i = 0; i < N_STATEMENTS; i++)
         if (sqlite3_prepare_v3(f->db, statement_sql[i], -1, SQLITE_PREPARE_PERSISTENT, &f->statements[i], NULL) !=
             SQLITE_OK)
-            return explain(f, e);
+            return db_error(f, e);
     return 0;
 }
 
 /* Deletes expired re-registration blocks, which would otherwise remain forever if the ID never registers again. */
-static int drop_old_holds(struct sqlite_file *f, struct err *e)
+static int purge_expired_holds(struct sqlite_file *f, struct err *e)
 {
     char sql[96];
     sqlite3_stmt *s;
     (void)snprintf(sql, sizeof(sql), "DELETE FROM hold WHERE until_ms <= %llu",
                    (unsigned long long)(clock_wall_us() / 1000));
     if (exec(f, sql) != SQLITE_OK)
-        return explain(f, e);
+        return db_error(f, e);
     int rc = sqlite3_prepare_v2(f->db, "SELECT count(*) FROM hold", -1, &s, NULL);
     if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
         f->n_holds = (uint64_t)sqlite3_column_int64(s, 0);
         f->n_new_holds = 0;
     }
     sqlite3_finalize(s);
-    return rc == SQLITE_ROW ? 0 : explain(f, e);
+    return rc == SQLITE_ROW ? 0 : db_error(f, e);
 }
 
 static int open_database(struct sqlite_file *f, struct err *e)
 {
     const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
     if (sqlite3_open_v2(f->path, &f->db, flags, NULL) != SQLITE_OK)
-        return f->db != NULL ? explain(f, e) : err_set(e, ERR_NOMEM, "out of memory");
+        return f->db != NULL ? db_error(f, e) : err_set(e, ERR_NOMEM, "out of memory");
     (void)sqlite3_busy_timeout(f->db, BUSY_MS);
     (void)sqlite3_db_config(f->db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)NULL);
     int rc = sqlite_schema_apply(f->db, f->path, e);
     if (rc == 0)
         rc = use_wal(f, e);
-    if (rc == 0 && exec(f, "PRAGMA cache_size = -" CACHE_KIB "; PRAGMA journal_size_limit = " WAL_KEEP
+    if (rc == 0 && exec(f, "PRAGMA cache_size = -" CACHE_KIB "; PRAGMA journal_size_limit = " WAL_SIZE_LIMIT
                            "; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF"
                            "; PRAGMA cell_size_check = ON") != SQLITE_OK)
-        rc = explain(f, e);
+        rc = db_error(f, e);
     return rc;
 }
 
@@ -288,11 +289,11 @@ int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e)
     if (rc == 0)
         rc = prepare(f, e);
     if (rc == 0)
-        rc = read_mark(f, e);
+        rc = read_heartbeat(f, e);
     if (rc == 0)
-        rc = read_registry(f, e);
+        rc = read_registry_id(f, e);
     if (rc == 0)
-        rc = drop_old_holds(f, e);
+        rc = purge_expired_holds(f, e);
     if (rc == 0)
         rc = remember_inode(f, e);
     if (rc != 0) {
@@ -321,9 +322,9 @@ uint64_t sqlite_file_revision(const struct sqlite_file *f)
     return f->revision;
 }
 
-uint64_t sqlite_file_registry(const struct sqlite_file *f)
+uint64_t sqlite_file_registry_id(const struct sqlite_file *f)
 {
-    return f->registry;
+    return f->registry_id;
 }
 
 /* Writes the first heartbeat, before any revision is issued. A startup that fails earlier leaves the previous server's
@@ -333,20 +334,20 @@ static int begin_use(struct sqlite_file *f, struct err *e)
     if (f->is_in_use)
         return 0;
     f->is_in_use = true;
-    return sqlite_file_mark(f, f->revision, e);
+    return sqlite_file_heartbeat(f, f->revision, e);
 }
 
 int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_record *rec, void *arg), void *arg,
                      struct err *e)
 {
-    struct sqlite_source from = {.db = f->db, .path = f->path, .away_ms = f->away_ms};
+    struct sqlite_source from = {.db = f->db, .path = f->path, .downtime_ms = f->downtime_ms};
     int rc = sqlite_rows_load(&from, each, arg, e);
     return rc == 0 ? begin_use(f, e) : rc;
 }
 
-int sqlite_file_kept(struct sqlite_file *f, kept_visit *each, void *arg, struct err *e)
+int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, struct err *e)
 {
-    return sqlite_rows_kept(&(struct sqlite_source){.db = f->db, .path = f->path}, each, arg, e);
+    return sqlite_rows_kv_each(&(struct sqlite_source){.db = f->db, .path = f->path}, each, arg, e);
 }
 
 /* ── writing ── */
@@ -373,7 +374,7 @@ static void bind_state(sqlite3_stmt *s, int column, const struct sqlite_write *w
     sqlite3_bind_int(s, column + 1, w->is_draining);
 }
 
-static int end_hold(struct sqlite_file *f, const struct sqlite_write *w)
+static int delete_hold(struct sqlite_file *f, const struct sqlite_write *w)
 {
     if (f->n_holds + f->n_new_holds == 0)
         return SQLITE_OK;
@@ -390,9 +391,9 @@ static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
     sqlite3_bind_int(s, 6, w->priority);
     sqlite3_bind_int64(s, 7, w->lease_ms);
     bind_state(s, 8, w);
-    sqlite3_bind_text(s, 10, w->more, -1, SQLITE_STATIC); /* A NULL pointer binds SQL NULL. */
+    sqlite3_bind_text(s, 10, w->attributes, -1, SQLITE_STATIC); /* A NULL pointer binds SQL NULL. */
     int rc = run(f, S_PUT);
-    return rc == SQLITE_OK ? end_hold(f, w) : rc;
+    return rc == SQLITE_OK ? delete_hold(f, w) : rc;
 }
 
 static int write_delete(struct sqlite_file *f, const struct sqlite_write *w)
@@ -400,7 +401,7 @@ static int write_delete(struct sqlite_file *f, const struct sqlite_write *w)
     (void)bind_name(f, S_DELETE, w);
     int rc = run(f, S_DELETE);
     if (rc == SQLITE_OK && w->hold_ms == 0)
-        return end_hold(f, w);
+        return delete_hold(f, w);
     if (rc == SQLITE_OK) {
         sqlite3_bind_int64(bind_name(f, S_HOLD, w), 3, (int64_t)(clock_wall_us() / 1000 + w->hold_ms));
         rc = run(f, S_HOLD);
@@ -415,23 +416,23 @@ static int write_state(struct sqlite_file *f, const struct sqlite_write *w)
     return run(f, S_STATE);
 }
 
-static int write_note(struct sqlite_file *f, const struct sqlite_write *w)
+static int write_static_state(struct sqlite_file *f, const struct sqlite_write *w)
 {
-    enum statement which = w->state != STATE_NONE ? S_NOTE : S_FORGET;
+    enum statement which = w->state != STATE_NONE ? S_STATIC_PUT : S_STATIC_DELETE;
     sqlite3_stmt *s = bind_name(f, which, w);
-    if (which == S_NOTE)
+    if (which == S_STATIC_PUT)
         bind_state(s, 3, w);
     return run(f, which);
 }
 
-static int write_mark(struct sqlite_file *f, uint64_t revision)
+static int write_heartbeat(struct sqlite_file *f, uint64_t revision)
 {
-    sqlite3_stmt *s = f->statements[S_MARK];
+    sqlite3_stmt *s = f->statements[S_HEARTBEAT];
     sqlite3_bind_int64(s, 1, (int64_t)(clock_wall_us() / 1000));
     sqlite3_bind_text(s, 2, f->boot_id, -1, SQLITE_STATIC);
     sqlite3_bind_int64(s, 3, (int64_t)clock_mono_ms());
-    sqlite3_bind_int64(s, 4, (int64_t)(revision + REVISIONS_FREE));
-    return run(f, S_MARK);
+    sqlite3_bind_int64(s, 4, (int64_t)(revision + REVISION_RESERVE));
+    return run(f, S_HEARTBEAT);
 }
 
 static int write_one(struct sqlite_file *f, const struct sqlite_write *w)
@@ -443,9 +444,9 @@ static int write_one(struct sqlite_file *f, const struct sqlite_write *w)
         return write_delete(f, w);
     case STORE_STATE:
         return write_state(f, w);
-    case STORE_NOTE:
-        return write_note(f, w);
-    case STORE_PASS:
+    case STORE_HEALTH:
+        return write_static_state(f, w);
+    case STORE_PROXY:
     case STORE_SYNC:
         break; /* Only shared (cluster) stores receive these operations. */
     }
@@ -453,58 +454,58 @@ static int write_one(struct sqlite_file *f, const struct sqlite_write *w)
 }
 
 /* Commits if `rc` is SQLITE_OK. On failure, captures the error message first, because the rollback clears it. */
-static int finish(struct sqlite_file *f, int rc, struct err *e)
+static int end_transaction(struct sqlite_file *f, int rc, struct err *e)
 {
     if (rc == SQLITE_OK)
         rc = run(f, S_COMMIT);
     if (rc == SQLITE_OK)
         return 0;
-    int code = explain(f, e);
+    int code = db_error(f, e);
     if (!sqlite3_get_autocommit(f->db))
         (void)run(f, S_ROLLBACK);
     return code;
 }
 
-static int begin(struct sqlite_file *f, struct err *e)
+static int begin_transaction(struct sqlite_file *f, struct err *e)
 {
     if (is_moved(f))
         return err_set(e, ERR_IO, "%s was moved or removed; restore it, or the registry will be empty after a restart",
                        f->path);
-    return run(f, S_BEGIN) == SQLITE_OK ? 0 : explain(f, e);
+    return run(f, S_BEGIN) == SQLITE_OK ? 0 : db_error(f, e);
 }
 
-static int write_kept(void *arg, const char *key, const void *value, size_t len)
+static int write_kv(void *arg, const char *key, const void *value, size_t len)
 {
     struct sqlite_file *f = arg;
-    enum statement which = len > 0 ? S_KEEP : S_UNKEEP;
+    enum statement which = len > 0 ? S_KV_PUT : S_KV_DELETE;
     sqlite3_bind_text(f->statements[which], 1, key, -1, SQLITE_STATIC);
     if (len > 0)
         sqlite3_bind_blob(f->statements[which], 2, value, (int)len, SQLITE_STATIC);
     return run(f, which);
 }
 
-int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept, struct err *e)
+int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
 {
     int rc = begin_use(f, e);
     if (rc == 0)
-        rc = begin(f, e);
+        rc = begin_transaction(f, e);
     if (rc != 0)
         return rc;
     for (; rc == SQLITE_OK && writes != NULL; writes = writes->next)
         rc = write_one(f, writes);
     if (rc == SQLITE_OK)
-        rc = kept_each(kept, write_kept, f);
-    return finish(f, rc, e);
+        rc = kv_each(kv, write_kv, f);
+    return end_transaction(f, rc, e);
 }
 
 /* The heartbeat is synced like any other commit, although no client waits for it. A failed fsync permanently loses
  * earlier unsynced data, and a lost heartbeat would invalidate the acknowledged writes that follow it in the WAL. */
-int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e)
+int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *e)
 {
     if (!f->is_in_use)
         return 0;
-    int rc = f->n_new_holds > f->n_holds + HOLDS_SPARE ? drop_old_holds(f, e) : 0;
+    int rc = f->n_new_holds > f->n_holds + HOLDS_PURGE_MIN ? purge_expired_holds(f, e) : 0;
     if (rc == 0)
-        rc = begin(f, e);
-    return rc != 0 ? rc : finish(f, write_mark(f, revision), e);
+        rc = begin_transaction(f, e);
+    return rc != 0 ? rc : end_transaction(f, write_heartbeat(f, revision), e);
 }

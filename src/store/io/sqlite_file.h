@@ -3,7 +3,7 @@
  * The tables are meant to be readable by operators (`sqlite3 -readonly FILE 'SELECT * FROM instance'`):
  *
  *     instance   seq (registration order), service, id, address, port, weight, priority, lease_ms (0 if permanent),
- *                state, draining, more (tags, metadata, ports and checks as in registry/description_text.h, or NULL)
+ *                state, draining, more (tags, metadata, ports and checks as in registry/spec_text.h, or NULL)
  *     hold       service, id, until_ms (wall clock): IDs blocked from re-registration by DEREGISTER ... HOLD
  *     placed     service, id, state, draining: health of static instances, which are not in `instance`
  *     server     one row, the last heartbeat: alive_ms (wall clock), boot_id, boot_ms (monotonic clock), and a
@@ -31,14 +31,14 @@ struct sqlite_write {
     enum store_op_kind kind;
     uint8_t state;
     bool is_draining;
-    bool is_done;      /* The transaction succeeded. */
-    bool is_wish;      /* The change takes effect even if the write fails, and is then retried. */
-    bool is_abandoned; /* already reported as failed, because the disk hung during the commit */
+    bool is_committed;   /* The transaction succeeded. */
+    bool is_best_effort; /* The change takes effect even if the write fails, and is then retried. */
+    bool is_abandoned;   /* already reported as failed, because the disk hung during the commit */
     uint16_t port, weight, priority;
     uint32_t lease_ms;
     const char *service, *id; /* These strings, `address` and `attributes` point into `bytes`. */
     const char *address;      /* used only by STORE_PUT */
-    const char *more;         /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
+    const char *attributes;   /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
     char bytes[];
 };
 
@@ -51,17 +51,17 @@ void sqlite_file_close(struct sqlite_file *f);
 /* Returns the starting revision: above all that were issued with this file, and at least the wall clock in µs. */
 uint64_t sqlite_file_revision(const struct sqlite_file *f);
 /* Returns the registry ID stored in the file. */
-uint64_t sqlite_file_registry(const struct sqlite_file *f);
+uint64_t sqlite_file_registry_id(const struct sqlite_file *f);
 /* Implements store_vtable.load. On success, also writes the first heartbeat. */
 int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_record *rec, void *arg), void *arg,
                      struct err *e) MUST_CHECK;
 /* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
-int sqlite_file_kept(struct sqlite_file *f, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
+int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, struct err *e) MUST_CHECK;
 /* Commits the list of writes and all entries of `kv` atomically. If it returns 0, the transaction is on disk. */
-int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept,
+int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv,
                        struct err *e) MUST_CHECK;
 /* Records the current time and the registry's current `revision`. Does nothing before the first load or commit.
  * Heartbeats survive kill -9, but the latest may be lost on power failure. */
-int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
+int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
 
 #endif

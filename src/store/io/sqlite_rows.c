@@ -8,27 +8,27 @@
 #include <string.h>
 
 #include "base/io/clock.h"
-#include "registry/description_text.h"
 #include "registry/registry.h"
+#include "registry/spec_text.h"
 #include "store/io/sqlite_schema.h"
 
 struct loader {
     const struct sqlite_source *from;
     sqlite3_stmt *row;
-    struct description_text text;
-    struct buf more; /* a copy of the current row's text, which is parsed in place */
+    struct spec_text text;
+    struct buf attributes; /* a copy of the current row's text, which is parsed in place */
 };
 
-static int take_more(struct loader *l, struct description_input *in, struct err *e)
+static int read_attributes(struct loader *l, struct spec_input *in, struct err *e)
 {
-    const char *more = (const char *)sqlite3_column_text(l->row, 9);
-    if (more == NULL)
+    const char *attributes = (const char *)sqlite3_column_text(l->row, 9);
+    if (attributes == NULL)
         return 0;
-    buf_reset(&l->more);
-    buf_append(&l->more, more, strlen(more) + 1);
-    if (l->more.failed)
+    buf_reset(&l->attributes);
+    buf_append(&l->attributes, attributes, strlen(attributes) + 1);
+    if (l->attributes.failed)
         return err_set(e, ERR_NOMEM, "out of memory");
-    return description_text_read(&l->text, (char *)l->more.data, in, e);
+    return spec_text_read(&l->text, (char *)l->attributes.data, in, e);
 }
 
 static int read_state(const char *name, uint8_t *out, struct err *e)
@@ -52,10 +52,10 @@ static const char *text_at(sqlite3_stmt *row, int column)
 static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
 {
     /* Apply no limits, so that stored instances survive when the configured limits are lowered. */
-    static const struct description_limits all = {UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT32_MAX};
+    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT32_MAX};
     sqlite3_stmt *row = l->row;
     int64_t lease_ms = sqlite3_column_int64(row, 6);
-    struct description_input in = {
+    struct spec_input in = {
         .id = text_at(row, 1),
         .address = text_at(row, 2),
         .port = text_at(row, 3),
@@ -66,27 +66,27 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
     rec->service = text_at(row, 0);
     rec->id = in.id;
     rec->is_draining = sqlite3_column_int(row, 8) != 0;
-    rec->away_ms = l->from->away_ms;
+    rec->downtime_ms = l->from->downtime_ms;
     if (lease_ms < 0 || lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "lease_ms %lld is out of range", (long long)lease_ms);
     int rc = read_state((const char *)sqlite3_column_text(row, 7), &rec->state, e);
     if (rc == 0)
-        rc = take_more(l, &in, e);
+        rc = read_attributes(l, &in, e);
     if (rc == 0)
-        rc = description_new(&in, &all, &rec->desc, e);
+        rc = spec_new(&in, &unlimited, &rec->desc, e);
     return rc;
 }
 
 /* Builds the error for an invalid row. The message names the row, so that the operator can fix or delete it. */
-static int refuse_row(struct loader *l, const char *table, const struct store_record *rec, int rc, struct err *e)
+static int row_error(struct loader *l, const char *table, const struct store_record *rec, int rc, struct err *e)
 {
     if (rc == ERR_NOMEM)
         return err_set(e, rc, "%s: out of memory", l->from->path);
-    char why[ERR_TEXT_MAX];
-    (void)snprintf(why, sizeof(why), "%s",
+    char reason[ERR_TEXT_MAX];
+    (void)snprintf(reason, sizeof(reason), "%s",
                    e != NULL && e->text[0] != '\0' ? e->text : "duplicate entry or invalid name");
     return err_set(e, ERR_FORMAT, "%s: repair or delete the %s \"%.62s\" of \"%.62s\": %s", l->from->path, table,
-                   rec->id, rec->service, why);
+                   rec->id, rec->service, reason);
 }
 
 static int load_rows(struct loader *l, const char *table, const char *sql,
@@ -95,7 +95,7 @@ static int load_rows(struct loader *l, const char *table, const char *sql,
 {
     int rc = 0, step = SQLITE_DONE;
     if (sqlite3_prepare_v2(l->from->db, sql, -1, &l->row, NULL) != SQLITE_OK)
-        return sqlite_explain(l->from->db, l->from->path, e);
+        return sqlite_error(l->from->db, l->from->path, e);
     while (rc == 0 && (step = sqlite3_step(l->row)) == SQLITE_ROW) {
         struct store_record rec = {0};
         if (e != NULL)
@@ -104,11 +104,11 @@ static int load_rows(struct loader *l, const char *table, const char *sql,
         if (rc == 0)
             rc = each(&rec, arg);
         if (rc != 0)
-            rc = refuse_row(l, table, &rec, rc, e);
-        description_unref(rec.desc);
+            rc = row_error(l, table, &rec, rc, e);
+        spec_unref(rec.desc);
     }
     if (rc == 0 && step != SQLITE_DONE)
-        rc = sqlite_explain(l->from->db, l->from->path, e);
+        rc = sqlite_error(l->from->db, l->from->path, e);
     sqlite3_finalize(l->row);
     return rc;
 }
@@ -122,13 +122,13 @@ static int read_hold(struct loader *l, struct store_record *rec, struct err *e)
     return 0;
 }
 
-static int read_note(struct loader *l, struct store_record *rec, struct err *e)
+static int read_static_state(struct loader *l, struct store_record *rec, struct err *e)
 {
     rec->service = text_at(l->row, 0);
     rec->id = text_at(l->row, 1);
-    rec->is_note = true;
+    rec->is_saved_health = true;
     rec->is_draining = sqlite3_column_int(l->row, 3) != 0;
-    rec->away_ms = l->from->away_ms;
+    rec->downtime_ms = l->from->downtime_ms;
     return read_state((const char *)sqlite3_column_text(l->row, 2), &rec->state, e);
 }
 
@@ -143,24 +143,25 @@ int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct 
     if (rc == 0)
         rc = load_rows(&l, "hold", "SELECT service, id, until_ms FROM hold ORDER BY rowid", read_hold, each, arg, e);
     if (rc == 0)
-        rc = load_rows(&l, "placed", "SELECT service, id, state, draining FROM placed", read_note, each, arg, e);
-    description_text_fini(&l.text);
-    buf_fini(&l.more);
+        rc =
+            load_rows(&l, "placed", "SELECT service, id, state, draining FROM placed", read_static_state, each, arg, e);
+    spec_text_fini(&l.text);
+    buf_fini(&l.attributes);
     return rc;
 }
 
-int sqlite_rows_kept(const struct sqlite_source *from, kept_visit *each, void *arg, struct err *e)
+int sqlite_rows_kv_each(const struct sqlite_source *from, kv_visit_fn *each, void *arg, struct err *e)
 {
     sqlite3_stmt *row;
     int rc = 0, step = SQLITE_DONE;
     if (sqlite3_prepare_v2(from->db, "SELECT key, value FROM kept", -1, &row, NULL) != SQLITE_OK)
-        return sqlite_explain(from->db, from->path, e);
+        return sqlite_error(from->db, from->path, e);
     while (rc == 0 && (step = sqlite3_step(row)) == SQLITE_ROW) {
         const void *value = sqlite3_column_blob(row, 1);
         rc = each(arg, text_at(row, 0), value, (size_t)sqlite3_column_bytes(row, 1));
     }
     if (rc == 0 && step != SQLITE_DONE)
-        rc = sqlite_explain(from->db, from->path, e);
+        rc = sqlite_error(from->db, from->path, e);
     sqlite3_finalize(row);
     return rc;
 }

@@ -9,14 +9,14 @@
 
 struct sqlite_source {
     sqlite3 *db;
-    const char *path; /* file name for error messages */
-    uint64_t away_ms; /* time since the last heartbeat; copied into the loaded records */
+    const char *path;     /* file name for error messages */
+    uint64_t downtime_ms; /* time since the last heartbeat; copied into the loaded records */
 };
 
 /* Implements store_vtable.load. Returns ERR_FORMAT if a row is invalid. */
 int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
                      void *arg, struct err *e) MUST_CHECK;
 /* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
-int sqlite_rows_kept(const struct sqlite_source *from, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
+int sqlite_rows_kv_each(const struct sqlite_source *from, kv_visit_fn *each, void *arg, struct err *e) MUST_CHECK;
 
 #endif

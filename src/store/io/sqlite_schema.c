@@ -13,7 +13,7 @@
 #define APPLICATION_ID 0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
 
 /* migrations[n] upgrades version n to n + 1. Never edit a released migration; add a new one instead. */
-static const char *const steps[] = {
+static const char *const migrations[] = {
     "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
     "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
     "CREATE TABLE instance (seq INTEGER PRIMARY KEY, service TEXT NOT NULL, id TEXT NOT NULL, address TEXT NOT NULL, "
@@ -29,55 +29,55 @@ static const char *const steps[] = {
     "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
     "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
 };
-#define VERSION ((int)(sizeof(steps) / sizeof(steps[0])))
+#define VERSION ((int)(sizeof(migrations) / sizeof(migrations[0])))
 
-static int damaged(const char *path, const char *what, struct err *e)
+static int corruption_error(const char *path, const char *detail, struct err *e)
 {
     return err_set(
         e, ERR_FORMAT,
         "%s is damaged (%.60s); try `sqlite3 %s .recover`, or remove the file to start with an empty registry", path,
-        what, path);
+        detail, path);
 }
 
 /* Describes SQLITE_IOERR. SQLite also uses it, instead of SQLITE_FULL, if the disk fills while the -shm file grows. */
-static int explain_io(sqlite3 *db, const char *path, struct err *e)
+static int io_error(sqlite3 *db, const char *path, struct err *e)
 {
-    int why = sqlite3_system_errno(db);
-    if (why == ENOSPC || why == EDQUOT)
+    int os_errno = sqlite3_system_errno(db);
+    if (os_errno == ENOSPC || os_errno == EDQUOT)
         return err_set(e, ERR_IO, "%s: no space left on the disk", path);
-    return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, why != 0 ? strerror(why) : sqlite3_errmsg(db),
-                   sqlite3_extended_errcode(db));
+    return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path,
+                   os_errno != 0 ? strerror(os_errno) : sqlite3_errmsg(db), sqlite3_extended_errcode(db));
 }
 
-int sqlite_explain(sqlite3 *db, const char *path, struct err *e)
+int sqlite_error(sqlite3 *db, const char *path, struct err *e)
 {
-    int full = sqlite3_extended_errcode(db);
-    const char *what = sqlite3_errmsg(db);
-    switch (full & 0xff) {
+    int extended_code = sqlite3_extended_errcode(db);
+    const char *detail = sqlite3_errmsg(db);
+    switch (extended_code & 0xff) {
     case SQLITE_IOERR:
-        return explain_io(db, path, e);
+        return io_error(db, path, e);
     case SQLITE_NOTADB:
         return err_set(e, ERR_FORMAT, "%s is not an SQLite database; move it, or change [store] path", path);
     case SQLITE_CORRUPT:
-        return damaged(path, what, e);
+        return corruption_error(path, detail, e);
     case SQLITE_BUSY:
     case SQLITE_LOCKED:
-        return err_set(e, ERR_UNAVAILABLE, "%s: the database is locked by another program (%s)", path, what);
+        return err_set(e, ERR_UNAVAILABLE, "%s: the database is locked by another program (%s)", path, detail);
     case SQLITE_FULL:
         return err_set(e, ERR_IO, "%s: no space left on the disk", path);
     case SQLITE_READONLY:
-        return err_set(e, ERR_IO, "%s: the database or its directory is not writable (%s)", path, what);
+        return err_set(e, ERR_IO, "%s: the database or its directory is not writable (%s)", path, detail);
     case SQLITE_CANTOPEN:
         return err_set(e, ERR_IO, "%s cannot be opened; it must be a file that the server's user can read and write",
                        path);
     case SQLITE_NOMEM:
         return err_set(e, ERR_NOMEM, "%s: out of memory", path);
     default:
-        return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, what, full);
+        return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, detail, extended_code);
     }
 }
 
-static int number_of(sqlite3 *db, const char *sql, int *out)
+static int query_int(sqlite3 *db, const char *sql, int *out)
 {
     sqlite3_stmt *s;
     int rc = sqlite3_prepare_v2(db, sql, -1, &s, NULL);
@@ -99,33 +99,33 @@ static int check_pages(sqlite3 *db, const char *path, struct err *e)
     const char *line = found != NULL ? strchr(found, '\n') : NULL; /* skip the heading "*** in database main ***" */
     int code = 0;
     if (found == NULL)
-        code = sqlite_explain(db, path, e);
+        code = sqlite_error(db, path, e);
     else if (strcmp(found, "ok") != 0)
-        code = damaged(path, line != NULL ? line + 1 : found, e);
+        code = corruption_error(path, line != NULL ? line + 1 : found, e);
     sqlite3_finalize(s);
     return code;
 }
 
-static int step_up(sqlite3 *db, int from)
+static int migrate(sqlite3 *db, int from)
 {
-    char number[96];
-    (void)snprintf(number, sizeof(number), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
+    char commit_sql[96];
+    (void)snprintf(commit_sql, sizeof(commit_sql), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
                    APPLICATION_ID, from + 1);
     int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
     if (rc == SQLITE_OK)
-        rc = sqlite3_exec(db, steps[from], NULL, NULL, NULL);
+        rc = sqlite3_exec(db, migrations[from], NULL, NULL, NULL);
     if (rc == SQLITE_OK)
-        rc = sqlite3_exec(db, number, NULL, NULL, NULL);
+        rc = sqlite3_exec(db, commit_sql, NULL, NULL, NULL);
     return rc; /* After an error, closing the database rolls the incomplete migration back. */
 }
 
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
 {
     int application, version, tables;
-    if (number_of(db, "PRAGMA application_id", &application) != SQLITE_OK ||
-        number_of(db, "PRAGMA user_version", &version) != SQLITE_OK ||
-        number_of(db, "SELECT count(*) FROM sqlite_schema", &tables) != SQLITE_OK)
-        return sqlite_explain(db, path, e);
+    if (query_int(db, "PRAGMA application_id", &application) != SQLITE_OK ||
+        query_int(db, "PRAGMA user_version", &version) != SQLITE_OK ||
+        query_int(db, "SELECT count(*) FROM sqlite_schema", &tables) != SQLITE_OK)
+        return sqlite_error(db, path, e);
     bool is_empty = application == 0 && version == 0 && tables == 0;
     if (!is_empty && (application != APPLICATION_ID || version < 0))
         return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
@@ -138,7 +138,7 @@ int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
     if (rc != 0)
         return rc;
     for (; version < VERSION; version++)
-        if (step_up(db, version) != SQLITE_OK)
-            return sqlite_explain(db, path, e);
+        if (migrate(db, version) != SQLITE_OK)
+            return sqlite_error(db, path, e);
     return 0;
 }

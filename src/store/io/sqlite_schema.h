@@ -16,6 +16,6 @@
  * is empty or an intact rollcall database of a supported version. */
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e) MUST_CHECK;
 /* Converts the last SQLite error on `db` to an ERR_* code and a message with advice for the operator. */
-int sqlite_explain(sqlite3 *db, const char *path, struct err *e);
+int sqlite_error(sqlite3 *db, const char *path, struct err *e);
 
 #endif

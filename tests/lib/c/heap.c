@@ -71,7 +71,7 @@ unsigned long heap_calls(void)
     return heap.calls;
 }
 
-static bool is_refused(void)
+static bool should_fail(void)
 {
     heap.calls++;
     if (heap.mode == MODE_OFF || heap.is_suspended)
@@ -87,47 +87,47 @@ static bool is_refused(void)
 }
 
 /* Returns the size of a block, including the size word that glibc stores in front of it. */
-static long bytes_of(void *p)
+static long block_size(void *p)
 {
     return p != NULL ? (long)(malloc_usable_size(p) + sizeof(size_t)) : 0;
 }
 
-static void *counted(void *p)
+static void *track_block(void *p)
 {
     heap.live += p != NULL;
-    heap.bytes += bytes_of(p);
+    heap.bytes += block_size(p);
     return p;
 }
 
 void *__wrap_malloc(size_t n)
 {
-    return is_refused() ? NULL : counted(__real_malloc(n));
+    return should_fail() ? NULL : track_block(__real_malloc(n));
 }
 
 void *__wrap_calloc(size_t n, size_t size)
 {
-    return is_refused() ? NULL : counted(__real_calloc(n, size));
+    return should_fail() ? NULL : track_block(__real_calloc(n, size));
 }
 
 void *__wrap_realloc(void *p, size_t n)
 {
-    if (is_refused())
+    if (should_fail())
         return NULL;
-    long before = bytes_of(p);
+    long before = block_size(p);
     void *q = __real_realloc(p, n);
     heap.live += p == NULL && q != NULL;
-    heap.bytes += q != NULL ? bytes_of(q) - before : 0;
+    heap.bytes += q != NULL ? block_size(q) - before : 0;
     return q;
 }
 
 char *__wrap_strdup(const char *s)
 {
-    return is_refused() ? NULL : counted(__real_strdup(s));
+    return should_fail() ? NULL : track_block(__real_strdup(s));
 }
 
 void __wrap_free(void *p)
 {
     heap.live -= p != NULL;
-    heap.bytes -= bytes_of(p);
+    heap.bytes -= block_size(p);
     __real_free(p);
 }

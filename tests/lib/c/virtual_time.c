@@ -20,26 +20,26 @@ static bool is_earlier(const struct vtimer *a, const struct vtimer *b)
     return a->due_us != b->due_us ? a->due_us < b->due_us : a->order < b->order;
 }
 
-static void put(struct vtime *v, struct vtimer *t, size_t place)
+static void put(struct vtime *v, struct vtimer *t, size_t heap_pos)
 {
-    v->heap[place - 1] = t;
-    t->place = place;
+    v->heap[heap_pos - 1] = t;
+    t->heap_pos = heap_pos;
 }
 
-static void sift(struct vtime *v, struct vtimer *t, size_t place)
+static void sift(struct vtime *v, struct vtimer *t, size_t heap_pos)
 {
-    while (place > 1 && is_earlier(t, v->heap[place / 2 - 1])) {
-        put(v, v->heap[place / 2 - 1], place);
-        place /= 2;
+    while (heap_pos > 1 && is_earlier(t, v->heap[heap_pos / 2 - 1])) {
+        put(v, v->heap[heap_pos / 2 - 1], heap_pos);
+        heap_pos /= 2;
     }
-    for (size_t child; (child = 2 * place) <= v->n; place = child) {
+    for (size_t child; (child = 2 * heap_pos) <= v->n; heap_pos = child) {
         if (child < v->n && is_earlier(v->heap[child], v->heap[child - 1]))
             child++;
         if (!is_earlier(v->heap[child - 1], t))
             break;
-        put(v, v->heap[child - 1], place);
+        put(v, v->heap[child - 1], heap_pos);
     }
-    put(v, t, place);
+    put(v, t, heap_pos);
 }
 
 void vtimer_init(struct vtimer *t, struct vtime *v, struct vhost *h, void (*fire)(struct vtimer *t))
@@ -52,16 +52,16 @@ void vtimer_disarm(struct vtimer *t)
 {
     struct vtime *v = t->time;
     list_remove(&t->link);
-    if (t->place == 0)
+    if (t->heap_pos == 0)
         return;
     struct vtimer *last = v->heap[--v->n];
-    size_t place = t->place;
-    t->place = 0;
+    size_t heap_pos = t->heap_pos;
+    t->heap_pos = 0;
     if (last != t)
-        sift(v, last, place);
+        sift(v, last, heap_pos);
 }
 
-void vtimer_arm(struct vtimer *t, uint64_t in_us)
+void vtimer_arm(struct vtimer *t, uint64_t delay_us)
 {
     struct vtime *v = t->time;
     vtimer_disarm(t);
@@ -70,7 +70,7 @@ void vtimer_arm(struct vtimer *t, uint64_t in_us)
         v->heap = realloc(v->heap, v->cap * sizeof(*v->heap));
         must(v->heap != NULL);
     }
-    t->due_us = v->now_us + in_us;
+    t->due_us = v->now_us + delay_us;
     t->order = ++v->n_armed;
     v->n++;
     sift(v, t, v->n);
@@ -78,7 +78,7 @@ void vtimer_arm(struct vtimer *t, uint64_t in_us)
 
 bool vtimer_is_armed(const struct vtimer *t)
 {
-    return t->place != 0 || !list_is_empty(&t->link);
+    return t->heap_pos != 0 || !list_is_empty(&t->link);
 }
 
 bool vtime_step(struct vtime *v, uint64_t until_us)
@@ -89,8 +89,8 @@ bool vtime_step(struct vtime *v, uint64_t until_us)
     }
     struct vtimer *t = v->heap[0];
     v->now_us = t->due_us;
-    if (t->host != NULL && !t->host->is_stopped && t->host->awake != NULL) {
-        t->host->awake(t->host);
+    if (t->host != NULL && !t->host->is_stopped && t->host->on_wake != NULL) {
+        t->host->on_wake(t->host);
         if (v->n == 0 || v->heap[0] != t || t->due_us > v->now_us)
             return true; /* After the on_wake callback, this timer is no longer the next one due. */
     }
@@ -113,7 +113,7 @@ void vhost_stop(struct vhost *h)
     h->is_stopped = true;
 }
 
-void vhost_go_on(struct vhost *h)
+void vhost_resume(struct vhost *h)
 {
     h->is_stopped = false;
     while (!list_is_empty(&h->waiting))

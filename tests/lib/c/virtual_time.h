@@ -29,15 +29,15 @@ struct vtime {
 /* A simulated process that can be stopped and resumed. */
 struct vhost {
     bool is_stopped;
-    struct list waiting;            /* Timers that became due while the process was stopped. */
-    void (*awake)(struct vhost *h); /* Optional; called before each timer of the process fires. */
+    struct list waiting;              /* Timers that became due while the process was stopped. */
+    void (*on_wake)(struct vhost *h); /* Optional; called before each timer of the process fires. */
 };
 
 struct vtimer {
     struct vtime *time;
     struct vhost *host; /* Process that owns the timer, or NULL if the timer is never suspended. */
     uint64_t due_us, order;
-    size_t place; /* 1-based index in the timer heap, or 0 if not in the heap. */
+    size_t heap_pos; /* 1-based index in the timer heap, or 0 if not in the heap. */
     struct list link;
     void (*fire)(struct vtimer *t);
 };
@@ -50,11 +50,11 @@ bool vtime_step(struct vtime *v, uint64_t until_us);
 
 void vhost_init(struct vhost *h);
 void vhost_stop(struct vhost *h);
-void vhost_go_on(struct vhost *h);
+void vhost_resume(struct vhost *h);
 
 void vtimer_init(struct vtimer *t, struct vtime *v, struct vhost *h, void (*fire)(struct vtimer *t));
-void vtimer_arm(struct vtimer *t, uint64_t in_us); /* Reschedules the timer if it is already armed. */
-void vtimer_disarm(struct vtimer *t);              /* Does nothing if the timer is not armed. */
+void vtimer_arm(struct vtimer *t, uint64_t delay_us); /* Reschedules the timer if it is already armed. */
+void vtimer_disarm(struct vtimer *t);                 /* Does nothing if the timer is not armed. */
 bool vtimer_is_armed(const struct vtimer *t);
 
 /* Returns true with a probability of permille / 1000. */

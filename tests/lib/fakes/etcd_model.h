@@ -23,13 +23,14 @@ struct etcd_faults {
     uint32_t delay_us;               /* Maximum extra delay of a normal message. */
     uint32_t late_permille, late_us; /* Fraction of messages that are slow, and their maximum delay. */
     uint32_t lost_permille;          /* Loss rate, applied separately to requests and responses. */
-    uint32_t dead_us;                /* Maximum delay of a request that is in flight when its sender dies. */
+    uint32_t dead_sender_delay_us;   /* Maximum delay of a request that is in flight when its sender dies. */
     /* Fraction of serializable reads that return stale data, and the maximum age of that data. */
-    uint32_t old_permille, old_us;
+    uint32_t stale_permille, stale_us;
     uint32_t repeat_permille; /* Probability that a watch redelivers its latest revisions. */
     uint32_t skip_permille;   /* Probability that a watch skips a revision (a past etcd bug). */
     bool is_full;             /* The storage quota is exhausted, so all transactions fail. */
-    const char *blind; /* If not NULL, transaction comparisons always succeed for keys that contain this string. */
+    const char
+        *skip_compare; /* If not NULL, transaction comparisons always succeed for keys that contain this string. */
 };
 
 struct etcd_model;
@@ -45,28 +46,28 @@ const struct etcd_store *etcd_model_store(const struct etcd_model *m);
 /* Creates a client. Its callbacks run in the simulated process `host`, which may be NULL if the test never stops it. */
 struct etcd *etcd_model_connect(struct etcd_model *m, struct vhost *host);
 /* Returns the id that marks this client's writes in the store's log. */
-unsigned etcd_model_number(const struct etcd *e);
+unsigned etcd_model_client_id(const struct etcd *e);
 /* Returns the number of calls that the client has made, excluding watches. */
-uint64_t etcd_model_asked(const struct etcd *e);
+uint64_t etcd_model_call_count(const struct etcd *e);
 /* Simulates the exit of the client's process. Each pending call completes immediately with ERR_UNAVAILABLE. New calls
  * made by those callbacks are not sent and fail in the same way. Requests that were already sent may still be
  * applied. */
-void etcd_model_end(struct etcd *e);
+void etcd_model_shutdown(struct etcd *e);
 /* Releases the client. Call etcd_model_shutdown and cancel the client's watches first. */
 void etcd_model_disconnect(struct etcd *e);
 /* Blocks or unblocks each direction of traffic between this client and etcd. Blocked messages either arrive after the
  * link is restored or are lost. */
-void etcd_model_cut(struct etcd *e, bool is_cut, bool is_back_cut);
+void etcd_model_partition(struct etcd *e, bool is_send_blocked, bool is_receive_blocked);
 
 /* ── server faults ── */
 
 /* Without a quorum, the only reads served are serializable ones, and writes stall. When the quorum returns, all leases
  * restart with their full TTL. */
-void etcd_model_set_majority(struct etcd_model *m, bool has_majority);
+void etcd_model_set_quorum(struct etcd_model *m, bool has_quorum);
 /* Simulates an election: there is no leader for up to two seconds, and then all leases restart with their full TTL. */
 void etcd_model_change_leader(struct etcd_model *m);
 /* Discards all history except the newest `n_retained` revisions. */
-void etcd_model_compact(struct etcd_model *m, int64_t kept);
+void etcd_model_compact(struct etcd_model *m, int64_t n_retained);
 /* Simulates a restore from a backup taken at `at_us`; 0 gives an empty etcd. The cluster id changes and all connections
  * are reset. */
 void etcd_model_restore(struct etcd_model *m, uint64_t at_us);

@@ -5,7 +5,7 @@
 
 #include "tests/lib/fakes/etcd_model.h"
 
-#define MESSAGE_US 100 /* Minimum one-way latency of a message. */
+#define LATENCY_MIN_US 100 /* Minimum one-way latency of a message. */
 
 struct etcd_model {
     struct vtime *time;
@@ -13,9 +13,9 @@ struct etcd_model {
     struct etcd_faults faults;
     struct etcd_store store;
     struct list clients;
-    struct vtimer leader; /* Armed during an election; fires when the new leader takes over. */
-    struct vtimer expiry; /* Fires when the next lease expires. */
-    bool has_majority;
+    struct vtimer election; /* Armed during an election; fires when the new leader takes over. */
+    struct vtimer expiry;   /* Fires when the next lease expires. */
+    bool has_quorum;
     int64_t next_lease;
     unsigned n_members;
     unsigned n_clients; /* Total number of clients that have ever connected. */
@@ -27,10 +27,10 @@ struct etcd_client {
     struct etcd_model *model;
     struct vhost *host;
     struct list link, calls, watchers; /* `calls` lists the calls whose callbacks have not run yet. */
-    unsigned number;                   /* Unique client id, starting at 1. */
-    bool is_cut, is_back_cut, is_ended, is_disconnected;
-    unsigned n_calls; /* Allocated calls, including timed-out ones whose requests are still in flight. */
-    uint64_t n_asked; /* Total number of calls that the client has made. */
+    unsigned id;                       /* Unique client id, starting at 1. */
+    bool is_send_blocked, is_receive_blocked, is_shut_down, is_disconnected;
+    unsigned n_calls;     /* Allocated calls, including timed-out ones whose requests are still in flight. */
+    uint64_t total_calls; /* Total number of calls that the client has made. */
 };
 
 static inline struct etcd_client *client_of(struct etcd *e)
@@ -39,7 +39,7 @@ static inline struct etcd_client *client_of(struct etcd *e)
 }
 
 /* Returns a random one-way latency for a message, according to the fault settings. */
-uint64_t model_travel_us(struct etcd_model *m);
+uint64_t model_latency_us(struct etcd_model *m);
 bool model_has_leader(const struct etcd_model *m);
 
 enum kind { CALL_RANGE, CALL_TXN, CALL_GRANT, CALL_KEEPALIVE, CALL_REVOKE, CALL_STATUS, CALL_COMPACT };
@@ -53,7 +53,7 @@ struct call {
         struct etcd_range range;
         struct etcd_txn *txn;
         int64_t number; /* Lease id, TTL, revision or endpoint index, depending on `kind`. */
-    } ask;
+    } args;
     union {
         struct etcd_range_result range;
         struct etcd_txn_result txn;
@@ -69,23 +69,23 @@ struct call {
     } done;
     void *arg;
     int code;
-    const char *why;
-    struct vtimer request, answer, deadline;
-    uint64_t cluster; /* etcd cluster id when the call was sent; a restore changes the id. */
-    bool is_heard;    /* The client's completion callback has run. */
+    const char *reason;
+    struct vtimer request, response, deadline;
+    uint64_t cluster;  /* etcd cluster id when the call was sent; a restore changes the id. */
+    bool is_completed; /* The client's completion callback has run. */
 };
 
 /* Executes a request that has reached the server. Sets c->result, or c->code and c->reason on error. */
-void model_do_call(struct call *c);
+void model_execute(struct call *c);
 /* Simulates a connection reset: the client's pending calls and watches fail after a short delay. */
-void model_break_calls(struct etcd_client *client);
+void model_reset_connection(struct etcd_client *client);
 
 /* ── watches ── */
 struct etcd_watcher *model_watch(struct etcd *e, const struct etcd_watch *w, const struct etcd_watch_handler *h);
 void model_cancel(struct etcd_watcher *w);
 void model_watch_committed(struct etcd_model *m); /* Schedules delivery of new revisions to all watches. */
 /* Called on a partition or leader loss. The client's watches fail after a few seconds unless the outage ends first. */
-void model_watch_troubled(struct etcd_client *c);
+void model_watch_outage(struct etcd_client *c);
 /* Called on a connection reset. The client's watches fail after one message delay. */
 void model_watch_reset(struct etcd_client *c);
 

@@ -44,7 +44,7 @@ static int compare_names(const char *a, size_t a_len, const char *b, size_t b_le
 }
 
 /* Returns the index of the first key that is greater than or equal to `name`. */
-static size_t find(const struct etcd_store *s, const char *name, size_t len)
+static size_t lower_bound(const struct etcd_store *s, const char *name, size_t len)
 {
     size_t from = 0, to = s->n_keys;
     while (from < to) {
@@ -66,19 +66,19 @@ static const struct etcd_kv *key_at(const struct etcd_store *s, const struct etc
 {
     size_t at = k->last;
     while (at > 0 && s->log[at - 1].kv.mod_revision > revision)
-        at = s->log[at - 1].before;
+        at = s->log[at - 1].previous;
     return at > 0 && !s->log[at - 1].is_delete ? &s->log[at - 1].kv : NULL;
 }
 
 const struct etcd_kv *etcd_store_get(const struct etcd_store *s, const char *key, size_t len, int64_t revision)
 {
-    size_t i = find(s, key, len);
+    size_t i = lower_bound(s, key, len);
     return is_at(s, i, key, len) ? key_at(s, &s->keys[i], revision) : NULL;
 }
 
 const struct etcd_change *etcd_store_last(const struct etcd_store *s, const char *key, size_t len)
 {
-    size_t i = find(s, key, len);
+    size_t i = lower_bound(s, key, len);
     return is_at(s, i, key, len) ? &s->log[s->keys[i].last - 1] : NULL;
 }
 
@@ -94,7 +94,7 @@ int64_t etcd_store_revision_at(const struct etcd_store *s, uint64_t at_us)
 
 static void append(struct etcd_store *s, const struct etcd_change *c)
 {
-    size_t i = find(s, c->kv.key, c->kv.key_len);
+    size_t i = lower_bound(s, c->kv.key, c->kv.key_len);
     if (!is_at(s, i, c->kv.key, c->kv.key_len)) {
         GROW(s->keys, s->n_keys, s->keys_cap);
         memmove(&s->keys[i + 1], &s->keys[i], (s->n_keys - i) * sizeof(s->keys[0]));
@@ -106,38 +106,40 @@ static void append(struct etcd_store *s, const struct etcd_change *c)
     *last = *c;
     last->kv.key = s->keys[i].name;
     last->kv.value = arena_copy(&s->arena, c->kv.value, c->kv.value_len);
-    last->before = s->keys[i].last;
+    last->previous = s->keys[i].last;
     s->keys[i].last = s->n;
 }
 
-struct way { /* Linked list of enclosing transactions, from the innermost to the outermost. */
+struct txn_path { /* Linked list of enclosing transactions, from the innermost to the outermost. */
     const struct etcd_txn *txn;
-    const struct way *up;
+    const struct txn_path *parent;
 };
 
-struct applying {
+struct txn_context {
     struct etcd_store *store;
     const struct etcd_author *author;
     struct arena *arena;
     int64_t revision; /* Revision assigned to the transaction's writes. */
 };
 
-static void note_compares(struct etcd_change *c, const struct way *way)
+static void record_compares(struct etcd_change *c, const struct txn_path *path)
 {
-    for (; way != NULL; way = way->up)
-        for (size_t i = 0; i < way->txn->n_compares; i++) {
-            const struct etcd_compare *is = &way->txn->compares[i];
-            bool is_itself = is->key_len == c->kv.key_len && memcmp(is->key, c->kv.key, is->key_len) == 0;
-            c->is_swap |= is_itself && is->target != ETCD_LEASE;
-            c->is_fenced |= !is_itself;
+    for (; path != NULL; path = path->parent)
+        for (size_t i = 0; i < path->txn->n_compares; i++) {
+            const struct etcd_compare *compare = &path->txn->compares[i];
+            bool is_same_key =
+                compare->key_len == c->kv.key_len && memcmp(compare->key, c->kv.key, compare->key_len) == 0;
+            c->is_cas |= is_same_key && compare->target != ETCD_LEASE;
+            c->is_fenced |= !is_same_key;
         }
 }
 
-static void write_key(const struct applying *x, const struct etcd_op *op, const struct way *way)
+static void write_key(const struct txn_context *x, const struct etcd_op *op, const struct txn_path *path)
 {
     struct etcd_store *s = x->store;
     const struct etcd_kv *old = etcd_store_get(s, op->key, op->key_len, INT64_MAX);
-    struct etcd_change c = {.is_delete = op->type == ETCD_DELETE, .at_us = x->author->now_us, .by = x->author->by};
+    struct etcd_change c = {
+        .is_delete = op->type == ETCD_DELETE, .at_us = x->author->now_us, .client_id = x->author->client_id};
     if (c.is_delete && old == NULL)
         return;
     c.kv = (struct etcd_kv){.key = op->key, .key_len = op->key_len, .mod_revision = x->revision};
@@ -147,30 +149,31 @@ static void write_key(const struct applying *x, const struct etcd_op *op, const 
         c.kv.lease = op->lease;
         c.kv.create_revision = old != NULL ? old->create_revision : x->revision;
     }
-    note_compares(&c, way);
+    record_compares(&c, path);
     append(s, &c);
 }
 
-static bool holds(const struct etcd_store *s, const struct etcd_compare *c)
+static bool compare_succeeds(const struct etcd_store *s, const struct etcd_compare *c)
 {
     static const struct etcd_kv none = {0};
     const struct etcd_kv *kv = etcd_store_get(s, c->key, c->key_len, INT64_MAX);
     if (kv == NULL)
         kv = &none;
-    if (s->blind != NULL && strstr(c->key, s->blind) != NULL)
+    if (s->skip_compare != NULL && strstr(c->key, s->skip_compare) != NULL)
         return true;
-    return c->is == (c->target == ETCD_MOD      ? kv->mod_revision
-                     : c->target == ETCD_CREATE ? kv->create_revision
-                                                : kv->lease);
+    return c->expected == (c->target == ETCD_MOD      ? kv->mod_revision
+                           : c->target == ETCD_CREATE ? kv->create_revision
+                                                      : kv->lease);
 }
 
 /* Chooses the branch of the transaction and of each nested one before anything is written, and allocates the results.
  * Returns false if a put refers to an unknown lease. */
-static bool decide(const struct etcd_store *s, const struct etcd_txn *t, struct arena *a, struct etcd_txn_result *out)
+static bool choose_branches(const struct etcd_store *s, const struct etcd_txn *t, struct arena *a,
+                            struct etcd_txn_result *out)
 {
     out->succeeded = true;
     for (size_t i = 0; i < t->n_compares; i++)
-        out->succeeded = out->succeeded && holds(s, &t->compares[i]);
+        out->succeeded = out->succeeded && compare_succeeds(s, &t->compares[i]);
     const struct etcd_op *ops = out->succeeded ? t->then : t->otherwise;
     out->n = out->succeeded ? t->n_then : t->n_otherwise;
     struct etcd_op_result *results = arena_zalloc(a, out->n * sizeof(*results));
@@ -183,21 +186,21 @@ static bool decide(const struct etcd_store *s, const struct etcd_txn *t, struct 
             continue;
         struct etcd_txn_result *nested = arena_zalloc(a, sizeof(*nested));
         results[i].txn = nested;
-        if (!decide(s, ops[i].txn, a, nested))
+        if (!choose_branches(s, ops[i].txn, a, nested))
             return false;
     }
     return true;
 }
 
-static void apply(const struct applying *x, const struct etcd_txn *t, const struct etcd_txn_result *out,
-                  const struct way *up)
+static void apply(const struct txn_context *x, const struct etcd_txn *t, const struct etcd_txn_result *out,
+                  const struct txn_path *parent)
 {
-    const struct way way = {t, up};
+    const struct txn_path path = {t, parent};
     const struct etcd_op *ops = out->succeeded ? t->then : t->otherwise;
     struct etcd_op_result *results = (struct etcd_op_result *)(uintptr_t)out->ops;
     for (size_t i = 0; i < out->n; i++) {
         if (ops[i].type == ETCD_TXN) {
-            apply(x, ops[i].txn, results[i].txn, &way);
+            apply(x, ops[i].txn, results[i].txn, &path);
         } else if (ops[i].type == ETCD_GET) {
             const struct etcd_kv *kv = etcd_store_get(x->store, ops[i].key, ops[i].key_len, INT64_MAX);
             struct etcd_kv *copy = kv != NULL ? arena_zalloc(x->arena, sizeof(*copy)) : NULL;
@@ -205,29 +208,29 @@ static void apply(const struct applying *x, const struct etcd_txn *t, const stru
                 *copy = etcd_kv_copy(x->arena, kv);
             results[i].kv = copy;
         } else {
-            write_key(x, &ops[i], &way);
+            write_key(x, &ops[i], &path);
         }
     }
 }
 
 /* ── transaction validation ── */
 
-static size_t largest(const struct etcd_txn *t)
+static size_t max_op_count(const struct etcd_txn *t)
 {
     size_t n = t->n_compares > t->n_then ? t->n_compares : t->n_then;
     return n > t->n_otherwise ? n : t->n_otherwise;
 }
 
-static bool is_too_large(const struct etcd_txn *t, size_t room)
+static bool is_too_large(const struct etcd_txn *t, size_t max_ops)
 {
-    size_t n = largest(t);
-    if (n > room)
+    size_t n = max_op_count(t);
+    if (n > max_ops)
         return true;
     for (size_t i = 0; i < t->n_then; i++)
-        if (t->then[i].type == ETCD_TXN && is_too_large(t->then[i].txn, room - n))
+        if (t->then[i].type == ETCD_TXN && is_too_large(t->then[i].txn, max_ops - n))
             return true;
     for (size_t i = 0; i < t->n_otherwise; i++)
-        if (t->otherwise[i].type == ETCD_TXN && is_too_large(t->otherwise[i].txn, room - n))
+        if (t->otherwise[i].type == ETCD_TXN && is_too_large(t->otherwise[i].txn, max_ops - n))
             return true;
     return false;
 }
@@ -256,17 +259,17 @@ static bool writes_twice(const struct etcd_op *ops, size_t n);
 
 /* Returns true if `op`, or an operation nested in it, writes a key that one of `ops` also writes, or if `op` itself
  * writes a key twice. */
-static bool meets(const struct etcd_op *op, const struct etcd_op *ops, size_t n)
+static bool has_conflict(const struct etcd_op *op, const struct etcd_op *ops, size_t n)
 {
     if (op->type == ETCD_GET)
         return false;
     if (op->type != ETCD_TXN)
         return is_written(ops, n, op);
     for (size_t i = 0; i < op->txn->n_then; i++)
-        if (meets(&op->txn->then[i], ops, n))
+        if (has_conflict(&op->txn->then[i], ops, n))
             return true;
     for (size_t i = 0; i < op->txn->n_otherwise; i++)
-        if (meets(&op->txn->otherwise[i], ops, n))
+        if (has_conflict(&op->txn->otherwise[i], ops, n))
             return true;
     return writes_twice(op->txn->then, op->txn->n_then) || writes_twice(op->txn->otherwise, op->txn->n_otherwise);
 }
@@ -274,29 +277,29 @@ static bool meets(const struct etcd_op *op, const struct etcd_op *ops, size_t n)
 static bool writes_twice(const struct etcd_op *ops, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        if (meets(&ops[i], &ops[i + 1], n - i - 1))
+        if (has_conflict(&ops[i], &ops[i + 1], n - i - 1))
             return true;
     return false;
 }
 
 int etcd_store_txn(struct etcd_store *s, const struct etcd_txn *t, const struct etcd_author *author, struct arena *a,
-                   struct etcd_txn_result *out, const char **why)
+                   struct etcd_txn_result *out, const char **reason)
 {
     *out = (struct etcd_txn_result){0};
     if (is_too_large(t, ETCD_TXN_OPS)) {
-        *why = "too many operations in txn request";
+        *reason = "too many operations in txn request";
         return ERR_BADARG;
     }
     if (writes_twice(t->then, t->n_then) || writes_twice(t->otherwise, t->n_otherwise)) {
-        *why = "duplicate key given in txn request";
+        *reason = "duplicate key given in txn request";
         return ERR_BADARG;
     }
-    if (!decide(s, t, a, out)) {
-        *why = "requested lease not found";
+    if (!choose_branches(s, t, a, out)) {
+        *reason = "requested lease not found";
         return ERR_NOTFOUND;
     }
     size_t n = s->n;
-    const struct applying x = {s, author, a, s->revision + 1};
+    const struct txn_context x = {s, author, a, s->revision + 1};
     apply(&x, t, out, NULL);
     s->revision += s->n > n;
     out->header = (struct etcd_header){.cluster = s->cluster, .member = 1, .revision = s->revision};
@@ -306,17 +309,17 @@ int etcd_store_txn(struct etcd_store *s, const struct etcd_txn *t, const struct 
 /* ── reading ── */
 
 int etcd_store_range(const struct etcd_store *s, const struct etcd_range *r, int64_t newest, struct arena *a,
-                     struct etcd_range_result *out, const char **why)
+                     struct etcd_range_result *out, const char **reason)
 {
     *out = (struct etcd_range_result){.header = {.cluster = s->cluster, .member = 1, .revision = newest}};
     int64_t revision = r->revision > 0 ? r->revision : newest;
     if (revision > newest || revision < s->compacted) {
-        *why = revision > newest ? "required revision is a future revision" : "required revision has been compacted";
+        *reason = revision > newest ? "required revision is a future revision" : "required revision has been compacted";
         return revision > newest ? ERR_BADARG : ERR_NOTFOUND;
     }
     struct etcd_kv *kvs = NULL;
     size_t cap = 0;
-    for (size_t i = find(s, r->key, r->key_len); i < s->n_keys; i++) {
+    for (size_t i = lower_bound(s, r->key, r->key_len); i < s->n_keys; i++) {
         const struct etcd_store_key *k = &s->keys[i];
         if (r->end != NULL ? compare_names(k->name, k->len, r->end, r->end_len) >= 0 : !is_at(s, i, r->key, r->key_len))
             break;
@@ -405,7 +408,7 @@ struct etcd_store_lease *etcd_store_grant(struct etcd_store *s, int64_t id, int6
 
 void etcd_store_revoke(struct etcd_store *s, struct etcd_store_lease *l, const struct etcd_author *author)
 {
-    const struct applying x = {.store = s, .author = author, .revision = s->revision + 1};
+    const struct txn_context x = {.store = s, .author = author, .revision = s->revision + 1};
     size_t n = s->n;
     for (size_t i = 0; i < s->n_keys; i++) {
         const struct etcd_kv *kv = key_at(s, &s->keys[i], INT64_MAX);

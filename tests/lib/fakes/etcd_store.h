@@ -4,17 +4,17 @@
 #ifndef TESTS_LIB_FAKES_ETCD_STORE_H
 #define TESTS_LIB_FAKES_ETCD_STORE_H
 
-#include "etcd/etcd.h"
 #include "base/arena.h"
+#include "etcd/etcd.h"
 
 struct etcd_change {
     struct etcd_kv kv; /* For a delete, only the key and mod_revision are set. */
     bool is_delete;
-    bool is_swap;   /* The transaction compared this key's revision (compare-and-swap). */
+    bool is_cas;    /* The transaction compared this key's revision (compare-and-swap). */
     bool is_fenced; /* The transaction compared a different key (fencing). */
     uint64_t at_us;
-    unsigned by;   /* Client that made the change, or 0 if a lease expiry caused it. */
-    size_t before; /* 1-based log index of this key's previous change, or 0 if there is none. */
+    unsigned client_id; /* Client that made the change, or 0 if a lease expiry caused it. */
+    size_t previous;    /* 1-based log index of this key's previous change, or 0 if there is none. */
 };
 
 struct etcd_store_key {
@@ -27,7 +27,7 @@ struct etcd_store_lease {
     int64_t id, ttl_s;
     uint64_t granted_us, ended_us; /* ended_us is UINT64_MAX while the lease is active. */
     uint64_t due_us;               /* Expiry time; keepalives fail from then on. */
-    uint64_t late_us;              /* Delay between the lease's expiry and the deletion of its keys. */
+    uint64_t delete_delay_us;      /* Delay between the lease's expiry and the deletion of its keys. */
 };
 
 struct etcd_store {
@@ -39,13 +39,13 @@ struct etcd_store {
     size_t n_leases, leases_cap;
     int64_t revision, compacted;
     uint64_t cluster;
-    struct arena arena; /* Memory for key names and values. */
-    const char *blind;  /* Injected fault: comparisons always succeed for keys that contain this string. */
+    struct arena arena;       /* Memory for key names and values. */
+    const char *skip_compare; /* Injected fault: comparisons always succeed for keys that contain this string. */
 };
 
 /* The client that makes a write, and the time of the write. */
 struct etcd_author {
-    unsigned by;
+    unsigned client_id;
     uint64_t now_us;
 };
 
@@ -60,9 +60,9 @@ const struct etcd_kv *etcd_store_get(const struct etcd_store *s, const char *key
 /* Returns the latest change of a key, which may be a delete, or NULL if the key was never written. */
 const struct etcd_change *etcd_store_last(const struct etcd_store *s, const char *key, size_t len);
 /* Returns the previous change of the same key, or NULL. */
-static inline const struct etcd_change *etcd_store_before(const struct etcd_store *s, const struct etcd_change *c)
+static inline const struct etcd_change *etcd_store_previous(const struct etcd_store *s, const struct etcd_change *c)
 {
-    return c->before > 0 ? &s->log[c->before - 1] : NULL;
+    return c->previous > 0 ? &s->log[c->previous - 1] : NULL;
 }
 /* Returns the revision that was current at `at_us`. */
 int64_t etcd_store_revision_at(const struct etcd_store *s, uint64_t at_us);
@@ -71,9 +71,9 @@ int64_t etcd_store_revision_at(const struct etcd_store *s, uint64_t at_us);
  * message in *reason. Results are allocated in `a` and share no memory with the store. `newest` is the latest revision
  * known to the member that serves the read. */
 int etcd_store_range(const struct etcd_store *s, const struct etcd_range *r, int64_t newest, struct arena *a,
-                     struct etcd_range_result *out, const char **why);
+                     struct etcd_range_result *out, const char **reason);
 int etcd_store_txn(struct etcd_store *s, const struct etcd_txn *t, const struct etcd_author *author, struct arena *a,
-                   struct etcd_txn_result *out, const char **why);
+                   struct etcd_txn_result *out, const char **reason);
 /* Return a deep copy that is allocated in the arena `a`. */
 struct etcd_txn *etcd_txn_copy(struct arena *a, const struct etcd_txn *t);
 struct etcd_kv etcd_kv_copy(struct arena *a, const struct etcd_kv *kv);

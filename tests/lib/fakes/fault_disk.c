@@ -26,12 +26,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#define FD_MAX      4096
-#define FILES_MAX   8
-#define EXTENTS_MAX 4096
-#define PATH_SIZE   4096
-#define MILLION     1000000
-#define NAP_US      1000 /* An injected delay sleeps in steps of this length, so that the test can cancel it. */
+#define FD_MAX        4096
+#define FILES_MAX     8
+#define EXTENTS_MAX   4096
+#define PATH_SIZE     4096
+#define MILLION       1000000
+#define DELAY_STEP_US 1000 /* An injected delay sleeps in steps of this length, so that the test can cancel it. */
 
 enum op { OP_OPEN, OP_WRITE, OP_SYNC, OP_TRUNCATE, OP_END };
 
@@ -43,13 +43,13 @@ struct rule {
     _Atomic uint64_t calls, faults;
 };
 
-struct control {
+struct fault_control {
     uint64_t seed;
     struct rule rules[OP_END];
 };
 
 struct extent {
-    off_t at, end;
+    off_t start, end;
 };
 
 /* One of the store's files, with the byte ranges that were written since its last sync. */
@@ -63,12 +63,12 @@ struct file {
 static struct {
     pthread_once_t once;
     pthread_mutex_t lock;
-    struct control *control; /* NULL if fault injection is disabled. */
+    struct fault_control *control; /* NULL if fault injection is disabled. */
     const char *path;
     bool keeps_synced;
     struct file files[FILES_MAX];
     size_t n_files;
-    _Atomic uint8_t of_fd[FD_MAX]; /* Per descriptor: 1 + its index in `files`, or 0 if untracked. */
+    _Atomic uint8_t file_by_fd[FD_MAX]; /* Per descriptor: 1 + its index in `files`, or 0 if untracked. */
     _Atomic uint64_t n_random;
 } disk = {.once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -81,14 +81,14 @@ static int raw_open(const char *path, int flags, mode_t mode)
     return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
 
-static void begin(void)
+static void init_from_env(void)
 {
     const char *path = getenv("FAULT_DISK"), *control = getenv("FAULT_DISK_CONTROL");
     const char *synced = getenv("FAULT_DISK_SYNCED");
     int fd = path != NULL && control != NULL ? raw_open(control, O_RDWR | O_CLOEXEC, 0) : -1;
     if (fd < 0)
         return;
-    void *map = mmap(NULL, sizeof(struct control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    void *map = mmap(NULL, sizeof(struct fault_control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     syscall(SYS_close, fd);
     disk.path = path;
     disk.keeps_synced = synced != NULL && strcmp(synced, "1") == 0;
@@ -106,13 +106,13 @@ static uint64_t next_random(void)
 }
 
 /* Applies the configured delay. Returns true if this call should fail, with its errno in *error. */
-static bool fails(enum op op, int *error)
+static bool should_fail(enum op op, int *error)
 {
     struct rule *r = &disk.control->rules[op];
     uint32_t skip = atomic_load(&r->skip);
     atomic_fetch_add(&r->calls, 1);
-    for (uint32_t waited_us = 0; waited_us < atomic_load(&r->delay_us); waited_us += NAP_US)
-        nanosleep(&(struct timespec){.tv_nsec = NAP_US * 1000L}, NULL);
+    for (uint32_t waited_us = 0; waited_us < atomic_load(&r->delay_us); waited_us += DELAY_STEP_US)
+        nanosleep(&(struct timespec){.tv_nsec = DELAY_STEP_US * 1000L}, NULL);
     if (skip > 0) {
         atomic_compare_exchange_strong(&r->skip, &skip, skip - 1);
         return false;
@@ -126,10 +126,10 @@ static bool fails(enum op op, int *error)
 
 /* ── tracking of files and synced data ── */
 
-static bool is_of_store(const char *path)
+static bool is_store_file(const char *path)
 {
     size_t len;
-    pthread_once(&disk.once, begin);
+    pthread_once(&disk.once, init_from_env);
     if (disk.control == NULL)
         return false;
     len = strlen(disk.path);
@@ -139,7 +139,7 @@ static bool is_of_store(const char *path)
 
 static struct file *file_of(int fd)
 {
-    uint8_t slot = fd >= 0 && fd < FD_MAX ? atomic_load(&disk.of_fd[fd]) : 0;
+    uint8_t slot = fd >= 0 && fd < FD_MAX ? atomic_load(&disk.file_by_fd[fd]) : 0;
     return slot > 0 ? &disk.files[slot - 1] : NULL;
 }
 
@@ -155,55 +155,55 @@ static size_t file_index(const char *path)
     return disk.n_files++;
 }
 
-static void remember(int fd, const char *path)
+static void track_file(int fd, const char *path)
 {
-    char synced[PATH_SIZE + 8];
+    char synced_path[PATH_SIZE + 8];
     if (fd < 0 || fd >= FD_MAX)
         return;
     pthread_mutex_lock(&disk.lock);
     struct file *f = &disk.files[file_index(path)];
     if (disk.keeps_synced && f->synced_fd < 0) {
-        snprintf(synced, sizeof(synced), "%s.synced", path);
-        f->synced_fd = raw_open(synced, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+        snprintf(synced_path, sizeof(synced_path), "%s.synced", path);
+        f->synced_fd = raw_open(synced_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     }
-    atomic_store(&disk.of_fd[fd], (uint8_t)(f - disk.files + 1));
+    atomic_store(&disk.file_by_fd[fd], (uint8_t)(f - disk.files + 1));
     pthread_mutex_unlock(&disk.lock);
 }
 
-static void add_dirty(struct file *f, off_t at, off_t end)
+static void add_dirty(struct file *f, off_t start, off_t end)
 {
     pthread_mutex_lock(&disk.lock);
     struct extent *last = f->n_dirty > 0 ? &f->dirty[f->n_dirty - 1] : NULL;
-    if (last != NULL && (last->end == at || f->n_dirty == EXTENTS_MAX)) {
+    if (last != NULL && (last->end == start || f->n_dirty == EXTENTS_MAX)) {
         /* Extend the last range. If the table is full, any gap between the ranges counts as dirty too. */
-        last->at = last->at < at ? last->at : at;
+        last->start = last->start < start ? last->start : start;
         last->end = last->end > end ? last->end : end;
     } else {
-        f->dirty[f->n_dirty++] = (struct extent){at, end};
+        f->dirty[f->n_dirty++] = (struct extent){start, end};
     }
     pthread_mutex_unlock(&disk.lock);
 }
 
-static void copy(int from, int to, off_t at, off_t end)
+static void copy(int from, int to, off_t offset, off_t end)
 {
     char block[65536];
-    while (at < end) {
-        size_t want = (size_t)(end - at) < sizeof(block) ? (size_t)(end - at) : sizeof(block);
-        ssize_t n = syscall(SYS_pread64, from, block, want, at);
-        if (n <= 0 || syscall(SYS_pwrite64, to, block, (size_t)n, at) != n)
+    while (offset < end) {
+        size_t chunk_len = (size_t)(end - offset) < sizeof(block) ? (size_t)(end - offset) : sizeof(block);
+        ssize_t n = syscall(SYS_pread64, from, block, chunk_len, offset);
+        if (n <= 0 || syscall(SYS_pwrite64, to, block, (size_t)n, offset) != n)
             return; /* The rest of the range is beyond the end of the file. */
-        at += n;
+        offset += n;
     }
 }
 
-static void synced(struct file *f, int fd, bool is_written)
+static void record_sync(struct file *f, int fd, bool is_written)
 {
-    struct stat now;
+    struct stat st;
     pthread_mutex_lock(&disk.lock);
     for (size_t i = 0; is_written && f->synced_fd >= 0 && i < f->n_dirty; i++)
-        copy(fd, f->synced_fd, f->dirty[i].at, f->dirty[i].end);
-    if (is_written && f->synced_fd >= 0 && fstat(fd, &now) == 0)
-        (void)!syscall(SYS_ftruncate, f->synced_fd, now.st_size);
+        copy(fd, f->synced_fd, f->dirty[i].start, f->dirty[i].end);
+    if (is_written && f->synced_fd >= 0 && fstat(fd, &st) == 0)
+        (void)!syscall(SYS_ftruncate, f->synced_fd, st.st_size);
     f->n_dirty = 0;
     pthread_mutex_unlock(&disk.lock);
 }
@@ -213,14 +213,14 @@ static void synced(struct file *f, int fd, bool is_written)
 static int do_open(const char *path, int flags, mode_t mode)
 {
     int error = 0;
-    bool is_ours = is_of_store(path);
-    if (is_ours && fails(OP_OPEN, &error) && error != 0) {
+    bool is_tracked = is_store_file(path);
+    if (is_tracked && should_fail(OP_OPEN, &error) && error != 0) {
         errno = error;
         return -1;
     }
     int fd = raw_open(path, flags, mode);
-    if (is_ours)
-        remember(fd, path);
+    if (is_tracked)
+        track_file(fd, path);
     return fd;
 }
 
@@ -250,14 +250,14 @@ int open64(const char *path, int flags, ...)
 int close(int fd)
 {
     if (fd >= 0 && fd < FD_MAX)
-        atomic_store(&disk.of_fd[fd], 0);
+        atomic_store(&disk.file_by_fd[fd], 0);
     return (int)syscall(SYS_close, fd);
 }
 
 int unlink(const char *path)
 {
     char synced_path[PATH_SIZE + 8];
-    if (is_of_store(path) && disk.keeps_synced) {
+    if (is_store_file(path) && disk.keeps_synced) {
         pthread_mutex_lock(&disk.lock);
         struct file *f = &disk.files[file_index(path)];
         if (f->synced_fd >= 0)
@@ -271,11 +271,11 @@ int unlink(const char *path)
     return (int)syscall(SYS_unlinkat, AT_FDCWD, path, 0);
 }
 
-ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
+ssize_t pwrite64(int fd, const void *data, size_t len, off64_t offset)
 {
     struct file *f = file_of(fd);
     int error = 0;
-    if (f != NULL && fails(OP_WRITE, &error)) {
+    if (f != NULL && should_fail(OP_WRITE, &error)) {
         if (error != 0) {
             errno = error;
             return -1;
@@ -284,15 +284,15 @@ ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
         if (len == 0)
             return 0;
     }
-    ssize_t n = syscall(SYS_pwrite64, fd, data, len, at);
+    ssize_t n = syscall(SYS_pwrite64, fd, data, len, offset);
     if (f != NULL && n > 0)
-        add_dirty(f, at, at + n);
+        add_dirty(f, offset, offset + n);
     return n;
 }
 
-ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
+ssize_t pwrite(int fd, const void *data, size_t len, off_t offset)
 {
-    return pwrite64(fd, data, len, at);
+    return pwrite64(fd, data, len, offset);
 }
 
 ssize_t write(int fd, const void *data, size_t len)
@@ -300,10 +300,10 @@ ssize_t write(int fd, const void *data, size_t len)
     struct file *f = file_of(fd);
     if (f == NULL)
         return syscall(SYS_write, fd, data, len);
-    off_t at = lseek(fd, 0, SEEK_CUR);
-    ssize_t n = pwrite64(fd, data, len, at);
+    off_t offset = lseek(fd, 0, SEEK_CUR);
+    ssize_t n = pwrite64(fd, data, len, offset);
     if (n > 0)
-        lseek(fd, at + n, SEEK_SET);
+        lseek(fd, offset + n, SEEK_SET);
     return n;
 }
 
@@ -311,14 +311,14 @@ static int do_sync(int fd, long number)
 {
     struct file *f = file_of(fd);
     int error = 0;
-    if (f != NULL && fails(OP_SYNC, &error) && error != 0) {
-        synced(f, fd, false);
+    if (f != NULL && should_fail(OP_SYNC, &error) && error != 0) {
+        record_sync(f, fd, false);
         errno = error;
         return -1;
     }
     int rc = (int)syscall(number, fd);
     if (f != NULL)
-        synced(f, fd, rc == 0);
+        record_sync(f, fd, rc == 0);
     return rc;
 }
 
@@ -335,7 +335,7 @@ int fdatasync(int fd)
 int ftruncate64(int fd, off64_t len)
 {
     int error = 0;
-    if (file_of(fd) != NULL && fails(OP_TRUNCATE, &error) && error != 0) {
+    if (file_of(fd) != NULL && should_fail(OP_TRUNCATE, &error) && error != 0) {
         errno = error;
         return -1;
     }

@@ -30,7 +30,7 @@ struct grpc_target {
     uint16_t port;
     struct list clients;
     unsigned connections, pings, cancelled;
-    struct buf told; /* Messages from grpc_target_add_message, with gRPC framing. */
+    struct buf canned; /* Messages from grpc_target_add_message, with gRPC framing. */
     bool is_stopped;
 };
 
@@ -51,8 +51,8 @@ struct request { /* State of one HTTP/2 stream. */
 
 /* ── responses ── */
 
-static ssize_t read_answer(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
-                           nghttp2_data_source *source, void *arg)
+static ssize_t read_response(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
+                             nghttp2_data_source *source, void *arg)
 {
     struct request *r = source->ptr;
     if (r->is_endless) {
@@ -86,12 +86,12 @@ static void add_message(struct buf *out, uint8_t flag, const void *bytes, size_t
     buf_append(out, bytes, len);
 }
 
-void grpc_target_tell(struct grpc_target *t, const void *message, size_t len)
+void grpc_target_add_message(struct grpc_target *t, const void *message, size_t len)
 {
-    add_message(&t->told, 0, message, len);
+    add_message(&t->canned, 0, message, len);
 }
 
-static void answer(nghttp2_session *h2, int32_t stream, struct request *r)
+static void respond(nghttp2_session *h2, int32_t stream, struct request *r)
 {
     const char *http = "200", *p = r->path;
     r->status = "0";
@@ -128,13 +128,13 @@ static void answer(nghttp2_session *h2, int32_t stream, struct request *r)
         add_message(&r->out, 0, "bb", 2);
         add_message(&r->out, 0, "ccc", 3);
         r->stays_open = true;
-    } else if (r->client->target->told.len > 0) {
-        buf_append(&r->out, r->client->target->told.data, r->client->target->told.len);
+    } else if (r->client->target->canned.len > 0) {
+        buf_append(&r->out, r->client->target->canned.data, r->client->target->canned.len);
         r->stays_open = true;
     }
     nghttp2_nv headers[] = {NV(":status", http), NV("content-type", "application/grpc")};
     nghttp2_submit_response(h2, stream, headers, 2,
-                            &(nghttp2_data_provider){.source.ptr = r, .read_callback = read_answer});
+                            &(nghttp2_data_provider){.source.ptr = r, .read_callback = read_response});
 }
 
 /* ── HTTP/2 frame callbacks ── */
@@ -176,8 +176,9 @@ static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
     if (frame->hd.type != NGHTTP2_DATA)
         return 0;
     struct request *r = nghttp2_session_get_stream_user_data(h2, frame->hd.stream_id);
-    if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 || strcmp(r->path, "/stream") == 0 || c->target->told.len > 0)
-        answer(h2, frame->hd.stream_id, r);
+    if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0 || strcmp(r->path, "/stream") == 0 ||
+        c->target->canned.len > 0)
+        respond(h2, frame->hd.stream_id, r);
     return 0;
 }
 
@@ -211,7 +212,7 @@ static void client_free(struct client *c)
     free(c);
 }
 
-static bool speak(struct client *c)
+static bool flush_output(struct client *c)
 {
     const uint8_t *bytes;
     ssize_t n;
@@ -232,8 +233,8 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
     struct client *c = io->data;
     uint8_t bytes[16384];
     ssize_t n = recv(io->fd, bytes, sizeof(bytes), 0);
-    bool is_there = n > 0 ? nghttp2_session_mem_recv(c->h2, bytes, (size_t)n) == n : n < 0 && errno == EAGAIN;
-    if (!is_there || c->is_dropped || !speak(c))
+    bool is_open = n > 0 ? nghttp2_session_mem_recv(c->h2, bytes, (size_t)n) == n : n < 0 && errno == EAGAIN;
+    if (!is_open || c->is_dropped || !flush_output(c))
         client_free(c);
 }
 
@@ -242,15 +243,15 @@ static void on_accept(struct ev_loop *loop, ev_io *io, int events)
     static const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}};
     struct grpc_target *t = io->data;
     struct client *c = calloc(1, sizeof(*c));
-    nghttp2_session_callbacks *calls;
-    must(c != NULL && nghttp2_session_callbacks_new(&calls) == 0);
-    nghttp2_session_callbacks_set_on_begin_headers_callback(calls, on_begin);
-    nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
-    nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
-    nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_close);
-    must(nghttp2_session_server_new(&c->h2, calls, c) == 0 && nghttp2_submit_settings(c->h2, 0, settings, 1) == 0);
-    nghttp2_session_callbacks_del(calls);
+    nghttp2_session_callbacks *callbacks;
+    must(c != NULL && nghttp2_session_callbacks_new(&callbacks) == 0);
+    nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
+    must(nghttp2_session_server_new(&c->h2, callbacks, c) == 0 && nghttp2_submit_settings(c->h2, 0, settings, 1) == 0);
+    nghttp2_session_callbacks_del(callbacks);
     c->target = t;
     list_init(&c->requests);
     list_push(&t->clients, &c->link);
@@ -279,14 +280,14 @@ void grpc_target_stop(struct grpc_target *t, bool is_stopped)
 
 struct grpc_target *grpc_target_new(struct ev_loop *loop)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t len = sizeof(at);
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(address);
     struct grpc_target *t = calloc(1, sizeof(*t));
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    must(t != NULL && fd >= 0 && bind(fd, (struct sockaddr *)&at, len) == 0 && listen(fd, 16) == 0 &&
-         getsockname(fd, (struct sockaddr *)&at, &len) == 0);
+    must(t != NULL && fd >= 0 && bind(fd, (struct sockaddr *)&address, len) == 0 && listen(fd, 16) == 0 &&
+         getsockname(fd, (struct sockaddr *)&address, &len) == 0);
     t->loop = loop;
-    t->port = ntohs(at.sin_port);
+    t->port = ntohs(address.sin_port);
     list_init(&t->clients);
     ev_io_init(&t->listener, on_accept, fd, EV_READ);
     t->listener.data = t;
@@ -300,7 +301,7 @@ void grpc_target_free(struct grpc_target *t)
         client_free(CONTAINER_OF(t->clients.next, struct client, link));
     ev_io_stop(t->loop, &t->listener);
     close(t->listener.fd);
-    buf_fini(&t->told);
+    buf_fini(&t->canned);
     free(t);
 }
 

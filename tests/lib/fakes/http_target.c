@@ -53,54 +53,54 @@ static void conn_send(struct conn *c, const char *text)
         must(errno == EPIPE || errno == ECONNRESET);
 }
 
-static void pour(struct ev_loop *loop, ev_io *io, int revents)
+static void send_filler(struct ev_loop *loop, ev_io *io, int revents)
 {
-    static const char water[4096] = {[0 ... 4095] = 'w'};
-    while (send(io->fd, water, sizeof(water), MSG_NOSIGNAL) > 0)
+    static const char filler[4096] = {[0 ... 4095] = 'w'};
+    while (send(io->fd, filler, sizeof(filler), MSG_NOSIGNAL) > 0)
         ;
     if (errno != EAGAIN)
         conn_close(io->data);
 }
 
-static void conn_pour(struct conn *c)
+static void conn_send_endless(struct conn *c)
 {
     conn_send(c, "HTTP/1.1 200 OK\r\n\r\n");
     ev_io_stop(c->target->loop, &c->io);
-    ev_set_cb(&c->io, pour);
+    ev_set_cb(&c->io, send_filler);
     ev_io_set(&c->io, c->io.fd, EV_WRITE);
     ev_io_start(c->target->loop, &c->io);
 }
 
 static const struct {
-    const char *path, *answer;
+    const char *path, *reply;
     void (*then)(struct conn *c);
-} manners[] = {
+} routes[] = {
     {"/ok", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", NULL},
     {"/500", "HTTP/1.1 500 Oops\r\nContent-Length: 5\r\n\r\nwhy\r\n", NULL},
     {"/301", "HTTP/1.1 301 Moved\r\nLocation: /ok\r\nContent-Length: 0\r\n\r\n", NULL},
     {"/204", "HTTP/1.1 204 No Content\r\n\r\n", NULL},
     {"/slow", "", NULL},
     {"/reset", "", conn_reset},
-    {"/huge", "", conn_pour},
+    {"/huge", "", conn_send_endless},
     {"/close", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", conn_close},
     {"/half", "HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\nok", conn_close},
     {"/empty", "", conn_close},
     {"/noise", "SSH-2.0-OpenSSH_9.2\r\n", NULL},
 };
 
-static void answer(struct conn *c)
+static void reply(struct conn *c)
 {
     memcpy(c->target->last, c->in, sizeof(c->in));
     c->target->requests++;
     char path[32];
     must(sscanf(c->in, "GET %31s HTTP/1.1", path) == 1);
     c->len = 0;
-    for (size_t i = 0; i < sizeof(manners) / sizeof(manners[0]); i++) {
-        if (strcmp(manners[i].path, path) != 0)
+    for (size_t i = 0; i < sizeof(routes) / sizeof(routes[0]); i++) {
+        if (strcmp(routes[i].path, path) != 0)
             continue;
-        conn_send(c, manners[i].answer);
-        if (manners[i].then != NULL)
-            manners[i].then(c);
+        conn_send(c, routes[i].reply);
+        if (routes[i].then != NULL)
+            routes[i].then(c);
         return;
     }
     conn_send(c, "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
@@ -118,7 +118,7 @@ static void on_readable(struct ev_loop *loop, ev_io *io, int revents)
     c->len += (size_t)n;
     c->in[c->len] = '\0';
     if (strstr(c->in, "\r\n\r\n") != NULL)
-        answer(c);
+        reply(c);
 }
 
 static void on_accept(struct ev_loop *loop, ev_io *io, int revents)
@@ -140,19 +140,20 @@ static void on_accept(struct ev_loop *loop, ev_io *io, int revents)
 static int listen_on(int family, uint16_t *port)
 {
     int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    struct sockaddr_storage at = {.ss_family = (sa_family_t)family};
+    struct sockaddr_storage address = {.ss_family = (sa_family_t)family};
     socklen_t len = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
     if (family == AF_INET)
-        ((struct sockaddr_in *)&at)->sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+        ((struct sockaddr_in *)&address)->sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     else
-        ((struct sockaddr_in6 *)&at)->sin6_addr = (struct in6_addr)IN6ADDR_LOOPBACK_INIT;
-    if (fd < 0 || bind(fd, (struct sockaddr *)&at, len) != 0 || listen(fd, 64) != 0 ||
-        getsockname(fd, (struct sockaddr *)&at, &len) != 0) {
+        ((struct sockaddr_in6 *)&address)->sin6_addr = (struct in6_addr)IN6ADDR_LOOPBACK_INIT;
+    if (fd < 0 || bind(fd, (struct sockaddr *)&address, len) != 0 || listen(fd, 64) != 0 ||
+        getsockname(fd, (struct sockaddr *)&address, &len) != 0) {
         if (fd >= 0)
             close(fd);
         return -1;
     }
-    *port = ntohs(family == AF_INET ? ((struct sockaddr_in *)&at)->sin_port : ((struct sockaddr_in6 *)&at)->sin6_port);
+    *port = ntohs(family == AF_INET ? ((struct sockaddr_in *)&address)->sin_port
+                                    : ((struct sockaddr_in6 *)&address)->sin6_port);
     return fd;
 }
 

@@ -8,16 +8,16 @@
 
 #include "base/err.h"
 
-static char complaint[512];
+static char error_message[512];
 
-static const char *wrong(const char *fmt, ...) PRINTF_LIKE(1, 2);
-static const char *wrong(const char *fmt, ...)
+static const char *mismatch(const char *fmt, ...) PRINTF_LIKE(1, 2);
+static const char *mismatch(const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    vsnprintf(complaint, sizeof(complaint), fmt, ap);
+    vsnprintf(error_message, sizeof(error_message), fmt, ap);
     va_end(ap);
-    return complaint;
+    return error_message;
 }
 
 /* ── Record order validation ── */
@@ -30,7 +30,7 @@ static bool is_rotation(const size_t *order, size_t n, size_t first, size_t grou
     return true;
 }
 
-static const char *check_order(const struct ref_world *w, const struct ref_set *set, uint16_t type, const size_t *order,
+static const char *check_order(const struct ref_model *w, const struct ref_set *set, uint16_t type, const size_t *order,
                                size_t n)
 {
     bool weights_differ = false;
@@ -38,13 +38,14 @@ static const char *check_order(const struct ref_world *w, const struct ref_set *
         weights_differ |= set->rrs[order[i]].weight != set->rrs[0].weight;
         for (size_t k = 0; k < i; k++)
             if (order[k] == order[i])
-                return wrong("a record comes twice");
+                return mismatch("a record comes twice");
     }
     for (size_t i = 0; i < set->n; i++)
         weights_differ |= set->rrs[i].weight != set->rrs[0].weight;
     if (!set->is_dynamic)
-        return is_rotation(order, n, 0, set->n) && (set->is_rotated || n == 0 || order[0] == 0) ? NULL
-                                                                                                : wrong("static order");
+        return is_rotation(order, n, 0, set->n) && (set->is_rotated || n == 0 || order[0] == 0)
+                   ? NULL
+                   : mismatch("static order");
     for (size_t at = 0; at < n;) {
         size_t first = order[at], end = 0, count = at;
         while (first > 0 && set->rrs[first - 1].priority == set->rrs[order[at]].priority)
@@ -56,12 +57,13 @@ static const char *check_order(const struct ref_world *w, const struct ref_set *
         if (type != T_SRV)
             first = 0, end = set->n, count = n;
         else if (first != at)
-            return wrong("priorities are out of order");
-        bool is_free = type != T_SRV && (w->policy.order == REF_RANDOM || (weights_differ && set->n_wanted < set->n));
+            return mismatch("priorities are out of order");
+        bool is_any_order =
+            type != T_SRV && (w->policy.order == REF_RANDOM || (weights_differ && set->n_expected < set->n));
         if ((w->policy.order == REF_FIXED || type == T_PTR) && order[at] != first)
-            return wrong("fixed order begins elsewhere");
-        if ((!is_free || w->policy.order == REF_FIXED) && !is_rotation(order + at, count - at, first, end - first))
-            return wrong("not a rotation");
+            return mismatch("fixed order begins elsewhere");
+        if ((!is_any_order || w->policy.order == REF_FIXED) && !is_rotation(order + at, count - at, first, end - first))
+            return mismatch("not a rotation");
         at = count;
     }
     return NULL;
@@ -69,19 +71,19 @@ static const char *check_order(const struct ref_world *w, const struct ref_set *
 
 /* Reads `n` records whose owner names are compression pointers, and stores each record's index within `set` in
  * `order`. */
-static const char *read_order(const struct ref_set *set, const uint8_t *answer, size_t at, size_t len, size_t n,
+static const char *read_order(const struct ref_set *set, const uint8_t *response, size_t at, size_t len, size_t n,
                               size_t *order, uint32_t *ttl_s)
 {
     for (size_t i = 0; i < n; i++) {
-        if (at + 12 > len || at + 12 + ref_get16(answer + at + 10) > len)
-            return wrong("answer section ends early");
-        size_t rdlen = ref_get16(answer + at + 10), k = 0;
-        while (k < set->n && !(set->rrs[k].len == rdlen && memcmp(set->rrs[k].rdata, answer + at + 12, rdlen) == 0))
+        if (at + 12 > len || at + 12 + ref_get16(response + at + 10) > len)
+            return mismatch("answer section ends early");
+        size_t rdlen = ref_get16(response + at + 10), k = 0;
+        while (k < set->n && !(set->rrs[k].len == rdlen && memcmp(set->rrs[k].rdata, response + at + 12, rdlen) == 0))
             k++;
         if (k == set->n)
-            return wrong("answer %zu is none of the %zu records", i, set->n);
+            return mismatch("answer %zu is none of the %zu records", i, set->n);
         order[i] = k;
-        *ttl_s = ref_get32(answer + at + 6);
+        *ttl_s = ref_get32(response + at + 6);
         at += 12 + rdlen;
     }
     return NULL;
@@ -89,14 +91,14 @@ static const char *read_order(const struct ref_set *set, const uint8_t *answer, 
 
 /* ── Response encoder ── */
 
-struct out {
+struct encoder {
     uint8_t bytes[70000];
     size_t len, end, limit;
     unsigned an, ns, ar;
     bool tc;
 };
 
-static bool put_rr(struct out *o, const uint8_t *owner, size_t owner_len, uint16_t type, uint32_t ttl_s,
+static bool put_rr(struct encoder *o, const uint8_t *owner, size_t owner_len, uint16_t type, uint32_t ttl_s,
                    const uint8_t *rdata, size_t len)
 {
     if (o->len + owner_len + 10 + len > o->end)
@@ -123,18 +125,19 @@ static size_t owner_of(uint8_t out[NAME_CAP], const uint8_t *packet, size_t at)
     return ref_put_name(out, text);
 }
 
-static void put_extras(struct out *o, const struct ref_set *set, const size_t *order, const size_t *at, size_t n,
-                       uint32_t ttl_s)
+static void put_additionals(struct encoder *o, const struct ref_set *set, const size_t *order, const size_t *at,
+                            size_t n, uint32_t ttl_s)
 {
     for (size_t i = 0; i < n; i++) {
         const struct ref_rr *rr = &set->rrs[order[i]];
         size_t len_before = o->len;
         unsigned ar_before = o->ar;
         uint8_t owner[NAME_CAP];
-        size_t owner_len = rr->n_extras > 0 ? owner_of(owner, o->bytes, at[i] + 12 + rr->target_at) : 0;
-        for (size_t k = 0; k < rr->n_extras; k++) {
-            uint32_t extra_ttl = set->is_dynamic ? ttl_s : rr->extras[k].ttl_s;
-            if (!put_rr(o, owner, owner_len, rr->extras[k].type, extra_ttl, rr->extras[k].data, rr->extras[k].len)) {
+        size_t owner_len = rr->n_additionals > 0 ? owner_of(owner, o->bytes, at[i] + 12 + rr->target_at) : 0;
+        for (size_t k = 0; k < rr->n_additionals; k++) {
+            uint32_t additional_ttl = set->is_dynamic ? ttl_s : rr->additionals[k].ttl_s;
+            if (!put_rr(o, owner, owner_len, rr->additionals[k].type, additional_ttl, rr->additionals[k].data,
+                        rr->additionals[k].len)) {
                 /* Out of space: drop all addresses of this target and skip the remaining targets. */
                 o->len = len_before;
                 o->ar = ar_before;
@@ -169,7 +172,7 @@ static size_t next_record(const struct ref_set *set, const size_t *order, size_t
 
 /* Encodes the `n` records found in the response under test. If records were omitted, checks that the next one would not
  * have fit. */
-static const char *put_set(struct out *o, const struct ref_set *set, uint16_t type, const size_t *order, size_t n,
+static const char *put_set(struct encoder *o, const struct ref_set *set, uint16_t type, const size_t *order, size_t n,
                            size_t name_at, uint32_t ttl_s, bool is_tcp)
 {
     static size_t at[RRS_MAX];
@@ -179,20 +182,20 @@ static const char *put_set(struct out *o, const struct ref_set *set, uint16_t ty
         const struct ref_rr *rr = &set->rrs[order[i]];
         at[i] = o->len;
         if (!put_rr(o, owner, 2, type, ttl_s, rr->rdata, rr->len))
-            return wrong("answer %zu passes the limit", i);
+            return mismatch("answer %zu passes the limit", i);
         o->an++;
     }
-    if (n < set->n_wanted) {
+    if (n < set->n_expected) {
         if (o->len + 12 + set->rrs[next_record(set, order, n)].len <= o->end)
-            return wrong("cut after %zu of %zu though the next one fits", n, set->n_wanted);
+            return mismatch("cut after %zu of %zu though the next one fits", n, set->n_expected);
         o->tc |= !is_tcp;
         return NULL;
     }
-    put_extras(o, set, order, at, n, ttl_s);
+    put_additionals(o, set, order, at, n, ttl_s);
     return NULL;
 }
 
-static void put_soa(struct out *o, const struct ref_world *w, const char *domain, size_t name_at, size_t name_len)
+static void put_soa(struct encoder *o, const struct ref_model *w, const char *domain, size_t name_at, size_t name_len)
 {
     for (size_t i = 0; i < w->n_statics; i++) {
         const struct ref_static *s = &w->statics[i];
@@ -228,7 +231,7 @@ static void put_soa(struct out *o, const struct ref_world *w, const char *domain
 }
 
 /* Each reverse name is treated as its own zone, so the query name owns the SOA record. */
-static void put_reverse_soa(struct out *o, const struct ref_world *w)
+static void put_reverse_soa(struct encoder *o, const struct ref_model *w)
 {
     static const uint32_t numbers[] = {3600, 600, 86400};
     uint8_t owner[2], rdata[64];
@@ -268,7 +271,7 @@ static void read_query(const uint8_t *query, size_t len, struct ref_query *q)
     q->has_keepalive = ref_get16(opt + 9) >= 4 && ref_get16(opt + 11) == 11;
 }
 
-static void put_opt(struct out *o, const struct ref_world *w, const struct ref_query *q, int ede, const char *text)
+static void put_opt(struct encoder *o, const struct ref_model *w, const struct ref_query *q, int ede, const char *text)
 {
     uint8_t *opt = o->bytes + o->len;
     memset(opt, 0, 11);
@@ -294,56 +297,56 @@ static void put_opt(struct out *o, const struct ref_world *w, const struct ref_q
     o->ar++;
 }
 
-static const char *compare(const struct out *o, const uint8_t *answer, size_t len)
+static const char *compare(const struct encoder *o, const uint8_t *response, size_t len)
 {
     size_t n = o->len < len ? o->len : len, at = 0;
-    while (at < n && o->bytes[at] == answer[at])
+    while (at < n && o->bytes[at] == response[at])
         at++;
     if (at == o->len && at == len)
         return NULL;
-    return wrong("byte %zu of %zu is %02x, expected %02x of %zu (flags %04x/%04x, counts %u %u %u / %u %u %u)", at, len,
-                 at < len ? answer[at] : 0, at < o->len ? o->bytes[at] : 0, o->len, ref_get16(answer + 2),
-                 ref_get16(o->bytes + 2), ref_get16(answer + 6), ref_get16(answer + 8), ref_get16(answer + 10), o->an,
-                 o->ns, o->ar);
+    return mismatch("byte %zu of %zu is %02x, expected %02x of %zu (flags %04x/%04x, counts %u %u %u / %u %u %u)", at,
+                    len, at < len ? response[at] : 0, at < o->len ? o->bytes[at] : 0, o->len, ref_get16(response + 2),
+                    ref_get16(o->bytes + 2), ref_get16(response + 6), ref_get16(response + 8), ref_get16(response + 10),
+                    o->an, o->ns, o->ar);
 }
 
 /* State for verifying one response while following its CNAME chain. */
-struct judgement {
-    const struct ref_world *w;
+struct verifier {
+    const struct ref_model *w;
     const struct ref_query *q;
-    const uint8_t *answer;
-    size_t answer_len;
-    struct out *o;
+    const uint8_t *response;
+    size_t response_len;
+    struct encoder *o;
     int ede;
     char ede_text[64];
     unsigned rcode;
 };
 
-static const char *judge_set(struct judgement *j, struct ref_set *set, size_t name_at)
+static const char *verify_rrset(struct verifier *j, struct ref_set *set, size_t name_at)
 {
     static size_t order[RRS_MAX];
     uint32_t ttl_s = set->ttl_s;
-    size_t n = set->has_cname ? 1 : ref_get16(j->answer + 6) > j->o->an ? ref_get16(j->answer + 6) - j->o->an : 0;
-    if (n > set->n_wanted)
-        return wrong("%zu answers, %zu are wanted", n, set->n_wanted);
-    const char *bad = read_order(set, j->answer, j->o->len, j->answer_len, n, order, &ttl_s);
+    size_t n = set->has_cname ? 1 : ref_get16(j->response + 6) > j->o->an ? ref_get16(j->response + 6) - j->o->an : 0;
+    if (n > set->n_expected)
+        return mismatch("%zu answers, %zu are wanted", n, set->n_expected);
+    const char *failure = read_order(set, j->response, j->o->len, j->response_len, n, order, &ttl_s);
     uint16_t type = set->has_cname ? T_CNAME : j->q->type;
-    if (bad == NULL)
-        bad = check_order(j->w, set, type, order, n);
-    if (bad != NULL)
-        return bad;
-    if (set->is_dynamic && set->end_ms != UINT64_MAX) {
-        uint64_t left_s = set->end_ms > j->w->now_ms ? (set->end_ms - j->w->now_ms) / 1000 : 0;
-        uint32_t longest = left_s < 1 ? 1 : left_s < set->ttl_s ? (uint32_t)left_s : set->ttl_s;
+    if (failure == NULL)
+        failure = check_order(j->w, set, type, order, n);
+    if (failure != NULL)
+        return failure;
+    if (set->is_dynamic && set->expiry_ms != UINT64_MAX) {
+        uint64_t remaining_s = set->expiry_ms > j->w->now_ms ? (set->expiry_ms - j->w->now_ms) / 1000 : 0;
+        uint32_t longest = remaining_s < 1 ? 1 : remaining_s < set->ttl_s ? (uint32_t)remaining_s : set->ttl_s;
         if (n > 0 && (ttl_s > longest || ttl_s < 1 || (j->w->is_ttl_exact && ttl_s != longest)))
-            return wrong("TTL %u, may be %u", ttl_s, longest);
+            return mismatch("TTL %u, may be %u", ttl_s, longest);
     } else {
         ttl_s = set->ttl_s;
     }
     return put_set(j->o, set, type, order, n, name_at, ttl_s, j->w->is_tcp);
 }
 
-static const char *judge_name(struct judgement *j, struct ref_set *set)
+static const char *verify_name(struct verifier *j, struct ref_set *set)
 {
     char name[NAME_CAP], exact[NAME_CAP];
     memcpy(name, j->q->name, sizeof(name));
@@ -361,14 +364,14 @@ static const char *judge_name(struct judgement *j, struct ref_set *set)
         snprintf(j->ede_text, sizeof(j->ede_text), "%s", set->ede_text);
         if (set->n > 0) {
             size_t at = j->o->len;
-            const char *bad = judge_set(j, set, name_at);
-            if (bad != NULL || !set->has_cname || j->q->type == T_ANY)
-                return bad;
+            const char *failure = verify_rrset(j, set, name_at);
+            if (failure != NULL || !set->has_cname || j->q->type == T_ANY)
+                return failure;
             name_at = at + 12;
             memcpy(name, set->target, sizeof(name));
             continue;
         }
-        if (j->q->type == T_ANY && set->is_any) {
+        if (j->q->type == T_ANY && set->has_records) {
             static const uint8_t hinfo[] = "\7RFC8482";
             uint8_t owner[2];
             ref_put16(owner, 0xc000 | (unsigned)name_at);
@@ -384,36 +387,36 @@ static const char *judge_name(struct judgement *j, struct ref_set *set)
     }
 }
 
-const char *reference_judge(const struct ref_world *w, const uint8_t *query, size_t query_len, const uint8_t *answer,
-                            size_t answer_len)
+const char *reference_verify(const struct ref_model *w, const uint8_t *query, size_t query_len, const uint8_t *response,
+                             size_t response_len)
 {
-    static struct out o;
+    static struct encoder o;
     static struct ref_rr rrs[RRS_MAX + 1];
     struct ref_query q;
     read_query(query, query_len, &q);
-    memset(&o, 0, offsetof(struct out, len));
-    o = (struct out){.len = q.end, .limit = w->is_tcp ? 65535 : q.size};
+    memset(&o, 0, offsetof(struct encoder, len));
+    o = (struct encoder){.len = q.end, .limit = w->is_tcp ? 65535 : q.size};
     memcpy(o.bytes, query, q.end);
     o.end = o.limit - (q.has_opt ? 11 + (q.has_keepalive && w->is_tcp ? 6 : 0) : 0);
-    struct judgement j = {.w = w, .q = &q, .answer = answer, .answer_len = answer_len, .o = &o, .ede = -1};
+    struct verifier j = {.w = w, .q = &q, .response = response, .response_len = response_len, .o = &o, .ede = -1};
     struct ref_set set = {.rrs = rrs};
     char exact[NAME_CAP];
     ref_fold(q.name, false, exact);
-    bool is_ours = ref_domain_of(w, exact) != NULL || ref_find_reverse(w, exact, q.type, &set);
-    if (!is_ours) {
+    bool is_authoritative = ref_domain_of(w, exact) != NULL || ref_find_reverse(w, exact, q.type, &set);
+    if (!is_authoritative) {
         j.rcode = 5;
         j.ede = 20;
     } else {
-        const char *bad = judge_name(&j, &set);
-        if (bad != NULL)
-            return bad;
+        const char *failure = verify_name(&j, &set);
+        if (failure != NULL)
+            return failure;
     }
     if (q.has_opt)
         put_opt(&o, w, &q, j.ede, j.ede_text);
     uint16_t flags = ref_get16(query + 2);
-    ref_put16(o.bytes + 2, 0x8000 | (flags & 0x0110) | (is_ours ? 0x0400 : 0) | (o.tc ? 0x0200 : 0) | j.rcode);
+    ref_put16(o.bytes + 2, 0x8000 | (flags & 0x0110) | (is_authoritative ? 0x0400 : 0) | (o.tc ? 0x0200 : 0) | j.rcode);
     ref_put16(o.bytes + 6, o.an);
     ref_put16(o.bytes + 8, o.ns);
     ref_put16(o.bytes + 10, o.ar);
-    return compare(&o, answer, answer_len);
+    return compare(&o, response, response_len);
 }

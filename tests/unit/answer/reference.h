@@ -26,7 +26,7 @@ struct ref_instance {
     char tags[REF_TAGS][64]; /* An empty string ends the list. */
     struct ref_port ports[REF_PORTS];
     char meta[REF_META][64]; /* Each entry is "key=value". */
-    uint64_t end_ms;         /* Lease expiry time, or UINT64_MAX if permanent. */
+    uint64_t expiry_ms;      /* Lease expiry time, or UINT64_MAX if permanent. */
 };
 
 enum ref_empty { REF_NODATA, REF_NXDOMAIN, REF_ALL };
@@ -47,7 +47,7 @@ struct ref_static {
     size_t len;
 };
 
-struct ref_world {
+struct ref_model {
     const char *const *domains;           /* Lowercase names; the list ends with NULL. */
     const struct ref_instance *instances; /* In registration order. */
     size_t n_instances;
@@ -67,7 +67,7 @@ void reference_reverse(const uint8_t *address, size_t len, char out[REF_REVERSE_
 
 /* Verifies `response` against the well-formed `query`. Returns NULL if it is correct, or an error message in a static
  * buffer. */
-const char *reference_judge(const struct ref_world *w, const uint8_t *query, size_t query_len, const uint8_t *answer,
-                            size_t answer_len);
+const char *reference_verify(const struct ref_model *w, const uint8_t *query, size_t query_len, const uint8_t *response,
+                             size_t response_len);
 
 #endif

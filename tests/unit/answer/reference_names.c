@@ -13,8 +13,8 @@ void ref_fold(const char *in, bool loose, char out[NAME_CAP])
     size_t i = 0;
     for (; in[i] != '\0'; i++) {
         char c = (char)tolower((unsigned char)in[i]);
-        bool leads = i == 0 || in[i - 1] == '.';
-        out[i] = loose && c == '_' && !leads ? '-' : c;
+        bool is_label_start = i == 0 || in[i - 1] == '.';
+        out[i] = loose && c == '_' && !is_label_start ? '-' : c;
     }
     out[i] = '\0';
 }
@@ -25,7 +25,7 @@ bool ref_ends_with(const char *name, const char *suffix)
     return n >= m && strcmp(name + n - m, suffix) == 0 && (n == m || name[n - m - 1] == '.');
 }
 
-const char *ref_domain_of(const struct ref_world *w, const char *exact)
+const char *ref_domain_of(const struct ref_model *w, const char *exact)
 {
     for (size_t i = 0; w->domains[i] != NULL; i++)
         if (ref_ends_with(exact, w->domains[i]))
@@ -110,7 +110,7 @@ static bool instance_name(const struct ref_instance *i, enum form form, int k, c
     return fold_below(text, domain, out);
 }
 
-static bool has_static(const struct ref_world *w, const char *name, bool loose)
+static bool has_static(const struct ref_model *w, const char *name, bool loose)
 {
     char a[NAME_CAP], b[NAME_CAP];
     ref_fold(name, loose, a);
@@ -123,7 +123,7 @@ static bool has_static(const struct ref_world *w, const char *name, bool loose)
 }
 
 /* Returns true if at least one instance that has this name is being served. */
-static bool form_is_served(const struct ref_world *w, enum form form, const char *domain, const char *name)
+static bool form_is_served(const struct ref_model *w, enum form form, const char *domain, const char *name)
 {
     char other[NAME_CAP];
     for (size_t i = 0; i < w->n_instances; i++)
@@ -135,8 +135,8 @@ static bool form_is_served(const struct ref_world *w, enum form form, const char
 
 /* Returns true if a name below the query name has records; `or_equal` includes the query name itself. `exact` is the
  * lowercased query name, and `loose` also has '_' mapped to '-'. */
-static bool something_below(const struct ref_world *w, const char *domain, const char *loose, const char *exact,
-                            bool or_equal)
+static bool has_records_below(const struct ref_model *w, const char *domain, const char *loose, const char *exact,
+                              bool or_equal)
 {
     char name[NAME_CAP];
     for (size_t s = 0; s < w->n_statics; s++)
@@ -164,18 +164,18 @@ static struct ref_rr *new_rr(struct ref_set *set)
     struct ref_rr *rr = &set->rrs[set->n++];
     if (set->n > RRS_MAX)
         abort();
-    memset(rr, 0, offsetof(struct ref_rr, extras));
-    rr->n_extras = 0;
+    memset(rr, 0, offsetof(struct ref_rr, additionals));
+    rr->n_additionals = 0;
     rr->weight = 1;
     return rr;
 }
 
-static void add_extra(struct ref_rr *rr, uint16_t type, uint32_t ttl_s, const uint8_t *data, size_t len)
+static void add_additional(struct ref_rr *rr, uint16_t type, uint32_t ttl_s, const uint8_t *data, size_t len)
 {
-    rr->extras[rr->n_extras].type = type;
-    rr->extras[rr->n_extras].ttl_s = ttl_s;
-    memcpy(rr->extras[rr->n_extras].data, data, len);
-    rr->extras[rr->n_extras++].len = len;
+    rr->additionals[rr->n_additionals].type = type;
+    rr->additionals[rr->n_additionals].ttl_s = ttl_s;
+    memcpy(rr->additionals[rr->n_additionals].data, data, len);
+    rr->additionals[rr->n_additionals++].len = len;
 }
 
 static void add_address(struct ref_set *set, const uint8_t *address, size_t len, uint16_t weight)
@@ -214,9 +214,9 @@ static void add_srv(struct ref_set *set, const struct ref_instance *i, uint16_t 
     rr->priority = i->priority;
     rr->weight = i->weight;
     if (i->has_v4)
-        add_extra(rr, T_A, set->ttl_s, i->v4, 4);
+        add_additional(rr, T_A, set->ttl_s, i->v4, 4);
     if (i->has_v6)
-        add_extra(rr, T_AAAA, set->ttl_s, i->v6, 16);
+        add_additional(rr, T_AAAA, set->ttl_s, i->v6, 16);
 }
 
 static void add_txt(struct ref_set *set, const struct ref_instance *i)
@@ -234,7 +234,7 @@ static void add_txt(struct ref_set *set, const struct ref_instance *i)
 static void add_member(struct ref_set *set, const struct ref_instance *i, enum form form, int k, uint16_t type,
                        const char *domain)
 {
-    set->end_ms = i->end_ms < set->end_ms ? i->end_ms : set->end_ms;
+    set->expiry_ms = i->expiry_ms < set->expiry_ms ? i->expiry_ms : set->expiry_ms;
     bool srv_only = form == F_ALIAS || form == F_TAG_ALIAS || form == F_PORT;
     if (type == T_SRV)
         add_srv(set, i, form == F_PORT ? i->ports[k].number : i->port, domain);
@@ -244,7 +244,7 @@ static void add_member(struct ref_set *set, const struct ref_instance *i, enum f
         add_address(set, i->v6, 16, i->weight);
     else if (type == T_TXT && form == F_ID)
         add_txt(set, i);
-    set->is_any = true;
+    set->has_records = true;
 }
 
 static int by_priority(const void *a, const void *b)
@@ -253,7 +253,7 @@ static int by_priority(const void *a, const void *b)
     return x->priority < y->priority ? -1 : x->priority > y->priority;
 }
 
-static bool find_form(const struct ref_world *w, enum form form, const char *domain, const char *loose, uint16_t type,
+static bool find_form(const struct ref_model *w, enum form form, const char *domain, const char *loose, uint16_t type,
                       struct ref_set *set)
 {
     unsigned n = 0, served = 0, starting = 0;
@@ -264,12 +264,12 @@ static bool find_form(const struct ref_world *w, enum form form, const char *dom
             for (int k = 0; instance_name(at, form, k, domain, name); k++) {
                 if (strcmp(name, loose) != 0)
                     continue;
-                bool is_in = form == F_ID || at->is_served || (w->policy.on_empty == REF_ALL && served == 0);
+                bool is_included = form == F_ID || at->is_served || (w->policy.on_empty == REF_ALL && served == 0);
                 if (pass == 0) {
                     n++;
                     served += at->is_served;
                     starting += at->is_starting;
-                } else if (is_in) {
+                } else if (is_included) {
                     add_member(set, at, form, k, type, domain);
                 }
                 break;
@@ -283,9 +283,9 @@ static bool find_form(const struct ref_world *w, enum form form, const char *dom
     if (type == T_SRV && set->n > 1)
         /* Relies on glibc's qsort() being a stable merge sort. */
         qsort(set->rrs, set->n, sizeof(set->rrs[0]), by_priority);
-    set->n_wanted = is_address && form != F_ID && w->policy.max_answers != 0 && w->policy.max_answers < set->n
-                        ? w->policy.max_answers
-                        : set->n;
+    set->n_expected = is_address && form != F_ID && w->policy.max_answers != 0 && w->policy.max_answers < set->n
+                          ? w->policy.max_answers
+                          : set->n;
     if (form != F_ID && served == 0) {
         set->ede = starting == n ? 14 : 0;
         snprintf(set->ede_text, sizeof(set->ede_text), starting == n ? "%u starting" : "%u registered, 0 served", n);
@@ -293,7 +293,7 @@ static bool find_form(const struct ref_world *w, enum form form, const char *dom
     return true;
 }
 
-static void add_static_extras(const struct ref_world *w, struct ref_set *set, struct ref_rr *rr, size_t target_at)
+static void add_static_additionals(const struct ref_model *w, struct ref_set *set, struct ref_rr *rr, size_t target_at)
 {
     char target[NAME_CAP], folded[NAME_CAP], other[NAME_CAP];
     ref_get_name(rr->rdata + target_at, target);
@@ -308,17 +308,17 @@ static void add_static_extras(const struct ref_world *w, struct ref_set *set, st
     for (uint16_t type = T_A; type <= T_AAAA; type += T_AAAA - T_A)
         for (size_t i = 0; i < w->n_statics; i++)
             if (w->statics[i].type == type && strcmp(w->statics[i].owner, folded) == 0)
-                add_extra(rr, type, w->statics[i].ttl_s, w->statics[i].rdata, w->statics[i].len);
+                add_additional(rr, type, w->statics[i].ttl_s, w->statics[i].rdata, w->statics[i].len);
 }
 
-static void find_static(const struct ref_world *w, const char *exact, uint16_t type, struct ref_set *set)
+static void find_static(const struct ref_model *w, const char *exact, uint16_t type, struct ref_set *set)
 {
     set->name_exists = true;
     for (size_t i = 0; i < w->n_statics; i++) {
         const struct ref_static *s = &w->statics[i];
         if (strcmp(s->owner, exact) != 0)
             continue;
-        set->is_any = true;
+        set->has_records = true;
         if (s->type == T_CNAME && type != T_CNAME) {
             set->has_cname = true;
             ref_get_name(s->rdata, set->target);
@@ -330,18 +330,18 @@ static void find_static(const struct ref_world *w, const char *exact, uint16_t t
         rr->len = s->len;
         set->ttl_s = s->ttl_s;
         if (s->type == T_SRV || s->type == T_MX || s->type == T_NS)
-            add_static_extras(w, set, rr, s->type == T_SRV ? 6 : s->type == T_MX ? 2 : 0);
+            add_static_additionals(w, set, rr, s->type == T_SRV ? 6 : s->type == T_MX ? 2 : 0);
         if (s->type == T_SOA && ref_get32(rr->rdata + rr->len - 20) == 0)
             ref_put32(rr->rdata + rr->len - 20, w->serial);
     }
-    set->n_wanted = set->n;
+    set->n_expected = set->n;
     set->is_rotated = type == T_A || type == T_AAAA || type == T_NS;
 }
 
-void ref_find(const struct ref_world *w, const char *domain, const char *name, uint16_t type, struct ref_set *set)
+void ref_find(const struct ref_model *w, const char *domain, const char *name, uint16_t type, struct ref_set *set)
 {
     struct ref_rr *rrs = set->rrs;
-    *set = (struct ref_set){.rrs = rrs, .ede = -1, .end_ms = UINT64_MAX, .ttl_s = w->policy.ttl_s};
+    *set = (struct ref_set){.rrs = rrs, .ede = -1, .expiry_ms = UINT64_MAX, .ttl_s = w->policy.ttl_s};
     char exact[NAME_CAP], loose[NAME_CAP];
     ref_fold(name, false, exact);
     size_t labels = strlen(exact) - strlen(domain);
@@ -357,16 +357,16 @@ void ref_find(const struct ref_world *w, const char *domain, const char *name, u
         for (int form = F_SERVICE; form < F_END; form++) {
             if (form == F_ID || !find_form(w, form, domain, loose, type, set))
                 continue;
-            bool is_nobody = set->ede >= 0 && w->policy.on_empty == REF_NXDOMAIN;
+            bool is_empty_nxdomain = set->ede >= 0 && w->policy.on_empty == REF_NXDOMAIN;
             bool is_plain = form == F_SERVICE || form == F_TAG;
-            if (is_nobody && !something_below(w, domain, loose, exact, false))
+            if (is_empty_nxdomain && !has_records_below(w, domain, loose, exact, false))
                 set->name_exists = false;
-            if (is_nobody && !is_plain)
+            if (is_empty_nxdomain && !is_plain)
                 set->ede = -1;
             return;
         }
     }
-    set->name_exists = something_below(w, domain, loose, exact, true);
+    set->name_exists = has_records_below(w, domain, loose, exact, true);
 }
 
 /* ── Reverse lookups ── */
@@ -380,7 +380,7 @@ void reference_reverse(const uint8_t *address, size_t len, char out[REF_REVERSE_
     snprintf(out + at, REF_REVERSE_TEXT - at, "%s.arpa", len == 4 ? "in-addr" : "ip6");
 }
 
-static bool is_at(const struct ref_instance *i, const char *exact)
+static bool has_reverse_name(const struct ref_instance *i, const char *exact)
 {
     char v4[REF_REVERSE_TEXT], v6[REF_REVERSE_TEXT];
     reference_reverse(i->v4, 4, v4);
@@ -390,25 +390,26 @@ static bool is_at(const struct ref_instance *i, const char *exact)
 
 /* Returns PTR records for at most the first eight instances and at most 400 bytes, so that the response fits every
  * client's UDP buffer. */
-bool ref_find_reverse(const struct ref_world *w, const char *exact, uint16_t type, struct ref_set *set)
+bool ref_find_reverse(const struct ref_model *w, const char *exact, uint16_t type, struct ref_set *set)
 {
     struct ref_rr *rrs = set->rrs;
-    *set = (struct ref_set){.rrs = rrs, .ede = -1, .end_ms = UINT64_MAX, .ttl_s = w->policy.ttl_s, .is_dynamic = true};
+    *set =
+        (struct ref_set){.rrs = rrs, .ede = -1, .expiry_ms = UINT64_MAX, .ttl_s = w->policy.ttl_s, .is_dynamic = true};
     size_t bytes = 0, n = 0;
     for (size_t i = 0; i < w->n_instances && bytes <= 400 && n < 8; i++) {
         char target[4 * NAME_CAP];
-        if (!is_at(&w->instances[i], exact))
+        if (!has_reverse_name(&w->instances[i], exact))
             continue;
         n++;
-        set->name_exists = set->is_any = true;
+        set->name_exists = set->has_records = true;
         target_of(&w->instances[i], w->domains[0], target);
         bytes += 12 + strlen(target) + 2;
         if (type != T_PTR || bytes > 400)
             continue;
         struct ref_rr *rr = new_rr(set);
         rr->len = ref_put_name(rr->rdata, target);
-        set->end_ms = w->instances[i].end_ms < set->end_ms ? w->instances[i].end_ms : set->end_ms;
+        set->expiry_ms = w->instances[i].expiry_ms < set->expiry_ms ? w->instances[i].expiry_ms : set->expiry_ms;
     }
-    set->n_wanted = set->n;
+    set->n_expected = set->n;
     return set->name_exists;
 }

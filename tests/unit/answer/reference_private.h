@@ -35,34 +35,34 @@ struct ref_rr {
         uint32_t ttl_s;
         uint8_t data[16];
         size_t len;
-    } extras[8];
-    size_t n_extras;
+    } additionals[8];
+    size_t n_additionals;
 };
 
 /* Result of a lookup: the RRset for one name and type, or the details of the negative answer. */
 struct ref_set {
     bool name_exists, is_dynamic, is_rotated;
     struct ref_rr *rrs;
-    size_t n, n_wanted;
+    size_t n, n_expected;
     uint32_t ttl_s;
-    uint64_t end_ms;
+    uint64_t expiry_ms;
     bool has_cname;
     char target[NAME_CAP];
     char ede_text[64];
     int ede; /* Extended DNS Error code, or -1 for none. */
-    bool is_any;
+    bool has_records;
 };
 
 /* Lowercases a name. If `loose` is set, also maps '_' to '-' except at the start of a label. `in` may equal `out`. */
 void ref_fold(const char *in, bool loose, char out[NAME_CAP]);
 bool ref_ends_with(const char *name, const char *suffix); /* Matches whole labels only. */
-const char *ref_domain_of(const struct ref_world *w, const char *exact);
+const char *ref_domain_of(const struct ref_model *w, const char *exact);
 size_t ref_put_name(uint8_t *out, const char *name); /* Text to wire format; returns the wire length. */
 size_t ref_get_name(const uint8_t *wire, char *out); /* Wire format to text; returns the wire length. */
 /* Looks up the records of `type` for `name` in `domain`. set->rrs must have room for RRS_MAX records. */
-void ref_find(const struct ref_world *w, const char *domain, const char *name, uint16_t type, struct ref_set *set);
+void ref_find(const struct ref_model *w, const char *domain, const char *name, uint16_t type, struct ref_set *set);
 /* Looks up a lowercase reverse name. Returns false if no instance has the corresponding address. */
-bool ref_find_reverse(const struct ref_world *w, const char *exact, uint16_t type, struct ref_set *set);
+bool ref_find_reverse(const struct ref_model *w, const char *exact, uint16_t type, struct ref_set *set);
 
 static inline uint16_t ref_get16(const uint8_t *p)
 {

@@ -9,9 +9,9 @@
 #include <ldns/ldns.h>
 
 #include "dns/wire.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-static struct scene scene;
+static struct dns_fixture fixture;
 
 /* The last response as text: one record per line in packet order, each prefixed with its section name. */
 static char text[65536];
@@ -29,7 +29,7 @@ static void add_section(const char *name, const ldns_rr_list *rrs)
 static const char *decode(size_t len)
 {
     ldns_pkt *p = NULL;
-    assert_int_equal(ldns_wire2pkt(&p, scene.packet, len), LDNS_STATUS_OK);
+    assert_int_equal(ldns_wire2pkt(&p, fixture.packet, len), LDNS_STATUS_OK);
     char *rcode = ldns_pkt_rcode2str(ldns_pkt_get_rcode(p));
     snprintf(text, sizeof(text), "%s%s%s%s\n", rcode, ldns_pkt_aa(p) ? " aa" : "", ldns_pkt_tc(p) ? " tc" : "",
              ldns_pkt_ra(p) ? " ra" : "");
@@ -44,58 +44,58 @@ static const char *decode(size_t len)
     return text;
 }
 
-static const char *ask(const char *name, uint16_t type)
+static const char *resolve(const char *name, uint16_t type)
 {
-    return decode(scene_ask(&scene, name, type));
+    return decode(dns_fixture_lookup(&fixture, name, type));
 }
 
-static int begin(void **state)
+static int setup(void **state)
 {
-    scene_init(&scene, &(struct scene_options){0});
+    dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
     return 0;
 }
 
-static int end(void **state)
+static int teardown(void **state)
 {
-    scene_fini(&scene);
+    dns_fixture_fini(&fixture);
     return 0;
 }
 
-static void test_service_by_name(void **state)
+static void service_name_resolves(void **state)
 {
-    scene_add(&scene, "user_service", &(struct scene_instance){.id = "a", .address = "10.0.0.1", .port = 8080});
-    scene_flush(&scene);
-    assert_string_equal(ask("user_service.service.local", DNS_A),
+    dns_fixture_add(&fixture, "user_service", &(struct test_instance){.id = "a", .address = "10.0.0.1", .port = 8080});
+    dns_fixture_flush(&fixture);
+    assert_string_equal(resolve("user_service.service.local", DNS_A),
                         "NOERROR aa\nan user_service.service.local. 5 IN A 10.0.0.1\n");
-    assert_string_equal(ask("User-Service.SERVICE.local", DNS_A),
+    assert_string_equal(resolve("User-Service.SERVICE.local", DNS_A),
                         "NOERROR aa\nan User-Service.SERVICE.local. 5 IN A 10.0.0.1\n");
-    assert_string_equal(ask("user_service.service.local", DNS_SRV),
+    assert_string_equal(resolve("user_service.service.local", DNS_SRV),
                         "NOERROR aa\nan user_service.service.local. 5 IN SRV 0 1 8080 a.user-service.service.local.\n"
                         "ar a.user-service.service.local. 5 IN A 10.0.0.1\n");
 }
 
-static void test_missing_name(void **state)
+static void unknown_name_is_nxdomain_or_refused(void **state)
 {
     assert_string_equal(
-        ask("nobody.service.local", DNS_A),
+        resolve("nobody.service.local", DNS_A),
         "NXDOMAIN aa\nns service.local. 5 IN SOA ns.service.local. hostmaster.service.local. 1000 3600 600 "
         "86400 5\n");
-    assert_string_equal(ask("example.org", DNS_A), "REFUSED\n");
+    assert_string_equal(resolve("example.org", DNS_A), "REFUSED\n");
 }
 
-static void test_instance_by_name(void **state)
+static void drained_instance_name_resolves(void **state)
 {
-    scene_add(&scene, "web",
-              &(struct scene_instance){
-                  .id = "a", .address = "10.0.0.1,2001:db8::1", .meta = {{"version", "2"}, {"zone", "eu"}}});
+    dns_fixture_add(&fixture, "web",
+                    &(struct test_instance){
+                        .id = "a", .address = "10.0.0.1,2001:db8::1", .meta = {{"version", "2"}, {"zone", "eu"}}});
     /* A drained instance's name must still resolve, because cached SRV records may point to it. */
-    scene_drain(&scene, "web", "a", false);
-    scene_flush(&scene);
-    assert_string_equal(ask("a.web.service.local", DNS_AAAA),
+    dns_fixture_drain(&fixture, "web", "a", false);
+    dns_fixture_flush(&fixture);
+    assert_string_equal(resolve("a.web.service.local", DNS_AAAA),
                         "NOERROR aa\nan a.web.service.local. 5 IN AAAA 2001:db8::1\n");
-    assert_string_equal(ask("a.web.service.local", DNS_TXT),
+    assert_string_equal(resolve("a.web.service.local", DNS_TXT),
                         "NOERROR aa\nan a.web.service.local. 5 IN TXT \"version=2\" \"zone=eu\"\n");
-    assert_string_equal(ask("a.web.service.local", DNS_SRV),
+    assert_string_equal(resolve("a.web.service.local", DNS_SRV),
                         "NOERROR aa\n"
                         "an a.web.service.local. 5 IN SRV 0 1 80 a.web.service.local.\n"
                         "ar a.web.service.local. 5 IN A 10.0.0.1\n"
@@ -104,131 +104,132 @@ static void test_instance_by_name(void **state)
 
 static const char soa[] = "ns service.local. 5 IN SOA ns.service.local. hostmaster.service.local. ";
 
-static void test_nobody_to_serve(void **state)
+static void unhealthy_service_follows_on_empty_policy(void **state)
 {
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h"});
-    scene_flush(&scene);
-    size_t len = scene_ask(&scene, "web.service.local", DNS_A);
-    assert_memory_equal(scene.packet + len - 16,
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h"});
+    dns_fixture_flush(&fixture);
+    size_t len = dns_fixture_lookup(&fixture, "web.service.local", DNS_A);
+    assert_memory_equal(fixture.packet + len - 16,
                         "\0\17\0\14\0\16"
                         "1 starting",
                         16);
     assert_non_null(strstr(decode(len), soa));
-    scene_report(&scene, "web", "a", CHECK_CRITICAL);
-    scene_flush(&scene);
-    len = scene_ask(&scene, "web.service.local", DNS_A);
-    assert_memory_equal(scene.packet + len - 28,
+    dns_fixture_report(&fixture, "web", "a", CHECK_CRITICAL);
+    dns_fixture_flush(&fixture);
+    len = dns_fixture_lookup(&fixture, "web.service.local", DNS_A);
+    assert_memory_equal(fixture.packet + len - 28,
                         "\0\17\0\30\0\0"
                         "1 registered, 0 served",
                         28);
     assert_memory_equal(decode(len), "NOERROR aa\n", 11);
     struct service_policy nx = {.ttl_s = 5, .max_answers = 8, .on_empty = ON_EMPTY_NXDOMAIN};
-    scene_policy(&scene, &nx, NULL, 0);
-    scene_flush(&scene);
+    dns_fixture_policy(&fixture, &nx, NULL, 0);
+    dns_fixture_flush(&fixture);
     /* Not NXDOMAIN, because a.web.service.local exists below this name. */
-    assert_memory_equal(ask("web.service.local", DNS_A), "NOERROR aa\n", 11);
-    assert_memory_equal(ask("_web._tcp.service.local", DNS_SRV), "NXDOMAIN aa\n", 12);
+    assert_memory_equal(resolve("web.service.local", DNS_A), "NOERROR aa\n", 11);
+    assert_memory_equal(resolve("_web._tcp.service.local", DNS_SRV), "NXDOMAIN aa\n", 12);
     nx.on_empty = ON_EMPTY_ALL;
-    scene_policy(&scene, &nx, NULL, 0);
-    scene_flush(&scene);
-    assert_string_equal(ask("web.service.local", DNS_A), "NOERROR aa\nan web.service.local. 5 IN A 10.0.0.1\n");
+    dns_fixture_policy(&fixture, &nx, NULL, 0);
+    dns_fixture_flush(&fixture);
+    assert_string_equal(resolve("web.service.local", DNS_A), "NOERROR aa\nan web.service.local. 5 IN A 10.0.0.1\n");
 }
 
 /* When no instance with a tag is served, the Extended DNS Error text tracks the states of the tagged instances only,
  * even if other instances of the service are healthy. */
-static void test_nobody_of_a_tag(void **state)
+static void unhealthy_tag_reports_its_own_instances(void **state)
 {
-    scene_add(&scene, "web",
-              &(struct scene_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h", .tags = {"v1"}});
-    scene_add(&scene, "web", &(struct scene_instance){.id = "b", .address = "10.0.0.2"});
-    scene_flush(&scene);
-    size_t len = scene_ask(&scene, "v1.web.service.local", DNS_A);
-    assert_memory_equal(scene.packet + len - 10, "1 starting", 10);
-    scene_report(&scene, "web", "a", CHECK_CRITICAL);
-    scene_flush(&scene);
-    len = scene_ask(&scene, "v1.web.service.local", DNS_A);
-    assert_memory_equal(scene.packet + len - 22, "1 registered, 0 served", 22);
+    dns_fixture_add(&fixture, "web",
+                    &(struct test_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h", .tags = {"v1"}});
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "b", .address = "10.0.0.2"});
+    dns_fixture_flush(&fixture);
+    size_t len = dns_fixture_lookup(&fixture, "v1.web.service.local", DNS_A);
+    assert_memory_equal(fixture.packet + len - 10, "1 starting", 10);
+    dns_fixture_report(&fixture, "web", "a", CHECK_CRITICAL);
+    dns_fixture_flush(&fixture);
+    len = dns_fixture_lookup(&fixture, "v1.web.service.local", DNS_A);
+    assert_memory_equal(fixture.packet + len - 22, "1 registered, 0 served", 22);
 }
 
 /* The name server's address in the additional section comes from the zone file, as it does for a direct query. */
-static void test_name_server_of_the_zone_file(void **state)
+static void ns_address_comes_from_zone_file(void **state)
 {
-    struct scene_options o = {.domains = {"service.local"}, .zones = {"ns IN A 192.0.2.1\n_dns._udp SRV 0 1 53 ns\n"}};
-    assert_int_equal(scene_configure(&scene, &o), 0);
-    assert_string_equal(ask("service.local", DNS_NS), "NOERROR aa\nan service.local. 5 IN NS ns.service.local.\n"
-                                                      "ar ns.service.local. 300 IN A 192.0.2.1\n");
-    assert_string_equal(ask("_dns._udp.service.local", DNS_SRV),
+    struct dns_fixture_options o = {.domains = {"service.local"},
+                                    .zones = {"ns IN A 192.0.2.1\n_dns._udp SRV 0 1 53 ns\n"}};
+    assert_int_equal(dns_fixture_configure(&fixture, &o), 0);
+    assert_string_equal(resolve("service.local", DNS_NS), "NOERROR aa\nan service.local. 5 IN NS ns.service.local.\n"
+                                                          "ar ns.service.local. 300 IN A 192.0.2.1\n");
+    assert_string_equal(resolve("_dns._udp.service.local", DNS_SRV),
                         "NOERROR aa\nan _dns._udp.service.local. 300 IN SRV 0 1 53 ns.service.local.\n"
                         "ar ns.service.local. 300 IN A 192.0.2.1\n");
 }
 
-static void test_configured_service_without_instances(void **state)
+static void configured_empty_service_follows_on_empty_policy(void **state)
 {
     struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .on_empty = ON_EMPTY_NODATA};
     struct service_section section = {.name = "soon", .policy = policy};
-    scene_policy(&scene, &policy, &section, 1);
-    scene_flush(&scene);
-    assert_memory_equal(ask("soon.service.local", DNS_A), "NOERROR aa\n", 11);
+    dns_fixture_policy(&fixture, &policy, &section, 1);
+    dns_fixture_flush(&fixture);
+    assert_memory_equal(resolve("soon.service.local", DNS_A), "NOERROR aa\n", 11);
     section.policy.on_empty = ON_EMPTY_NXDOMAIN;
-    scene_policy(&scene, &policy, &section, 1);
-    scene_flush(&scene);
-    assert_memory_equal(ask("soon.service.local", DNS_A), "NXDOMAIN aa\n", 12);
-    scene_policy(&scene, &policy, NULL, 0);
-    scene_flush(&scene);
-    assert_memory_equal(ask("soon.service.local", DNS_A), "NXDOMAIN aa\n", 12);
+    dns_fixture_policy(&fixture, &policy, &section, 1);
+    dns_fixture_flush(&fixture);
+    assert_memory_equal(resolve("soon.service.local", DNS_A), "NXDOMAIN aa\n", 12);
+    dns_fixture_policy(&fixture, &policy, NULL, 0);
+    dns_fixture_flush(&fixture);
+    assert_memory_equal(resolve("soon.service.local", DNS_A), "NXDOMAIN aa\n", 12);
 }
 
-static void test_apex(void **state)
+static void apex_has_soa_and_ns(void **state)
 {
-    assert_string_equal(ask("service.local", DNS_SOA), "NOERROR aa\nan service.local. 5 IN SOA ns.service.local. "
-                                                       "hostmaster.service.local. 1000 3600 600 86400 5\n");
-    assert_string_equal(ask("service.local", DNS_NS), "NOERROR aa\nan service.local. 5 IN NS ns.service.local.\n"
-                                                      "ar ns.service.local. 5 IN A 192.0.2.53\n"
-                                                      "ar ns.service.local. 5 IN AAAA 2001:db8::53\n");
-    assert_string_equal(ask("ns.service.local", DNS_A), "NOERROR aa\nan ns.service.local. 5 IN A 192.0.2.53\n");
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene); /* The SOA serial follows the registry revision. */
+    assert_string_equal(resolve("service.local", DNS_SOA), "NOERROR aa\nan service.local. 5 IN SOA ns.service.local. "
+                                                           "hostmaster.service.local. 1000 3600 600 86400 5\n");
+    assert_string_equal(resolve("service.local", DNS_NS), "NOERROR aa\nan service.local. 5 IN NS ns.service.local.\n"
+                                                          "ar ns.service.local. 5 IN A 192.0.2.53\n"
+                                                          "ar ns.service.local. 5 IN AAAA 2001:db8::53\n");
+    assert_string_equal(resolve("ns.service.local", DNS_A), "NOERROR aa\nan ns.service.local. 5 IN A 192.0.2.53\n");
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_flush(&fixture); /* The SOA serial follows the registry revision. */
     char expected[32];
-    snprintf(expected, sizeof(expected), " %u 3600 ", (unsigned)registry_revision(scene.registry));
-    assert_non_null(strstr(ask("service.local", DNS_SOA), expected));
+    snprintf(expected, sizeof(expected), " %u 3600 ", (unsigned)registry_revision(fixture.registry));
+    assert_non_null(strstr(resolve("service.local", DNS_SOA), expected));
 }
 
-static void test_chains(void **state)
+static void cname_chains_are_followed(void **state)
 {
-    struct scene_options o = {
+    struct dns_fixture_options o = {
         .domains = {"service.local", "corp.example"},
         .zones = {
             "www IN CNAME web\nround IN CNAME round.corp.example.\nc1 IN CNAME c2\nc2 IN CNAME c3\nc3 IN CNAME c4\n"
             "c4 IN CNAME c5\nc5 IN CNAME c6\nc6 IN CNAME c7\nc7 IN CNAME c8\nc8 IN CNAME web\n",
             "round IN CNAME round.service.local.\n"}};
-    assert_int_equal(scene_configure(&scene, &o), 0);
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene);
-    assert_string_equal(ask("www.service.local", DNS_A),
+    assert_int_equal(dns_fixture_configure(&fixture, &o), 0);
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_flush(&fixture);
+    assert_string_equal(resolve("www.service.local", DNS_A),
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n"
                         "an web.service.local. 5 IN A 10.0.0.1\n");
-    scene_ask(&scene, "c1.service.local", DNS_A);
-    assert_int_equal(scene_header(scene.packet).an, 9);    /* Eight CNAME records and the A record. */
-    assert_string_equal(ask("round.service.local", DNS_A), /* A loop across two zones lists each CNAME once. */
+    dns_fixture_lookup(&fixture, "c1.service.local", DNS_A);
+    assert_int_equal(test_header_parse(fixture.packet).an, 9); /* Eight CNAME records and the A record. */
+    assert_string_equal(resolve("round.service.local", DNS_A), /* A loop across two zones lists each CNAME once. */
                         "NOERROR aa\nan round.service.local. 300 IN CNAME round.corp.example.\n"
                         "an round.corp.example. 300 IN CNAME round.service.local.\n");
     /* RFC 8482: an ANY query for an alias returns only the CNAME, without a synthesized HINFO record. */
-    assert_string_equal(ask("www.service.local", DNS_ANY),
+    assert_string_equal(resolve("www.service.local", DNS_ANY),
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_service_by_name, begin, end),
-        cmocka_unit_test_setup_teardown(test_missing_name, begin, end),
-        cmocka_unit_test_setup_teardown(test_instance_by_name, begin, end),
-        cmocka_unit_test_setup_teardown(test_nobody_to_serve, begin, end),
-        cmocka_unit_test_setup_teardown(test_nobody_of_a_tag, begin, end),
-        cmocka_unit_test_setup_teardown(test_name_server_of_the_zone_file, begin, end),
-        cmocka_unit_test_setup_teardown(test_configured_service_without_instances, begin, end),
-        cmocka_unit_test_setup_teardown(test_apex, begin, end),
-        cmocka_unit_test_setup_teardown(test_chains, begin, end),
+        cmocka_unit_test_setup_teardown(service_name_resolves, setup, teardown),
+        cmocka_unit_test_setup_teardown(unknown_name_is_nxdomain_or_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(drained_instance_name_resolves, setup, teardown),
+        cmocka_unit_test_setup_teardown(unhealthy_service_follows_on_empty_policy, setup, teardown),
+        cmocka_unit_test_setup_teardown(unhealthy_tag_reports_its_own_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(ns_address_comes_from_zone_file, setup, teardown),
+        cmocka_unit_test_setup_teardown(configured_empty_service_follows_on_empty_policy, setup, teardown),
+        cmocka_unit_test_setup_teardown(apex_has_soa_and_ns, setup, teardown),
+        cmocka_unit_test_setup_teardown(cname_chains_are_followed, setup, teardown),
     };
     return cmocka_run_group_tests_name("answer", tests, NULL, NULL);
 }

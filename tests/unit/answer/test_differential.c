@@ -11,7 +11,7 @@
 #include <ldns/ldns.h>
 
 #include "base/rng.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 #include "tests/unit/answer/reference.h"
 
 #define INSTANCES_MAX 400
@@ -48,14 +48,14 @@ static const char *const services[] = {
 static const char *const tags[] = {"primary", "v2", "eu_west", "Canary"};
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
-static struct scene scene;
+static struct dns_fixture fixture;
 static struct rng rng;
 static struct ref_instance instances[INSTANCES_MAX];
 static struct ref_static statics[STATICS_MAX];
-static struct ref_world world;
+static struct ref_model model;
 static uint64_t seed;
 
-static uint32_t below(uint32_t n)
+static uint32_t random_below(uint32_t n)
 {
     return rng_below(&rng, n);
 }
@@ -64,8 +64,8 @@ static uint32_t below(uint32_t n)
 
 static struct ref_static *add_static(const char *owner, uint16_t type, uint32_t ttl_s)
 {
-    struct ref_static *s = &statics[world.n_statics++];
-    assert_true(world.n_statics <= STATICS_MAX);
+    struct ref_static *s = &statics[model.n_statics++];
+    assert_true(model.n_statics <= STATICS_MAX);
     snprintf(s->owner, sizeof(s->owner), "%s", owner);
     s->type = type;
     s->ttl_s = ttl_s;
@@ -108,7 +108,7 @@ static void read_zone(const char *text, const char *apex)
 }
 
 /* Adds the SOA, NS and name server address records that the server generates for a domain without a zone file. */
-static void synthesise(const char *apex)
+static void add_default_apex(const char *apex)
 {
     char name[128];
     struct ref_static *s = add_static(apex, 6, 5);
@@ -142,38 +142,39 @@ static void random_instance(struct ref_instance *i, const char *service, const c
     memset(i, 0, sizeof(*i));
     snprintf(i->service, sizeof(i->service), "%s", service);
     snprintf(i->id, sizeof(i->id), "%s", id);
-    i->has_v4 = below(4) != 0;
-    i->has_v6 = !i->has_v4 || below(3) == 0;
-    memcpy(i->v4, (uint8_t[]){10, 0, 0, (uint8_t)below(40)}, 4);
-    memcpy(i->v6, (uint8_t[16]){0x20, 1, 0xd, 0xb8, [14] = (uint8_t)below(2), [15] = (uint8_t)below(40)}, 16);
-    i->port = (uint16_t)(1 + below(60000));
-    i->weight = below(3) == 0 ? (uint16_t)(1 + below(8)) : 1;
-    i->priority = below(4) == 0 ? (uint16_t)below(3) : 0;
+    i->has_v4 = random_below(4) != 0;
+    i->has_v6 = !i->has_v4 || random_below(3) == 0;
+    memcpy(i->v4, (uint8_t[]){10, 0, 0, (uint8_t)random_below(40)}, 4);
+    memcpy(i->v6, (uint8_t[16]){0x20, 1, 0xd, 0xb8, [14] = (uint8_t)random_below(2), [15] = (uint8_t)random_below(40)},
+           16);
+    i->port = (uint16_t)(1 + random_below(60000));
+    i->weight = random_below(3) == 0 ? (uint16_t)(1 + random_below(8)) : 1;
+    i->priority = random_below(4) == 0 ? (uint16_t)random_below(3) : 0;
     for (size_t k = 0, n = 0; k < COUNT(tags); k++)
-        if (below(3) == 0)
+        if (random_below(3) == 0)
             snprintf(i->tags[n++], sizeof(i->tags[0]), "%s", tags[k]);
-    if (below(2) == 0)
-        i->ports[0] = (struct ref_port){"http", (uint16_t)(1 + below(60000)), false};
-    if (i->ports[0].number != 0 && below(2) == 0)
-        i->ports[1] = (struct ref_port){"metrics", (uint16_t)(1 + below(60000)), true};
-    for (size_t k = 0; k < below(3); k++)
-        snprintf(i->meta[k], sizeof(i->meta[0]), "key%zu=value %u", k, below(1000));
+    if (random_below(2) == 0)
+        i->ports[0] = (struct ref_port){"http", (uint16_t)(1 + random_below(60000)), false};
+    if (i->ports[0].number != 0 && random_below(2) == 0)
+        i->ports[1] = (struct ref_port){"metrics", (uint16_t)(1 + random_below(60000)), true};
+    for (size_t k = 0; k < random_below(3); k++)
+        snprintf(i->meta[k], sizeof(i->meta[0]), "key%zu=value %u", k, random_below(1000));
 }
 
-static void tell_registry(const struct ref_instance *i, uint32_t lease_ms, bool has_check)
+static void register_instance(const struct ref_instance *i, uint32_t lease_ms, bool has_check)
 {
     char address[96], v4[16], v6[48], numbers[REF_PORTS][16], keys[REF_META][64];
     snprintf(v4, sizeof(v4), "%u.%u.%u.%u", i->v4[0], i->v4[1], i->v4[2], i->v4[3]);
     snprintf(v6, sizeof(v6), "2001:db8::%x:%x", i->v6[13], i->v6[14] << 8 | i->v6[15]);
     snprintf(address, sizeof(address), "%s%s%s", i->has_v4 ? v4 : "", i->has_v4 && i->has_v6 ? "," : "",
              i->has_v6 ? v6 : "");
-    struct scene_instance s = {.id = i->id,
-                               .address = address,
-                               .port = i->port,
-                               .weight = i->weight,
-                               .priority = i->priority,
-                               .lease_ms = lease_ms,
-                               .check = has_check ? "ttl 1h" : NULL};
+    struct test_instance s = {.id = i->id,
+                              .address = address,
+                              .port = i->port,
+                              .weight = i->weight,
+                              .priority = i->priority,
+                              .lease_ms = lease_ms,
+                              .check = has_check ? "ttl 1h" : NULL};
     for (int k = 0; k < REF_TAGS && i->tags[k][0] != '\0'; k++)
         s.tags[k] = i->tags[k];
     for (int k = 0; k < REF_PORTS && i->ports[k].name[0] != '\0'; k++) {
@@ -186,14 +187,14 @@ static void tell_registry(const struct ref_instance *i, uint32_t lease_ms, bool 
         *value = '\0';
         s.meta[k] = (struct meta){keys[k], value + 1};
     }
-    scene_add(&scene, i->service, &s);
-    assert_int_equal(scene.code, 0);
+    dns_fixture_add(&fixture, i->service, &s);
+    assert_int_equal(fixture.code, 0);
 }
 
 static size_t find_instance(const char *service, const char *id)
 {
     size_t at = 0;
-    while (at < world.n_instances && (strcmp(instances[at].service, service) != 0 || strcmp(instances[at].id, id) != 0))
+    while (at < model.n_instances && (strcmp(instances[at].service, service) != 0 || strcmp(instances[at].id, id) != 0))
         at++;
     return at;
 }
@@ -203,79 +204,80 @@ static void set_state(size_t at, bool has_check)
     struct ref_instance *i = &instances[at];
     i->is_served = !has_check;
     i->is_starting = has_check;
-    if (!has_check || below(3) == 0)
+    if (!has_check || random_below(3) == 0)
         return;
     i->is_starting = false;
-    i->is_served = below(2) == 0;
-    scene_report(&scene, i->service, i->id,
-                 i->is_served ? (below(2) == 0 ? CHECK_WARNING : CHECK_PASSING) : CHECK_CRITICAL);
+    i->is_served = random_below(2) == 0;
+    dns_fixture_report(&fixture, i->service, i->id,
+                       i->is_served ? (random_below(2) == 0 ? CHECK_WARNING : CHECK_PASSING) : CHECK_CRITICAL);
 }
 
 static void register_random(void)
 {
     char id[16];
-    const char *service = services[below(COUNT(services))];
-    snprintf(id, sizeof(id), "%s%u", below(2) == 0 ? "i" : "Node-", below(world.n_instances > 30 ? 300 : 12));
+    const char *service = services[random_below(COUNT(services))];
+    snprintf(id, sizeof(id), "%s%u", random_below(2) == 0 ? "i" : "Node-",
+             random_below(model.n_instances > 30 ? 300 : 12));
     size_t at = find_instance(service, id);
-    if (at == world.n_instances && at == INSTANCES_MAX)
+    if (at == model.n_instances && at == INSTANCES_MAX)
         return;
     struct ref_instance i;
     random_instance(&i, service, id);
-    uint32_t lease_ms = below(2) == 0 ? 0 : 1000 + below(20) * 1000;
-    bool has_check = below(3) == 0;
+    uint32_t lease_ms = random_below(2) == 0 ? 0 : 1000 + random_below(20) * 1000;
+    bool has_check = random_below(3) == 0;
     /* Deregister first, because replacing an instance would preserve the state of its unchanged checks. */
-    if (at < world.n_instances) {
-        scene_remove(&scene, service, id);
-        memmove(&instances[at], &instances[at + 1], (world.n_instances - at - 1) * sizeof(i));
-        world.n_instances--;
+    if (at < model.n_instances) {
+        dns_fixture_remove(&fixture, service, id);
+        memmove(&instances[at], &instances[at + 1], (model.n_instances - at - 1) * sizeof(i));
+        model.n_instances--;
     }
-    i.end_ms = lease_ms == 0 ? UINT64_MAX : scene.now_ms + lease_ms;
-    tell_registry(&i, lease_ms, has_check);
-    if (registry_instance(registry_service(scene.registry, service), id) == NULL)
+    i.expiry_ms = lease_ms == 0 ? UINT64_MAX : fixture.now_ms + lease_ms;
+    register_instance(&i, lease_ms, has_check);
+    if (registry_instance(registry_service(fixture.registry, service), id) == NULL)
         return;
-    instances[world.n_instances++] = i;
-    set_state(world.n_instances - 1, has_check);
+    instances[model.n_instances++] = i;
+    set_state(model.n_instances - 1, has_check);
 }
 
 static void remove_random(void)
 {
-    if (world.n_instances == 0)
+    if (model.n_instances == 0)
         return;
-    size_t at = below((uint32_t)world.n_instances);
-    scene_remove(&scene, instances[at].service, instances[at].id);
-    memmove(&instances[at], &instances[at + 1], (world.n_instances - at - 1) * sizeof(instances[0]));
-    world.n_instances--;
+    size_t at = random_below((uint32_t)model.n_instances);
+    dns_fixture_remove(&fixture, instances[at].service, instances[at].id);
+    memmove(&instances[at], &instances[at + 1], (model.n_instances - at - 1) * sizeof(instances[0]));
+    model.n_instances--;
 }
 
-static void pass_time(void)
+static void advance_time(void)
 {
     /* 61 seconds is long enough for unused names to be evicted from the response cache. */
-    scene_advance(&scene, below(12) == 0 ? 61000 : 500 + below(3000));
-    for (size_t i = 0; i < world.n_instances;) {
-        struct service *s = registry_service(scene.registry, instances[i].service);
+    dns_fixture_advance(&fixture, random_below(12) == 0 ? 61000 : 500 + random_below(3000));
+    for (size_t i = 0; i < model.n_instances;) {
+        struct service *s = registry_service(fixture.registry, instances[i].service);
         if (s != NULL && registry_instance(s, instances[i].id) != NULL) {
             i++;
             continue;
         }
-        assert_true(instances[i].end_ms <= scene.now_ms);
-        memmove(&instances[i], &instances[i + 1], (world.n_instances - i - 1) * sizeof(instances[0]));
-        world.n_instances--;
+        assert_true(instances[i].expiry_ms <= fixture.now_ms);
+        memmove(&instances[i], &instances[i + 1], (model.n_instances - i - 1) * sizeof(instances[0]));
+        model.n_instances--;
     }
 }
 
-static void change(void)
+static void random_change(void)
 {
-    switch (below(6)) {
+    switch (random_below(6)) {
     case 0:
         remove_random();
         break;
     case 1:
-        pass_time();
+        advance_time();
         break;
     case 2:
-        if (world.n_instances > 0) {
-            struct ref_instance *i = &instances[below((uint32_t)world.n_instances)];
-            scene_drain(&scene, i->service, i->id, false);
+        if (model.n_instances > 0) {
+            struct ref_instance *i = &instances[random_below((uint32_t)model.n_instances)];
+            dns_fixture_drain(&fixture, i->service, i->id, false);
             i->is_served = i->is_starting = false;
         }
         break;
@@ -290,16 +292,16 @@ static void change(void)
 static void random_case(char *name)
 {
     for (; *name != '\0'; name++)
-        if (below(4) == 0 && ((*name >= 'a' && *name <= 'z') || (*name >= 'A' && *name <= 'Z')))
+        if (random_below(4) == 0 && ((*name >= 'a' && *name <= 'z') || (*name >= 'A' && *name <= 'Z')))
             *name ^= 0x20;
 }
 
 static void random_address(char out[512])
 {
-    static const struct ref_instance nobody = {.has_v4 = true, .v4 = {10, 0, 0, 77}};
-    uint32_t at = below((uint32_t)world.n_instances + 1);
-    const struct ref_instance *i = at < world.n_instances ? &instances[at] : &nobody;
-    bool is_v6 = i->has_v6 && (!i->has_v4 || below(2) == 0);
+    static const struct ref_instance unregistered = {.has_v4 = true, .v4 = {10, 0, 0, 77}};
+    uint32_t at = random_below((uint32_t)model.n_instances + 1);
+    const struct ref_instance *i = at < model.n_instances ? &instances[at] : &unregistered;
+    bool is_v6 = i->has_v6 && (!i->has_v4 || random_below(2) == 0);
     reference_reverse(is_v6 ? i->v6 : i->v4, is_v6 ? 16 : 4, out);
 }
 
@@ -309,27 +311,34 @@ static void random_name(char out[512])
         "",     "www.",        "alias.",      "out.",     "lost.",    "tagged.",  "back.",        "mail.",
         "ns1.", "ns.",         "_ldap._tcp.", "_tcp.",    "text.",    "nowhere.", "er.than.web.", "than.web.",
         "caa.", "hidden_one.", "hidden-one.", "_x._tcp.", "i1.db-1.", "i1.db_1.", "a.b.c.d."};
-    const char *domain = domains[below(2)];
-    const char *service = services[below(COUNT(services))], *tag = tags[below(COUNT(tags))];
-    switch (below(10)) {
+    const char *domain = domains[random_below(2)];
+    const char *service = services[random_below(COUNT(services))], *tag = tags[random_below(COUNT(tags))];
+    switch (random_below(10)) {
     case 0:
-        snprintf(out, 512, "%s%s", plain[below(COUNT(plain))], domain);
+        snprintf(out, 512, "%s%s", plain[random_below(COUNT(plain))], domain);
         break;
     case 1:
         snprintf(out, 512, "%s.%s.%s", tag, service, domain);
         break;
     case 2:
-        snprintf(out, 512, "%s%u.%s.%s", below(2) == 0 ? "i" : "node_", below(12), service, domain);
+        snprintf(out, 512, "%s%u.%s.%s", random_below(2) == 0 ? "i" : "node_", random_below(12), service, domain);
         break;
     case 3:
-        snprintf(out, 512, "_%s._%s.%s", service, below(2) == 0 ? tag : below(2) == 0 ? "tcp" : "udp", domain);
-        break;
-    case 4:
-        snprintf(out, 512, "_%s.%s.%s.%s", below(2) == 0 ? "http" : "metrics", below(2) == 0 ? "_tcp" : "_udp", service,
+        snprintf(out, 512, "_%s._%s.%s", service,
+                 random_below(2) == 0   ? tag
+                 : random_below(2) == 0 ? "tcp"
+                                        : "udp",
                  domain);
         break;
+    case 4:
+        snprintf(out, 512, "_%s.%s.%s.%s", random_below(2) == 0 ? "http" : "metrics",
+                 random_below(2) == 0 ? "_tcp" : "_udp", service, domain);
+        break;
     case 5:
-        snprintf(out, 512, "%s", below(2) == 0 ? "example.org" : below(2) == 0 ? "xservice.local" : "corp-x.example");
+        snprintf(out, 512, "%s",
+                 random_below(2) == 0   ? "example.org"
+                 : random_below(2) == 0 ? "xservice.local"
+                                        : "corp-x.example");
         break;
     case 6:
         random_address(out);
@@ -340,7 +349,7 @@ static void random_name(char out[512])
     }
     /* Randomly swap '_' and '-'. They are equivalent in service names, but not in static names or domains. */
     for (char *c = out; *c != '\0'; c++)
-        if ((*c == '_' || *c == '-') && c != out && c[-1] != '.' && below(8) == 0)
+        if ((*c == '_' || *c == '-') && c != out && c[-1] != '.' && random_below(8) == 0)
             *c = *c == '_' ? '-' : '_';
     random_case(out);
 }
@@ -348,164 +357,164 @@ static void random_name(char out[512])
 static uint8_t packets[ANSWER_BATCH][DNS_TCP_MAX];
 
 /* One query in a batch. */
-struct asked {
+struct batch_query {
     char name[512];
-    struct scene_query q;
+    struct test_query q;
     uint8_t query[512];
     size_t len;
-    bool is_sound;
+    bool is_well_formed;
 };
 
-static void random_query(struct asked *a, bool is_tcp)
+static void random_query(struct batch_query *a, bool is_tcp)
 {
     static const uint16_t types[] = {1, 1, 1, 28, 28, 33, 33, 33, 16, 255, 5, 2, 6, 15, 12, 12, 12, 65};
     static const uint16_t sizes[] = {0, 100, 512, 700, 1232, 4096, 65535};
     random_name(a->name);
-    a->q = (struct scene_query){.name = a->name,
-                                .type = types[below(COUNT(types))],
-                                .has_edns = below(3) != 0,
-                                .is_do = below(2) == 0,
-                                .is_tcp = is_tcp,
-                                .udp_size = sizes[below(COUNT(sizes))],
-                                .option = below(3) == 0   ? 11
-                                          : below(3) == 0 ? 65001
-                                                          : 0,
-                                .no_rd = below(2) == 0};
-    a->len = scene_query(a->query, &a->q);
-    a->is_sound = below(8) != 0;
-    if (!a->is_sound && below(4) == 0)
+    a->q = (struct test_query){.name = a->name,
+                               .type = types[random_below(COUNT(types))],
+                               .has_edns = random_below(3) != 0,
+                               .is_do = random_below(2) == 0,
+                               .is_tcp = is_tcp,
+                               .udp_size = sizes[random_below(COUNT(sizes))],
+                               .option = random_below(3) == 0   ? 11
+                                         : random_below(3) == 0 ? 65001
+                                                                : 0,
+                               .no_rd = random_below(2) == 0};
+    a->len = test_query_encode(a->query, &a->q);
+    a->is_well_formed = random_below(8) != 0;
+    if (!a->is_well_formed && random_below(4) == 0)
         a->query[2] |= 0x80; /* Set QR, which marks the message as a response. */
-    else if (!a->is_sound)
-        a->len = below((uint32_t)a->len);
+    else if (!a->is_well_formed)
+        a->len = random_below((uint32_t)a->len);
 }
 
-static void judge_unsound(const struct asked *a, const uint8_t *answer, size_t len)
+static void verify_malformed(const struct batch_query *a, const uint8_t *response, size_t len)
 {
     if (a->len < DNS_HEADER_LEN || (a->query[2] & 0x80) != 0) {
         assert_int_equal(len, 0);
         return;
     }
     assert_true(len >= DNS_HEADER_LEN);
-    assert_int_equal(answer[3] & DNS_RCODE_MASK, DNS_FORMERR);
+    assert_int_equal(response[3] & DNS_RCODE_MASK, DNS_FORMERR);
 }
 
-static void judge(const struct asked *a, const uint8_t *answer, size_t len)
+static void verify_response(const struct batch_query *a, const uint8_t *response, size_t len)
 {
-    const char *bad = reference_judge(&world, a->query, a->len, answer, len);
+    const char *failure = reference_verify(&model, a->query, a->len, response, len);
     ldns_pkt *p = NULL;
-    ldns_status status = ldns_wire2pkt(&p, answer, len);
-    if (bad != NULL || status != LDNS_STATUS_OK) {
+    ldns_status status = ldns_wire2pkt(&p, response, len);
+    if (failure != NULL || status != LDNS_STATUS_OK) {
         fprintf(stderr, "seed %llu: %s type %u %s edns %d size %u: %s; ldns: %s\n", (unsigned long long)seed, a->name,
-                a->q.type, a->q.is_tcp ? "tcp" : "udp", a->q.has_edns, a->q.udp_size, bad != NULL ? bad : "-",
+                a->q.type, a->q.is_tcp ? "tcp" : "udp", a->q.has_edns, a->q.udp_size, failure != NULL ? failure : "-",
                 ldns_get_errorstr_by_id(status));
         if (p != NULL)
             ldns_pkt_print(stderr, p);
     }
     ldns_pkt_free(p);
-    assert_null(bad);
+    assert_null(failure);
     assert_int_equal(status, LDNS_STATUS_OK);
 }
 
 /* Submits a batch of `n` random queries, some of them malformed, and verifies every response. */
-static void ask(unsigned n)
+static void run_batch(unsigned n)
 {
-    static struct asked asked[ANSWER_BATCH];
+    static struct batch_query queries[ANSWER_BATCH];
     struct answer_item items[ANSWER_BATCH];
-    bool is_tcp = below(3) == 0;
+    bool is_tcp = random_below(3) == 0;
     for (unsigned i = 0; i < n; i++) {
-        random_query(&asked[i], is_tcp);
-        memcpy(packets[i], asked[i].query, asked[i].len);
-        items[i] =
-            (struct answer_item){.packet = packets[i], .len = asked[i].len, .cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX};
+        random_query(&queries[i], is_tcp);
+        memcpy(packets[i], queries[i].query, queries[i].len);
+        items[i] = (struct answer_item){
+            .packet = packets[i], .len = queries[i].len, .cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX};
     }
-    struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .is_tcp = is_tcp, .tcp_keepalive = 100};
-    struct answer_reader *reader = answers_reader(scene.answers, below(2));
+    struct answer_request rq = {.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = is_tcp, .tcp_keepalive = 100};
+    struct answer_reader *reader = answer_db_reader(fixture.answer_db, random_below(2));
     answer_batch(reader, &rq, items, n);
     for (unsigned i = 0; i < n; i++)
-        scene_ask_again(&scene, reader, &rq, &items[i], asked[i].query, asked[i].len);
-    world.now_ms = scene.now_ms;
-    world.is_tcp = is_tcp;
+        dns_fixture_retry_deferred(&fixture, reader, &rq, &items[i], queries[i].query, queries[i].len);
+    model.now_ms = fixture.now_ms;
+    model.is_tcp = is_tcp;
     for (unsigned i = 0; i < n; i++)
-        if (asked[i].is_sound)
-            judge(&asked[i], packets[i], items[i].len);
+        if (queries[i].is_well_formed)
+            verify_response(&queries[i], packets[i], items[i].len);
         else
-            judge_unsound(&asked[i], packets[i], items[i].len);
+            verify_malformed(&queries[i], packets[i], items[i].len);
 }
 
 /* ── Tests ── */
 
-static void run_world(unsigned n_first, unsigned n_rounds, unsigned n_questions)
+static void run_scenario(unsigned n_initial, unsigned n_rounds, unsigned n_queries)
 {
     static const uint16_t max_answers[] = {8, 8, 1, 3, 0};
     rng.state = seed;
-    memset(&world, 0, sizeof(world));
-    world = (struct ref_world){.domains = domains,
+    memset(&model, 0, sizeof(model));
+    model = (struct ref_model){.domains = domains,
                                .instances = instances,
                                .statics = statics,
                                .negative_ttl_s = 5,
                                .is_ttl_exact = true,
                                .keepalive = 100};
-    world.policy = (struct ref_policy){.ttl_s = 1 + below(10),
-                                       .max_answers = max_answers[below(5)],
-                                       .order = (enum ref_order)below(3),
-                                       .on_empty = (enum ref_empty)below(3)};
+    model.policy = (struct ref_policy){.ttl_s = 1 + random_below(10),
+                                       .max_answers = max_answers[random_below(5)],
+                                       .order = (enum ref_order)random_below(3),
+                                       .on_empty = (enum ref_empty)random_below(3)};
     read_zone(zone_text, domains[0]);
-    synthesise(domains[1]);
-    struct service_policy policy = {.ttl_s = world.policy.ttl_s,
-                                    .max_answers = (uint16_t)world.policy.max_answers,
-                                    .answer = world.policy.max_answers == 0   ? ANSWER_ALL
-                                              : world.policy.max_answers == 1 ? ANSWER_ONE
+    add_default_apex(domains[1]);
+    struct service_policy policy = {.ttl_s = model.policy.ttl_s,
+                                    .max_answers = (uint16_t)model.policy.max_answers,
+                                    .answer = model.policy.max_answers == 0   ? ANSWER_ALL
+                                              : model.policy.max_answers == 1 ? ANSWER_ONE
                                                                               : ANSWER_FEW,
-                                    .order = world.policy.order == REF_ROTATE   ? ORDER_ROTATE
-                                             : world.policy.order == REF_RANDOM ? ORDER_RANDOM
+                                    .order = model.policy.order == REF_ROTATE   ? ORDER_ROTATE
+                                             : model.policy.order == REF_RANDOM ? ORDER_RANDOM
                                                                                 : ORDER_FIXED,
-                                    .on_empty = world.policy.on_empty == REF_NODATA     ? ON_EMPTY_NODATA
-                                                : world.policy.on_empty == REF_NXDOMAIN ? ON_EMPTY_NXDOMAIN
+                                    .on_empty = model.policy.on_empty == REF_NODATA     ? ON_EMPTY_NODATA
+                                                : model.policy.on_empty == REF_NXDOMAIN ? ON_EMPTY_NXDOMAIN
                                                                                         : ON_EMPTY_ALL};
-    struct scene_options o = {.domains = {domains[0], domains[1]}, .zones = {zone_text, NULL}, .policy = policy};
-    scene_init(&scene, &o);
-    for (unsigned i = 0; i < n_first; i++)
+    struct dns_fixture_options o = {.domains = {domains[0], domains[1]}, .zones = {zone_text, NULL}, .policy = policy};
+    dns_fixture_init(&fixture, &o);
+    for (unsigned i = 0; i < n_initial; i++)
         register_random();
     for (unsigned round = 0; round < n_rounds; round++) {
-        for (unsigned k = below(4); k > 0; k--)
-            change();
-        if (below(10) == 0)
-            assert_int_equal(scene_configure(&scene, &o), 0);
-        assert_int_equal(scene_flush(&scene), 0);
-        world.serial = (uint32_t)registry_revision(scene.registry);
-        for (unsigned left = n_questions; left > 0;) {
-            unsigned n = 1 + below(left < ANSWER_BATCH ? left : ANSWER_BATCH);
-            ask(n);
+        for (unsigned k = random_below(4); k > 0; k--)
+            random_change();
+        if (random_below(10) == 0)
+            assert_int_equal(dns_fixture_configure(&fixture, &o), 0);
+        assert_int_equal(dns_fixture_flush(&fixture), 0);
+        model.serial = (uint32_t)registry_revision(fixture.registry);
+        for (unsigned left = n_queries; left > 0;) {
+            unsigned n = 1 + random_below(left < ANSWER_BATCH ? left : ANSWER_BATCH);
+            run_batch(n);
             left -= n;
         }
     }
-    scene_fini(&scene);
+    dns_fixture_fini(&fixture);
 }
 
-static void test_small_worlds(void **state)
+static void small_registries_match_reference(void **state)
 {
-    uint64_t only = *state != NULL ? strtoull(*state, NULL, 10) : 0;
+    uint64_t fixed_seed = *state != NULL ? strtoull(*state, NULL, 10) : 0;
     for (uint64_t i = 1; i <= 40; i++) {
-        seed = only != 0 ? only : i;
-        run_world(0, 12, 60);
-        if (only != 0)
+        seed = fixed_seed != 0 ? fixed_seed : i;
+        run_scenario(0, 12, 60);
+        if (fixed_seed != 0)
             return;
     }
 }
 
-static void test_crowded_worlds(void **state)
+static void large_registries_match_reference(void **state)
 {
     for (uint64_t i = 1; i <= 2; i++) {
         seed = 1000 + i;
-        run_world(500, 3, 100);
+        run_scenario(500, 3, 100);
     }
 }
 
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_prestate(test_small_worlds, argc > 1 ? argv[1] : NULL),
-        cmocka_unit_test(test_crowded_worlds),
+        cmocka_unit_test_prestate(small_registries_match_reference, argc > 1 ? argv[1] : NULL),
+        cmocka_unit_test(large_registries_match_reference),
     };
     return cmocka_run_group_tests_name("answer_differential", tests, NULL, NULL);
 }

@@ -13,53 +13,53 @@
 
 #include "base/rng.h"
 #include "dns/wire.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
-static struct scene scene;
+static struct dns_fixture fixture;
 static uint8_t query[512];
 static size_t query_len;
 
-static int begin(void **state)
+static int setup(void **state)
 {
-    scene_init(&scene, &(struct scene_options){0});
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1,2001:db8::1"});
-    scene_flush(&scene);
+    dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1,2001:db8::1"});
+    dns_fixture_flush(&fixture);
     return 0;
 }
 
-static int end(void **state)
+static int teardown(void **state)
 {
-    scene_fini(&scene);
+    dns_fixture_fini(&fixture);
     return 0;
 }
 
-static void ask_web(bool has_edns)
+static void build_web_query(bool has_edns)
 {
-    query_len = scene_query(
+    query_len = test_query_encode(
         query,
-        &(struct scene_query){.name = "web.service.local", .type = DNS_A, .has_edns = has_edns, .udp_size = 1232});
+        &(struct test_query){.name = "web.service.local", .type = DNS_A, .has_edns = has_edns, .udp_size = 1232});
 }
 
 static size_t send_with(const struct answer_request *rq, bool is_refused)
 {
-    memcpy(scene.packet, query, query_len);
-    struct answer_item item = {.packet = scene.packet,
+    memcpy(fixture.packet, query, query_len);
+    struct answer_item item = {.packet = fixture.packet,
                                .len = query_len,
                                .cap = rq->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
                                .is_refused = is_refused};
-    answer_batch(answers_reader(scene.answers, 0), rq, &item, 1);
-    scene_ask_again(&scene, answers_reader(scene.answers, 0), rq, &item, query, query_len);
+    answer_batch(answer_db_reader(fixture.answer_db, 0), rq, &item, 1);
+    dns_fixture_retry_deferred(&fixture, answer_db_reader(fixture.answer_db, 0), rq, &item, query, query_len);
     return item.len;
 }
 
 static size_t send_udp(void)
 {
-    return send_with(&(struct answer_request){.now_ms = scene.now_ms + SCENE_LAG_MS}, false);
+    return send_with(&(struct answer_request){.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS}, false);
 }
 
 static unsigned rcode(void)
 {
-    return scene_header(scene.packet).flags & DNS_RCODE_MASK;
+    return test_header_parse(fixture.packet).flags & DNS_RCODE_MASK;
 }
 
 static void append(const void *data, size_t len)
@@ -77,42 +77,42 @@ static void expect_formerr(bool has_question)
 {
     size_t len = send_udp();
     assert_int_equal(rcode(), DNS_FORMERR);
-    assert_int_equal(scene_header(scene.packet).qd, has_question);
-    assert_int_equal(scene_header(scene.packet).an, 0);
-    assert_int_equal(scene_header(scene.packet).id, 0xbeef);
+    assert_int_equal(test_header_parse(fixture.packet).qd, has_question);
+    assert_int_equal(test_header_parse(fixture.packet).an, 0);
+    assert_int_equal(test_header_parse(fixture.packet).id, 0xbeef);
     assert_true(len >= DNS_HEADER_LEN);
 }
 
-static void test_silence(void **state)
+static void responses_and_short_packets_are_dropped(void **state)
 {
-    ask_web(false);
+    build_web_query(false);
     query[2] |= 0x80;
     assert_int_equal(send_udp(), 0);
-    ask_web(false);
+    build_web_query(false);
     for (query_len = 0; query_len < DNS_HEADER_LEN; query_len++)
         assert_int_equal(send_udp(), 0);
 }
 
-static void test_question_counts(void **state)
+static void invalid_qdcount_is_formerr(void **state)
 {
-    ask_web(false);
+    build_web_query(false);
     set_count(4, 0);
     expect_formerr(false);
-    ask_web(false);
+    build_web_query(false);
     set_count(4, 2);
     expect_formerr(false);
 }
 
-static void test_malformed_names(void **state)
+static void malformed_name_is_formerr(void **state)
 {
-    ask_web(false);
+    build_web_query(false);
     query[12] = 0xc0; /* Compression pointer in the query name. */
     query[13] = 12;
     expect_formerr(false);
-    ask_web(false);
+    build_web_query(false);
     query[12] = 0x41; /* Unsupported extended label type. */
     expect_formerr(false);
-    ask_web(false); /* Name longer than 255 bytes. */
+    build_web_query(false); /* Name longer than 255 bytes. */
     query_len = DNS_HEADER_LEN;
     for (int i = 0; i < 5; i++) {
         uint8_t label[64] = {63};
@@ -123,80 +123,80 @@ static void test_malformed_names(void **state)
     expect_formerr(false);
 }
 
-static void test_every_prefix(void **state)
+static void truncated_query_is_formerr(void **state)
 {
-    ask_web(true);
-    size_t whole = query_len;
-    for (size_t n = DNS_HEADER_LEN; n < whole; n++) {
-        ask_web(true);
+    build_web_query(true);
+    size_t full_len = query_len;
+    for (size_t n = DNS_HEADER_LEN; n < full_len; n++) {
+        build_web_query(true);
         query_len = n;
         expect_formerr(n >= DNS_HEADER_LEN + 19 + 4);
     }
 }
 
-static void test_trailing_bytes(void **state)
+static void trailing_bytes_are_formerr(void **state)
 {
-    ask_web(true);
+    build_web_query(true);
     append("x", 1);
     expect_formerr(true);
-    ask_web(false);
+    build_web_query(false);
     append("x", 1);
     expect_formerr(true);
 }
 
-static void test_opt(void **state)
+static void invalid_opt_is_rejected(void **state)
 {
     static const uint8_t opt[11] = {0, 0, 41, 4, 0xd0};
-    ask_web(true); /* Two OPT records. */
+    build_web_query(true); /* Two OPT records. */
     append(opt, 11);
     set_count(10, 2);
     expect_formerr(true);
-    ask_web(false); /* OPT record whose owner is not the root. */
+    build_web_query(false); /* OPT record whose owner is not the root. */
     append("\1x", 2);
     append(opt, 11);
     set_count(10, 1);
     expect_formerr(true);
-    ask_web(false); /* OPT record in the answer section. */
+    build_web_query(false); /* OPT record in the answer section. */
     append(opt, 11);
     set_count(6, 1);
     expect_formerr(true);
-    ask_web(true); /* EDNS option that extends past the end of the OPT record. */
+    build_web_query(true); /* EDNS option that extends past the end of the OPT record. */
     query[query_len - 1] = 4;
     append("\0\1\0\1", 4);
     expect_formerr(true);
-    ask_web(true); /* Unsupported EDNS version 1. */
+    build_web_query(true); /* Unsupported EDNS version 1. */
     query[query_len - 5] = 1;
     size_t len = send_udp();
     assert_int_equal(rcode(), DNS_BADVERS & 0xf);
-    assert_int_equal(scene.packet[len - 6], DNS_BADVERS >> 4);
-    assert_int_equal(scene.packet[len - 5], 0);
-    assert_int_equal(scene_header(scene.packet).an, 0);
+    assert_int_equal(fixture.packet[len - 6], DNS_BADVERS >> 4);
+    assert_int_equal(fixture.packet[len - 5], 0);
+    assert_int_equal(test_header_parse(fixture.packet).an, 0);
 }
 
-static void test_other_records_are_ignored(void **state)
+static void extra_records_are_ignored(void **state)
 {
     static const uint8_t a[] = {0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 1, 2, 3, 4};
-    ask_web(false);
+    build_web_query(false);
     append(a, sizeof(a));
     append(a, sizeof(a));
     set_count(6, 1);
     set_count(10, 1);
     send_udp();
     assert_int_equal(rcode(), DNS_NOERROR);
-    assert_int_equal(scene_header(scene.packet).an, 1);
+    assert_int_equal(test_header_parse(fixture.packet).an, 1);
 }
 
-static void test_opcodes(void **state)
+static void other_opcodes_are_notimp(void **state)
 {
     for (unsigned opcode = 1; opcode < 16; opcode++) {
-        ask_web(true);
+        build_web_query(true);
         query[2] = (uint8_t)(opcode << 3 | 1);
         assert_true(send_udp() > 0);
         assert_int_equal(rcode(), DNS_NOTIMP);
-        assert_int_equal(scene.packet[2], 0x80 | opcode << 3 | 1);
-        assert_int_equal(scene_header(scene.packet).qd, 1);
+        assert_int_equal(fixture.packet[2], 0x80 | opcode << 3 | 1);
+        assert_int_equal(test_header_parse(fixture.packet).qd, 1);
     }
-    ask_web(false); /* A DNS Stateful Operations message (RFC 8490) has no question section. */
+    build_web_query(false); /* A DNS Stateful Operations message (RFC 8490) has no question section. */
     query[2] = 6 << 3;
     set_count(4, 0);
     query_len = DNS_HEADER_LEN;
@@ -204,51 +204,51 @@ static void test_opcodes(void **state)
     assert_int_equal(rcode(), DNS_NOTIMP);
 }
 
-static void test_classes_and_transfers(void **state)
+static void other_classes_and_transfers_are_refused(void **state)
 {
     static const struct {
         uint16_t type, class;
     } rows[] = {{DNS_AXFR, DNS_IN}, {DNS_IXFR, DNS_IN}, {DNS_A, DNS_ANY_CLASS}, {DNS_A, 4}, {DNS_A, DNS_CH}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        query_len = scene_query(
-            query, &(struct scene_query){.name = "web.service.local", .type = rows[i].type, .class = rows[i].class});
+        query_len = test_query_encode(
+            query, &(struct test_query){.name = "web.service.local", .type = rows[i].type, .class = rows[i].class});
         send_udp();
         assert_int_equal(rcode(), DNS_REFUSED);
-        assert_int_equal(scene_header(scene.packet).flags & DNS_AA, 0);
+        assert_int_equal(test_header_parse(fixture.packet).flags & DNS_AA, 0);
     }
 }
 
-static void test_tsig(void **state)
+static void tsig_is_rejected(void **state)
 {
     static const uint8_t tsig[] = {3,  'k', 'e', 'y', 0,   0,    250, 0,   255,  0,    0,   0,   0, 0, 29,
                                    11, 'h', 'm', 'a', 'c', '-',  's', 'h', 'a',  '2',  '5', '6', 0, 0, 0,
                                    1,  2,   3,   4,   1,   0x2c, 0,   0,   0xbe, 0xef, 0,   0,   0, 0};
-    ask_web(true);
+    build_web_query(true);
     append(tsig, sizeof(tsig));
     set_count(10, 2);
     size_t len = send_udp();
     assert_int_equal(rcode(), DNS_NOTAUTH);
     ldns_pkt *p = NULL;
-    assert_int_equal(ldns_wire2pkt(&p, scene.packet, len), LDNS_STATUS_OK);
+    assert_int_equal(ldns_wire2pkt(&p, fixture.packet, len), LDNS_STATUS_OK);
     assert_non_null(ldns_pkt_tsig(p));
     assert_true(ldns_pkt_edns(p));
     assert_int_equal(ldns_rdf2native_int16(ldns_rr_rdf(ldns_pkt_tsig(p), 5)), DNS_BADKEY);
     /* The MAC is empty: the error response is unsigned. */
     assert_int_equal(ldns_rdf_size(ldns_rr_rdf(ldns_pkt_tsig(p), 3)), 2);
     ldns_pkt_free(p);
-    ask_web(false); /* TSIG record that is not the last record. */
+    build_web_query(false); /* TSIG record that is not the last record. */
     append(tsig, sizeof(tsig));
     append("\0\0\51\4\xd0\0\0\0\0\0\0", 11);
     set_count(10, 2);
     expect_formerr(true);
-    ask_web(false); /* TSIG record with truncated RDATA. */
+    build_web_query(false); /* TSIG record with truncated RDATA. */
     append(tsig, sizeof(tsig));
     query[query_len - 1] = 9;
     set_count(10, 1);
     expect_formerr(true);
 }
 
-static void test_chaos(void **state)
+static void chaos_queries_identify_server(void **state)
 {
     static const struct {
         const char *name, *text;
@@ -257,83 +257,84 @@ static void test_chaos(void **state)
                 {"hostname.bind", "node1"},
                 {"id.server", "node1"}};
     for (size_t i = 0; i < 4; i++) {
-        query_len = scene_query(query, &(struct scene_query){.name = rows[i].name, .type = DNS_TXT, .class = DNS_CH});
+        query_len =
+            test_query_encode(query, &(struct test_query){.name = rows[i].name, .type = DNS_TXT, .class = DNS_CH});
         size_t len = send_udp();
         assert_int_equal(rcode(), DNS_NOERROR);
-        assert_memory_equal(scene.packet + len - strlen(rows[i].text), rows[i].text, strlen(rows[i].text));
+        assert_memory_equal(fixture.packet + len - strlen(rows[i].text), rows[i].text, strlen(rows[i].text));
     }
-    assert_int_equal(scene_configure(&scene, &(struct scene_options){.no_chaos = true}), 0);
+    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.no_chaos = true}), 0);
     send_udp();
     assert_int_equal(rcode(), DNS_REFUSED);
 }
 
-static void test_refused_client(void **state)
+static void refusal_includes_ede(void **state)
 {
-    ask_web(true);
-    size_t len = send_with(&(struct answer_request){.now_ms = scene.now_ms + SCENE_LAG_MS}, true);
+    build_web_query(true);
+    size_t len = send_with(&(struct answer_request){.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS}, true);
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\22", 6); /* EDE 18: Prohibited. */
-    query_len = scene_query(query, &(struct scene_query){.name = "example.org", .type = DNS_A, .has_edns = true});
+    assert_memory_equal(fixture.packet + len - 6, "\0\17\0\2\0\22", 6); /* EDE 18: Prohibited. */
+    query_len = test_query_encode(query, &(struct test_query){.name = "example.org", .type = DNS_A, .has_edns = true});
     len = send_udp();
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\24", 6); /* EDE 20: Not Authoritative. */
+    assert_memory_equal(fixture.packet + len - 6, "\0\17\0\2\0\24", 6); /* EDE 20: Not Authoritative. */
 }
 
 /* Submits one A query with the given policy for out-of-zone names. Returns the processed batch item. */
-static struct answer_item send_for(const char *name, enum answer_outside outside)
+static struct answer_item send_with_policy(const char *name, enum answer_out_of_zone policy)
 {
-    struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
+    struct answer_request rq = {.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS};
     query_len =
-        scene_query(query, &(struct scene_query){.name = name, .type = DNS_A, .has_edns = true, .udp_size = 1232});
-    memcpy(scene.packet, query, query_len);
+        test_query_encode(query, &(struct test_query){.name = name, .type = DNS_A, .has_edns = true, .udp_size = 1232});
+    memcpy(fixture.packet, query, query_len);
     struct answer_item item = {
-        .packet = scene.packet, .len = query_len, .cap = DNS_UDP_MAX, .for_outside = (uint8_t)outside};
-    answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
+        .packet = fixture.packet, .len = query_len, .cap = DNS_UDP_MAX, .out_of_zone = (uint8_t)policy};
+    answer_batch(answer_db_reader(fixture.answer_db, 0), &rq, &item, 1);
     return item;
 }
 
-static void test_questions_outside(void **state)
+static void out_of_zone_query_follows_policy(void **state)
 {
-    const struct answer_counters *c = answer_reader_counters(answers_reader(scene.answers, 0));
-    struct answer_item item = send_for("www.example", OUTSIDE_IS_REFUSED);
+    const struct answer_counters *c = answer_reader_counters(answer_db_reader(fixture.answer_db, 0));
+    struct answer_item item = send_with_policy("www.example", OUT_OF_ZONE_REFUSED);
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_int_equal(scene.packet[item.len - 1], EDE_NOT_AUTHORITATIVE);
-    item = send_for("www.example", OUTSIDE_IS_PROHIBITED);
+    assert_int_equal(fixture.packet[item.len - 1], EDE_NOT_AUTHORITATIVE);
+    item = send_with_policy("www.example", OUT_OF_ZONE_PROHIBITED);
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_int_equal(scene.packet[item.len - 1], EDE_PROHIBITED);
+    assert_int_equal(fixture.packet[item.len - 1], EDE_PROHIBITED);
     uint64_t queries = c->queries;
-    item = send_for("www.example", OUTSIDE_IS_FORWARDED);
-    assert_true(item.len == 0 && item.again == 0 && item.outside == query_len);
-    assert_memory_equal(scene.packet, query, query_len);
+    item = send_with_policy("www.example", OUT_OF_ZONE_FORWARDED);
+    assert_true(item.len == 0 && item.deferred_len == 0 && item.forward_len == query_len);
+    assert_memory_equal(fixture.packet, query, query_len);
     assert_int_equal(c->queries, queries); /* Forwarded queries are counted by the forwarder. */
-    item = send_for("nobody.service.local", OUTSIDE_IS_FORWARDED);
-    assert_true(item.outside == 0 && rcode() == DNS_NXDOMAIN && (scene.packet[3] & DNS_RA) != 0);
-    item = send_for("nobody.service.local", OUTSIDE_IS_PROHIBITED);
-    assert_true((scene.packet[3] & DNS_RA) == 0);
+    item = send_with_policy("nobody.service.local", OUT_OF_ZONE_FORWARDED);
+    assert_true(item.forward_len == 0 && rcode() == DNS_NXDOMAIN && (fixture.packet[3] & DNS_RA) != 0);
+    item = send_with_policy("nobody.service.local", OUT_OF_ZONE_PROHIBITED);
+    assert_true((fixture.packet[3] & DNS_RA) == 0);
 }
 
-static void test_flags(void **state)
+static void response_flags_are_correct(void **state)
 {
-    ask_web(false);
+    build_web_query(false);
     query[2] = 0x05; /* Set RD, and AA, which the server must not copy from the query. */
     query[3] = 0x30; /* Set AD and CD. Only CD is copied to the response. */
     send_udp();
-    assert_int_equal(scene_header(scene.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_CD);
-    assert_int_equal(scene_configure(&scene, &(struct scene_options){.has_ra = true}), 0);
-    ask_web(false);
+    assert_int_equal(test_header_parse(fixture.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_CD);
+    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.has_ra = true}), 0);
+    build_web_query(false);
     send_udp();
-    assert_int_equal(scene_header(scene.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_RA);
+    assert_int_equal(test_header_parse(fixture.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_RA);
 }
 
-static void test_keepalive(void **state)
+static void tcp_response_has_keepalive_option(void **state)
 {
-    query_len = scene_query(
-        query, &(struct scene_query){
+    query_len = test_query_encode(
+        query, &(struct test_query){
                    .name = "web.service.local", .type = DNS_A, .has_edns = true, .option = DNS_OPTION_KEEPALIVE});
     size_t len = send_with(&(struct answer_request){.is_tcp = true, .tcp_keepalive = 100}, false);
-    assert_memory_equal(scene.packet + len - 6, "\0\13\0\2\0\144", 6);
+    assert_memory_equal(fixture.packet + len - 6, "\0\13\0\2\0\144", 6);
     send_udp();
-    assert_int_equal(scene_header(scene.packet).ar, 1);
+    assert_int_equal(test_header_parse(fixture.packet).ar, 1);
     assert_int_equal(rcode(), DNS_NOERROR);
 }
 
@@ -349,7 +350,7 @@ static uint8_t *guarded_end(void)
 }
 
 /* Writes either a slightly mutated valid query or random bytes to `out`. Returns the length. */
-static size_t noise(struct rng *rng, uint8_t *out)
+static size_t fuzzed_query(struct rng *rng, uint8_t *out)
 {
     if (rng_below(rng, 4) == 0) {
         size_t len = rng_below(rng, 300);
@@ -359,7 +360,7 @@ static size_t noise(struct rng *rng, uint8_t *out)
             memcpy(out + 2, "\1\0\0\1\0\0\0\0\0\1", 10);
         return len;
     }
-    ask_web(rng_below(rng, 2) == 0);
+    build_web_query(rng_below(rng, 2) == 0);
     memcpy(out, query, query_len);
     for (uint32_t n = 1 + rng_below(rng, 4); n > 0; n--)
         out[rng_below(rng, (uint32_t)query_len)] =
@@ -367,13 +368,13 @@ static size_t noise(struct rng *rng, uint8_t *out)
     return query_len - (rng_below(rng, 4) == 0 ? rng_below(rng, (uint32_t)query_len) : 0);
 }
 
-static void test_noise(void **state)
+static void fuzzed_queries_get_valid_responses(void **state)
 {
     uint8_t *edge = guarded_end(), packet[512];
     struct rng rng = {.state = 99};
-    struct answer_reader *reader = answers_reader(scene.answers, 0);
+    struct answer_reader *reader = answer_db_reader(fixture.answer_db, 0);
     for (int i = 0; i < 60000; i++) {
-        size_t len = noise(&rng, packet);
+        size_t len = fuzzed_query(&rng, packet);
         bool is_tcp = rng_below(&rng, 3) == 0;
         size_t cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX;
         uint8_t *at = edge - cap;
@@ -381,11 +382,11 @@ static void test_noise(void **state)
         struct answer_request rq = {.is_tcp = is_tcp};
         struct answer_item item = {.packet = at, .len = len, .cap = cap};
         answer_batch(reader, &rq, &item, 1);
-        scene_ask_again(&scene, reader, &rq, &item, packet, len);
+        dns_fixture_retry_deferred(&fixture, reader, &rq, &item, packet, len);
         size_t n = item.len;
         assert_true(n <= cap);
-        bool is_silent = len < DNS_HEADER_LEN || (packet[2] & 0x80) != 0;
-        assert_int_equal(n == 0, is_silent);
+        bool is_dropped = len < DNS_HEADER_LEN || (packet[2] & 0x80) != 0;
+        assert_int_equal(n == 0, is_dropped);
         if (n == 0)
             continue;
         assert_memory_equal(at, packet, 2);
@@ -394,7 +395,8 @@ static void test_noise(void **state)
         ldns_status status = ldns_wire2pkt(&p, at, n);
         ldns_pkt_free(p);
         assert_int_equal(status, LDNS_STATUS_OK);
-        ask_web(false); /* A query that ends exactly at the guard page must be parsed without reading past its end. */
+        build_web_query(
+            false); /* A query that ends exactly at the guard page must be parsed without reading past its end. */
         at = edge - query_len;
         memcpy(at, packet, len < query_len ? len : query_len);
         item = (struct answer_item){.packet = at, .len = query_len, .cap = query_len};
@@ -407,99 +409,99 @@ static void test_noise(void **state)
 static bool has_ede(size_t len, uint8_t code)
 {
     const uint8_t option[] = {0, DNS_OPTION_EDE, 0, 2, 0, code};
-    return memcmp(scene.packet + len - sizeof(option), option, sizeof(option)) == 0;
+    return memcmp(fixture.packet + len - sizeof(option), option, sizeof(option)) == 0;
 }
 
-static void test_an_old_view_is_told(void **state)
+static void stale_view_adds_ede(void **state)
 {
-    ask_web(true);
+    build_web_query(true);
     size_t len = send_udp();
-    answers_set_view(scene.answers, VIEW_STALE);
+    answer_db_set_view(fixture.answer_db, VIEW_STALE);
     assert_int_equal(send_udp(), len + 6);
     assert_true(has_ede(len + 6, EDE_STALE));
-    assert_int_equal(scene_header(scene.packet).an, 1);
-    ask_web(false);
+    assert_int_equal(test_header_parse(fixture.packet).an, 1);
+    build_web_query(false);
     len = send_udp();
-    assert_int_equal(scene_header(scene.packet).ar, 0);
-    query_len = scene_query(query, &(struct scene_query){.name = "no.service.local", .type = DNS_A, .has_edns = true});
+    assert_int_equal(test_header_parse(fixture.packet).ar, 0);
+    query_len =
+        test_query_encode(query, &(struct test_query){.name = "no.service.local", .type = DNS_A, .has_edns = true});
     assert_true(has_ede(send_udp(), EDE_STALE));
-    query_len = scene_query(query, &(struct scene_query){.name = "example.org", .type = DNS_A, .has_edns = true});
+    query_len = test_query_encode(query, &(struct test_query){.name = "example.org", .type = DNS_A, .has_edns = true});
     /* Stale data does not change the error for an out-of-zone name. */
     assert_true(has_ede(send_udp(), EDE_NOT_AUTHORITATIVE));
-    answers_set_view(scene.answers, VIEW_CURRENT);
-    ask_web(true);
+    answer_db_set_view(fixture.answer_db, VIEW_CURRENT);
+    build_web_query(true);
     assert_false(has_ede(send_udp(), EDE_STALE));
 }
 
 /* The Stale Answer EDE option is omitted if it does not fit. It never displaces a record. */
-static void test_an_old_view_cuts_nothing(void **state)
+static void stale_ede_never_displaces_records(void **state)
 {
-    unsigned n_told = 0, n_dropped = 0;
+    unsigned n_with_ede = 0, n_without_ede = 0;
     for (int i = 0; i < 20; i++) {
         char id[16], address[32];
         /* Equal-length IDs keep the response size constant as the records rotate. */
         snprintf(id, sizeof(id), "i%02d", i);
         snprintf(address, sizeof(address), "10.1.0.%d", i);
-        scene_add(&scene, "many", &(struct scene_instance){.id = id, .address = address});
+        dns_fixture_add(&fixture, "many", &(struct test_instance){.id = id, .address = address});
     }
-    scene_flush(&scene);
+    dns_fixture_flush(&fixture);
     for (uint16_t size = 700; size < 760; size++) {
-        const struct scene_query q = {
-            .name = "many.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = size};
+        const struct test_query q = {.name = "many.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = size};
         uint8_t counts[8];
-        query_len = scene_query(query, &q);
-        answers_set_view(scene.answers, VIEW_CURRENT);
+        query_len = test_query_encode(query, &q);
+        answer_db_set_view(fixture.answer_db, VIEW_CURRENT);
         size_t len = send_udp();
-        memcpy(counts, scene.packet + 4, sizeof(counts));
-        answers_set_view(scene.answers, VIEW_STALE);
+        memcpy(counts, fixture.packet + 4, sizeof(counts));
+        answer_db_set_view(fixture.answer_db, VIEW_STALE);
         size_t stale_len = send_udp();
-        assert_memory_equal(scene.packet + 4, counts, sizeof(counts));
+        assert_memory_equal(fixture.packet + 4, counts, sizeof(counts));
         assert_true(stale_len <= size && (stale_len == len || stale_len == len + 6));
-        n_told += stale_len > len;
-        n_dropped += stale_len == len;
+        n_with_ede += stale_len > len;
+        n_without_ede += stale_len == len;
     }
-    assert_true(n_told > 0 && n_dropped > 0);
+    assert_true(n_with_ede > 0 && n_without_ede > 0);
 }
 
-static void test_without_a_view_another_server_is_asked(void **state)
+static void unsynced_node_returns_servfail(void **state)
 {
-    answers_set_view(scene.answers, VIEW_NONE);
-    ask_web(true);
+    answer_db_set_view(fixture.answer_db, VIEW_NONE);
+    build_web_query(true);
     assert_true(has_ede(send_udp(), EDE_NOT_READY));
     assert_int_equal(rcode(), DNS_SERVFAIL);
-    (void)send_for("5.0.0.10.in-addr.arpa", OUTSIDE_IS_FORWARDED);
+    (void)send_with_policy("5.0.0.10.in-addr.arpa", OUT_OF_ZONE_FORWARDED);
     assert_int_equal(rcode(), DNS_SERVFAIL);
-    struct answer_item item = send_for("www.example.com", OUTSIDE_IS_FORWARDED);
-    assert_int_equal(item.outside, query_len);
-    ask_web(true);
-    answers_set_view(scene.answers, VIEW_CURRENT);
+    struct answer_item item = send_with_policy("www.example.com", OUT_OF_ZONE_FORWARDED);
+    assert_int_equal(item.forward_len, query_len);
+    build_web_query(true);
+    answer_db_set_view(fixture.answer_db, VIEW_CURRENT);
     (void)send_udp();
     assert_int_equal(rcode(), DNS_NOERROR);
 }
 
 int main(void)
 {
-#define ROW(test) cmocka_unit_test_setup_teardown(test, begin, end)
+#define ROW(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
     const struct CMUnitTest tests[] = {
-        ROW(test_silence),
-        ROW(test_question_counts),
-        ROW(test_malformed_names),
-        ROW(test_every_prefix),
-        ROW(test_trailing_bytes),
-        ROW(test_opt),
-        ROW(test_opcodes),
-        ROW(test_other_records_are_ignored),
-        ROW(test_tsig),
-        ROW(test_classes_and_transfers),
-        ROW(test_chaos),
-        ROW(test_refused_client),
-        ROW(test_questions_outside),
-        ROW(test_flags),
-        ROW(test_keepalive),
-        ROW(test_an_old_view_is_told),
-        ROW(test_an_old_view_cuts_nothing),
-        ROW(test_without_a_view_another_server_is_asked),
-        ROW(test_noise),
+        ROW(responses_and_short_packets_are_dropped),
+        ROW(invalid_qdcount_is_formerr),
+        ROW(malformed_name_is_formerr),
+        ROW(truncated_query_is_formerr),
+        ROW(trailing_bytes_are_formerr),
+        ROW(invalid_opt_is_rejected),
+        ROW(other_opcodes_are_notimp),
+        ROW(extra_records_are_ignored),
+        ROW(tsig_is_rejected),
+        ROW(other_classes_and_transfers_are_refused),
+        ROW(chaos_queries_identify_server),
+        ROW(refusal_includes_ede),
+        ROW(out_of_zone_query_follows_policy),
+        ROW(response_flags_are_correct),
+        ROW(tcp_response_has_keepalive_option),
+        ROW(stale_view_adds_ede),
+        ROW(stale_ede_never_displaces_records),
+        ROW(unsynced_node_returns_servfail),
+        ROW(fuzzed_queries_get_valid_responses),
     };
     return cmocka_run_group_tests_name("answer_odd", tests, NULL, NULL);
 }

@@ -8,6 +8,6 @@ unit_tests += \
 	tests/unit/base/test_text \
 	tests/unit/base/test_wheel
 
-tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(scene)
+tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(dns_fixture)
 tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)
 tests_unit_base_test_text_LDADD = libbase_io.a $(LDADD)

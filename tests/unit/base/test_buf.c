@@ -9,7 +9,7 @@
 
 #include "base/utf8.h"
 
-static void test_empty(void **state)
+static void new_buffer_is_empty(void **state)
 {
     struct buf b;
     buf_init(&b, 0);
@@ -21,7 +21,7 @@ static void test_empty(void **state)
     buf_fini(&b);
 }
 
-static void test_appends(void **state)
+static void appends_are_concatenated(void **state)
 {
     struct buf b;
     buf_init(&b, 0);
@@ -38,7 +38,7 @@ static void test_appends(void **state)
     buf_fini(&b);
 }
 
-static void test_grows_at_every_length(void **state)
+static void buffer_grows_at_every_length(void **state)
 {
     struct buf b;
     buf_init(&b, 0);
@@ -55,7 +55,7 @@ static void test_grows_at_every_length(void **state)
     buf_fini(&b);
 }
 
-static void test_limit_is_exact_and_sticky(void **state)
+static void limit_is_exact_and_sticky(void **state)
 {
     struct buf b;
     buf_init(&b, 8);
@@ -78,7 +78,7 @@ static void test_limit_is_exact_and_sticky(void **state)
     buf_fini(&b);
 }
 
-static void test_reserve(void **state)
+static void reserve_returns_space_or_fails(void **state)
 {
     struct buf b;
     buf_init(&b, 0);
@@ -92,36 +92,37 @@ static void test_reserve(void **state)
     buf_fini(&b);
 }
 
-static void json_is(const char *in, size_t len, const char *want)
+static void assert_json(const char *in, size_t len, const char *expected)
 {
     struct buf b;
     buf_init(&b, 0);
     buf_json_string(&b, in, len);
-    assert_string_equal(buf_cstr(&b), want);
+    assert_string_equal(buf_cstr(&b), expected);
     buf_fini(&b);
 }
 
-#define JSON_IS(in, want) json_is(in, sizeof(in) - 1, want)
+#define ASSERT_JSON(in, expected) assert_json(in, sizeof(in) - 1, expected)
 
-static void test_json_strings(void **state)
+static void json_strings_are_escaped(void **state)
 {
-    JSON_IS("", "\"\"");
-    JSON_IS("plain /text", "\"plain /text\"");
-    JSON_IS("a\"b\\c\n\r\t", "\"a\\\"b\\\\c\\n\\r\\t\"");
-    JSON_IS("\x01\x1f\x7f", "\"\\u0001\\u001f\\u007f\"");
-    JSON_IS("nul\0in", "\"nul\\u0000in\"");
-    JSON_IS("gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80", "\"gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80\"");
-    JSON_IS("\xff"
-            "a\xc3",
-            "\"\xef\xbf\xbd"
-            "a\xef\xbf\xbd\"");
-    JSON_IS("\xed\xa0\x80", "\"\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\"");
+    ASSERT_JSON("", "\"\"");
+    ASSERT_JSON("plain /text", "\"plain /text\"");
+    ASSERT_JSON("a\"b\\c\n\r\t", "\"a\\\"b\\\\c\\n\\r\\t\"");
+    ASSERT_JSON("\x01\x1f\x7f", "\"\\u0001\\u001f\\u007f\"");
+    ASSERT_JSON("nul\0in", "\"nul\\u0000in\"");
+    ASSERT_JSON("gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80",
+                "\"gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80\"");
+    ASSERT_JSON("\xff"
+                "a\xc3",
+                "\"\xef\xbf\xbd"
+                "a\xef\xbf\xbd\"");
+    ASSERT_JSON("\xed\xa0\x80", "\"\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\"");
 }
 
 /* Compares utf8_char_len() with an independent RFC 3629 decoder for every combination of the first two bytes. */
-static void test_utf8_agrees_with_decoding(void **state)
+static void utf8_length_matches_reference_decoder(void **state)
 {
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    static const uint32_t min_code_point[] = {0, 0, 0x80, 0x800, 0x10000};
     for (unsigned a = 0; a < 256; a++) {
         for (unsigned b = 0; b < 256; b++) {
             const uint8_t s[4] = {(uint8_t)a, (uint8_t)b, 0x80, 0xbf};
@@ -132,11 +133,11 @@ static void test_utf8_agrees_with_decoding(void **state)
                 if ((s[i] & 0xc0) != 0x80)
                     len = 0;
             }
-            if (len > 1 && (c < least[len] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff)))
+            if (len > 1 && (c < min_code_point[len] || c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff)))
                 len = 0;
             assert_int_equal(utf8_char_len(s, 4), len);
-            for (size_t have = 0; have < len; have++)
-                assert_int_equal(utf8_char_len(s, have), 0);
+            for (size_t available = 0; available < len; available++)
+                assert_int_equal(utf8_char_len(s, available), 0);
         }
     }
 }
@@ -144,13 +145,13 @@ static void test_utf8_agrees_with_decoding(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_empty),
-        cmocka_unit_test(test_appends),
-        cmocka_unit_test(test_grows_at_every_length),
-        cmocka_unit_test(test_limit_is_exact_and_sticky),
-        cmocka_unit_test(test_reserve),
-        cmocka_unit_test(test_json_strings),
-        cmocka_unit_test(test_utf8_agrees_with_decoding),
+        cmocka_unit_test(new_buffer_is_empty),
+        cmocka_unit_test(appends_are_concatenated),
+        cmocka_unit_test(buffer_grows_at_every_length),
+        cmocka_unit_test(limit_is_exact_and_sticky),
+        cmocka_unit_test(reserve_returns_space_or_fails),
+        cmocka_unit_test(json_strings_are_escaped),
+        cmocka_unit_test(utf8_length_matches_reference_decoder),
     };
     return cmocka_run_group_tests_name("buf", tests, NULL, NULL);
 }

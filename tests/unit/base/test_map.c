@@ -16,7 +16,7 @@
 struct item {
     struct map_node node;
     unsigned key;
-    bool is_in;
+    bool is_inserted;
     unsigned seen;
 };
 
@@ -32,7 +32,7 @@ static struct item *find(const struct map *m, unsigned key, uint64_t hash)
 }
 
 /* A hash with few distinct values, so that both full hash collisions and bucket collisions are frequent. */
-static uint64_t poor_hash(unsigned key)
+static uint64_t weak_hash(unsigned key)
 {
     return (uint64_t)(key % 7) << 40 | key % 5;
 }
@@ -48,38 +48,38 @@ static void random_run(uint64_t (*hash)(unsigned key))
     static struct item items[N];
     struct rng r = {.state = 5};
     struct map m;
-    size_t n_in = 0;
+    size_t n_inserted = 0;
     memset(items, 0, sizeof(items));
     assert_int_equal(map_init(&m), 0);
     for (unsigned step = 0; step < 20000; step++) {
         unsigned key = rng_below(&r, N);
         struct item *it = &items[key];
         it->key = key;
-        if (it->is_in)
+        if (it->is_inserted)
             map_remove(&m, &it->node);
         else
             map_insert(&m, &it->node, hash(key));
-        n_in += it->is_in ? (size_t)-1 : 1;
-        it->is_in = !it->is_in;
-        assert_ptr_equal(find(&m, key, hash(key)), it->is_in ? it : NULL);
+        n_inserted += it->is_inserted ? (size_t)-1 : 1;
+        it->is_inserted = !it->is_inserted;
+        assert_ptr_equal(find(&m, key, hash(key)), it->is_inserted ? it : NULL);
         unsigned other = rng_below(&r, N);
-        assert_ptr_equal(find(&m, other, hash(other)), items[other].is_in ? &items[other] : NULL);
+        assert_ptr_equal(find(&m, other, hash(other)), items[other].is_inserted ? &items[other] : NULL);
     }
-    assert_int_equal(m.len, n_in);
+    assert_int_equal(m.len, n_inserted);
     for (struct map_node *n = map_each(&m, NULL); n != NULL; n = map_each(&m, n))
         CONTAINER_OF(n, struct item, node)->seen++;
     for (size_t i = 0; i < N; i++)
-        assert_int_equal(items[i].seen, items[i].is_in);
+        assert_int_equal(items[i].seen, items[i].is_inserted);
     map_fini(&m);
 }
 
-static void test_map_agrees_with_a_table_of_flags(void **state)
+static void map_matches_array_model(void **state)
 {
-    random_run(poor_hash);
+    random_run(weak_hash);
     random_run(good_hash);
 }
 
-static void test_map_grows(void **state)
+static void map_grows_incrementally(void **state)
 {
     enum { N = 100000 };
     struct item *items = calloc(N, sizeof(*items));
@@ -109,7 +109,7 @@ static void test_map_grows(void **state)
     free(items);
 }
 
-static void test_hash_depends_on_every_byte_length_and_key(void **state)
+static void hash_depends_on_every_byte_length_and_key(void **state)
 {
     uint8_t data[64];
     for (size_t i = 0; i < sizeof(data); i++)
@@ -128,7 +128,7 @@ static void test_hash_depends_on_every_byte_length_and_key(void **state)
 }
 
 /* Trailing zero bytes must affect the hash and not be confused with the padding of the last block. */
-static void test_hash_of_trailing_zeros(void **state)
+static void hash_distinguishes_trailing_zeros(void **state)
 {
     static const uint8_t zeros[40];
     for (size_t a = 0; a <= sizeof(zeros); a++)
@@ -137,7 +137,7 @@ static void test_hash_of_trailing_zeros(void **state)
 }
 
 /* Hashes 2^16 similar names into 2^16 buckets. If the low bits are uniform, about 1/e of the buckets stay empty. */
-static void test_hash_spreads_similar_names(void **state)
+static void hash_spreads_similar_names(void **state)
 {
     enum { N = 1 << 16 };
     uint8_t *used = calloc(N, 1);
@@ -154,7 +154,7 @@ static void test_hash_spreads_similar_names(void **state)
     free(used);
 }
 
-static void test_list(void **state)
+static void list_operations_keep_links_consistent(void **state)
 {
     struct list head, other, a, b, c;
     list_init(&head);
@@ -180,7 +180,7 @@ static void test_list(void **state)
     assert_ptr_equal(other.prev, &b);
 }
 
-static void test_rng_stays_below(void **state)
+static void rng_is_uniform_within_bound(void **state)
 {
     struct rng r = {.state = 1};
     unsigned count[6] = {0};
@@ -195,13 +195,13 @@ static void test_rng_stays_below(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_map_agrees_with_a_table_of_flags),
-        cmocka_unit_test(test_map_grows),
-        cmocka_unit_test(test_hash_depends_on_every_byte_length_and_key),
-        cmocka_unit_test(test_hash_of_trailing_zeros),
-        cmocka_unit_test(test_hash_spreads_similar_names),
-        cmocka_unit_test(test_list),
-        cmocka_unit_test(test_rng_stays_below),
+        cmocka_unit_test(map_matches_array_model),
+        cmocka_unit_test(map_grows_incrementally),
+        cmocka_unit_test(hash_depends_on_every_byte_length_and_key),
+        cmocka_unit_test(hash_distinguishes_trailing_zeros),
+        cmocka_unit_test(hash_spreads_similar_names),
+        cmocka_unit_test(list_operations_keep_links_consistent),
+        cmocka_unit_test(rng_is_uniform_within_bound),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void distances_count_edits(void **state)
     assert_int_equal(nearest_distance("kitten", "sitting"), 3);
 }
 
-static void swapped_neighbours_are_one_edit(void **state)
+static void transposition_is_one_edit(void **state)
 {
     assert_int_equal(nearest_distance("tll", "ttl"), 1); /* A substitution, not a transposition. */
     assert_int_equal(nearest_distance("litsen", "listen"), 1);
@@ -50,41 +50,41 @@ static void distance_is_symmetric_and_bounded(void **state)
     assert_int_equal(nearest_distance(longer + 1, longer + 1), 0);
 }
 
-static const char *best_of(const char *given)
+static const char *suggestion_for(const char *input)
 {
     static const char *const words[] = {"listen", "domain", "ttl", "ttl_min", "max_answers", "answer", "ra"};
     struct nearest n;
-    nearest_init(&n, given);
+    nearest_init(&n, input);
     for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
         nearest_offer(&n, words[i]);
     return nearest_best(&n);
 }
 
-static void near_words_are_offered(void **state)
+static void similar_words_are_suggested(void **state)
 {
-    assert_string_equal(best_of("lsiten"), "listen");
-    assert_string_equal(best_of("tll"), "ttl");
-    assert_string_equal(best_of("max_answer"), "max_answers");
-    assert_string_equal(best_of("answers"), "answer");
-    assert_string_equal(best_of("rra"), "ra");
+    assert_string_equal(suggestion_for("lsiten"), "listen");
+    assert_string_equal(suggestion_for("tll"), "ttl");
+    assert_string_equal(suggestion_for("max_answer"), "max_answers");
+    assert_string_equal(suggestion_for("answers"), "answer");
+    assert_string_equal(suggestion_for("rra"), "ra");
 }
 
-static void far_words_are_not(void **state)
+static void dissimilar_words_are_not_suggested(void **state)
 {
-    assert_null(best_of(""));
-    assert_null(best_of("zone_file"));
-    assert_null(best_of("xyz"));
-    assert_null(best_of("domains_of_the_server_that_nobody_ever_configured_with_a_very_long_name"));
+    assert_null(suggestion_for(""));
+    assert_null(suggestion_for("zone_file"));
+    assert_null(suggestion_for("xyz"));
+    assert_null(suggestion_for("domains_of_the_server_that_nobody_ever_configured_with_a_very_long_name"));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(distances_count_edits),
-        cmocka_unit_test(swapped_neighbours_are_one_edit),
+        cmocka_unit_test(transposition_is_one_edit),
         cmocka_unit_test(distance_is_symmetric_and_bounded),
-        cmocka_unit_test(near_words_are_offered),
-        cmocka_unit_test(far_words_are_not),
+        cmocka_unit_test(similar_words_are_suggested),
+        cmocka_unit_test(dissimilar_words_are_not_suggested),
     };
     return cmocka_run_group_tests_name("nearest", tests, NULL, NULL);
 }

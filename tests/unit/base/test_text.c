@@ -17,7 +17,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 
-static void test_duration_reads(void **state)
+static void valid_durations_are_parsed(void **state)
 {
     static const struct {
         const char *text;
@@ -34,7 +34,7 @@ static void test_duration_reads(void **state)
     }
 }
 
-static void test_duration_refuses(void **state)
+static void invalid_durations_are_rejected(void **state)
 {
     static const char *const bad[] = {"",
                                       "s",
@@ -61,7 +61,7 @@ static void test_duration_refuses(void **state)
     }
 }
 
-static void test_duration_writes_the_shortest(void **state)
+static void durations_use_shortest_exact_form(void **state)
 {
     static const struct {
         uint64_t ms;
@@ -80,7 +80,7 @@ static void test_duration_writes_the_shortest(void **state)
     }
 }
 
-static void test_duration_for_people(void **state)
+static void human_readable_durations_are_rounded(void **state)
 {
     static const struct {
         uint64_t ms;
@@ -91,10 +91,10 @@ static void test_duration_for_people(void **state)
     };
     char out[DURATION_TEXT_MAX];
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
-        assert_string_equal(duration_tell(rows[i].ms, out), rows[i].text);
+        assert_string_equal(duration_format_approx(rows[i].ms, out), rows[i].text);
 }
 
-static void test_err(void **state)
+static void error_text_is_sanitized_and_bounded(void **state)
 {
     struct err e;
     assert_int_equal(err_set(&e, ERR_BADARG, "port %d\nis wrong\x7f", 99999), ERR_BADARG);
@@ -106,14 +106,14 @@ static void test_err(void **state)
     big[sizeof(big) - 1] = '\0';
     assert_int_equal(err_set(&e, ERR_LIMIT, "%s", big), ERR_LIMIT);
     assert_int_equal(strlen(e.text), ERR_TEXT_MAX - 1);
-    assert_string_equal(err_word(ERR_NOLEASE), "NOLEASE");
-    assert_string_equal(err_word(12345), "UNAVAILABLE");
-    assert_string_equal(err_meaning(ERR_NOMEM), "out of memory");
-    assert_non_null(err_meaning(12345));
-    assert_non_null(err_meaning(0));
+    assert_string_equal(err_prefix(ERR_NOLEASE), "NOLEASE");
+    assert_string_equal(err_prefix(12345), "UNAVAILABLE");
+    assert_string_equal(err_string(ERR_NOMEM), "out of memory");
+    assert_non_null(err_string(12345));
+    assert_non_null(err_string(0));
 }
 
-static void test_lease_clock(void **state)
+static void lease_clock_ignores_time_jumps(void **state)
 {
     struct lease_clock c;
     lease_clock_init(&c, 5000);
@@ -127,22 +127,22 @@ static void test_lease_clock(void **state)
 }
 
 /* The range includes the years 2000, 2100 and 2400, which cover every leap year rule. */
-static void test_dates_match_the_c_library(void **state)
+static void dates_match_the_c_library(void **state)
 {
     const uint64_t end_s = sizeof(time_t) > 4 ? UINT64_C(14000000000) : INT32_MAX;
     for (uint64_t s = 0; s < end_s; s += s < 100000000 ? 86399 : 9999991) {
-        char got[CLOCK_TEXT_MAX], want[CLOCK_TEXT_MAX];
+        char got[CLOCK_TEXT_MAX], expected[CLOCK_TEXT_MAX];
         const struct tm *utc = gmtime(&(time_t){(time_t)s});
-        strftime(want, sizeof(want), "%b %d %H:%M:%S", utc);
-        assert_string_equal(clock_format(s * 1000000, CLOCK_SHORT, got), want);
-        strftime(want, sizeof(want), "%Y-%m-%dT%H:%M:%SZ", utc);
-        assert_string_equal(clock_format(s * 1000000 + 999999, CLOCK_ISO, got), want);
-        strftime(want, sizeof(want), "%a, %d %b %Y %H:%M:%S +0000", utc);
-        assert_string_equal(clock_format(s * 1000000, CLOCK_MAIL, got), want);
+        strftime(expected, sizeof(expected), "%b %d %H:%M:%S", utc);
+        assert_string_equal(clock_format(s * 1000000, CLOCK_SHORT, got), expected);
+        strftime(expected, sizeof(expected), "%Y-%m-%dT%H:%M:%SZ", utc);
+        assert_string_equal(clock_format(s * 1000000 + 999999, CLOCK_ISO, got), expected);
+        strftime(expected, sizeof(expected), "%a, %d %b %Y %H:%M:%S +0000", utc);
+        assert_string_equal(clock_format(s * 1000000, CLOCK_MAIL, got), expected);
     }
 }
 
-static void test_clocks_run(void **state)
+static void system_clocks_are_plausible(void **state)
 {
     uint64_t a = clock_mono_ms();
     assert_true(a > 0 && clock_mono_ms() >= a);
@@ -182,14 +182,14 @@ static const char *capture_raw(struct capture *c)
 /* Ends the capture, checks the leading timestamp, and returns the output that follows it. */
 static const char *capture_end(struct capture *c)
 {
-    static const char shape[] = "time=dddd-dd-ddTdd:dd:dd.dddZ ";
+    static const char pattern[] = "time=dddd-dd-ddTdd:dd:dd.dddZ ";
     const char *text = capture_raw(c);
-    for (size_t i = 0; shape[i] != '\0'; i++)
-        assert_true(shape[i] == 'd' ? text[i] >= '0' && text[i] <= '9' : text[i] == shape[i]);
-    return text + sizeof(shape) - 1;
+    for (size_t i = 0; pattern[i] != '\0'; i++)
+        assert_true(pattern[i] == 'd' ? text[i] >= '0' && text[i] <= '9' : text[i] == pattern[i]);
+    return text + sizeof(pattern) - 1;
 }
 
-static void test_log_line(void **state)
+static void log_line_has_key_value_format(void **state)
 {
     struct capture c;
     capture_begin(&c);
@@ -197,7 +197,7 @@ static void test_log_line(void **state)
     assert_string_equal(capture_end(&c), "level=info event=state service=api port=-8080 note=-\n");
 }
 
-static void test_log_quotes(void **state)
+static void log_values_are_quoted(void **state)
 {
     struct capture c;
     capture_begin(&c);
@@ -208,7 +208,7 @@ static void test_log_quotes(void **state)
                         "e=\"gr\xc3\xbc\xc3\x9f\" f=\"\\xff\\xc2\\x9b\\x1b[31m\"\n");
 }
 
-static void test_log_cuts_long_lines(void **state)
+static void long_log_lines_are_truncated(void **state)
 {
     static const char fill[] = {'y', ' ', '\n'};
     for (size_t f = 0; f < sizeof(fill); f++) {
@@ -223,14 +223,14 @@ static void test_log_cuts_long_lines(void **state)
             size_t n = strlen(line);
             assert_true(n > 0 && n <= 2048);
             assert_ptr_equal(strchr(line, '\n'), line + n - 1);
-            bool is_whole = strcmp(line + n - 9, " after=z\n") == 0;
-            assert_true(is_whole || strcmp(line + n - 15, " truncated=yes\n") == 0);
-            assert_true(is_whole || n > 1900);
+            bool is_complete = strcmp(line + n - 9, " after=z\n") == 0;
+            assert_true(is_complete || strcmp(line + n - 15, " truncated=yes\n") == 0);
+            assert_true(is_complete || n > 1900);
         }
     }
 }
 
-static void test_log_to_the_journal(void **state)
+static void journald_lines_have_priority_prefix(void **state)
 {
     char stream[64];
     struct capture c;
@@ -250,27 +250,27 @@ static void test_log_to_the_journal(void **state)
     unsetenv("JOURNAL_STREAM");
 }
 
-static void test_log_does_not_wait_for_its_reader(void **state)
+static void log_drops_lines_instead_of_blocking(void **state)
 {
-    char taken[65536], value[1000];
+    char discarded[65536], value[1000];
     struct capture c;
     memset(value, 'v', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
     capture_begin(&c);
     for (int i = 0; i < 1000; i++)
         log_event(LOG_LEVEL_INFO, "much", "v", value, NULL);
-    while (read(c.read_fd, taken, sizeof(taken)) == (ssize_t)sizeof(taken))
+    while (read(c.read_fd, discarded, sizeof(discarded)) == (ssize_t)sizeof(discarded))
         continue;
     log_event(LOG_LEVEL_INFO, "a", NULL);
     log_event(LOG_LEVEL_INFO, "b", NULL);
     const char *text = capture_end(&c);
-    unsigned lost = 0;
-    assert_int_equal(sscanf(text, "level=info event=a dropped_lines=%u", &lost), 1);
-    assert_in_range(lost, 1, 999);
+    unsigned dropped = 0;
+    assert_int_equal(sscanf(text, "level=info event=a dropped_lines=%u", &dropped), 1);
+    assert_in_range(dropped, 1, 999);
     assert_non_null(strstr(text, "event=b\n"));
 }
 
-static void test_log_level(void **state)
+static void log_level_filters_events(void **state)
 {
     struct capture c;
     log_set_level(LOG_LEVEL_WARN);
@@ -285,20 +285,13 @@ static void test_log_level(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_duration_reads),
-        cmocka_unit_test(test_duration_refuses),
-        cmocka_unit_test(test_duration_writes_the_shortest),
-        cmocka_unit_test(test_duration_for_people),
-        cmocka_unit_test(test_err),
-        cmocka_unit_test(test_lease_clock),
-        cmocka_unit_test(test_dates_match_the_c_library),
-        cmocka_unit_test(test_clocks_run),
-        cmocka_unit_test(test_log_line),
-        cmocka_unit_test(test_log_quotes),
-        cmocka_unit_test(test_log_cuts_long_lines),
-        cmocka_unit_test(test_log_to_the_journal),
-        cmocka_unit_test(test_log_does_not_wait_for_its_reader),
-        cmocka_unit_test(test_log_level),
+        cmocka_unit_test(valid_durations_are_parsed),          cmocka_unit_test(invalid_durations_are_rejected),
+        cmocka_unit_test(durations_use_shortest_exact_form),   cmocka_unit_test(human_readable_durations_are_rounded),
+        cmocka_unit_test(error_text_is_sanitized_and_bounded), cmocka_unit_test(lease_clock_ignores_time_jumps),
+        cmocka_unit_test(dates_match_the_c_library),           cmocka_unit_test(system_clocks_are_plausible),
+        cmocka_unit_test(log_line_has_key_value_format),       cmocka_unit_test(log_values_are_quoted),
+        cmocka_unit_test(long_log_lines_are_truncated),        cmocka_unit_test(journald_lines_have_priority_prefix),
+        cmocka_unit_test(log_drops_lines_instead_of_blocking), cmocka_unit_test(log_level_filters_events),
     };
     return cmocka_run_group_tests_name("text", tests, NULL, NULL);
 }

@@ -116,7 +116,7 @@ static void random_run(uint64_t seed, uint64_t start_ms)
     model_fini(&m);
 }
 
-static void test_agrees_with_the_model(void **state)
+static void wheel_matches_model(void **state)
 {
     for (uint64_t seed = 1; seed <= 20; seed++)
         random_run(seed, 1000 + seed * 977);
@@ -124,7 +124,7 @@ static void test_agrees_with_the_model(void **state)
     random_run(99, (UINT64_C(1) << 32) * WHEEL_TICK_MS - 5000);
 }
 
-static void test_a_sleeper_wakes_in_time(void **state)
+static void next_wakeup_is_never_late(void **state)
 {
     struct rng r = {.state = 7};
     struct model m;
@@ -139,7 +139,7 @@ static void test_a_sleeper_wakes_in_time(void **state)
     model_fini(&m);
 }
 
-static void test_past_deadline_fires_at_next_pop(void **state)
+static void past_deadline_fires_at_next_pop(void **state)
 {
     struct wheel w;
     struct wheel_entry e;
@@ -153,7 +153,7 @@ static void test_past_deadline_fires_at_next_pop(void **state)
     assert_ptr_equal(wheel_pop(&w, 0), &e);
 }
 
-static void test_time_does_not_go_back(void **state)
+static void time_is_monotonic(void **state)
 {
     struct wheel w;
     struct wheel_entry e;
@@ -164,7 +164,7 @@ static void test_time_does_not_go_back(void **state)
     assert_ptr_equal(wheel_pop(&w, 2000), &e); /* The wheel's time stays at 5000, so the timer is due. */
 }
 
-static void test_disarm_of_a_due_entry(void **state)
+static void due_entry_can_be_disarmed(void **state)
 {
     struct wheel w;
     struct wheel_entry a, b;
@@ -181,20 +181,20 @@ static void test_disarm_of_a_due_entry(void **state)
     assert_int_equal(w.n, 0);
 }
 
-static void test_far_entry_after_an_older_far_one_was_disarmed(void **state)
+static void distant_entry_fires_after_earlier_one_is_disarmed(void **state)
 {
     struct wheel w;
     struct wheel_entry e;
-    const uint64_t turn_ms = (UINT64_C(1) << 32) * WHEEL_TICK_MS;
+    const uint64_t revolution_ms = (UINT64_C(1) << 32) * WHEEL_TICK_MS;
     wheel_init(&w, 0);
     wheel_entry_init(&e);
-    wheel_arm(&w, &e, turn_ms + 80);
+    wheel_arm(&w, &e, revolution_ms + 80);
     wheel_disarm(&w, &e);
-    assert_null(wheel_pop(&w, 3 * turn_ms));
-    wheel_arm(&w, &e, 6 * turn_ms + 80);
-    assert_true(wheel_next_ms(&w) > 3 * turn_ms);
-    assert_null(wheel_pop(&w, 6 * turn_ms + 79));
-    assert_ptr_equal(wheel_pop(&w, 6 * turn_ms + 80), &e);
+    assert_null(wheel_pop(&w, 3 * revolution_ms));
+    wheel_arm(&w, &e, 6 * revolution_ms + 80);
+    assert_true(wheel_next_ms(&w) > 3 * revolution_ms);
+    assert_null(wheel_pop(&w, 6 * revolution_ms + 79));
+    assert_ptr_equal(wheel_pop(&w, 6 * revolution_ms + 80), &e);
 }
 
 static bool is_any_used(const struct wheel *w)
@@ -208,7 +208,7 @@ static bool is_any_used(const struct wheel *w)
 
 /* Occupancy bits left by disarmed timers must be cleared as time passes their slots. Otherwise each search for the next
  * deadline would have to inspect all of those slots. */
-static void test_passed_slots_are_forgotten(void **state)
+static void passed_slots_are_marked_unused(void **state)
 {
     struct wheel w;
     struct wheel_entry e;
@@ -229,7 +229,7 @@ static void test_passed_slots_are_forgotten(void **state)
     assert_false(is_any_used(&w));
 }
 
-static void test_the_end_of_time(void **state)
+static void maximum_deadline_does_not_overflow(void **state)
 {
     struct wheel w;
     struct wheel_entry e;
@@ -242,14 +242,14 @@ static void test_the_end_of_time(void **state)
     assert_ptr_equal(wheel_pop(&w, UINT64_MAX), &e);
 }
 
-static void test_a_million_entries(void **state)
+static void wheel_scales_to_a_million_entries(void **state)
 {
     enum { N = 1000000 };
     struct wheel w;
     struct rng r = {.state = 3};
     struct wheel_entry *entries = calloc(N, sizeof(*entries));
     assert_non_null(entries);
-    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
+    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     wheel_init(&w, 0);
     for (size_t i = 0; i < N; i++) {
         wheel_entry_init(&entries[i]);
@@ -263,13 +263,13 @@ static void test_a_million_entries(void **state)
             fired++;
     assert_int_equal(fired, N);
     /* Typically takes about 150 ms. The generous limit only catches quadratic behavior. */
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC);
+    assert_true(clock() - start < 5 * CLOCKS_PER_SEC);
     free(entries);
 }
 
 /* All timers share one level 1 slot. They must cascade to level 0 in batches, so that no single wheel_pop() call moves
  * them all. */
-static void test_a_crowded_slot_is_spread_in_batches(void **state)
+static void large_slot_cascades_in_batches(void **state)
 {
     enum { N = 20000, AT = 3000, BATCH = 2048 };
     struct wheel_entry *entries = calloc(N, sizeof(*entries));
@@ -311,16 +311,16 @@ static void test_a_crowded_slot_is_spread_in_batches(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_agrees_with_the_model),
-        cmocka_unit_test(test_a_sleeper_wakes_in_time),
-        cmocka_unit_test(test_past_deadline_fires_at_next_pop),
-        cmocka_unit_test(test_time_does_not_go_back),
-        cmocka_unit_test(test_disarm_of_a_due_entry),
-        cmocka_unit_test(test_far_entry_after_an_older_far_one_was_disarmed),
-        cmocka_unit_test(test_passed_slots_are_forgotten),
-        cmocka_unit_test(test_the_end_of_time),
-        cmocka_unit_test(test_a_crowded_slot_is_spread_in_batches),
-        cmocka_unit_test(test_a_million_entries),
+        cmocka_unit_test(wheel_matches_model),
+        cmocka_unit_test(next_wakeup_is_never_late),
+        cmocka_unit_test(past_deadline_fires_at_next_pop),
+        cmocka_unit_test(time_is_monotonic),
+        cmocka_unit_test(due_entry_can_be_disarmed),
+        cmocka_unit_test(distant_entry_fires_after_earlier_one_is_disarmed),
+        cmocka_unit_test(passed_slots_are_marked_unused),
+        cmocka_unit_test(maximum_deadline_does_not_overflow),
+        cmocka_unit_test(large_slot_cascades_in_batches),
+        cmocka_unit_test(wheel_scales_to_a_million_entries),
     };
     return cmocka_run_group_tests_name("wheel", tests, NULL, NULL);
 }

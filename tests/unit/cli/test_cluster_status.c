@@ -12,49 +12,49 @@
 #define MEMBER(name, more)                                                                                             \
     "member" name ":endpoint=10.0.0." name ":2379,version=3.4.23,leader=0,revision=7," more "\r\n"
 
-static char shown[4096];
+static char output[4096];
 
-static const char *show(const char *info, void (*write)(const struct cluster_figures *f, struct buf *out))
+static const char *render(const char *info, void (*write)(const struct cluster_summary *f, struct buf *out))
 {
     char text[2048];
-    struct cluster_figures f;
+    struct cluster_summary f;
     struct buf out;
     strcpy(text, info);
-    cluster_figures_init(&f);
-    cluster_figures_take_info(&f, text);
+    cluster_summary_init(&f);
+    cluster_summary_parse(&f, text);
     buf_init(&out, 0);
     write(&f, &out);
     assert_false(out.failed);
-    strcpy(shown, buf_cstr(&out));
+    strcpy(output, buf_cstr(&out));
     buf_fini(&out);
-    cluster_figures_fini(&f);
-    return shown;
+    cluster_summary_fini(&f);
+    return output;
 }
 
-static void as_json(const struct cluster_figures *f, struct buf *out)
+static void as_json(const struct cluster_summary *f, struct buf *out)
 {
     struct json j = json_begin(out, false);
-    cluster_figures_json(f, &j);
+    cluster_summary_json(f, &j);
 }
 
-static void nodes_stand_by_name(void **state)
+static void nodes_are_sorted_by_name(void **state)
 {
-    assert_string_equal(show("nodes:2\r\nnode0:name=b,address=10.0.0.2:5380,live=0,leader=0,self=0,instances=3\r\n"
-                             "node1:name=a,address=10.0.0.1:5380,live=1,leader=1,self=1,instances=12\r\n",
-                             cluster_figures_write),
+    assert_string_equal(render("nodes:2\r\nnode0:name=b,address=10.0.0.2:5380,live=0,leader=0,self=0,instances=3\r\n"
+                               "node1:name=a,address=10.0.0.1:5380,live=1,leader=1,self=1,instances=12\r\n",
+                               cluster_summary_write),
                         "\nNODE  ADDRESS        STATE         INSTANCES\n"
                         "a     10.0.0.1:5380  live, leader  12\n"
                         "b     10.0.0.2:5380  down          3\n");
 }
 
-static void what_is_wrong_is_said(void **state)
+static void etcd_problems_produce_warnings(void **state)
 {
     /* Field order does not matter. */
     static const char info[] =
         "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" MEMBER("1", "db_bytes=699,no_space=0,failing=")
             MEMBER("2", "db_bytes=700,no_space=0,failing=") MEMBER("3", "db_bytes=999,no_space=1,failing=")
                 MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
-    const char *text = show(info, as_json);
+    const char *text = render(info, as_json);
     assert_null(strstr(text, "etcd 10.0.0.1:2379 "));
     assert_non_null(strstr(text, "\"warnings\":[\"etcd compaction is disabled "));
     assert_non_null(strstr(text, "\"etcd 10.0.0.2:2379 has used 70 % of its quota"));
@@ -63,20 +63,20 @@ static void what_is_wrong_is_said(void **state)
         text,
         "\"etcd 10.0.0.4:2379 is not responding (run `systemctl start etcd` on its host): tried twice, no answer\"]"));
     assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
-    assert_non_null(strstr(show(info, cluster_figures_write), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
+    assert_non_null(strstr(render(info, cluster_summary_write), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
 }
 
-static void a_server_that_is_alone_has_none(void **state)
+static void standalone_server_has_no_cluster_status(void **state)
 {
-    assert_string_equal(show("store:sqlite\r\nno colon\r\n", cluster_figures_write), "");
+    assert_string_equal(render("store:sqlite\r\nno colon\r\n", cluster_summary_write), "");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nodes_stand_by_name),
-        cmocka_unit_test(what_is_wrong_is_said),
-        cmocka_unit_test(a_server_that_is_alone_has_none),
+        cmocka_unit_test(nodes_are_sorted_by_name),
+        cmocka_unit_test(etcd_problems_produce_warnings),
+        cmocka_unit_test(standalone_server_has_no_cluster_status),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

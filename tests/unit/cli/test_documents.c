@@ -12,71 +12,72 @@
 #include "cli/cli.h"
 #include "tests/lib/c/source_file.h"
 
-static void must_say(const struct buf *text, const char *what, const char *words)
+static void assert_contains(const struct buf *text, const char *label, const char *needle)
 {
-    if (strstr((const char *)text->data, words) == NULL)
-        fail_msg("%s lacks \"%s\"", what, words);
+    if (strstr((const char *)text->data, needle) == NULL)
+        fail_msg("%s lacks \"%s\"", label, needle);
 }
 
-static void each_option(const struct arg_row *rows, const struct buf *text, const char *what, const char *format)
+static void assert_has_options(const struct arg_row *rows, const struct buf *text, const char *label,
+                               const char *prefix)
 {
     for (; rows != NULL && rows->key != 0; rows++) {
-        char words[64];
-        snprintf(words, sizeof(words), "%s%s", format, rows->name);
-        must_say(text, what, words);
+        char needle[64];
+        snprintf(needle, sizeof(needle), "%s%s", prefix, rows->name);
+        assert_contains(text, label, needle);
     }
 }
 
-static void the_manual_has_every_verb_and_option(void **state)
+static void manual_covers_every_command_and_option(void **state)
 {
     struct buf man;
     buf_init(&man, 0);
     source_file_read("man/rollcall.1", &man);
     (void)buf_cstr(&man);
-    for (const struct verb *v = verb_table; v->name != NULL; v++) {
-        char words[64];
-        snprintf(words, sizeof(words), "\n.It Cm %s", v->name);
+    for (const struct cli_command *v = cli_commands; v->name != NULL; v++) {
+        char needle[64];
+        snprintf(needle, sizeof(needle), "\n.It Cm %s", v->name);
         if (strcmp(v->name, "run") == 0)
-            snprintf(words, sizeof(words), "\n.Cm run Fl -service");
-        must_say(&man, "rollcall.1", words);
-        each_option(v->options, &man, "rollcall.1", "-");
+            snprintf(needle, sizeof(needle), "\n.Cm run Fl -service");
+        assert_contains(&man, "rollcall.1", needle);
+        assert_has_options(v->options, &man, "rollcall.1", "-");
     }
-    each_option(args_everywhere, &man, "rollcall.1", "-");
+    assert_has_options(args_global, &man, "rollcall.1", "-");
     buf_fini(&man);
 }
 
 /* Every command that takes options must have its own `case` branch in the completion script. */
-static void the_completion_offers_every_verb_and_option(void **state)
+static void completion_covers_every_command_and_option(void **state)
 {
     struct buf text;
     buf_init(&text, 0);
     source_file_read("contrib/completions/rollcall", &text);
     (void)buf_cstr(&text);
-    char verbs[256] = "'";
-    for (const struct verb *v = verb_table; v->name != NULL; v++) {
-        strcat(strcat(verbs, v->name), v[1].name != NULL ? " " : "");
-        each_option(v->options, &text, "the completion", "--");
-        char words[64];
-        snprintf(words, sizeof(words), "\n    %s) echo \"", v->name);
+    char command_names[256] = "'";
+    for (const struct cli_command *v = cli_commands; v->name != NULL; v++) {
+        strcat(strcat(command_names, v->name), v[1].name != NULL ? " " : "");
+        assert_has_options(v->options, &text, "the completion", "--");
+        char needle[64];
+        snprintf(needle, sizeof(needle), "\n    %s) echo \"", v->name);
         if (v->options != NULL)
-            must_say(&text, "the completion", words);
+            assert_contains(&text, "the completion", needle);
     }
-    must_say(&text, "the completion", verbs);
-    strcat(verbs, "'");
-    must_say(&text, "the completion", verbs);
-    each_option(args_everywhere, &text, "the completion", "--");
+    assert_contains(&text, "the completion", command_names);
+    strcat(command_names, "'");
+    assert_contains(&text, "the completion", command_names);
+    assert_has_options(args_global, &text, "the completion", "--");
     buf_fini(&text);
 }
 
-static void every_verb_is_explained(void **state)
+static void every_command_has_help(void **state)
 {
-    for (const struct verb *v = verb_table; v->name != NULL; v++) {
+    for (const struct cli_command *v = cli_commands; v->name != NULL; v++) {
         assert_true(strlen(v->summary) > 10 && v->summary[strlen(v->summary) - 1] != '.');
         assert_true(v->details == NULL || v->details[strlen(v->details) - 1] == '\n');
         assert_non_null(v->run);
         for (const struct arg_row *row = v->options; row != NULL && row->key != 0; row++) {
             assert_true(strlen(row->help) > 5);
-            for (const struct arg_row *other = args_everywhere; other->key != 0; other++) {
+            for (const struct arg_row *other = args_global; other->key != 0; other++) {
                 assert_string_not_equal(row->name, other->name);
                 assert_true(row->letter == 0 || row->letter != other->letter);
             }
@@ -87,9 +88,9 @@ static void every_verb_is_explained(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_manual_has_every_verb_and_option),
-        cmocka_unit_test(the_completion_offers_every_verb_and_option),
-        cmocka_unit_test(every_verb_is_explained),
+        cmocka_unit_test(manual_covers_every_command_and_option),
+        cmocka_unit_test(completion_covers_every_command_and_option),
+        cmocka_unit_test(every_command_has_help),
     };
     return cmocka_run_group_tests_name("cli documents", tests, NULL, NULL);
 }

@@ -38,16 +38,16 @@ static int read_in_steps(const char *text, size_t len, size_t step, struct reply
     return rc;
 }
 
-static const char whole[] = "*7\r\n"
-                            "+OK\r\n"
-                            "-BADARG no\r\n"
-                            ":-42\r\n"
-                            "$5\r\na\r\nb\0\r\n"
-                            "$-1\r\n"
-                            "%2\r\n$1\r\nk\r\n$1\r\nv\r\n+n\r\n:7\r\n"
-                            ">1\r\n*0\r\n";
+static const char all_types[] = "*7\r\n"
+                                "+OK\r\n"
+                                "-BADARG no\r\n"
+                                ":-42\r\n"
+                                "$5\r\na\r\nb\0\r\n"
+                                "$-1\r\n"
+                                "%2\r\n$1\r\nk\r\n$1\r\nv\r\n+n\r\n:7\r\n"
+                                ">1\r\n*0\r\n";
 
-static void assert_whole(const struct reply *r)
+static void assert_all_types(const struct reply *r)
 {
     assert_int_equal(r->type, REPLY_LIST);
     assert_int_equal(r->n, 7);
@@ -66,29 +66,29 @@ static void assert_whole(const struct reply *r)
     assert_int_equal(r->items[6].items[0].n, 0);
 }
 
-static void every_form_in_pieces_of_every_size(void **state)
+static void all_types_parse_at_every_chunk_size(void **state)
 {
-    for (size_t step = 1; step <= sizeof(whole); step++) {
+    for (size_t step = 1; step <= sizeof(all_types); step++) {
         struct reply r;
-        assert_int_equal(read_in_steps(whole, sizeof(whole) - 1, step, &r, NULL), 0);
-        assert_whole(&r);
+        assert_int_equal(read_in_steps(all_types, sizeof(all_types) - 1, step, &r, NULL), 0);
+        assert_all_types(&r);
         reply_fini(&r);
     }
 }
 
-static void every_prefix_is_an_end_of_the_stream(void **state)
+static void truncated_reply_is_io_error(void **state)
 {
-    for (size_t len = 0; len < sizeof(whole) - 1; len++) {
+    for (size_t len = 0; len < sizeof(all_types) - 1; len++) {
         struct reply r;
         struct err e = {.code = 0};
-        assert_int_equal(read_in_steps(whole, len, 3, &r, &e), ERR_IO);
+        assert_int_equal(read_in_steps(all_types, len, 3, &r, &e), ERR_IO);
         assert_string_equal(e.text, "the server closed the connection");
         assert_int_equal(r.type, REPLY_NULL);
         assert_null(r.items);
     }
 }
 
-static void replies_follow_each_other(void **state)
+static void pipelined_replies_are_read_in_order(void **state)
 {
     const char text[] = ":1\r\n:2\r\n";
     struct stream stream = {text, text + sizeof(text) - 1, 5};
@@ -101,7 +101,7 @@ static void replies_follow_each_other(void **state)
     assert_int_equal(r.number, 2);
 }
 
-static void assert_refused(const char *text, int code)
+static void assert_rejected(const char *text, int code)
 {
     struct reply r;
     struct err e = {.code = 0};
@@ -111,37 +111,37 @@ static void assert_refused(const char *text, int code)
     assert_true(strlen(e.text) > 0);
 }
 
-static void what_is_no_reply_is_refused(void **state)
+static void malformed_reply_is_rejected(void **state)
 {
-    assert_refused("HTTP/1.1 400 Bad Request\r\n", ERR_FORMAT);
-    assert_refused("SSH-2.0-OpenSSH\r\n", ERR_FORMAT);
-    assert_refused("\r\n", ERR_FORMAT);
-    assert_refused(":\r\n", ERR_FORMAT);
-    assert_refused(":1x\r\n", ERR_FORMAT);
-    assert_refused(":99999999999999999999\r\n", ERR_FORMAT);
-    assert_refused("*x\r\n", ERR_FORMAT);
-    assert_refused("$3\r\nabcd\r\n", ERR_FORMAT);
-    assert_refused("*1\r\n$3\r\nabc__", ERR_FORMAT);
+    assert_rejected("HTTP/1.1 400 Bad Request\r\n", ERR_FORMAT);
+    assert_rejected("SSH-2.0-OpenSSH\r\n", ERR_FORMAT);
+    assert_rejected("\r\n", ERR_FORMAT);
+    assert_rejected(":\r\n", ERR_FORMAT);
+    assert_rejected(":1x\r\n", ERR_FORMAT);
+    assert_rejected(":99999999999999999999\r\n", ERR_FORMAT);
+    assert_rejected("*x\r\n", ERR_FORMAT);
+    assert_rejected("$3\r\nabcd\r\n", ERR_FORMAT);
+    assert_rejected("*1\r\n$3\r\nabc__", ERR_FORMAT);
 }
 
-static void what_is_too_large_is_refused_before_it_is_there(void **state)
+static void oversized_reply_is_rejected_early(void **state)
 {
-    assert_refused("$9999999999\r\n", ERR_LIMIT);
-    assert_refused("*9999999999\r\n", ERR_LIMIT);
-    assert_refused("%4000000\r\n", ERR_LIMIT);
+    assert_rejected("$9999999999\r\n", ERR_LIMIT);
+    assert_rejected("*9999999999\r\n", ERR_LIMIT);
+    assert_rejected("%4000000\r\n", ERR_LIMIT);
     /* Memory is allocated as items arrive, not for the announced count. */
-    assert_refused("*4000000\r\n:1\r\n", ERR_IO);
-    assert_refused("*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n", ERR_LIMIT);
+    assert_rejected("*4000000\r\n:1\r\n", ERR_IO);
+    assert_rejected("*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n", ERR_LIMIT);
     char *line = malloc(100002);
     assert_non_null(line);
     memset(line, 'x', 100000);
     line[0] = '+';
     strcpy(line + 100000, "\n");
-    assert_refused(line, ERR_FORMAT);
+    assert_rejected(line, ERR_FORMAT);
     free(line);
 }
 
-static void fields_that_are_missing_have_a_fallback(void **state)
+static void missing_fields_return_default(void **state)
 {
     struct reply r;
     const char text[] = "*3\r\n+a\r\n:1\r\n+odd\r\n";
@@ -184,13 +184,10 @@ static void a_long_list_is_read_item_by_item(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_form_in_pieces_of_every_size),
-        cmocka_unit_test(every_prefix_is_an_end_of_the_stream),
-        cmocka_unit_test(replies_follow_each_other),
-        cmocka_unit_test(what_is_no_reply_is_refused),
-        cmocka_unit_test(what_is_too_large_is_refused_before_it_is_there),
-        cmocka_unit_test(a_long_list_is_read_item_by_item),
-        cmocka_unit_test(fields_that_are_missing_have_a_fallback),
+        cmocka_unit_test(all_types_parse_at_every_chunk_size), cmocka_unit_test(truncated_reply_is_io_error),
+        cmocka_unit_test(pipelined_replies_are_read_in_order), cmocka_unit_test(malformed_reply_is_rejected),
+        cmocka_unit_test(oversized_reply_is_rejected_early),   cmocka_unit_test(a_long_list_is_read_item_by_item),
+        cmocka_unit_test(missing_fields_return_default),
     };
     return cmocka_run_group_tests_name("cli reply", tests, NULL, NULL);
 }

@@ -15,7 +15,7 @@
 
 /* ── Terminal output ── */
 
-static void assert_table(size_t n_columns, bool has_color, const char *const *cells, const char *wanted)
+static void assert_table(size_t n_columns, bool has_color, const char *const *cells, const char *expected)
 {
     struct screen_table t;
     struct buf out;
@@ -24,7 +24,7 @@ static void assert_table(size_t n_columns, bool has_color, const char *const *ce
     for (; *cells != NULL; cells++)
         screen_cell(&t, *cells);
     screen_table_write(&t, &out);
-    assert_string_equal(buf_cstr(&out), wanted);
+    assert_string_equal(buf_cstr(&out), expected);
     buf_fini(&out);
     screen_table_fini(&t);
 }
@@ -40,14 +40,14 @@ static void columns_are_as_wide_as_their_widest_cell(void **state)
     assert_table(2, false, (const char *const[]){"", "b", "\xc3\xa4", "b", "", "", NULL}, "   b\n\xc3\xa4  b\n\n");
 }
 
-static void states_have_colours_that_take_no_width(void **state)
+static void colors_do_not_affect_column_width(void **state)
 {
     assert_table(2, true, (const char *const[]){"passing", "x", "critical", "y", NULL},
                  "\x1b[32mpassing\x1b[0m   x\n\x1b[31mcritical\x1b[0m  y\n");
     assert_string_equal(screen_color("nonsense"), "");
 }
 
-static void nothing_from_the_network_steers_the_terminal(void **state)
+static void control_characters_are_sanitized(void **state)
 {
     struct buf out;
     buf_init(&out, 0);
@@ -57,12 +57,12 @@ static void nothing_from_the_network_steers_the_terminal(void **state)
     buf_fini(&out);
 }
 
-static void assert_endpoint(const char *address, const char *wanted)
+static void assert_endpoint(const char *address, const char *expected)
 {
     struct buf out;
     buf_init(&out, 0);
     screen_endpoint(&out, address, 80);
-    assert_string_equal(buf_cstr(&out), wanted);
+    assert_string_equal(buf_cstr(&out), expected);
     buf_fini(&out);
 }
 
@@ -89,7 +89,7 @@ static int text_read(void *arg, void *to, size_t cap, struct err *e)
     return (int)n;
 }
 
-static void assert_json(const char *resp, const char *wanted)
+static void assert_json(const char *resp, const char *expected)
 {
     struct text text = {resp};
     struct reply_source s;
@@ -99,7 +99,7 @@ static void assert_json(const char *resp, const char *wanted)
     assert_int_equal(reply_read(&s, &r, NULL), 0);
     buf_init(&out, 0);
     json_fields(&out, &r);
-    assert_string_equal(buf_cstr(&out), wanted);
+    assert_string_equal(buf_cstr(&out), expected);
     buf_fini(&out);
     reply_fini(&r);
 }
@@ -131,7 +131,7 @@ static const struct arg_row rows[] = {
 
 /* Parses `line` and compares a summary with `expected`. The summary has "k" or "i=VALUE" for each option, then ":" and
  * the positional arguments. */
-static void assert_args(const char *const *line, bool stops_at_word, const char *wanted)
+static void assert_args(const char *const *line, bool stops_at_word, const char *expected)
 {
     char copies[16][32], *argv[16], got[256] = "";
     int argc = 0;
@@ -140,19 +140,19 @@ static void assert_args(const char *const *line, bool stops_at_word, const char 
     struct args a;
     const struct arg_row *row;
     args_init(&a, argc, argv, rows);
-    a.stops_at_word = stops_at_word;
+    a.stops_at_operand = stops_at_word;
     while ((row = args_next(&a)) != NULL) {
         strcat(got, row->key == KEY_KEEP ? "k " : row->key == KEY_ID ? "i=" : row->key == ARGS_JSON ? "json " : "? ");
         strcat(got, row->key == KEY_ID ? a.value : "");
         strcat(got, row->key == KEY_ID ? " " : "");
     }
     strcat(got, a.failed ? "failed" : ":");
-    for (int i = 0; i < a.n_words && !a.failed; i++)
-        strcat(strcat(got, " "), a.words[i]);
-    assert_string_equal(got, wanted);
+    for (int i = 0; i < a.n_operands && !a.failed; i++)
+        strcat(strcat(got, " "), a.operands[i]);
+    assert_string_equal(got, expected);
 }
 
-static void options_stand_anywhere(void **state)
+static void options_and_arguments_can_be_mixed(void **state)
 {
     assert_args((const char *const[]){"web", "--keep", "a", "--id", "x", "80", NULL}, false, "k i=x : web a 80");
     assert_args((const char *const[]){"--id=x", "-k", "-i", "y", "-iz", "--json", NULL}, false, "i=x k i=y i=z json :");
@@ -170,7 +170,7 @@ static void posixly_correct_has_no_effect(void **state)
     assert_int_equal(unsetenv("POSIXLY_CORRECT"), 0);
 }
 
-static void wrong_options_fail(void **state)
+static void invalid_options_are_rejected(void **state)
 {
     assert_args((const char *const[]){"--kep", NULL}, false, "failed");
     assert_args((const char *const[]){"--id", NULL}, false, "failed");
@@ -184,9 +184,9 @@ static void wrong_options_fail(void **state)
     assert_args((const char *const[]){"-:", NULL}, false, "failed");
 }
 
-static void a_registration_becomes_a_register(void **state)
+static void options_build_register_command(void **state)
 {
-    struct cli cli = {.verb = verb_table};
+    struct cli cli = {.command = cli_commands};
     struct registration r = {.service = "web", .address = "10.0.0.1", .port = "80"};
     char meta[] = "k=v=w", port[] = "metrics=9100/udp", bad[] = "nothing", empty[] = "=v", tag[] = "v2";
     const struct arg_row meta_row = {REGISTRATION_KEY(ATTRIBUTE_META), 0, "meta", "KEY=VALUE", ""},
@@ -199,26 +199,26 @@ static void a_registration_becomes_a_register(void **state)
     assert_int_equal(registration_option(&cli, &r, &session_row, NULL), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &meta_row, bad), CLI_USAGE);
     assert_int_equal(registration_option(&cli, &r, &meta_row, empty), CLI_USAGE);
-    const char *words[CLIENT_WORDS_MAX + 4];
-    const char *const wanted[] = {"REGISTER", "web", "10.0.0.1", "80",      "TAG",      "v2",     "META",
-                                  "k",        "v=w", "PORT",     "metrics", "9100/udp", "SESSION"};
-    assert_int_equal(registration_words(&r, words), 13);
+    const char *words[CLIENT_ARGS_MAX + 4];
+    const char *const expected[] = {"REGISTER", "web", "10.0.0.1", "80",      "TAG",      "v2",     "META",
+                                    "k",        "v=w", "PORT",     "metrics", "9100/udp", "SESSION"};
+    assert_int_equal(registration_argv(&r, words), 13);
     for (size_t i = 0; i < 13; i++)
-        assert_string_equal(words[i], wanted[i]);
+        assert_string_equal(words[i], expected[i]);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(columns_are_as_wide_as_their_widest_cell),
-        cmocka_unit_test(states_have_colours_that_take_no_width),
-        cmocka_unit_test(nothing_from_the_network_steers_the_terminal),
+        cmocka_unit_test(colors_do_not_affect_column_width),
+        cmocka_unit_test(control_characters_are_sanitized),
         cmocka_unit_test(each_address_has_its_port),
         cmocka_unit_test(fields_become_an_object),
-        cmocka_unit_test(options_stand_anywhere),
+        cmocka_unit_test(options_and_arguments_can_be_mixed),
         cmocka_unit_test(posixly_correct_has_no_effect),
-        cmocka_unit_test(wrong_options_fail),
-        cmocka_unit_test(a_registration_becomes_a_register),
+        cmocka_unit_test(invalid_options_are_rejected),
+        cmocka_unit_test(options_build_register_command),
     };
     return cmocka_run_group_tests_name("cli text", tests, NULL, NULL);
 }

@@ -5,15 +5,15 @@ unit_tests += \
 	tests/unit/cluster/test_record \
 	tests/unit/cluster/test_store
 
-cluster_host_sources = tests/unit/cluster/cluster_host.c tests/unit/cluster/cluster_host.h \
-	tests/unit/cluster/etcd_border.c tests/unit/cluster/etcd_border.h $(heap) $(etcd_model_sources)
+cluster_fixture = tests/unit/cluster/cluster_fixture.c tests/unit/cluster/cluster_fixture.h \
+	tests/unit/cluster/etcd_shim.c tests/unit/cluster/etcd_shim.h $(heap) $(etcd_model_sources)
 
-tests_unit_cluster_test_faults_SOURCES = tests/unit/cluster/test_faults.c $(cluster_host_sources)
+tests_unit_cluster_test_faults_SOURCES = tests/unit/cluster/test_faults.c $(cluster_fixture)
 tests_unit_cluster_test_faults_LDFLAGS = $(WRAP_HEAP)
-tests_unit_cluster_test_memory_SOURCES = tests/unit/cluster/test_memory.c $(cluster_host_sources)
+tests_unit_cluster_test_memory_SOURCES = tests/unit/cluster/test_memory.c $(cluster_fixture)
 tests_unit_cluster_test_memory_LDFLAGS = $(WRAP_HEAP)
 tests_unit_cluster_test_peers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_cluster_test_record_SOURCES = tests/unit/cluster/test_record.c $(heap)
 tests_unit_cluster_test_record_LDFLAGS = $(WRAP_HEAP)
-tests_unit_cluster_test_store_SOURCES = tests/unit/cluster/test_store.c $(cluster_host_sources)
+tests_unit_cluster_test_store_SOURCES = tests/unit/cluster/test_store.c $(cluster_fixture)
 tests_unit_cluster_test_store_LDFLAGS = $(WRAP_HEAP)

@@ -8,16 +8,16 @@
 #include <stdlib.h>
 
 #include "tests/lib/c/heap.h"
-#include "tests/unit/cluster/cluster_host.h"
+#include "tests/unit/cluster/cluster_fixture.h"
 
-static struct bench bench;
+static struct cluster_fixture fixture;
 static struct host a, b;
-static bool is_kept; /* Whether the store accepted the key-value write. */
+static bool is_kv_accepted; /* Whether the store accepted the key-value write. */
 
 /* Asserts that both nodes have the instance, with the given owner and the same etcd revision. */
-static void check_known(const char *id, const char *owner)
+static void assert_converged(const char *id, const char *owner)
 {
-    const struct known *of_a = host_find(&a, "web", id), *of_b = host_find(&b, "web", id);
+    const struct tracked_instance *of_a = host_find(&a, "web", id), *of_b = host_find(&b, "web", id);
     assert_true(of_a != NULL && of_a->desc != NULL && of_b != NULL && of_b->desc != NULL);
     assert_true((of_a->owner == NULL) == (*owner == 'a'));
     assert_true((of_b->owner == NULL) == (*owner == 'b'));
@@ -25,59 +25,59 @@ static void check_known(const char *id, const char *owner)
 }
 
 /* Retries a write until it succeeds, as the registry does. */
-static void insist(struct host *h, const char *id)
+static void put_with_retries(struct host *h, const char *id)
 {
     for (unsigned i = 0; i < 20; i++) {
         uint64_t done = h->n_done;
         (void)host_put(h, "web", id, "10.0.0.1");
-        bench_run(&bench, 1000);
+        cluster_fixture_run(&fixture, 1000);
         if (h->n_done > done)
             return;
     }
     fail_msg("%s writes nothing any more", h->name);
 }
 
-static void run(void (*refuse)(unsigned), unsigned n, uint64_t lasts_ms)
+static void run(void (*inject_failure)(unsigned), unsigned n, uint64_t duration_ms)
 {
-    bench_init(&bench, 1);
-    host_start(&a, &bench, "a");
-    host_start(&b, &bench, "b");
-    refuse(n);
-    bench_run(&bench, 100);
+    cluster_fixture_init(&fixture, 1);
+    host_start(&a, &fixture, "a");
+    host_start(&b, &fixture, "b");
+    inject_failure(n);
+    cluster_fixture_run(&fixture, 100);
     (void)host_put(&a, "web", "x", "10.0.0.1");
     (void)host_put(&b, "web", "y", "10.0.0.2");
-    (void)host_ask(&b, STORE_SYNC, "web", "x");
-    is_kept = host_keep(&b, "all/1", "z") == 0;
-    bench_run(&bench, lasts_ms);
+    (void)host_submit(&b, STORE_SYNC, "web", "x");
+    is_kv_accepted = host_set_kv(&b, "all/1", "z") == 0;
+    cluster_fixture_run(&fixture, duration_ms);
 }
 
 static bool finish(void)
 {
     bool has_failed = heap_reset();
-    bench_run(&bench, 10000);
-    insist(&a, "x");
-    insist(&b, "y");
-    bench_run(&bench, 10000);
-    check_known("x", "a");
-    check_known("y", "b");
-    assert_string_equal(host_told(&a), is_kept ? "all/1=z" : "");
-    host_end(&a);
-    host_end(&b);
-    bench_fini(&bench);
+    cluster_fixture_run(&fixture, 10000);
+    put_with_retries(&a, "x");
+    put_with_retries(&b, "y");
+    cluster_fixture_run(&fixture, 10000);
+    assert_converged("x", "a");
+    assert_converged("y", "b");
+    assert_string_equal(host_received_kv(&a), is_kv_accepted ? "all/1=z" : "");
+    host_kill(&a);
+    host_kill(&b);
+    cluster_fixture_fini(&fixture);
     return has_failed;
 }
 
-static void test_none_to_begin_with(void **state)
+static void failed_creation_does_not_leak(void **state)
 {
     (void)state;
     const struct cluster_options o = {.prefix = "/t/", .node = "a", .address = "10.0.0.1:5380"};
-    const struct cluster_parts parts = {0};
+    const struct cluster_deps deps = {0};
     struct cluster *c = NULL;
     long before = heap_live();
     heap_resume();
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
-        int rc = cluster_new(&o, &parts, &c, NULL);
+        int rc = cluster_new(&o, &deps, &c, NULL);
         if (!heap_reset())
             break;
         assert_int_equal(rc, ERR_NOMEM);
@@ -87,7 +87,7 @@ static void test_none_to_begin_with(void **state)
     assert_int_equal(heap_live(), before);
 }
 
-static void test_each_allocation_fails_once(void **state)
+static void nodes_recover_from_single_allocation_failure(void **state)
 {
     (void)state;
     long before = heap_live();
@@ -100,7 +100,7 @@ static void test_each_allocation_fails_once(void **state)
     }
 }
 
-static void test_all_fail_for_a_while(void **state)
+static void nodes_recover_from_sustained_allocation_failure(void **state)
 {
     (void)state;
     long before = heap_live();
@@ -116,9 +116,9 @@ static void test_all_fail_for_a_while(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_none_to_begin_with),
-        cmocka_unit_test(test_each_allocation_fails_once),
-        cmocka_unit_test(test_all_fail_for_a_while),
+        cmocka_unit_test(failed_creation_does_not_leak),
+        cmocka_unit_test(nodes_recover_from_single_allocation_failure),
+        cmocka_unit_test(nodes_recover_from_sustained_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

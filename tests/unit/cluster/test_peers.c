@@ -16,31 +16,31 @@
 #include "base/io/clock.h"
 #include "cluster/io/peers.h"
 
-#define OURS       "0123456789abcdef0123456789abcdef"
-#define THEIRS     "fedcba9876543210fedcba9876543210"
-#define TIMEOUT_MS 60
-#define LONG_MS    20000
-#define ASKED_MAX  1000
+#define LOCAL_TOKEN "0123456789abcdef0123456789abcdef"
+#define PEER_TOKEN  "fedcba9876543210fedcba9876543210"
+#define TIMEOUT_MS  60
+#define LONG_MS     20000
+#define N_RESULTS   1000
 
 static struct ev_loop *loop;
 static struct loop_time now; /* Advanced only by the tests. Timer callbacks read it when they fire. */
 static struct peers *peers;
 
 /* State of the simulated peer. */
-static int listener, far;
-static char address[32], said[65536];
-static size_t n_said;
+static int listener, peer_fd;
+static char address[32], received[65536];
+static size_t n_received;
 
-static struct end {
-    bool is_over;
+static struct request_result {
+    bool is_done;
     int code;
     uint32_t lease_ms;
     char text[ERR_TEXT_MAX];
-} ends[ASKED_MAX];
+} results[N_RESULTS];
 
 static bool knows_token(void *arg, const char *token)
 {
-    return strcmp(token, OURS) == 0;
+    return strcmp(token, LOCAL_TOKEN) == 0;
 }
 
 static int setup(void **state)
@@ -54,11 +54,11 @@ static int setup(void **state)
     assert_int_equal(listen(listener, 8), 0);
     assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &len), 0);
     snprintf(address, sizeof(address), "127.0.0.1:%u", ntohs(at.sin_port));
-    far = -1;
-    n_said = 0;
-    said[0] = 0;
-    memset(ends, 0, sizeof(ends));
-    return peers_new(&(struct peers_options){.loop = loop, .time = &now, .node = "a", .knows_token = knows_token},
+    peer_fd = -1;
+    n_received = 0;
+    received[0] = 0;
+    memset(results, 0, sizeof(results));
+    return peers_new(&(struct peers_options){.loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
                      &peers);
 }
 
@@ -67,199 +67,201 @@ static int teardown(void **state)
     peers_free(peers);
     ev_loop_destroy(loop);
     close(listener);
-    if (far >= 0)
-        close(far);
+    if (peer_fd >= 0)
+        close(peer_fd);
     return 0;
 }
 
 static void on_done(void *arg, int code, uint32_t lease_ms, const char *text)
 {
-    struct end *end = arg;
-    assert_false(end->is_over);
-    *end = (struct end){.is_over = true, .code = code, .lease_ms = lease_ms};
-    snprintf(end->text, sizeof(end->text), "%s", text);
+    struct request_result *result = arg;
+    assert_false(result->is_done);
+    *result = (struct request_result){.is_done = true, .code = code, .lease_ms = lease_ms};
+    snprintf(result->text, sizeof(result->text), "%s", text);
 }
 
-static void ask(unsigned i, uint32_t timeout_ms)
+static void send_request(unsigned i, uint32_t timeout_ms)
 {
     char id[16];
     snprintf(id, sizeof(id), "i%u", i);
-    peers->vtable->ask(peers, &(struct peer_address){.node = "b", .address = address, .token = THEIRS},
-                       &(struct peer_question){.service = "web", .id = id}, timeout_ms, on_done, &ends[i]);
-    assert_false(ends[i].is_over); /* The callback must not run synchronously. */
+    peers->vtable->request(peers, &(struct peer_address){.node = "b", .address = address, .token = PEER_TOKEN},
+                           &(struct proxy_request){.service = "web", .id = id}, timeout_ms, on_done, &results[i]);
+    assert_false(results[i].is_done); /* The callback must not run synchronously. */
 }
 
 /* Runs one event loop iteration, then lets the simulated peer accept a connection and read pending data. */
-static void turn(void)
+static void tick(void)
 {
     peers_flush(peers);
     ev_run(loop, EVRUN_NOWAIT);
-    if (far < 0)
-        far = accept4(listener, NULL, NULL, SOCK_NONBLOCK);
-    ssize_t n = far >= 0 ? recv(far, said + n_said, sizeof(said) - n_said - 1, 0) : 0;
-    n_said += n > 0 ? (size_t)n : 0;
-    said[n_said] = '\0';
+    if (peer_fd < 0)
+        peer_fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK);
+    ssize_t n = peer_fd >= 0 ? recv(peer_fd, received + n_received, sizeof(received) - n_received - 1, 0) : 0;
+    n_received += n > 0 ? (size_t)n : 0;
+    received[n_received] = '\0';
 }
 
-static void wait_end(unsigned i)
+static void wait_done(unsigned i)
 {
-    for (uint64_t end = clock_mono_ms() + LONG_MS; !ends[i].is_over && clock_mono_ms() < end;)
-        turn();
-    assert_true(ends[i].is_over);
+    for (uint64_t deadline_ms = clock_mono_ms() + LONG_MS; !results[i].is_done && clock_mono_ms() < deadline_ms;)
+        tick();
+    assert_true(results[i].is_done);
 }
 
-static void wait_said(const char *text)
+static void wait_received(const char *text)
 {
-    for (uint64_t end = clock_mono_ms() + LONG_MS; strstr(said, text) == NULL && clock_mono_ms() < end;)
-        turn();
-    assert_non_null(strstr(said, text));
+    for (uint64_t deadline_ms = clock_mono_ms() + LONG_MS;
+         strstr(received, text) == NULL && clock_mono_ms() < deadline_ms;)
+        tick();
+    assert_non_null(strstr(received, text));
 }
 
-static void say(const char *text)
+static void send_raw(const char *text)
 {
-    assert_int_equal(send(far, text, strlen(text), 0), strlen(text));
+    assert_int_equal(send(peer_fd, text, strlen(text), 0), strlen(text));
 }
 
 /* Returns the request ID that was sent with the request for instance "i<i>". */
-static unsigned number_of(unsigned i)
+static unsigned request_id_of(unsigned i)
 {
     char id[32];
     snprintf(id, sizeof(id), "\r\ni%u\r\n", i);
-    wait_said(id);
-    const char *at = strstr(said, id), *pass = NULL;
-    for (const char *next = said; (next = strstr(next, "PASS\r\n$")) != NULL && next < at; next++)
-        pass = next;
-    assert_non_null(pass);
-    return (unsigned)atoi(strchr(strchr(pass, '$'), '\n') + 1);
+    wait_received(id);
+    const char *at = strstr(received, id), *command = NULL;
+    for (const char *next = received; (next = strstr(next, "PASS\r\n$")) != NULL && next < at; next++)
+        command = next;
+    assert_non_null(command);
+    return (unsigned)atoi(strchr(strchr(command, '$'), '\n') + 1);
 }
 
-static void answer(unsigned number, const char *result)
+static void send_reply(unsigned request_id, const char *result)
 {
     char text[128];
-    snprintf(text, sizeof(text), "*2\r\n:%u\r\n%s\r\n", number, result);
-    say(text);
+    snprintf(text, sizeof(text), "*2\r\n:%u\r\n%s\r\n", request_id, result);
+    send_raw(text);
 }
 
-#define WELCOME "$32\r\n" OURS "\r\n"
+#define HANDSHAKE_REPLY "$32\r\n" LOCAL_TOKEN "\r\n"
 
-static void answers_come_in_any_order(void **state)
+static void replies_may_arrive_out_of_order(void **state)
 {
     for (unsigned i = 0; i < 500; i++)
-        ask(i, LONG_MS);
-    wait_said("\r\ni499\r\n");
-    assert_ptr_equal(strstr(said, "*3\r\n$4\r\nNODE\r\n$1\r\na\r\n$32\r\n" THEIRS "\r\n*5\r\n$4\r\nPASS"), said);
-    say(WELCOME);
+        send_request(i, LONG_MS);
+    wait_received("\r\ni499\r\n");
+    assert_ptr_equal(strstr(received, "*3\r\n$4\r\nNODE\r\n$1\r\na\r\n$32\r\n" PEER_TOKEN "\r\n*5\r\n$4\r\nPASS"),
+                     received);
+    send_raw(HANDSHAKE_REPLY);
     for (unsigned i = 500; i-- > 0;)
-        answer(number_of(i), i % 2 == 0 ? ":30" : "-MOVED away");
+        send_reply(request_id_of(i), i % 2 == 0 ? ":30" : "-MOVED away");
     for (unsigned i = 0; i < 500; i++) {
-        wait_end(i);
-        assert_int_equal(ends[i].code, i % 2 == 0 ? 0 : ERR_MOVED);
-        assert_int_equal(ends[i].lease_ms, i % 2 == 0 ? 30000 : 0);
+        wait_done(i);
+        assert_int_equal(results[i].code, i % 2 == 0 ? 0 : ERR_MOVED);
+        assert_int_equal(results[i].lease_ms, i % 2 == 0 ? 30000 : 0);
     }
     struct peers_counts n;
     peers_counts(peers, &n);
     assert_int_equal(n.connected, 1);
-    assert_int_equal(n.asked, 500);
-    assert_int_equal(n.unanswered, 0);
+    assert_int_equal(n.requests, 500);
+    assert_int_equal(n.failed, 0);
 }
 
-static void silence_ends_all_and_is_remembered(void **state)
+static void unresponsive_peer_fails_all_and_backs_off(void **state)
 {
-    ask(0, TIMEOUT_MS);
-    ask(1, LONG_MS);
-    wait_said("i1");
+    send_request(0, TIMEOUT_MS);
+    send_request(1, LONG_MS);
+    wait_received("i1");
     now.mono_ms += TIMEOUT_MS;
-    wait_end(0);
-    wait_end(1);
-    assert_int_equal(ends[0].code, ERR_UNAVAILABLE);
-    assert_string_equal(ends[0].text, "the node that owns the lease is unreachable");
-    close(far);
-    far = -1;
-    ask(2, LONG_MS);
-    wait_end(2);
-    assert_int_equal(ends[2].code, ERR_UNAVAILABLE);
-    assert_int_equal(far, -1); /* No connection is attempted during the backoff. */
+    wait_done(0);
+    wait_done(1);
+    assert_int_equal(results[0].code, ERR_UNAVAILABLE);
+    assert_string_equal(results[0].text, "the node that owns the lease is unreachable");
+    close(peer_fd);
+    peer_fd = -1;
+    send_request(2, LONG_MS);
+    wait_done(2);
+    assert_int_equal(results[2].code, ERR_UNAVAILABLE);
+    assert_int_equal(peer_fd, -1); /* No connection is attempted during the backoff. */
     now.mono_ms += 1000;
-    ask(3, LONG_MS);
-    wait_said("i3");
+    send_request(3, LONG_MS);
+    wait_received("i3");
 }
 
-static void one_that_is_late_ends_alone(void **state)
+static void slow_request_times_out_individually(void **state)
 {
-    ask(0, TIMEOUT_MS);
-    wait_said("i0");
-    say(WELCOME);
-    unsigned late = number_of(0);
-    ask(1, LONG_MS);
-    answer(number_of(1), ":5");
-    wait_end(1);
-    assert_false(ends[0].is_over);
+    send_request(0, TIMEOUT_MS);
+    wait_received("i0");
+    send_raw(HANDSHAKE_REPLY);
+    unsigned late = request_id_of(0);
+    send_request(1, LONG_MS);
+    send_reply(request_id_of(1), ":5");
+    wait_done(1);
+    assert_false(results[0].is_done);
     now.mono_ms += TIMEOUT_MS;
-    wait_end(0);
-    assert_int_equal(ends[0].code, ERR_UNAVAILABLE);
-    ask(2, LONG_MS); /* Reuses the slot of the timed-out request, with a new request ID. */
-    assert_int_not_equal(number_of(2), late);
-    answer(late, ":30");
-    answer(number_of(2), ":7");
-    wait_end(2);
-    assert_int_equal(ends[2].lease_ms, 7000);
+    wait_done(0);
+    assert_int_equal(results[0].code, ERR_UNAVAILABLE);
+    send_request(2, LONG_MS); /* Reuses the slot of the timed-out request, with a new request ID. */
+    assert_int_not_equal(request_id_of(2), late);
+    send_reply(late, ":30");
+    send_reply(request_id_of(2), ":7");
+    wait_done(2);
+    assert_int_equal(results[2].lease_ms, 7000);
 }
 
-static void numbers_that_were_not_asked_are_ignored(void **state)
+static void unknown_request_ids_are_ignored(void **state)
 {
-    ask(0, LONG_MS);
-    wait_said("i0");
-    say(WELCOME);
-    unsigned number = number_of(0);
+    send_request(0, LONG_MS);
+    wait_received("i0");
+    send_raw(HANDSHAKE_REPLY);
+    unsigned request_id = request_id_of(0);
     for (unsigned i = 0; i < 100; i++)
-        answer(number + 1 + i, ":1");
-    answer(0xffffff, ":1");
-    answer(number, ":9");
-    wait_end(0);
-    assert_int_equal(ends[0].lease_ms, 9000);
-    answer(number, ":9"); /* A duplicate reply is ignored. */
-    ask(1, LONG_MS);
-    answer(number_of(1), ":8");
-    wait_end(1);
-    assert_int_equal(ends[1].lease_ms, 8000);
+        send_reply(request_id + 1 + i, ":1");
+    send_reply(0xffffff, ":1");
+    send_reply(request_id, ":9");
+    wait_done(0);
+    assert_int_equal(results[0].lease_ms, 9000);
+    send_reply(request_id, ":9"); /* A duplicate reply is ignored. */
+    send_request(1, LONG_MS);
+    send_reply(request_id_of(1), ":8");
+    wait_done(1);
+    assert_int_equal(results[1].lease_ms, 8000);
 }
 
-static void a_stranger_is_not_believed(void **state)
+static void unauthenticated_peer_is_rejected(void **state)
 {
-    static const char *const welcomes[] = {"$32\r\n" THEIRS "\r\n", "-NOAUTH who?\r\n", "+OK\r\n",
-                                           "*2\r\n:0\r\n:30\r\n"};
-    for (unsigned i = 0; i < sizeof(welcomes) / sizeof(welcomes[0]); i++) {
-        ask(i, LONG_MS);
-        wait_said("PASS");
-        say(welcomes[i]);
-        wait_end(i);
-        assert_int_equal(ends[i].code, ERR_UNAVAILABLE);
+    static const char *const handshakes[] = {"$32\r\n" PEER_TOKEN "\r\n", "-NOAUTH who?\r\n", "+OK\r\n",
+                                             "*2\r\n:0\r\n:30\r\n"};
+    for (unsigned i = 0; i < sizeof(handshakes) / sizeof(handshakes[0]); i++) {
+        send_request(i, LONG_MS);
+        wait_received("PASS");
+        send_raw(handshakes[i]);
+        wait_done(i);
+        assert_int_equal(results[i].code, ERR_UNAVAILABLE);
         (void)teardown(state);
-        struct end kept[4];
-        memcpy(kept, ends, sizeof(kept));
+        struct request_result saved[4];
+        memcpy(saved, results, sizeof(saved));
         (void)setup(state);
-        memcpy(ends, kept, sizeof(kept));
+        memcpy(results, saved, sizeof(saved));
     }
 }
 
-static void a_broken_connection_ends_what_was_asked(void **state)
+static void disconnect_fails_pending_requests(void **state)
 {
-    ask(0, LONG_MS);
-    wait_said("i0");
-    say(WELCOME);
-    close(far);
-    far = -1;
-    wait_end(0);
-    assert_int_equal(ends[0].code, ERR_UNAVAILABLE);
+    send_request(0, LONG_MS);
+    wait_received("i0");
+    send_raw(HANDSHAKE_REPLY);
+    close(peer_fd);
+    peer_fd = -1;
+    wait_done(0);
+    assert_int_equal(results[0].code, ERR_UNAVAILABLE);
 }
 
 int main(void)
 {
 #define ROW(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
     const struct CMUnitTest tests[] = {
-        ROW(answers_come_in_any_order),   ROW(silence_ends_all_and_is_remembered),
-        ROW(one_that_is_late_ends_alone), ROW(numbers_that_were_not_asked_are_ignored),
-        ROW(a_stranger_is_not_believed),  ROW(a_broken_connection_ends_what_was_asked),
+        ROW(replies_may_arrive_out_of_order),     ROW(unresponsive_peer_fails_all_and_backs_off),
+        ROW(slow_request_times_out_individually), ROW(unknown_request_ids_are_ignored),
+        ROW(unauthenticated_peer_is_rejected),    ROW(disconnect_fails_pending_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

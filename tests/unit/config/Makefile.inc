@@ -5,12 +5,12 @@ unit_tests += \
 	tests/unit/config/test_rules \
 	tests/unit/config/test_text
 
-config_try = tests/unit/config/config_try.c tests/unit/config/config_try.h src/daemon/schema.c
+config_fixture = tests/unit/config/config_fixture.c tests/unit/config/config_fixture.h src/daemon/schema.c
 
-tests_unit_config_test_documents_SOURCES = tests/unit/config/test_documents.c $(source_file) $(config_try)
+tests_unit_config_test_documents_SOURCES = tests/unit/config/test_documents.c $(source_file) $(config_fixture)
 tests_unit_config_test_memory_SOURCES = tests/unit/config/test_memory.c src/daemon/schema.c $(heap)
 tests_unit_config_test_memory_LDFLAGS = $(WRAP_HEAP)
-tests_unit_config_test_options_SOURCES = tests/unit/config/test_options.c $(config_try)
-tests_unit_config_test_rules_SOURCES = tests/unit/config/test_rules.c $(config_try)
-tests_unit_config_test_text_SOURCES = tests/unit/config/test_text.c $(config_try)
+tests_unit_config_test_options_SOURCES = tests/unit/config/test_options.c $(config_fixture)
+tests_unit_config_test_rules_SOURCES = tests/unit/config/test_rules.c $(config_fixture)
+tests_unit_config_test_text_SOURCES = tests/unit/config/test_text.c $(config_fixture)
 tests_unit_config_test_text_LDADD = libconfig_io.a $(LDADD)

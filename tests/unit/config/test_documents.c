@@ -13,37 +13,37 @@
 #include "config/option.h"
 #include "daemon/schema.h"
 #include "tests/lib/c/source_file.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void the_sample_is_current(void **state)
 {
-    struct buf there, wanted;
-    buf_init(&there, 0);
-    buf_init(&wanted, 0);
-    source_file_read("contrib/rollcalld.conf", &there);
-    config_write_sample(&daemon_schema, &wanted);
-    if (strcmp(buf_cstr(&there), buf_cstr(&wanted)) != 0)
+    struct buf committed, expected;
+    buf_init(&committed, 0);
+    buf_init(&expected, 0);
+    source_file_read("contrib/rollcalld.conf", &committed);
+    config_write_sample(&daemon_schema, &expected);
+    if (strcmp(buf_cstr(&committed), buf_cstr(&expected)) != 0)
         fail_msg("contrib/rollcalld.conf is not what the table says: run `make documents`");
-    buf_fini(&there);
-    buf_fini(&wanted);
+    buf_fini(&committed);
+    buf_fini(&expected);
 }
 
 static void the_manual_is_current(void **state)
 {
-    struct buf page, wanted;
+    struct buf page, expected;
     buf_init(&page, 0);
-    buf_init(&wanted, 0);
+    buf_init(&expected, 0);
     source_file_read("man/rollcalld.conf.5", &page);
-    buf_puts(&wanted, ".\\\" options begin\n");
-    config_write_man(&daemon_schema, &wanted);
-    buf_puts(&wanted, ".\\\" options end\n");
-    if (strstr(buf_cstr(&page), buf_cstr(&wanted)) == NULL)
+    buf_puts(&expected, ".\\\" options begin\n");
+    config_write_man(&daemon_schema, &expected);
+    buf_puts(&expected, ".\\\" options end\n");
+    if (strstr(buf_cstr(&page), buf_cstr(&expected)) == NULL)
         fail_msg("man/rollcalld.conf.5 is not what the table says: run `make documents`");
     buf_fini(&page);
-    buf_fini(&wanted);
+    buf_fini(&expected);
 }
 
-static void both_name_every_option(void **state)
+static void sample_and_manual_list_every_option(void **state)
 {
     struct buf sample, man;
     buf_init(&sample, 0);
@@ -81,25 +81,25 @@ static void uncomment(struct buf *sample, struct buf *out)
 
 static void the_sample_loads_as_it_is_and_uncommented(void **state)
 {
-    struct buf sample, plain;
+    struct buf sample, uncommented;
     buf_init(&sample, 0);
-    buf_init(&plain, 0);
+    buf_init(&uncommented, 0);
     config_write_sample(&daemon_schema, &sample);
-    config_free(config_good(buf_cstr(&sample)));
-    uncomment(&sample, &plain);
-    config_free(config_good(buf_cstr(&plain)));
+    config_free(config_accept(buf_cstr(&sample)));
+    uncomment(&sample, &uncommented);
+    config_free(config_accept(buf_cstr(&uncommented)));
     buf_fini(&sample);
-    buf_fini(&plain);
+    buf_fini(&uncommented);
 }
 
-static void what_the_sample_shows_as_default_is_the_default(void **state)
+static void sample_shows_actual_defaults(void **state)
 {
-    struct buf sample, plain;
+    struct buf sample, uncommented;
     buf_init(&sample, 0);
-    buf_init(&plain, 0);
+    buf_init(&uncommented, 0);
     config_write_sample(&daemon_schema, &sample);
-    uncomment(&sample, &plain);
-    struct config *shown = config_good(buf_cstr(&plain)), *empty = config_good("");
+    uncomment(&sample, &uncommented);
+    struct config *shown = config_accept(buf_cstr(&uncommented)), *empty = config_accept("");
     for (size_t i = 0; i < daemon_schema.n_sections; i++) {
         const struct config_section *s = daemon_schema.sections[i];
         for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
@@ -112,7 +112,7 @@ static void what_the_sample_shows_as_default_is_the_default(void **state)
     config_free(shown);
     config_free(empty);
     buf_fini(&sample);
-    buf_fini(&plain);
+    buf_fini(&uncommented);
 }
 
 int main(void)
@@ -120,9 +120,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_sample_is_current),
         cmocka_unit_test(the_manual_is_current),
-        cmocka_unit_test(both_name_every_option),
+        cmocka_unit_test(sample_and_manual_list_every_option),
         cmocka_unit_test(the_sample_loads_as_it_is_and_uncommented),
-        cmocka_unit_test(what_the_sample_shows_as_default_is_the_default),
+        cmocka_unit_test(sample_shows_actual_defaults),
     };
     return cmocka_run_group_tests_name("config documents", tests, NULL, NULL);
 }

@@ -30,14 +30,14 @@ static int load(struct config **c, struct err *e)
     return config_parse(text, sizeof(text) - 1, "t.conf", &src, c, e);
 }
 
-static void sweep(void (*refuse)(unsigned n), unsigned least)
+static void sweep(void (*inject_failure)(unsigned n), unsigned min_allocations)
 {
     unsigned n = 0;
     for (;; n++) {
         struct config *c = NULL;
         struct err e = {.code = 0};
         long live = heap_live();
-        refuse(n);
+        inject_failure(n);
         int rc = load(&c, &e);
         if (!heap_reset()) {
             assert_int_equal(rc, 0);
@@ -51,15 +51,15 @@ static void sweep(void (*refuse)(unsigned n), unsigned least)
         assert_null(c);
         assert_int_equal(heap_live(), live);
     }
-    assert_true(n >= least);
+    assert_true(n >= min_allocations);
 }
 
-static void each_allocation_refused_once(void **state)
+static void single_allocation_failure_does_not_leak(void **state)
 {
     sweep(heap_fail_at, 30);
 }
 
-static void all_allocations_refused_from_one_on(void **state)
+static void sustained_allocation_failure_does_not_leak(void **state)
 {
     sweep(heap_fail_from, 30);
 }
@@ -67,8 +67,8 @@ static void all_allocations_refused_from_one_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_allocation_refused_once),
-        cmocka_unit_test(all_allocations_refused_from_one_on),
+        cmocka_unit_test(single_allocation_failure_does_not_leak),
+        cmocka_unit_test(sustained_allocation_failure_does_not_leak),
     };
     return cmocka_run_group_tests_name("config memory", tests, NULL, NULL);
 }

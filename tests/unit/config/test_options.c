@@ -10,7 +10,7 @@
 
 #include "config/option.h"
 #include "store/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static const char *required_keys(const char *key)
 {
@@ -131,10 +131,10 @@ static void script_options_match_the_specification(void **state)
     config_check_section(&script_section, OPTIONS(specs), required_keys);
 }
 
-static void a_reload_of_the_same_changes_nothing_and_several_are_listed(void **state)
+static void changed_restart_only_options_are_listed(void **state)
 {
     const char *text = "[server]\nuser = a\n[dns]\nlisten = 127.0.0.1:1, [::1]:2\nns_address = 1.2.3.4, ::1\n";
-    struct config *a = config_good(text), *b = config_good(text), *c = config_good("[server]\nworkers = 3\n");
+    struct config *a = config_accept(text), *b = config_accept(text), *c = config_accept("[server]\nworkers = 3\n");
     struct buf names;
     buf_init(&names, 0);
     config_fixed_changes(a, b, &names);
@@ -147,9 +147,9 @@ static void a_reload_of_the_same_changes_nothing_and_several_are_listed(void **s
     config_free(c);
 }
 
-static void the_defaults_of_an_empty_file(void **state)
+static void empty_file_yields_defaults(void **state)
 {
-    struct config *c = config_good("");
+    struct config *c = config_accept("");
     assert_int_equal(c->server.workers, 0);
     assert_null(c->server.user);
     assert_string_equal(c->server.log, "stderr");
@@ -185,34 +185,34 @@ static void the_defaults_of_an_empty_file(void **state)
     config_free(c);
 }
 
-static void processors_are_numbers_and_ranges_in_their_order(void **state)
+static void cpu_affinity_accepts_ordered_numbers_and_ranges(void **state)
 {
     static const uint16_t cpus[] = {7, 2, 3, 4, 0};
-    static const char *const wrong[] = {"3-2", "1,1", "0-3,2", "1-", "-", "a", "0-1024", "1,", "00001", "yes"};
-    struct config *c = config_good("[server]\ncpu_affinity = 7, 2-4,0\n");
+    static const char *const invalid[] = {"3-2", "1,1", "0-3,2", "1-", "-", "a", "0-1024", "1,", "00001", "yes"};
+    struct config *c = config_accept("[server]\ncpu_affinity = 7, 2-4,0\n");
     assert_int_equal(c->server.n_cpus, 5);
     assert_memory_equal(c->server.cpus, cpus, sizeof(cpus));
     config_free(c);
-    c = config_good("[server]\ncpu_affinity = 0-1023\n");
+    c = config_accept("[server]\ncpu_affinity = 0-1023\n");
     assert_int_equal(c->server.n_cpus, 1024);
     config_free(c);
     char text[64];
-    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
-        snprintf(text, sizeof(text), "[server]\ncpu_affinity = %s\n", wrong[i]);
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++) {
+        snprintf(text, sizeof(text), "[server]\ncpu_affinity = %s\n", invalid[i]);
         config_expect(text, false);
     }
 }
 
 static void dev_is_loopback_and_verbose_and_can_be_overridden(void **state)
 {
-    struct config *c = config_good_dev("[server]\nlog_level = warn\n");
+    struct config *c = config_accept_dev("[server]\nlog_level = warn\n");
     assert_true(c->is_dev);
     assert_string_equal(c->dns.listen[0].text, "127.0.0.1:5300");
     assert_int_equal(c->registry.n_listen, 1);
     assert_string_equal(c->registry.listen[0].text, "127.0.0.1:5380");
     assert_int_equal(c->server.log_level, LOG_LEVEL_WARN);
     config_free(c);
-    c = config_good_dev("");
+    c = config_accept_dev("");
     assert_int_equal(c->server.log_level, LOG_LEVEL_DEBUG);
     config_free(c);
 }
@@ -226,9 +226,9 @@ int main(void)
         cmocka_unit_test(service_options_match_the_specification),
         cmocka_unit_test(region_options_match_the_specification),
         cmocka_unit_test(script_options_match_the_specification),
-        cmocka_unit_test(a_reload_of_the_same_changes_nothing_and_several_are_listed),
-        cmocka_unit_test(the_defaults_of_an_empty_file),
-        cmocka_unit_test(processors_are_numbers_and_ranges_in_their_order),
+        cmocka_unit_test(changed_restart_only_options_are_listed),
+        cmocka_unit_test(empty_file_yields_defaults),
+        cmocka_unit_test(cpu_affinity_accepts_ordered_numbers_and_ranges),
         cmocka_unit_test(dev_is_loopback_and_verbose_and_can_be_overridden),
     };
     return cmocka_run_group_tests_name("config options", tests, NULL, NULL);

@@ -11,16 +11,16 @@
 
 #include "config/io/file.h"
 #include "daemon/schema.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void assert_id(const char *text, const char *id)
 {
-    struct config *c = config_good(text);
+    struct config *c = config_accept(text);
     assert_string_equal(c->server.id, id);
     config_free(c);
 }
 
-static void comments_blanks_and_line_ends(void **state)
+static void comments_and_whitespace_are_ignored(void **state)
 {
     assert_id("[server]\nid=a\n", "a");
     assert_id("[server]\r\nid = a\r\n", "a");
@@ -33,19 +33,20 @@ static void comments_blanks_and_line_ends(void **state)
     assert_id("[server]\nid = a = b\n", "a = b");
 }
 
-static void an_indented_line_is_not_more_of_the_value_above(void **state)
+static void indented_line_is_not_a_continuation(void **state)
 {
-    config_bad("[server]\nid = a\n  b\n", "t.conf:3: syntax error: expected [section], \"key = value\" or a comment");
-    struct config *c = config_good("[server]\nid = a\n  user = b\n");
+    config_reject("[server]\nid = a\n  b\n",
+                  "t.conf:3: syntax error: expected [section], \"key = value\" or a comment");
+    struct config *c = config_accept("[server]\nid = a\n  user = b\n");
     assert_string_equal(c->server.id, "a");
     assert_string_equal(c->server.user, "b");
     config_free(c);
 }
 
-static void sections_may_be_opened_again(void **state)
+static void sections_can_be_reopened(void **state)
 {
     struct config *c =
-        config_good("[dns]\nttl = 9\n[service a_b]\nttl = 7\n[dns]\nmax_answers = 3\n[service A-B]\norder = fixed\n");
+        config_accept("[dns]\nttl = 9\n[service a_b]\nttl = 7\n[dns]\nmax_answers = 3\n[service A-B]\norder = fixed\n");
     assert_int_equal(c->dns.policy.ttl_s, 9);
     assert_int_equal(c->dns.policy.max_answers, 3);
     assert_int_equal(c->n_services, 1);
@@ -56,9 +57,9 @@ static void sections_may_be_opened_again(void **state)
     config_free(c);
 }
 
-static void a_service_takes_from_dns_even_when_dns_comes_later(void **state)
+static void service_inherits_from_later_dns_section(void **state)
 {
-    struct config *c = config_good("[service a]\ncheck = tcp://:80\n[service b]\n[dns]\nttl = 9\n");
+    struct config *c = config_accept("[service a]\ncheck = tcp://:80\n[service b]\n[dns]\nttl = 9\n");
     assert_int_equal(c->n_services, 2);
     assert_int_equal(c->services[0].policy.ttl_s, 9);
     assert_ptr_equal(c->services[0].policy.check, c->services[0].check);
@@ -67,50 +68,52 @@ static void a_service_takes_from_dns_even_when_dns_comes_later(void **state)
     config_free(c);
 }
 
-static void unknown_names_are_refused_with_the_nearest(void **state)
+static void unknown_names_are_rejected_with_suggestion(void **state)
 {
-    config_bad("\n[dns]\ntll = 5\n", "t.conf:3: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
-    config_bad("[dns]\nTTL = 5\n", "t.conf:2: unknown key \"TTL\" in [dns]; did you mean \"ttl\"?");
-    config_bad("[dns]\nlease_default = 5\n",
-               "t.conf:2: unknown key \"lease_default\" in [dns]; it belongs in [registry]");
-    config_bad("[dns]\nxyzzy = 5\n", "t.conf:2: unknown key \"xyzzy\" in [dns]");
-    config_bad("[dsn]\n", "t.conf:1: unknown section [dsn]; did you mean [dns]?");
-    config_bad("[services web]\n", "t.conf:1: unknown section [services]; did you mean [service]?");
-    config_bad("[xyzzy]\n", "t.conf:1: unknown section [xyzzy]");
-    config_bad("[]\n", "t.conf:1: unknown section []");
-    config_bad("[http]\nlitsen = x\n", "t.conf:2: unknown key \"litsen\" in [http]; did you mean \"listen\"?");
+    config_reject("\n[dns]\ntll = 5\n", "t.conf:3: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
+    config_reject("[dns]\nTTL = 5\n", "t.conf:2: unknown key \"TTL\" in [dns]; did you mean \"ttl\"?");
+    config_reject("[dns]\nlease_default = 5\n",
+                  "t.conf:2: unknown key \"lease_default\" in [dns]; it belongs in [registry]");
+    config_reject("[dns]\nxyzzy = 5\n", "t.conf:2: unknown key \"xyzzy\" in [dns]");
+    config_reject("[dsn]\n", "t.conf:1: unknown section [dsn]; did you mean [dns]?");
+    config_reject("[services web]\n", "t.conf:1: unknown section [services]; did you mean [service]?");
+    config_reject("[xyzzy]\n", "t.conf:1: unknown section [xyzzy]");
+    config_reject("[]\n", "t.conf:1: unknown section []");
+    config_reject("[http]\nlitsen = x\n", "t.conf:2: unknown key \"litsen\" in [http]; did you mean \"listen\"?");
 }
 
-static void a_key_twice_is_refused(void **state)
+static void duplicate_key_is_rejected(void **state)
 {
-    config_bad("[dns]\nttl = 5\n\nttl = 6\n", "t.conf:4: duplicate key \"ttl\" in [dns], first set on line 2");
-    config_bad("[dns]\nttl = 5\n[server]\n[dns]\nttl = 6\n",
-               "t.conf:5: duplicate key \"ttl\" in [dns], first set on line 2");
-    config_bad("[service web]\nttl = 5\n[service WEB]\nttl = 6\n",
-               "t.conf:4: duplicate key \"ttl\" in [service web], first set on line 2");
+    config_reject("[dns]\nttl = 5\n\nttl = 6\n", "t.conf:4: duplicate key \"ttl\" in [dns], first set on line 2");
+    config_reject("[dns]\nttl = 5\n[server]\n[dns]\nttl = 6\n",
+                  "t.conf:5: duplicate key \"ttl\" in [dns], first set on line 2");
+    config_reject("[service web]\nttl = 5\n[service WEB]\nttl = 6\n",
+                  "t.conf:4: duplicate key \"ttl\" in [service web], first set on line 2");
 }
 
-static void headings_are_checked(void **state)
+static void section_headers_are_validated(void **state)
 {
-    config_bad("[dns\n", "t.conf:1: missing ] at the end of the section header");
-    config_bad("[dns] ttl = 5\n", "t.conf:1: unexpected text after the section header");
-    config_bad("[dns x]\n", "t.conf:1: section [dns] does not take a name; remove \"x\"");
-    config_bad("[service]\n", "t.conf:1: section [service] requires a name, for example [service web]");
-    config_bad("[script a/b]\n",
-               "t.conf:1: invalid name \"a/b\": expected a script name of 1 to 63 letters, digits, '-', '_' and '.'");
-    config_bad("[script a]\n", "t.conf:1: missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
-    config_bad("ttl = 5\n", "t.conf:1: key \"ttl\" must follow a section header, such as [dns]");
-    config_bad("[dns]\n= 5\n", "t.conf:2: missing key before the =");
-    config_bad("[dns]\nttl\n", "t.conf:2: syntax error: expected [section], \"key = value\" or a comment");
+    config_reject("[dns\n", "t.conf:1: missing ] at the end of the section header");
+    config_reject("[dns] ttl = 5\n", "t.conf:1: unexpected text after the section header");
+    config_reject("[dns x]\n", "t.conf:1: section [dns] does not take a name; remove \"x\"");
+    config_reject("[service]\n", "t.conf:1: section [service] requires a name, for example [service web]");
+    config_reject(
+        "[script a/b]\n",
+        "t.conf:1: invalid name \"a/b\": expected a script name of 1 to 63 letters, digits, '-', '_' and '.'");
+    config_reject("[script a]\n",
+                  "t.conf:1: missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
+    config_reject("ttl = 5\n", "t.conf:1: key \"ttl\" must follow a section header, such as [dns]");
+    config_reject("[dns]\n= 5\n", "t.conf:2: missing key before the =");
+    config_reject("[dns]\nttl\n", "t.conf:2: syntax error: expected [section], \"key = value\" or a comment");
 }
 
-static void a_service_name_of_62_bytes_arrives_whole(void **state)
+static void longest_service_name_is_not_truncated(void **state)
 {
     char text[128], name[63];
     memset(name, 'a', 62);
     name[62] = '\0';
     snprintf(text, sizeof(text), "[service %s]\n", name);
-    struct config *c = config_good(text);
+    struct config *c = config_accept(text);
     assert_string_equal(c->services[0].name, name);
     config_free(c);
     struct err e;
@@ -119,7 +122,7 @@ static void a_service_name_of_62_bytes_arrives_whole(void **state)
                      ERR_BADARG);
 }
 
-static void a_long_line_is_kept_whole_or_refused(void **state)
+static void long_lines_are_never_truncated(void **state)
 {
     static char text[CONFIG_LINE_MAX + 64], argument[CONFIG_LINE_MAX + 1];
     size_t room = CONFIG_LINE_MAX - strlen("command = /c ");
@@ -127,7 +130,7 @@ static void a_long_line_is_kept_whole_or_refused(void **state)
     argument[room] = '\0';
     argument[3900] = '\0'; /* Stay below the separate length limit for paths. */
     snprintf(text, sizeof(text), "[script s]\ncommand = /c %s\nuser = u\n", argument);
-    struct config *c = config_good(text);
+    struct config *c = config_accept(text);
     assert_int_equal(strlen(c->scripts[0].command), 3 + 3900);
     assert_string_equal(c->scripts[0].user, "u");
     config_free(c);
@@ -137,12 +140,12 @@ static void a_long_line_is_kept_whole_or_refused(void **state)
     snprintf(text, sizeof(text), "[server]\n#%s\nid = a\n", argument + 1);
     assert_id(text, "a");
     snprintf(text, sizeof(text), "[server]\n#%s\nid = a\n", argument);
-    config_bad(text, "t.conf:2: line too long: 4097 bytes, at most 4096 are allowed");
+    config_reject(text, "t.conf:2: line too long: 4097 bytes, at most 4096 are allowed");
 }
 
-static void control_bytes_are_refused(void **state)
+static void control_characters_are_rejected(void **state)
 {
-    config_bad("[server]\nid = a\x1b[1m\n", "t.conf:2: byte 7 of the line is a control character");
+    config_reject("[server]\nid = a\x1b[1m\n", "t.conf:2: byte 7 of the line is a control character");
     struct config *c = NULL;
     struct err e;
     const char text[] = "[server]\nid = a\0b\n";
@@ -151,39 +154,40 @@ static void control_bytes_are_refused(void **state)
     assert_string_equal(e.text, "t.conf:2: byte 7 of the line is a control character");
 }
 
-static void too_many_sections_are_refused(void **state)
+static void too_many_sections_are_rejected(void **state)
 {
     struct buf text;
     buf_init(&text, 0);
     for (int i = 0; i < CONFIG_SECTIONS_MAX; i++)
         buf_printf(&text, "[script s%d]\ncommand=/c\n", i);
-    struct config *c = config_good(buf_cstr(&text));
+    struct config *c = config_accept(buf_cstr(&text));
     assert_int_equal(c->n_scripts, CONFIG_SECTIONS_MAX);
     config_free(c);
     buf_puts(&text, "[dns]\n");
-    config_bad(buf_cstr(&text), "t.conf:8193: too many sections: at most 4096");
+    config_reject(buf_cstr(&text), "t.conf:8193: too many sections: at most 4096");
     buf_fini(&text);
 }
 
-static void overrides_replace_the_file_and_name_themselves(void **state)
+static void overrides_take_precedence_and_appear_in_errors(void **state)
 {
-    struct config *c = config_good_override("[dns]\nttl = 5\n", "dns", "ttl", "9");
+    struct config *c = config_accept_override("[dns]\nttl = 5\n", "dns", "ttl", "9");
     assert_int_equal(c->dns.policy.ttl_s, 9);
     config_free(c);
-    c = config_good_override("", "service web", "ttl", "9");
+    c = config_accept_override("", "service web", "ttl", "9");
     assert_int_equal(c->services[0].policy.ttl_s, 9);
     config_free(c);
-    config_bad_override("", "dns", "tll", "9", "-o dns.tll: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
-    config_bad_override("", "dsn", "ttl", "9", "-o dsn.ttl: unknown section [dsn]; did you mean [dns]?");
-    config_bad_override("[dns]\nttl = 5\n", "dns", "ttl", "x",
-                        "-o dns.ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number is "
-                        "seconds) from 1s to 1d");
-    config_bad_override("[dns]\nttl = x\n", "dns", "max_answers", "9",
-                        "t.conf:2: [dns] ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number "
-                        "is seconds) from 1s to 1d");
+    config_reject_override("", "dns", "tll", "9", "-o dns.tll: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
+    config_reject_override("", "dsn", "ttl", "9", "-o dsn.ttl: unknown section [dsn]; did you mean [dns]?");
+    config_reject_override("[dns]\nttl = 5\n", "dns", "ttl", "x",
+                           "-o dns.ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number is "
+                           "seconds) from 1s to 1d");
+    config_reject_override(
+        "[dns]\nttl = x\n", "dns", "max_answers", "9",
+        "t.conf:2: [dns] ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number "
+        "is seconds) from 1s to 1d");
 }
 
-static void files_are_read_and_missing_ones_named(void **state)
+static void file_errors_include_the_path(void **state)
 {
     struct config *c = NULL;
     struct err e;
@@ -203,19 +207,19 @@ static void files_are_read_and_missing_ones_named(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(comments_blanks_and_line_ends),
-        cmocka_unit_test(an_indented_line_is_not_more_of_the_value_above),
-        cmocka_unit_test(sections_may_be_opened_again),
-        cmocka_unit_test(a_service_takes_from_dns_even_when_dns_comes_later),
-        cmocka_unit_test(unknown_names_are_refused_with_the_nearest),
-        cmocka_unit_test(a_key_twice_is_refused),
-        cmocka_unit_test(headings_are_checked),
-        cmocka_unit_test(a_service_name_of_62_bytes_arrives_whole),
-        cmocka_unit_test(a_long_line_is_kept_whole_or_refused),
-        cmocka_unit_test(control_bytes_are_refused),
-        cmocka_unit_test(too_many_sections_are_refused),
-        cmocka_unit_test(overrides_replace_the_file_and_name_themselves),
-        cmocka_unit_test(files_are_read_and_missing_ones_named),
+        cmocka_unit_test(comments_and_whitespace_are_ignored),
+        cmocka_unit_test(indented_line_is_not_a_continuation),
+        cmocka_unit_test(sections_can_be_reopened),
+        cmocka_unit_test(service_inherits_from_later_dns_section),
+        cmocka_unit_test(unknown_names_are_rejected_with_suggestion),
+        cmocka_unit_test(duplicate_key_is_rejected),
+        cmocka_unit_test(section_headers_are_validated),
+        cmocka_unit_test(longest_service_name_is_not_truncated),
+        cmocka_unit_test(long_lines_are_never_truncated),
+        cmocka_unit_test(control_characters_are_rejected),
+        cmocka_unit_test(too_many_sections_are_rejected),
+        cmocka_unit_test(overrides_take_precedence_and_appear_in_errors),
+        cmocka_unit_test(file_errors_include_the_path),
     };
     return cmocka_run_group_tests_name("config text", tests, NULL, NULL);
 }

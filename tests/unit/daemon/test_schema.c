@@ -18,10 +18,10 @@
 #define BUILT_WITH "not available, because rollcalld was built with "
 
 /* Loads `text` with an optional override in a build without `features`. An empty `message` means success. */
-static void expect(unsigned parts, const char *text, const struct config_override *o, const char *message)
+static void expect(unsigned features, const char *text, const struct config_override *o, const char *message)
 {
     struct config_schema schema = daemon_schema;
-    schema.missing_parts = parts;
+    schema.missing_parts = features;
     const struct config_source src = {.schema = &schema, .overrides = o, .n_overrides = o != NULL};
     struct config *c = NULL;
     struct err e = {.code = 0};
@@ -31,21 +31,21 @@ static void expect(unsigned parts, const char *text, const struct config_overrid
     config_free(c);
 }
 
-static void expect_no_key(unsigned part, const struct config_section *s, const char *build_switch)
+static void expect_all_keys_rejected(unsigned feature, const struct config_section *s, const char *build_switch)
 {
     char text[128], message[ERR_TEXT_MAX];
     for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
         snprintf(text, sizeof(text), "[%s]\n\n%s = %s\n", s->name, row->key, row->value);
         snprintf(message, sizeof(message), "t.conf:3: [%s] %s: " BUILT_WITH "%s", s->name, row->key, build_switch);
-        expect(part, text, NULL, message);
-        expect(~part, text, NULL, "");
+        expect(feature, text, NULL, message);
+        expect(~feature, text, NULL, "");
         snprintf(message, sizeof(message), "-o %s.%s: " BUILT_WITH "%s", s->name, row->key, build_switch);
-        expect(part, "", &(struct config_override){s->name, row->key, row->value}, message);
+        expect(feature, "", &(struct config_override){s->name, row->key, row->value}, message);
     }
 }
 
 /* A new section also needs a call of config_check_section() in the tests of its feature. */
-static void the_sections_are_known(void **state)
+static void schema_has_expected_sections(void **state)
 {
     static const char *const names[] = {"server", "dns",  "forward", "registry", "http",   "health",
                                         "store",  "etcd", "service", "region",   "script", "notify"};
@@ -54,10 +54,10 @@ static void the_sections_are_known(void **state)
         assert_string_equal(daemon_schema.sections[i]->name, names[i]);
 }
 
-static void every_key_of_a_missing_part_is_an_error(void **state)
+static void keys_of_disabled_feature_are_rejected(void **state)
 {
-    expect_no_key(SCHEMA_HTTP, &http_section, "--without-http");
-    expect_no_key(SCHEMA_ETCD, &etcd_section, "--without-etcd");
+    expect_all_keys_rejected(SCHEMA_HTTP, &http_section, "--without-http");
+    expect_all_keys_rejected(SCHEMA_ETCD, &etcd_section, "--without-etcd");
 }
 
 static void the_etcd_store_requires_etcd(void **state)
@@ -68,7 +68,7 @@ static void the_etcd_store_requires_etcd(void **state)
     expect(SCHEMA_ETCD, "[store]\ntype = memory\n", NULL, "");
 }
 
-static void the_sample_and_the_defaults_enable_no_missing_part(void **state)
+static void sample_and_defaults_need_no_optional_feature(void **state)
 {
     struct config_schema schema = daemon_schema;
     schema.missing_parts = SCHEMA_ETCD | SCHEMA_HTTP;
@@ -90,10 +90,10 @@ static void the_sample_and_the_defaults_enable_no_missing_part(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_sections_are_known),
-        cmocka_unit_test(every_key_of_a_missing_part_is_an_error),
+        cmocka_unit_test(schema_has_expected_sections),
+        cmocka_unit_test(keys_of_disabled_feature_are_rejected),
         cmocka_unit_test(the_etcd_store_requires_etcd),
-        cmocka_unit_test(the_sample_and_the_defaults_enable_no_missing_part),
+        cmocka_unit_test(sample_and_defaults_need_no_optional_feature),
     };
     return cmocka_run_group_tests_name("schema", tests, NULL, NULL);
 }

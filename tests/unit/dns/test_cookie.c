@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "dns/wire.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
 #define NOW_S 1559731985
 
@@ -29,7 +29,7 @@ struct vector {
     uint32_t now_s;
     const char *received; /* Cookie in the query, or "" if it had only the client cookie. */
     uint32_t received_s;  /* A time at which `received` was still valid. */
-    const char *made;
+    const char *generated;
 };
 
 static struct cookie_client client_of(const struct cookies *c, const char *address, uint8_t bytes[16])
@@ -39,7 +39,7 @@ static struct cookie_client client_of(const struct cookies *c, const char *addre
     return (struct cookie_client){c, bytes, is_v6 ? 16 : 4};
 }
 
-static void vectors_of_rfc_9018(void **state)
+static void cookies_match_rfc_9018_vectors(void **state)
 {
     static const struct vector vectors[] = {
         {"e5e973e5a6b2a43f48e7dc849e37bfcf", "198.51.100.100", 1559731985, "", 0,
@@ -60,7 +60,7 @@ static void vectors_of_rfc_9018(void **state)
         uint8_t address[16], expected[COOKIE_LEN], received[COOKIE_LEN], option[COOKIE_OPTION_LEN];
         assert_int_equal(cookie_secrets_parse(v->secrets, &c.secrets, NULL), 0);
         struct cookie_client client = client_of(&c, v->address, address);
-        from_hex(v->made, expected);
+        from_hex(v->generated, expected);
         cookie_write_option(&client, expected, option);
         assert_memory_equal(option, "\0\12\0\30", 4);
         assert_memory_equal(option + 4, expected, COOKIE_LEN);
@@ -74,7 +74,7 @@ static void vectors_of_rfc_9018(void **state)
     }
 }
 
-static void a_cookie_is_one_clients_for_an_hour(void **state)
+static void cookie_is_valid_for_one_client_for_an_hour(void **state)
 {
     /* Start just before the 32-bit timestamp wraps around in 2106. */
     struct cookies c = {.secrets = {.n = 1}, .now_s = UINT32_MAX - 10};
@@ -116,39 +116,39 @@ static void secrets_are_lines_of_hexadecimal_digits(void **state)
 
 /* ── Cookies in responses ── */
 
-static struct scene scene;
+static struct dns_fixture fixture;
 static struct cookies cookies = {.secrets = {.n = 1}, .now_s = NOW_S};
-static struct limited_networks limited;
-static struct limiter *limiter;
+static struct rrl_networks limited;
+static struct rrl *rrl;
 static uint8_t address[] = {192, 0, 2, 1};
 static uint8_t cookie[COOKIE_MAX + 1] = "12345678";
 
-static int begin(void **state)
+static int setup(void **state)
 {
-    scene_init(&scene, &(struct scene_options){0});
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene);
-    return limiter_new(4711, &limited, &limiter);
+    dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_flush(&fixture);
+    return rrl_new(4711, &limited, &rrl);
 }
 
-static int end(void **state)
+static int teardown(void **state)
 {
-    limiter_free(limiter);
-    scene_fini(&scene);
+    rrl_free(rrl);
+    dns_fixture_fini(&fixture);
     return 0;
 }
 
-struct asked {
+struct cookie_query {
     const char *name; /* Query name, or NULL to omit the question section. */
     size_t n, len;    /* Number of COOKIE options, and the length of each in bytes. */
-    bool is_tcp, is_stranger;
+    bool is_tcp, is_unverified;
 };
 
 /* Submits the query and returns the length of the response, which is left in fixture.packet. */
-static size_t ask(const struct asked *a)
+static size_t send_query(const struct cookie_query *a)
 {
     uint8_t query[512];
-    size_t len = scene_query(query, &(struct scene_query){.name = a->name != NULL ? a->name : ".", .type = DNS_A});
+    size_t len = test_query_encode(query, &(struct test_query){.name = a->name != NULL ? a->name : ".", .type = DNS_A});
     len = a->name != NULL ? len : DNS_HEADER_LEN;
     wire_put16(query + 4, a->name != NULL);
     wire_put16(query + 10, 1);
@@ -162,28 +162,28 @@ static size_t ask(const struct asked *a)
     }
     assert_false(w.failed);
     len = (size_t)(w.at - query);
-    struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .is_tcp = a->is_tcp, .limiter = limiter};
-    struct answer_item item = {.packet = scene.packet,
+    struct answer_request rq = {.now_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = a->is_tcp, .rrl = rrl};
+    struct answer_item item = {.packet = fixture.packet,
                                .len = len,
                                .cap = a->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
-                               .is_stranger = a->is_stranger,
+                               .is_unverified = a->is_unverified,
                                .client = {&cookies, address, sizeof(address)}};
-    memcpy(scene.packet, query, len);
-    answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
-    item.is_stranger = false;
-    scene_ask_again(&scene, answers_reader(scene.answers, 0), &rq, &item, query, len);
+    memcpy(fixture.packet, query, len);
+    answer_batch(answer_db_reader(fixture.answer_db, 0), &rq, &item, 1);
+    item.is_unverified = false;
+    dns_fixture_retry_deferred(&fixture, answer_db_reader(fixture.answer_db, 0), &rq, &item, query, len);
     return item.len;
 }
 
 static unsigned rcode(void)
 {
-    return scene.packet[3] & DNS_RCODE_MASK;
+    return fixture.packet[3] & DNS_RCODE_MASK;
 }
 
 /* Returns true if the response's OPT record ends with a valid cookie, and saves that cookie for the next query. */
 static bool ends_with_cookie(size_t len)
 {
-    const uint8_t *option = scene.packet + len - COOKIE_OPTION_LEN;
+    const uint8_t *option = fixture.packet + len - COOKIE_OPTION_LEN;
     struct cookie_client client = {&cookies, address, sizeof(address)};
     if (len < DNS_HEADER_LEN + DNS_OPT_LEN + COOKIE_OPTION_LEN || memcmp(option - 2, "\0\34\0\12\0\30", 6) != 0 ||
         memcmp(option + 4, cookie, COOKIE_CLIENT_LEN) != 0 || !cookie_is_valid(&client, option + 4))
@@ -192,116 +192,117 @@ static bool ends_with_cookie(size_t len)
     return true;
 }
 
-static void who_sends_a_cookie_gets_one(void **state)
+static void client_cookie_gets_server_cookie(void **state)
 {
     static const char *const names[] = {"web.service.local", "nobody.service.local", "www.example"};
     for (size_t i = 0; i < 3; i++) {
         for (int is_tcp = 0; is_tcp < 2; is_tcp++) {
-            assert_true(ends_with_cookie(ask(&(struct asked){.name = names[i], .n = 1, .len = 8, .is_tcp = is_tcp})) ||
+            assert_true(ends_with_cookie(
+                            send_query(&(struct cookie_query){.name = names[i], .n = 1, .len = 8, .is_tcp = is_tcp})) ||
                         i == 2);
             assert_int_equal(rcode(), i == 0 ? DNS_NOERROR : i == 1 ? DNS_NXDOMAIN : DNS_REFUSED);
         }
     }
-    assert_false(ends_with_cookie(ask(&(struct asked){.name = "web.service.local"})));
+    assert_false(ends_with_cookie(send_query(&(struct cookie_query){.name = "web.service.local"})));
 }
 
 /* The first query for a name is deferred until its response template is built. The cookie must survive the deferral. */
-static void a_question_that_waits_keeps_its_cookie(void **state)
+static void deferred_query_keeps_its_cookie(void **state)
 {
-    scene_add(&scene, "cold", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene);
-    assert_true(ends_with_cookie(ask(&(struct asked){.name = "cold.service.local", .n = 1, .len = 24})));
-    assert_int_equal(wire_get16(scene.packet + 6), 1);
+    dns_fixture_add(&fixture, "cold", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_flush(&fixture);
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.name = "cold.service.local", .n = 1, .len = 24})));
+    assert_int_equal(wire_get16(fixture.packet + 6), 1);
 }
 
-static void a_cookie_of_a_wrong_length_is_malformed(void **state)
+static void invalid_cookie_length_is_formerr(void **state)
 {
     for (size_t len = 0; len <= COOKIE_MAX + 1; len++) {
-        bool is_good = len == 8 || (len >= 16 && len <= 40);
-        size_t n = ask(&(struct asked){.name = "web.service.local", .n = 1, .len = len});
-        assert_int_equal(rcode(), is_good ? DNS_NOERROR : DNS_FORMERR);
-        assert_int_equal(ends_with_cookie(n), is_good);
+        bool is_valid = len == 8 || (len >= 16 && len <= 40);
+        size_t n = send_query(&(struct cookie_query){.name = "web.service.local", .n = 1, .len = len});
+        assert_int_equal(rcode(), is_valid ? DNS_NOERROR : DNS_FORMERR);
+        assert_int_equal(ends_with_cookie(n), is_valid);
     }
 }
 
 static void only_the_first_cookie_counts(void **state)
 {
-    assert_true(ends_with_cookie(ask(&(struct asked){.name = "web.service.local", .n = 3, .len = 8})));
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.name = "web.service.local", .n = 3, .len = 8})));
 }
 
 /* A truncated response holds as many addresses as fit while leaving room for the cookie. */
-static void a_full_answer_has_room_for_it(void **state)
+static void truncated_response_includes_cookie(void **state)
 {
-    scene_policy(&scene, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ALL}, NULL, 0);
+    dns_fixture_policy(&fixture, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ALL}, NULL, 0);
     for (int i = 0; i < 200; i++) {
         char id[16], at[16];
         snprintf(id, sizeof(id), "i%d", i);
         snprintf(at, sizeof(at), "10.1.0.%d", i);
-        scene_add(&scene, "many", &(struct scene_instance){.id = id, .address = at});
+        dns_fixture_add(&fixture, "many", &(struct test_instance){.id = id, .address = at});
     }
-    scene_flush(&scene);
-    size_t len = ask(&(struct asked){.name = "many.service.local", .n = 1, .len = 8});
+    dns_fixture_flush(&fixture);
+    size_t len = send_query(&(struct cookie_query){.name = "many.service.local", .n = 1, .len = 8});
     assert_true(ends_with_cookie(len));
     assert_in_range(len, DNS_UDP_MAX - 15, DNS_UDP_MAX);
-    assert_true((scene.packet[2] & DNS_TC >> 8) != 0);
+    assert_true((fixture.packet[2] & DNS_TC >> 8) != 0);
 }
 
 /* RFC 7873 section 5.4: a client may request a server cookie with an empty question section. */
-static void a_query_without_a_question_asks_for_a_cookie(void **state)
+static void query_without_question_gets_cookie(void **state)
 {
-    assert_true(ends_with_cookie(ask(&(struct asked){.n = 1, .len = 8})));
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.n = 1, .len = 8})));
     assert_int_equal(rcode(), DNS_NOERROR);
-    assert_int_equal(wire_get16(scene.packet + 4), 0);
-    assert_true(ends_with_cookie(ask(&(struct asked){.n = 1, .len = 24})));
+    assert_int_equal(wire_get16(fixture.packet + 4), 0);
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.n = 1, .len = 24})));
     assert_int_equal(rcode(), DNS_NOERROR);
     cookie[23]++;
-    size_t len = ask(&(struct asked){.n = 1, .len = 24});
-    assert_int_equal(rcode() | scene.packet[17] << 4, DNS_BADCOOKIE);
+    size_t len = send_query(&(struct cookie_query){.n = 1, .len = 24});
+    assert_int_equal(rcode() | fixture.packet[17] << 4, DNS_BADCOOKIE);
     assert_true(ends_with_cookie(len));
-    assert_int_equal(ask(&(struct asked){.n = 0}), DNS_HEADER_LEN);
+    assert_int_equal(send_query(&(struct cookie_query){.n = 0}), DNS_HEADER_LEN);
     assert_int_equal(rcode(), DNS_FORMERR);
-    assert_int_equal(ask(&(struct asked){.n = 1, .len = 9}), DNS_HEADER_LEN);
+    assert_int_equal(send_query(&(struct cookie_query){.n = 1, .len = 9}), DNS_HEADER_LEN);
     assert_int_equal(rcode(), DNS_FORMERR);
 }
 
 /* The rate limit in this test is one response per second. */
-static void a_stranger_is_limited_until_it_is_known(void **state)
+static void valid_cookie_bypasses_rate_limit(void **state)
 {
-    const struct asked plain = {.name = "web.service.local", .is_stranger = true};
-    assert_true(ask(&plain) > 0 && wire_get16(scene.packet + 6) == 1);
-    size_t len = ask(&plain);
-    assert_int_equal(wire_get16(scene.packet + 6), 0);
-    assert_true((scene.packet[2] & DNS_TC >> 8) != 0 && rcode() == DNS_NOERROR && len < 60);
-    len = ask(&(struct asked){.name = "web.service.local", .n = 1, .len = 8, .is_stranger = true});
-    assert_int_equal(wire_get16(scene.packet + 6), 0);
+    const struct cookie_query plain = {.name = "web.service.local", .is_unverified = true};
+    assert_true(send_query(&plain) > 0 && wire_get16(fixture.packet + 6) == 1);
+    size_t len = send_query(&plain);
+    assert_int_equal(wire_get16(fixture.packet + 6), 0);
+    assert_true((fixture.packet[2] & DNS_TC >> 8) != 0 && rcode() == DNS_NOERROR && len < 60);
+    len = send_query(&(struct cookie_query){.name = "web.service.local", .n = 1, .len = 8, .is_unverified = true});
+    assert_int_equal(wire_get16(fixture.packet + 6), 0);
     assert_int_equal(rcode(), DNS_BADCOOKIE & DNS_RCODE_MASK);
     assert_true(ends_with_cookie(len));
     for (int i = 0; i < 100; i++) {
         assert_true(ends_with_cookie(
-            ask(&(struct asked){.name = "web.service.local", .n = 1, .len = 24, .is_stranger = true})));
-        assert_int_equal(wire_get16(scene.packet + 6), 1);
+            send_query(&(struct cookie_query){.name = "web.service.local", .n = 1, .len = 24, .is_unverified = true})));
+        assert_int_equal(wire_get16(fixture.packet + 6), 1);
     }
-    ask(&plain);
-    assert_int_equal(wire_get16(scene.packet + 6), 0);
-    const struct answer_counters *c = answer_reader_counters(answers_reader(scene.answers, 0));
+    send_query(&plain);
+    assert_int_equal(wire_get16(fixture.packet + 6), 0);
+    const struct answer_counters *c = answer_reader_counters(answer_db_reader(fixture.answer_db, 0));
     assert_int_equal(atomic_load(&c->limited), 3);
     assert_int_equal(atomic_load(&c->badcookie), 1);
 }
 
 int main(void)
 {
-#define ROW(f) cmocka_unit_test_setup_teardown(f, begin, end)
+#define ROW(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(vectors_of_rfc_9018),
-        cmocka_unit_test(a_cookie_is_one_clients_for_an_hour),
+        cmocka_unit_test(cookies_match_rfc_9018_vectors),
+        cmocka_unit_test(cookie_is_valid_for_one_client_for_an_hour),
         cmocka_unit_test(secrets_are_lines_of_hexadecimal_digits),
-        ROW(who_sends_a_cookie_gets_one),
-        ROW(a_question_that_waits_keeps_its_cookie),
-        ROW(a_cookie_of_a_wrong_length_is_malformed),
+        ROW(client_cookie_gets_server_cookie),
+        ROW(deferred_query_keeps_its_cookie),
+        ROW(invalid_cookie_length_is_formerr),
         ROW(only_the_first_cookie_counts),
-        ROW(a_full_answer_has_room_for_it),
-        ROW(a_query_without_a_question_asks_for_a_cookie),
-        ROW(a_stranger_is_limited_until_it_is_known),
+        ROW(truncated_response_includes_cookie),
+        ROW(query_without_question_gets_cookie),
+        ROW(valid_cookie_bypasses_rate_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,7 +11,7 @@
 #include "dns/zone.h"
 #include "tests/lib/c/heap.h"
 
-static void test_buf(void **state)
+static void buffer_keeps_contents_when_growth_fails(void **state)
 {
     struct buf b;
     buf_init(&b, 0);
@@ -31,7 +31,7 @@ static void test_buf(void **state)
     buf_fini(&b);
 }
 
-static void test_map(void **state)
+static void map_works_when_growth_fails(void **state)
 {
     enum { N = 200 };
     struct map m;
@@ -60,7 +60,7 @@ static int load(const char *text, struct zone **out, struct err *e)
     return zone_parse(text, strlen(text), "z", &apex, 5, out, e);
 }
 
-static void test_zone(void **state)
+static void failed_zone_load_does_not_leak(void **state)
 {
     char text[4000] = "@ SOA ns h 1 1 1 1 1\nc CNAME d\nbig TXT ( ";
     for (int i = 0; i < 40; i++)
@@ -93,9 +93,9 @@ static void test_zone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_buf),
-        cmocka_unit_test(test_map),
-        cmocka_unit_test(test_zone),
+        cmocka_unit_test(buffer_keeps_contents_when_growth_fails),
+        cmocka_unit_test(map_works_when_growth_fails),
+        cmocka_unit_test(failed_zone_load_does_not_leak),
     };
     return cmocka_run_group_tests_name("heap", tests, NULL, NULL);
 }

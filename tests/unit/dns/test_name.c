@@ -22,7 +22,7 @@ static struct dns_name name_of(const char *text)
     return n;
 }
 
-static void test_text_and_wire(void **state)
+static void text_and_wire_formats_round_trip(void **state)
 {
     static const struct {
         const char *in;
@@ -44,16 +44,16 @@ static void test_text_and_wire(void **state)
         assert_int_equal(n.len, rows[i].len);
         assert_memory_equal(n.wire, rows[i].wire, n.len);
         assert_string_equal(dns_name_text(n.wire, out), rows[i].out);
-        struct dns_name again = name_of(out);
-        assert_true(dns_name_is_equal(&n, &again));
+        struct dns_name reparsed = name_of(out);
+        assert_true(dns_name_is_equal(&n, &reparsed));
     }
 }
 
-static void test_refuses(void **state)
+static void invalid_names_are_rejected(void **state)
 {
     static const struct {
         const char *in;
-        const char *says;
+        const char *message;
     } rows[] = {
         {"", "use '.' for the root"},
         {"..", "empty label"},
@@ -72,12 +72,12 @@ static void test_refuses(void **state)
         struct dns_name n;
         struct err e = {.text = ""};
         assert_int_equal(dns_name_parse(rows[i].in, &n, &e), ERR_BADARG);
-        assert_non_null(strstr(e.text, rows[i].says));
+        assert_non_null(strstr(e.text, rows[i].message));
         assert_int_equal(dns_name_parse(rows[i].in, &n, NULL), ERR_BADARG);
     }
 }
 
-static void test_name_length_limit(void **state)
+static void name_length_is_limited(void **state)
 {
     /* 126 one-byte labels take 126 * 2 + 1 = 253 bytes. Another one-byte label reaches the limit of 255, and a two-byte
      * label exceeds it. */
@@ -94,15 +94,15 @@ static void test_name_length_limit(void **state)
     assert_int_equal(dns_name_len(n.wire, 254), 0);
     assert_int_equal(dns_name_prepend(&n, "c", 1), ERR_SPACE);
     struct err e;
-    struct dns_name over;
+    struct dns_name too_long;
     strcat(text, "bb");
-    assert_int_equal(dns_name_parse(text, &over, &e), ERR_BADARG);
+    assert_int_equal(dns_name_parse(text, &too_long, &e), ERR_BADARG);
     assert_non_null(strstr(e.text, "exceeds 255"));
     text[strlen(text) - 1] = '\0';
     assert_int_equal(name_of(text).len, 255);
 }
 
-static void test_longest_text_fits(void **state)
+static void longest_name_fits_text_buffer(void **state)
 {
     struct dns_name n = {.len = 1, .wire = {0}};
     char label[63], out[DNS_NAME_TEXT_MAX];
@@ -113,11 +113,11 @@ static void test_longest_text_fits(void **state)
     assert_int_equal(n.len, 255);
     dns_name_text(n.wire, out);
     assert_int_equal(strlen(out), 4 * (3 * 63 + 61) + 4);
-    struct dns_name again = name_of(out);
-    assert_true(dns_name_is_equal(&n, &again));
+    struct dns_name reparsed = name_of(out);
+    assert_true(dns_name_is_equal(&n, &reparsed));
 }
 
-static void test_len_of_foreign_bytes(void **state)
+static void untrusted_wire_names_are_validated(void **state)
 {
     assert_int_equal(dns_name_len((const uint8_t *)"\1a\0zzz", 6), 3);
     assert_int_equal(dns_name_len((const uint8_t *)"\0", 1), 1);
@@ -139,7 +139,7 @@ static void test_len_of_foreign_bytes(void **state)
     assert_int_equal(dns_name_len(big, sizeof(big)), 0);
 }
 
-static void test_folding(void **state)
+static void folding_normalizes_case_and_underscores(void **state)
 {
     struct dns_name n = name_of("_My_SVC.A_b.Service_.Local");
     struct dns_name exact = n, loose = n;
@@ -162,7 +162,7 @@ static bool is_under(const char *name, const char *suffix)
     return dns_name_is_under(&n, &s);
 }
 
-static void test_is_under(void **state)
+static void suffix_matches_whole_labels(void **state)
 {
     assert_true(is_under("a.b.c", "b.c"));
     assert_true(is_under("b.c", "b.c"));
@@ -175,7 +175,7 @@ static void test_is_under(void **state)
     assert_false(is_under(".", "c"));
 }
 
-static void test_random_wire_round_trips(void **state)
+static void random_names_round_trip(void **state)
 {
     struct rng r = {.state = 17};
     for (int i = 0; i < 2000; i++) {
@@ -189,14 +189,14 @@ static void test_random_wire_round_trips(void **state)
                 break;
         }
         char out[DNS_NAME_TEXT_MAX];
-        struct dns_name again = name_of(dns_name_text(n.wire, out));
-        assert_true(dns_name_is_equal(&n, &again));
+        struct dns_name reparsed = name_of(dns_name_text(n.wire, out));
+        assert_true(dns_name_is_equal(&n, &reparsed));
         assert_int_equal(dns_name_len(n.wire, n.len), n.len);
     }
 }
 
 /* Only the canonical reverse name of an address is accepted. */
-static void test_names_of_addresses(void **state)
+static void only_canonical_reverse_names_parse(void **state)
 {
 #define V6 ".0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa"
     static const struct {
@@ -228,13 +228,13 @@ static void test_names_of_addresses(void **state)
         struct dns_name n = name_of(rows[i].name);
         uint8_t *exact = malloc(n.len); /* An exact-size copy lets a sanitizer detect overreads. */
         memcpy(exact, n.wire, n.len);
-        assert_int_equal(reverse_read(exact, n.len, address), rows[i].len);
+        assert_int_equal(reverse_parse(exact, n.len, address), rows[i].len);
         assert_memory_equal(address, rows[i].address, rows[i].len);
         free(exact);
     }
 }
 
-static void test_wire_cursors(void **state)
+static void wire_cursors_check_bounds(void **state)
 {
     uint8_t b[7];
     struct wire_writer w = wire_writer(b, sizeof(b));
@@ -249,29 +249,29 @@ static void test_wire_cursors(void **state)
     struct wire_reader r = wire_reader(b, sizeof(b));
     assert_int_equal(wire_u8(&r), 1);
     assert_int_equal(wire_u16(&r), 0x0203);
-    struct wire_reader cut = r;
+    struct wire_reader overrun = r;
     assert_int_equal(wire_u32(&r), 0x84050607);
     assert_false(r.failed);
     assert_int_equal(wire_u8(&r), 0);
     assert_true(r.failed);
-    assert_null(wire_take(&cut, 5));
-    assert_int_equal(wire_u8(&cut), 0); /* The error is sticky: the read fails although bytes remain. */
-    assert_true(cut.failed);
+    assert_null(wire_take(&overrun, 5));
+    assert_int_equal(wire_u8(&overrun), 0); /* The error is sticky: the read fails although bytes remain. */
+    assert_true(overrun.failed);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_text_and_wire),
-        cmocka_unit_test(test_refuses),
-        cmocka_unit_test(test_name_length_limit),
-        cmocka_unit_test(test_longest_text_fits),
-        cmocka_unit_test(test_len_of_foreign_bytes),
-        cmocka_unit_test(test_folding),
-        cmocka_unit_test(test_is_under),
-        cmocka_unit_test(test_random_wire_round_trips),
-        cmocka_unit_test(test_names_of_addresses),
-        cmocka_unit_test(test_wire_cursors),
+        cmocka_unit_test(text_and_wire_formats_round_trip),
+        cmocka_unit_test(invalid_names_are_rejected),
+        cmocka_unit_test(name_length_is_limited),
+        cmocka_unit_test(longest_name_fits_text_buffer),
+        cmocka_unit_test(untrusted_wire_names_are_validated),
+        cmocka_unit_test(folding_normalizes_case_and_underscores),
+        cmocka_unit_test(suffix_matches_whole_labels),
+        cmocka_unit_test(random_names_round_trip),
+        cmocka_unit_test(only_canonical_reverse_names_parse),
+        cmocka_unit_test(wire_cursors_check_bounds),
     };
     return cmocka_run_group_tests_name("name", tests, NULL, NULL);
 }

@@ -50,7 +50,7 @@ static void hex_of(const struct zone_rdata *r, char *out)
         out += sprintf(out, "%02x", r->wire[i]);
 }
 
-static void test_data_of_every_type(void **state)
+static void rdata_of_every_type_is_encoded(void **state)
 {
     static const struct {
         const char *data;
@@ -107,7 +107,7 @@ static void test_data_of_every_type(void **state)
 }
 
 /* Covers zone file syntax: owner names, TTLs, classes, $ORIGIN, comments and parentheses. */
-static void test_presentation(void **state)
+static void presentation_format_is_parsed(void **state)
 {
     struct zone *z = zone_of("; a comment\n"
                              "\n"
@@ -147,7 +147,7 @@ static void test_presentation(void **state)
     zone_free(z);
 }
 
-static void test_empty_files(void **state)
+static void empty_files_are_valid(void **state)
 {
     static const char *const texts[] = {"", "\n", "; nothing", "  \n\t\r\n", "$TTL 5\n"};
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
@@ -159,7 +159,7 @@ static void test_empty_files(void **state)
     zone_free(NULL);
 }
 
-static void test_duplicates_fold(void **state)
+static void duplicate_records_are_merged(void **state)
 {
     struct zone *z = zone_of("a 50 A 10.0.0.2\n"
                              "a 70 A 10.0.0.1\n"
@@ -177,7 +177,7 @@ static void test_duplicates_fold(void **state)
     zone_free(z);
 }
 
-static void test_apex_is_compared_without_case(void **state)
+static void apex_is_case_insensitive(void **state)
 {
     static const char text[] = "@ A 10.0.0.1\nwww.SERVICE.local. A 10.0.0.1\n";
     struct dns_name apex = name_of("Service.Local");
@@ -189,7 +189,7 @@ static void test_apex_is_compared_without_case(void **state)
     zone_free(z);
 }
 
-static void test_cname_chains(void **state)
+static void chain_of_eight_cnames_is_accepted(void **state)
 {
     /* A chain may have eight CNAME records. Its final target may be a service name or lie outside the zone. */
     struct zone *z = zone_of("c1 CNAME c2\nc2 CNAME c3\nc3 CNAME c4\nc4 CNAME C5\n"
@@ -199,7 +199,7 @@ static void test_cname_chains(void **state)
     zone_free(z);
 }
 
-static void test_chains_between_files(void **state)
+static void cname_loop_across_zones_is_rejected(void **state)
 {
     struct dns_name apex = name_of("corp.example");
     struct err e = {.text = ""};
@@ -207,20 +207,20 @@ static void test_chains_between_files(void **state)
     struct zone *first = zone_of("web A 10.0.0.1\na CNAME b.corp.example.\nc CNAME web\n"), *other = NULL;
     assert_int_equal(zone_parse(other_text, strlen(other_text), "o", &apex, 300, &other, &e), 0);
     static const char *const labels[] = {"z", "none", "o"};
-    assert_int_equal(zone_check_between((const struct zone *[]){first, NULL, other}, labels, 3, &e), 0);
+    assert_int_equal(zone_check_cname_chains((const struct zone *[]){first, NULL, other}, labels, 3, &e), 0);
     zone_free(first);
     first = zone_of("web A 10.0.0.1\nX CNAME back.Corp.example.\n");
-    assert_int_equal(zone_check_between((const struct zone *[]){first, NULL, other}, labels, 3, &e), ERR_FORMAT);
+    assert_int_equal(zone_check_cname_chains((const struct zone *[]){first, NULL, other}, labels, 3, &e), ERR_FORMAT);
     assert_string_equal(e.text, "z:2: the CNAME of 'X.service.local.' forms a loop");
     zone_free(first);
     zone_free(other);
 }
 
-static void test_refusals(void **state)
+static void invalid_zones_are_rejected(void **state)
 {
     static const struct {
         const char *text;
-        const char *says;
+        const char *message;
     } rows[] = {
         /* Lexical errors. */
         {"a A 10.0.0.1\nb TXT ( \"x\"\nc A 10.0.0.2\n", "z:2: a parenthesis is opened"},
@@ -344,13 +344,13 @@ static void test_refusals(void **state)
             fail_msg("taken: %s", rows[i].text);
         assert_null(z);
         assert_int_equal(e.code, ERR_FORMAT);
-        if (strstr(e.text, rows[i].says) == NULL)
-            fail_msg("for: %swant: %s\ngot:  %s", rows[i].text, rows[i].says, e.text);
+        if (strstr(e.text, rows[i].message) == NULL)
+            fail_msg("for: %swant: %s\ngot:  %s", rows[i].text, rows[i].message, e.text);
         assert_int_equal(parse(rows[i].text, &z, NULL), ERR_FORMAT);
     }
 }
 
-static void test_long_names_and_labels_in_errors(void **state)
+static void errors_handle_long_names_and_paths(void **state)
 {
     struct dns_name apex = name_of("service.local");
     struct zone *z = NULL;
@@ -371,7 +371,7 @@ static void test_long_names_and_labels_in_errors(void **state)
     assert_non_null(strstr(e.text, "with its origin exceeds 255 bytes"));
 }
 
-static void test_the_longest_record(void **state)
+static void record_size_is_limited(void **state)
 {
     /* Maximum RDATA: the message size minus the header, longest question, OPT record and the record's own header. */
     size_t longest = 65535 - 12 - (255 + 4) - 11 - 12;
@@ -397,9 +397,9 @@ static void test_the_longest_record(void **state)
         text[5 + i * 256] = ' '; /* Split the data into 300 strings of 255 bytes. */
     text[5 + 300 * 256] = '\0';
     struct zone *none = NULL;
-    struct err too_much;
-    assert_int_equal(parse(text, &none, &too_much), ERR_FORMAT);
-    assert_non_null(strstr(too_much.text, "over 65000 characters"));
+    struct err size_error;
+    assert_int_equal(parse(text, &none, &size_error), ERR_FORMAT);
+    assert_non_null(strstr(size_error.text, "over 65000 characters"));
     memset(text, 'a', 199999);
     text[199999] = '\0';
     struct zone *z = NULL;
@@ -410,29 +410,29 @@ static void test_the_longest_record(void **state)
 }
 
 /* An RRset must fit in one DNS message. The error names the line of the first record that exceeds the limit. */
-static void test_the_largest_set(void **state)
+static void rrset_size_is_limited(void **state)
 {
-    const unsigned most = 65253 / 16;
-    char *text = malloc((most + 2) * sizeof("big A 10.0.255.255\n"));
+    const unsigned max_records = 65253 / 16;
+    char *text = malloc((max_records + 2) * sizeof("big A 10.0.255.255\n"));
     assert_non_null(text);
-    for (unsigned n = most; n <= most + 1; n++) {
+    for (unsigned n = max_records; n <= max_records + 1; n++) {
         struct zone *z = NULL;
         struct err e;
         size_t len = (size_t)sprintf(text, "small A 10.0.0.1\n");
         for (unsigned i = 0; i < n; i++)
             len += (size_t)sprintf(text + len, "big A 10.0.%u.%u\n", i >> 8, i & 255);
-        assert_int_equal(parse(text, &z, &e), n == most ? 0 : ERR_FORMAT);
-        if (n > most) {
-            char begin[32];
-            snprintf(begin, sizeof(begin), "z:%u: RRset too large: 'big.", n + 1);
-            assert_non_null(strstr(e.text, begin));
+        assert_int_equal(parse(text, &z, &e), n == max_records ? 0 : ERR_FORMAT);
+        if (n > max_records) {
+            char prefix[32];
+            snprintf(prefix, sizeof(prefix), "z:%u: RRset too large: 'big.", n + 1);
+            assert_non_null(strstr(e.text, prefix));
         }
         zone_free(z);
     }
     free(text);
 }
 
-static void test_a_large_zone(void **state)
+static void large_zone_parses_quickly(void **state)
 {
     enum { N = 20000 };
     char *text = malloc(N * 40);
@@ -442,16 +442,16 @@ static void test_a_large_zone(void **state)
         len += (size_t)sprintf(text + len, "h%d A 10.%d.%d.1\n", i / 2, i % 2, i % 200);
     struct dns_name apex = name_of("service.local");
     struct zone *z = NULL;
-    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
+    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     assert_int_equal(zone_parse(text, len, "z", &apex, 5, &z, NULL), 0);
     assert_int_equal(z->n, N / 2);
     assert_int_equal(find(z, "h777.service.local", DNS_A)->n, 2);
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* Typically takes about 60 ms. */
+    assert_true(clock() - start < 5 * CLOCKS_PER_SEC); /* Typically takes about 60 ms. */
     zone_free(z);
     free(text);
 }
 
-static void test_files(void **state)
+static void files_load_or_report_io_errors(void **state)
 {
     struct dns_name apex = name_of("service.local");
     struct zone *z = NULL;
@@ -475,19 +475,19 @@ static void test_files(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_data_of_every_type),
-        cmocka_unit_test(test_presentation),
-        cmocka_unit_test(test_empty_files),
-        cmocka_unit_test(test_duplicates_fold),
-        cmocka_unit_test(test_apex_is_compared_without_case),
-        cmocka_unit_test(test_cname_chains),
-        cmocka_unit_test(test_chains_between_files),
-        cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_long_names_and_labels_in_errors),
-        cmocka_unit_test(test_the_longest_record),
-        cmocka_unit_test(test_the_largest_set),
-        cmocka_unit_test(test_a_large_zone),
-        cmocka_unit_test(test_files),
+        cmocka_unit_test(rdata_of_every_type_is_encoded),
+        cmocka_unit_test(presentation_format_is_parsed),
+        cmocka_unit_test(empty_files_are_valid),
+        cmocka_unit_test(duplicate_records_are_merged),
+        cmocka_unit_test(apex_is_case_insensitive),
+        cmocka_unit_test(chain_of_eight_cnames_is_accepted),
+        cmocka_unit_test(cname_loop_across_zones_is_rejected),
+        cmocka_unit_test(invalid_zones_are_rejected),
+        cmocka_unit_test(errors_handle_long_names_and_paths),
+        cmocka_unit_test(record_size_is_limited),
+        cmocka_unit_test(rrset_size_is_limited),
+        cmocka_unit_test(large_zone_parses_quickly),
+        cmocka_unit_test(files_load_or_report_io_errors),
     };
     return cmocka_run_group_tests_name("zone", tests, NULL, NULL);
 }

@@ -5,4 +5,4 @@ unit_tests += \
 tests_unit_etcd_test_client_SOURCES = tests/unit/etcd/test_client.c $(grpc_target) $(heap)
 tests_unit_etcd_test_client_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_etcd_test_client_LDFLAGS = $(WRAP_HEAP)
-tests_unit_etcd_test_options_SOURCES = tests/unit/etcd/test_options.c $(config_try)
+tests_unit_etcd_test_options_SOURCES = tests/unit/etcd/test_options.c $(config_fixture)

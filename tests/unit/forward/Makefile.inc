@@ -15,4 +15,4 @@ tests_unit_forward_test_forward_SOURCES = tests/unit/forward/test_forward.c $(he
 tests_unit_forward_test_forward_LDFLAGS = $(WRAP_HEAP)
 tests_unit_forward_test_loop_SOURCES = tests/unit/forward/test_loop.c $(upstreams)
 tests_unit_forward_test_spoofing_SOURCES = tests/unit/forward/test_spoofing.c $(upstreams)
-tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_try)
+tests_unit_forward_test_options_SOURCES = tests/unit/forward/test_options.c $(config_fixture)

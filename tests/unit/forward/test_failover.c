@@ -15,9 +15,9 @@
 #include "tests/unit/forward/upstreams.h"
 
 static struct upstreams u;
-static const struct elsewhere elsewhere = {.clusters = {2, 3}, .ttl_s = 5, .apex_len = 15};
+static const struct failover_list failover = {.clusters = {2, 3}, .ttl_s = 5, .apex_len = 15};
 
-static int finish(void **state)
+static int teardown(void **state)
 {
     upstreams_fini(&u);
     return 0;
@@ -31,7 +31,7 @@ static struct dns_name name_of(const char *text)
 }
 
 /* Upstream a serves cluster dc2, b serves dc3, and c is the default route for out-of-zone names. */
-static void begin(void)
+static void setup(void)
 {
     upstreams_init(&u, 3, 64);
     u.o.cache_bytes = 1 << 20;
@@ -40,30 +40,30 @@ static void begin(void)
     for (size_t i = 1; i < 3; i++)
         u.o.table.routes[i] =
             (struct forward_route){.domain = name_of(i == 1 ? "dc2.service.local" : "dc3.service.local"),
-                                   .as = name_of("service.local"),
+                                   .remote_domain = name_of("service.local"),
                                    .number = (uint32_t)i + 1,
                                    .servers = UINT32_C(1) << (i - 1),
                                    .is_cluster = 1};
     forward_configure(u.forward, &u.o, u.now_ms);
-    u.elsewhere = &elsewhere;
-    u.own_rcode = DNS_NXDOMAIN;
+    u.failover = &failover;
+    u.local_rcode = DNS_NXDOMAIN;
 }
 
 /* Makes the upstream respond with NXDOMAIN and a negative TTL of 60 s. */
-static void forget(struct upstream *s)
+static void set_nxdomain(struct upstream *s)
 {
     s->rcode = DNS_NXDOMAIN;
     s->soa_minimum_s = 60;
 }
 
 /* Asserts that the last response, formatted like dig output, contains `part`. */
-static void expect_reply(const char *part)
+static void expect_response(const char *part)
 {
     struct buf text, reason;
     char rcode[MESSAGE_RCODE_MAX];
     buf_init(&text, 0);
     buf_init(&reason, 0);
-    assert_int_equal(message_text(u.reply, u.reply_len, &text, &reason, rcode), 0);
+    assert_int_equal(message_text(u.response, u.response_len, &text, &reason, rcode), 0);
     buf_printf(&text, "%s", buf_cstr(&reason));
     if (strstr(buf_cstr(&text), part) == NULL)
         fail_msg("\"%s\" is not in: %s", part, buf_cstr(&text));
@@ -73,238 +73,238 @@ static void expect_reply(const char *part)
 
 /* Sends an A query with EDNS. If the response is immediate, stores it as the last response and returns its length.
  * Returns 0 if the query was forwarded. */
-static size_t ask(const char *name)
+static size_t send_query(const char *name)
 {
     uint8_t packet[DNS_UDP_MAX];
-    size_t len = upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, 1232, packet), false, 1);
-    memcpy(u.reply, packet, len);
-    u.reply_len = len > 0 ? len : u.reply_len;
+    size_t len = upstreams_submit_packet(&u, name, packet, upstreams_query(name, DNS_A, 1232, packet), false, 1);
+    memcpy(u.response, packet, len);
+    u.response_len = len > 0 ? len : u.response_len;
     return len;
 }
 
 /* ── cluster order ── */
 
-static void the_first_cluster_that_has_somebody_answers(void **state)
+static void first_cluster_with_instances_answers(void **state)
 {
-    begin();
-    forget(&u.servers[0]);
+    setup();
+    set_nxdomain(&u.servers[0]);
     u.servers[1].ttl_s = 300;
-    assert_int_equal(ask("Web.service.local"), 0);
+    assert_int_equal(send_query("Web.service.local"), 0);
     assert_memory_equal(u.queries[0].bytes + 2, "\0\0", 2); /* RD is clear, to get only the cluster's own data. */
     assert_memory_equal(u.queries[0].bytes + 12, "\3web\7service\5local", 19);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 b\n40 Web.service.local NOERROR\n");
-    expect_reply("Web.service.local.\t5\tIN\tA\t10.0.0.1");
-    expect_reply("no local instance: failover to dc3.service.local");
-    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
-    assert_int_equal(wire_get16(u.reply), 0x1234);
-    assert_true(ask("web.service.local") > 0); /* The responses of both clusters are cached now. */
-    expect_reply("web.service.local.\t5\tIN\tA\t10.0.0.1");
-    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
+    expect_response("Web.service.local.\t5\tIN\tA\t10.0.0.1");
+    expect_response("no local instance: failover to dc3.service.local");
+    assert_int_equal(wire_get16(u.response + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
+    assert_int_equal(wire_get16(u.response), 0x1234);
+    assert_true(send_query("web.service.local") > 0); /* The responses of both clusters are cached now. */
+    expect_response("web.service.local.\t5\tIN\tA\t10.0.0.1");
+    assert_int_equal(wire_get16(u.response + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
     upstreams_expect(&u, "");
 }
 
 /* NODATA ends the failover. Otherwise, clients that prefer IPv6 would be sent to dc3 although dc2 is healthy. */
-static void a_cluster_with_somebody_answers_for_all_types(void **state)
+static void nodata_ends_the_failover(void **state)
 {
-    begin();
+    setup();
     u.servers[0].soa_minimum_s = 60; /* NODATA: the name exists, but has no A record. */
     u.servers[1].ttl_s = 60;
-    ask("web.service.local");
+    send_query("web.service.local");
     upstreams_run(&u, 100);
     /* The local NXDOMAIN becomes NOERROR, because NXDOMAIN would deny all record types. */
     upstreams_expect(&u, "0 a\n20 own\n20 web.service.local NOERROR\n");
-    expect_reply("no local instance: failover to dc2.service.local");
+    expect_response("no local instance: failover to dc2.service.local");
 }
 
-static void a_cluster_that_says_it_has_nobody_is_passed_over(void **state)
+static void cluster_without_instances_is_skipped(void **state)
 {
-    begin();
+    setup();
     u.servers[0].soa_minimum_s = 60;
-    u.servers[0].has_nobody = true;
-    forget(&u.servers[1]);
-    ask("web.service.local");
+    u.servers[0].has_no_instances = true;
+    set_nxdomain(&u.servers[1]);
+    send_query("web.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 b\n40 own\n40 web.service.local NOERROR\n");
-    expect_reply("failover found no instance in: dc2.service.local dc3.service.local)");
+    expect_response("failover found no instance in: dc2.service.local dc3.service.local)");
 }
 
 /* Remote clusters are queried with EDNS even if the client does not use it, because failover needs their Extended DNS
  * Error. */
-static void who_asks_without_edns_gets_none(void **state)
+static void client_without_edns_gets_no_opt(void **state)
 {
-    begin();
+    setup();
     u.servers[0].ttl_s = 60;
     u.servers[0].n_records = 100;
-    upstreams_ask(&u, "web.service.local", 1);
+    upstreams_submit(&u, "web.service.local", 1);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 web.service.local NOERROR truncated\n");
     assert_true(u.queries[0].len > u.queries[0].bytes[11]);
     assert_int_equal(u.queries[0].bytes[11], 1);
-    assert_int_equal(wire_get16(u.reply + 10), 0);
-    assert_int_equal(wire_get16(u.reply + 6), (512 - 12 - 23) / 16);
+    assert_int_equal(wire_get16(u.response + 10), 0);
+    assert_int_equal(wire_get16(u.response + 6), (512 - 12 - 23) / 16);
 }
 
-static void what_is_kept_belongs_to_the_name_there(void **state)
+static void response_is_cached_under_the_cluster_name(void **state)
 {
-    begin();
+    setup();
     u.servers[0].ttl_s = u.servers[2].ttl_s = 60;
-    ask("web.service.local");
+    send_query("web.service.local");
     upstreams_run(&u, 100);
-    u.elsewhere = NULL;
-    assert_true(ask("web.dc2.service.local") > 0);
-    expect_reply("web.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
-    assert_int_equal(wire_get16(u.reply + 2) & DNS_RD, DNS_RD);
+    u.failover = NULL;
+    assert_true(send_query("web.dc2.service.local") > 0);
+    expect_response("web.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
+    assert_int_equal(wire_get16(u.response + 2) & DNS_RD, DNS_RD);
     /* Without failover, this is an ordinary .local name, which is never forwarded. */
-    assert_true(ask("web.service.local") > 0);
-    assert_int_equal(wire_get16(u.reply + 2) & DNS_RCODE_MASK, DNS_NXDOMAIN);
+    assert_true(send_query("web.service.local") > 0);
+    assert_int_equal(wire_get16(u.response + 2) & DNS_RCODE_MASK, DNS_NXDOMAIN);
     upstreams_expect(&u, "0 a\n20 web.service.local NOERROR\n");
 }
 
-static void many_who_ask_are_one_question_for_each_cluster(void **state)
+static void queries_are_coalesced_per_cluster(void **state)
 {
-    begin();
-    forget(&u.servers[0]);
+    setup();
+    set_nxdomain(&u.servers[0]);
     u.servers[1].ttl_s = 60;
     for (int i = 0; i < 3; i++)
-        ask("web.service.local");
+        send_query("web.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(
         &u, "0 a\n20 b\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n");
 }
 
 /* Cached responses must include a cookie too (RFC 7873 section 5.2). */
-static void who_sent_a_cookie_gets_one(void **state)
+static void response_includes_cookie(void **state)
 {
     static const uint8_t sent[] = {0, 10, 0, 8, 'A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'}, address[4] = {192, 0, 2, 9};
     static const struct cookies cookies = {.secrets.n = 1};
     uint8_t packet[DNS_UDP_MAX], option[COOKIE_OPTION_LEN];
-    begin();
+    setup();
     u.servers[0].ttl_s = 60;
     u.client = (struct cookie_client){&cookies, address, sizeof(address)};
     cookie_write_option(&u.client, sent + 4, option);
     for (int i = 0; i < 3; i++) {
         size_t len = upstreams_query("web.service.local", DNS_A, 1232, packet);
         len = forward_add_option(packet, len, sizeof(packet), sent, sizeof(sent));
-        len = upstreams_ask_packet(&u, "web.service.local", packet, len, i == 2, 1);
+        len = upstreams_submit_packet(&u, "web.service.local", packet, len, i == 2, 1);
         assert_int_equal(len == 0, i == 0);
         upstreams_run(&u, 100);
-        const uint8_t *answer = len == 0 ? u.reply : packet;
-        assert_memory_equal(answer + (len == 0 ? u.reply_len : len) - sizeof(option), option, sizeof(option));
+        const uint8_t *response = len == 0 ? u.response : packet;
+        assert_memory_equal(response + (len == 0 ? u.response_len : len) - sizeof(option), option, sizeof(option));
     }
 }
 
 /* ── unreachable clusters ── */
 
-static void a_cluster_that_is_silent_costs_a_second_once(void **state)
+static void unresponsive_cluster_delays_only_first_query(void **state)
 {
-    begin();
-    u.servers[0].is_silent = true;
+    setup();
+    u.servers[0].is_unresponsive = true;
     u.servers[1].ttl_s = 60;
-    ask("one.service.local");
+    send_query("one.service.local");
     upstreams_run(&u, 1200);
     upstreams_expect(&u, "0 a\n400 a\n984 b\n1004 one.service.local NOERROR\n");
-    ask("two.service.local");
+    send_query("two.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "1200 b\n1220 two.service.local NOERROR\n");
 }
 
-static void a_cluster_that_is_back_is_found_without_anybody_waiting(void **state)
+static void recovery_is_detected_in_background(void **state)
 {
-    begin();
-    u.servers[0].is_silent = true;
+    setup();
+    u.servers[0].is_unresponsive = true;
     u.servers[1].ttl_s = 60;
-    ask("one.service.local");
+    send_query("one.service.local");
     upstreams_run(&u, 5000);
     u.servers[0] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
     buf_reset(&u.log);
-    ask("two.service.local");
+    send_query("two.service.local");
     upstreams_run(&u, 1000);
     upstreams_expect(&u, "5000 a\n5000 b\n5020 two.service.local NOERROR\n");
-    ask("three.service.local");
+    send_query("three.service.local");
     upstreams_run(&u, 1000);
     upstreams_expect(&u, "6000 a\n6020 three.service.local NOERROR\n");
 }
 
 /* The recovery went unnoticed because there were no queries, so an old failure must not exclude the cluster. */
-static void a_cluster_that_was_silent_long_ago_is_waited_for(void **state)
+static void old_failure_does_not_exclude_cluster(void **state)
 {
-    begin();
-    u.servers[0].is_silent = u.servers[1].is_silent = true;
-    ask("one.service.local");
+    setup();
+    u.servers[0].is_unresponsive = u.servers[1].is_unresponsive = true;
+    send_query("one.service.local");
     upstreams_run(&u, 3000);
-    ask("two.service.local");
+    send_query("two.service.local");
     upstreams_run(&u, 57000);
     u.servers[0] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
     buf_reset(&u.log);
-    ask("three.service.local");
+    send_query("three.service.local");
     upstreams_run(&u, 1000);
     upstreams_expect(&u, "60000 a\n60020 three.service.local NOERROR\n");
 }
 
-static void an_old_answer_is_nobodys(void **state)
+static void stale_data_is_not_used_for_failover(void **state)
 {
-    begin();
+    setup();
     u.o.stale_ms = 86400000;
     forward_configure(u.forward, &u.o, u.now_ms);
     u.servers[0].ttl_s = 5;
     u.servers[1].ttl_s = 5;
-    ask("web.service.local");
+    send_query("web.service.local");
     upstreams_run(&u, 6000);
     u.servers[0].is_closed = true;
     for (int i = 0; i < 2; i++) { /* The second query finds the stale entry in the cache. */
-        ask("web.service.local");
+        send_query("web.service.local");
         upstreams_run(&u, 100);
-        expect_reply("no local instance: failover to dc3.service.local");
+        expect_response("no local instance: failover to dc3.service.local");
     }
-    u.elsewhere = NULL;
-    assert_true(ask("web.dc2.service.local") > 0);
-    expect_reply("EDE: 3"); /* A query that names dc2 explicitly does get the Stale Answer. */
+    u.failover = NULL;
+    assert_true(send_query("web.dc2.service.local") > 0);
+    expect_response("EDE: 3"); /* A query that names dc2 explicitly does get the Stale Answer. */
 }
 
-static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
+static void local_response_is_used_if_all_clusters_fail(void **state)
 {
-    begin();
-    u.servers[0].is_closed = u.servers[1].is_silent = true;
-    assert_int_equal(ask("web.service.local"), 0);
+    setup();
+    u.servers[0].is_closed = u.servers[1].is_unresponsive = true;
+    assert_int_equal(send_query("web.service.local"), 0);
     upstreams_run(&u, 3000);
-    expect_reply("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
-    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
-    assert_int_equal(u.n_replies, 1);
+    expect_response("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
+    assert_int_equal(wire_get16(u.response + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
+    assert_int_equal(u.n_responses, 1);
     buf_reset(&u.log);
     /* The response is immediate; the clusters are retried in the background. */
-    assert_true(ask("web.service.local") > 0);
-    expect_reply("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
+    assert_true(send_query("web.service.local") > 0);
+    expect_response("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
     assert_non_null(strstr(buf_cstr(&u.log), "own"));
 }
 
 /* Firewalls often allow only UDP. If TCP failures counted against a cluster, one TCP query per second would disable it
  * for all clients. */
-static void a_cluster_without_tcp_is_there_for_all_others(void **state)
+static void tcp_failure_does_not_disable_cluster(void **state)
 {
     uint8_t packet[DNS_UDP_MAX];
-    begin();
+    setup();
     u.servers[0] = (struct upstream){.delay_ms = 1, .ttl_s = 60, .has_no_tcp = true};
-    forget(&u.servers[1]);
+    set_nxdomain(&u.servers[1]);
     for (int i = 0; i < 20; i++) {
         char name[] = {(char)('a' + i), '\0'}, service[32];
         snprintf(service, sizeof(service), "%s.service.local", name);
-        upstreams_ask_packet(&u, service, packet, upstreams_query(service, DNS_A, 1232, packet), true, 1);
+        upstreams_submit_packet(&u, service, packet, upstreams_query(service, DNS_A, 1232, packet), true, 1);
         upstreams_run(&u, 100);
-        ask(service);
+        send_query(service);
         upstreams_run(&u, 10);
-        expect_reply("no local instance: failover to dc2.service.local");
+        expect_response("no local instance: failover to dc2.service.local");
     }
-    u.servers[0].is_silent = true; /* Now the firewall drops TCP instead of rejecting it. */
+    u.servers[0].is_unresponsive = true; /* Now the firewall drops TCP instead of rejecting it. */
     for (int i = 0; i < 4; i++) {
-        upstreams_ask_packet(&u, "tcp.service.local", packet, upstreams_query("tcp.service.local", DNS_A, 1232, packet),
-                             true, 1);
+        upstreams_submit_packet(&u, "tcp.service.local", packet,
+                                upstreams_query("tcp.service.local", DNS_A, 1232, packet), true, 1);
         upstreams_run(&u, 2100);
     }
-    u.servers[0].is_silent = false;
-    ask("udp.service.local");
+    u.servers[0].is_unresponsive = false;
+    send_query("udp.service.local");
     upstreams_run(&u, 10);
-    expect_reply("no local instance: failover to dc2.service.local");
+    expect_response("no local instance: failover to dc2.service.local");
 }
 
 /* ── record rotation ── */
@@ -320,7 +320,7 @@ static void put_rr(struct wire_writer *w, uint16_t type, const char *rdata, uint
 
 /* Writes a response with `n` A or SRV records and returns its length. Record i has the address 10.0.0.i or the SRV
  * weight i. */
-static size_t turns_answer(uint16_t type, const uint16_t *priorities, uint16_t n, uint8_t out[512])
+static size_t rotation_response(uint16_t type, const uint16_t *priorities, uint16_t n, uint8_t out[512])
 {
     struct wire_writer w = wire_writer(out, 512);
     wire_write(&w, "\0\0\x84\0\0\1\0\0\0\0\0\0\1x\0", 15);
@@ -336,48 +336,48 @@ static size_t turns_answer(uint16_t type, const uint16_t *priorities, uint16_t n
     return (size_t)(w.at - out);
 }
 
-static void instances_there_take_turns(void **state)
+static void remote_records_are_rotated(void **state)
 {
     static const uint16_t priorities[] = {1, 1, 1, 2};
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
-    unsigned firsts[4] = {0}, heavy[4] = {0};
+    unsigned first_a[4] = {0}, first_srv[4] = {0};
     for (uint64_t seed = 0; seed < 6000; seed++) {
-        size_t len = turns_answer(DNS_A, priorities, 4, packet);
-        forward_rename_turn(packet, len, seed);
-        firsts[packet[34]]++;
+        size_t len = rotation_response(DNS_A, priorities, 4, packet);
+        forward_rename_rotate(packet, len, seed);
+        first_a[packet[34]]++;
         assert_int_equal(packet[50], (packet[34] + 1) % 4);
-        len = turns_answer(DNS_SRV, priorities, 4, packet);
-        forward_rename_turn(packet, len, seed);
-        heavy[packet[34]]++;
+        len = rotation_response(DNS_SRV, priorities, 4, packet);
+        forward_rename_rotate(packet, len, seed);
+        first_srv[packet[34]]++;
         assert_int_equal(packet[len - 6], 3); /* The record with priority 2 stays last. */
     }
     for (size_t i = 0; i < 4; i++) {
-        assert_in_range(firsts[i], 1350, 1650);
-        assert_in_range(heavy[i] + 100, i < 3 ? 1000 * (i + 1) : 100, i < 3 ? 1000 * (i + 1) + 200 : 100);
+        assert_in_range(first_a[i], 1350, 1650);
+        assert_in_range(first_srv[i] + 100, i < 3 ? 1000 * (i + 1) : 100, i < 3 ? 1000 * (i + 1) + 200 : 100);
     }
 }
 
 /* ── waiting clients ── */
 
-static void who_goes_away_takes_the_question_along(void **state)
+static void cancel_ends_the_upstream_query(void **state)
 {
-    begin();
-    forget(&u.servers[0]);
-    ask("web.service.local");
+    setup();
+    set_nxdomain(&u.servers[0]);
+    send_query("web.service.local");
     upstreams_run(&u, 25); /* The query to the second cluster is now in flight. */
-    forward_forget(u.forward, 0);
+    forward_cancel(u.forward, 0);
     assert_true(forward_is_idle(u.forward));
     assert_int_equal(forward_next_ms(u.forward), UINT64_MAX);
 }
 
 /* If a reload or a registration races with the failover, the client gets TC and retries over TCP. A negative response
  * would be unfounded, and the client would cache it for seconds. */
-static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
+static void concurrent_change_sets_tc(void **state)
 {
-    begin();
+    setup();
     u.servers[0].ttl_s = 60;
-    ask("web.service.local");
+    send_query("web.service.local");
     upstreams_run(&u, 5);
     struct forward_route dc2 = u.o.table.routes[1]; /* Simulate a reload that renumbers the clusters. */
     u.o.table.routes[1] = u.o.table.routes[2];
@@ -388,10 +388,10 @@ static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n5 a\n25 web.service.local NOERROR truncated\n");
-    forget(&u.servers[0]);
-    forget(&u.servers[1]);
-    u.has_no_own = true; /* An instance has just registered locally; its response is not built yet. */
-    ask("new.service.local");
+    set_nxdomain(&u.servers[0]);
+    set_nxdomain(&u.servers[1]);
+    u.is_local_unbuilt = true; /* An instance has just registered locally; its response is not built yet. */
+    send_query("new.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "105 b\n125 a\n145 own\n145 new.service.local NOERROR truncated\n");
 }
@@ -399,7 +399,7 @@ static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
 /* ── name rewriting ── */
 
 /* Writes an SRV response that compresses every common name suffix, as other servers may. Returns its length. */
-static size_t srv_answer(uint8_t out[512])
+static size_t srv_response(uint8_t out[512])
 {
     struct wire_writer w = wire_writer(out, 512);
     wire_write(&w, "\0\0\x84\0\0\1\0\2\0\1\0\1\3weB\7service\5local\0\0\x21\0\1", 12 + 19 + 4);
@@ -414,60 +414,60 @@ static size_t srv_answer(uint8_t out[512])
     return (size_t)(w.at - out);
 }
 
-static void names_there_become_names_here(void **state)
+static void remote_names_are_rewritten(void **state)
 {
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
-    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
-    struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
-    size_t len = srv_answer(packet);
-    u.reply_len = forward_rename(&r, packet, len, u.reply, sizeof(u.reply));
-    expect_reply("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
-    expect_reply("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 www.example.");
-    expect_reply("dc2.service.local.\t60\tIN\tSOA\tns.dc2.service.local. . 1 2 3 4 5");
-    expect_reply("a1.weB.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
+    struct dns_name remote = name_of("service.local"), local = name_of("dc2.service.local");
+    struct forward_renaming r = {.from = &remote, .to = &local, .ttl_max_s = 60};
+    size_t len = srv_response(packet);
+    u.response_len = forward_rename(&r, packet, len, u.response, sizeof(u.response));
+    expect_response("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
+    expect_response("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 www.example.");
+    expect_response("dc2.service.local.\t60\tIN\tSOA\tns.dc2.service.local. . 1 2 3 4 5");
+    expect_response("a1.weB.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
     /* Rewrite only the query name back to the original domain. */
     struct dns_name from = name_of("web.dc2.service.local"), to = name_of("web.service.local");
-    r = (struct forward_renaming){.from = &from, .to = &to, .is_whole = true, .ttl_max_s = 5};
+    r = (struct forward_renaming){.from = &from, .to = &to, .is_exact = true, .ttl_max_s = 5};
     uint8_t copy[512];
-    memcpy(copy, u.reply, u.reply_len);
-    u.reply_len = forward_rename(&r, copy, u.reply_len, u.reply, sizeof(u.reply));
-    expect_reply("web.service.local.\t5\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
-    expect_reply("a1.weB.dc2.service.local.\t5\tIN\tA\t10.0.0.1");
+    memcpy(copy, u.response, u.response_len);
+    u.response_len = forward_rename(&r, copy, u.response_len, u.response, sizeof(u.response));
+    expect_response("web.service.local.\t5\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
+    expect_response("a1.weB.dc2.service.local.\t5\tIN\tA\t10.0.0.1");
     for (size_t cut = 0; cut < len; cut++)
-        assert_int_equal(forward_rename(&r, packet, cut, u.reply, sizeof(u.reply)), 0);
+        assert_int_equal(forward_rename(&r, packet, cut, u.response, sizeof(u.response)), 0);
 }
 
-static void what_has_no_room_is_left_out(void **state)
+static void records_that_do_not_fit_are_omitted(void **state)
 {
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
-    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
-    struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
-    size_t len = srv_answer(packet), all = forward_rename(&r, packet, len, u.reply, sizeof(u.reply));
-    for (size_t cap = 0; cap <= all; cap++) {
-        size_t n = forward_rename(&r, packet, len, u.reply, cap);
+    struct dns_name remote = name_of("service.local"), local = name_of("dc2.service.local");
+    struct forward_renaming r = {.from = &remote, .to = &local, .ttl_max_s = 60};
+    size_t len = srv_response(packet), full_len = forward_rename(&r, packet, len, u.response, sizeof(u.response));
+    for (size_t cap = 0; cap <= full_len; cap++) {
+        size_t n = forward_rename(&r, packet, len, u.response, cap);
         assert_true(n <= cap && n >= (cap < 39 ? 0 : 39));
-        bool is_cut = n > 0 && wire_get16(u.reply + 6) < 2;
-        assert_int_equal(n > 0 && (u.reply[2] & DNS_TC >> 8) != 0, is_cut);
+        bool is_truncated = n > 0 && wire_get16(u.response + 6) < 2;
+        assert_int_equal(n > 0 && (u.response[2] & DNS_TC >> 8) != 0, is_truncated);
     }
     /* Omitting an additional record does not set TC; the client can query for the address. */
-    assert_true(forward_rename(&r, packet, len, u.reply, all - 1) > 0);
-    assert_int_equal(wire_get16(u.reply + 6), 2);
-    assert_int_equal(wire_get16(u.reply + 10), 0);
+    assert_true(forward_rename(&r, packet, len, u.response, full_len - 1) > 0);
+    assert_int_equal(wire_get16(u.response + 6), 2);
+    assert_int_equal(wire_get16(u.response + 10), 0);
     r.is_tcp = true;
-    assert_int_equal(forward_rename(&r, packet, len, u.reply, 60), 39);
-    assert_int_equal(u.reply[2] & DNS_TC >> 8, 0);
+    assert_int_equal(forward_rename(&r, packet, len, u.response, 60), 39);
+    assert_int_equal(u.response[2] & DNS_TC >> 8, 0);
 }
 
-static void pointers_that_lead_nowhere_end(void **state)
+static void invalid_pointers_are_rejected(void **state)
 {
     /* Invalid owner names: a pointer to itself, a pointer past the end, a loop, and a reserved label type. */
     static const char *const owners[] = {"\xc0\x1f", "\xc0\xff", "\1a\xc0\x1f", "\x80\0"};
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
-    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
-    const struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    struct dns_name remote = name_of("service.local"), local = name_of("dc2.service.local");
+    const struct forward_renaming r = {.from = &remote, .to = &local, .ttl_max_s = 60};
     for (size_t i = 0; i < 4; i++) {
         struct wire_writer w = wire_writer(packet, sizeof(packet));
         wire_write(&w, "\0\0\x84\0\0\1\0\1\0\0\0\0\1x\7service\5local\0\0\1\0\1", 12 + 17 + 4);
@@ -475,17 +475,17 @@ static void pointers_that_lead_nowhere_end(void **state)
         wire_write(&w, owners[i], i == 2 ? 4 : 2);
         put_rr(&w, DNS_A, "\12\0\0\1", 4);
         packet[33 + (i == 2 ? 3 : 1)] = i == 3 ? 0 : i == 1 ? 0xff : 33;
-        assert_int_equal(forward_rename(&r, packet, (size_t)(w.at - packet), u.reply, sizeof(u.reply)), 0);
+        assert_int_equal(forward_rename(&r, packet, (size_t)(w.at - packet), u.response, sizeof(u.response)), 0);
     }
 }
 
 /* Without a limit on pointer chains, a 64 KB response could cost a worker 100 ms each time it is served. */
-static void a_long_chain_of_pointers_is_no_name(void **state)
+static void long_pointer_chain_is_rejected(void **state)
 {
     upstreams_init(&u, 1, 4);
     uint8_t packet[1024];
-    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
-    const struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    struct dns_name remote = name_of("service.local"), local = name_of("dc2.service.local");
+    const struct forward_renaming r = {.from = &remote, .to = &local, .ttl_max_s = 60};
     for (uint16_t n = 100; n <= 200; n += 100) {
         struct wire_writer w = wire_writer(packet, sizeof(packet));
         wire_write(&w, "\0\0\x84\0\0\1\0\2\0\0\0\0\1x\0\0\1\0\1\0\xff\0\0\1\0\0\0\0", 12 + 7 + 9);
@@ -494,52 +494,52 @@ static void a_long_chain_of_pointers_is_no_name(void **state)
             wire_write_u16(&w, 0xc000 | (i == 0 ? DNS_HEADER_LEN : 30 + 2 * (i - 1)));
         wire_write_u16(&w, 0xc000 | (30 + 2 * (n - 1)));
         put_rr(&w, DNS_A, "\12\0\0\1", 4);
-        u.reply_len = forward_rename(&r, packet, (size_t)(w.at - packet), u.reply, sizeof(u.reply));
-        assert_int_equal(u.reply_len > 0, n == 100);
+        u.response_len = forward_rename(&r, packet, (size_t)(w.at - packet), u.response, sizeof(u.response));
+        assert_int_equal(u.response_len > 0, n == 100);
     }
 }
 
-static void what_cannot_be_read_is_a_failure(void **state)
+static void malformed_response_is_a_failure(void **state)
 {
-    begin();
-    u.elsewhere = NULL;
-    ask("web.dc2.service.local");
+    setup();
+    u.failover = NULL;
+    send_query("web.dc2.service.local");
     uint8_t packet[300];
     size_t len = u.queries[0].len;
     memcpy(packet, u.queries[0].bytes, len);
     packet[2] |= DNS_QR >> 8;
     packet[7] = 1; /* ANCOUNT is 1, but the answer record is missing. */
-    upstreams_forge(&u, &u.queries[0], packet, len);
+    upstreams_inject(&u, &u.queries[0], packet, len);
     upstreams_run(&u, 50);
-    assert_int_equal(u.n_replies, 1);
+    assert_int_equal(u.n_responses, 1);
 }
 
-#define TEST(name) cmocka_unit_test_teardown(name, finish)
+#define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(the_first_cluster_that_has_somebody_answers),
-        TEST(a_cluster_with_somebody_answers_for_all_types),
-        TEST(a_cluster_that_says_it_has_nobody_is_passed_over),
-        TEST(who_asks_without_edns_gets_none),
-        TEST(what_is_kept_belongs_to_the_name_there),
-        TEST(many_who_ask_are_one_question_for_each_cluster),
-        TEST(who_sent_a_cookie_gets_one),
-        TEST(a_cluster_that_is_silent_costs_a_second_once),
-        TEST(a_cluster_that_is_back_is_found_without_anybody_waiting),
-        TEST(a_cluster_that_was_silent_long_ago_is_waited_for),
-        TEST(an_old_answer_is_nobodys),
-        TEST(if_nobody_has_anybody_the_answer_is_our_own),
-        TEST(a_cluster_without_tcp_is_there_for_all_others),
-        TEST(instances_there_take_turns),
-        TEST(who_goes_away_takes_the_question_along),
-        TEST(who_comes_at_the_wrong_moment_asks_again_by_tcp),
-        TEST(names_there_become_names_here),
-        TEST(what_has_no_room_is_left_out),
-        TEST(pointers_that_lead_nowhere_end),
-        TEST(a_long_chain_of_pointers_is_no_name),
-        TEST(what_cannot_be_read_is_a_failure),
+        TEST(first_cluster_with_instances_answers),
+        TEST(nodata_ends_the_failover),
+        TEST(cluster_without_instances_is_skipped),
+        TEST(client_without_edns_gets_no_opt),
+        TEST(response_is_cached_under_the_cluster_name),
+        TEST(queries_are_coalesced_per_cluster),
+        TEST(response_includes_cookie),
+        TEST(unresponsive_cluster_delays_only_first_query),
+        TEST(recovery_is_detected_in_background),
+        TEST(old_failure_does_not_exclude_cluster),
+        TEST(stale_data_is_not_used_for_failover),
+        TEST(local_response_is_used_if_all_clusters_fail),
+        TEST(tcp_failure_does_not_disable_cluster),
+        TEST(remote_records_are_rotated),
+        TEST(cancel_ends_the_upstream_query),
+        TEST(concurrent_change_sets_tc),
+        TEST(remote_names_are_rewritten),
+        TEST(records_that_do_not_fit_are_omitted),
+        TEST(invalid_pointers_are_rejected),
+        TEST(long_pointer_chain_is_rejected),
+        TEST(malformed_response_is_a_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "forward/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void forward_options_match_the_specification(void **state)
 {
@@ -30,10 +30,10 @@ static void forward_options_match_the_specification(void **state)
 static void upstreams_are_addresses_hosts_or_files(void **state)
 {
     struct config *c =
-        config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
-                    "dns.example, Dns-2:54\n"
-                    "allow = local, 10.0.0.0/8\n"
-                    "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
+        config_accept("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
+                      "dns.example, Dns-2:54\n"
+                      "allow = local, 10.0.0.0/8\n"
+                      "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
     const struct config_upstream *u = forward_config(c)->upstreams;
     assert_int_equal(forward_config(c)->n_upstreams, 7);
     assert_true(!u[0].is_v6 && u[0].port == 53 && u[0].address[3] == 1);
@@ -48,61 +48,65 @@ static void upstreams_are_addresses_hosts_or_files(void **state)
     assert_memory_equal(forward_config(c)->domains[0].domain.wire, "\4corp\7example", 14);
     assert_int_equal(forward_config(c)->domains[1].n_upstreams, 0);
     config_free(c);
-    config_bad("[forward]\nupstreams = 192.0.2\n",
-               "t.conf:2: [forward] upstreams: invalid upstream \"192.0.2\": expected an address or host (192.0.2.53, "
-               "192.0.2.53:5353, [2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf");
-    config_bad("[forward]\nallow =\n", "t.conf:2: [forward] allow: at least one network is required, such as local; to "
-                                       "disable forwarding, set upstreams = no");
+    config_reject(
+        "[forward]\nupstreams = 192.0.2\n",
+        "t.conf:2: [forward] upstreams: invalid upstream \"192.0.2\": expected an address or host (192.0.2.53, "
+        "192.0.2.53:5353, [2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf");
+    config_reject("[forward]\nallow =\n",
+                  "t.conf:2: [forward] allow: at least one network is required, such as local; to "
+                  "disable forwarding, set upstreams = no");
 }
 
-static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
+static void domain_sections_are_validated(void **state)
 {
-    config_bad("[forward corp.example]\n",
-               "t.conf:1: a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
-    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
-               "t.conf:3: [forward corp.example] tries: applies to all forwarded domains; move it to [forward]");
-    config_bad("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
-               "t.conf:3: duplicate [forward] section for this domain");
-    config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
-               "t.conf:1: cannot forward service.local., which this server serves; only a subdomain can be forwarded "
-               "to another cluster");
+    config_reject("[forward corp.example]\n",
+                  "t.conf:1: a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
+    config_reject("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
+                  "t.conf:3: [forward corp.example] tries: applies to all forwarded domains; move it to [forward]");
+    config_reject("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
+                  "t.conf:3: duplicate [forward] section for this domain");
+    config_reject(
+        "[forward Service.local]\nupstreams = 10.0.0.1\n",
+        "t.conf:1: cannot forward service.local., which this server serves; only a subdomain can be forwarded "
+        "to another cluster");
     static const char one_domain[] = "t.conf:1: expected a domain, such as [forward corp.example], which includes its "
                                      "subdomains; for reverse lookups, use a zone such as 168.192.in-addr.arpa";
-    config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
-    config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
-    config_bad("[forward]\nupstreams = none\n", "t.conf:2: [forward] upstreams: invalid value \"none\": expected "
-                                                "upstream servers, or no to disable forwarding");
-    config_bad("[forward a..b]\n", "t.conf:1: invalid name 'a..b': empty label");
-    config_free(config_good("[forward local]\nupstreams = 10.0.0.1\n"));
+    config_reject("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
+    config_reject("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
+    config_reject("[forward]\nupstreams = none\n", "t.conf:2: [forward] upstreams: invalid value \"none\": expected "
+                                                   "upstream servers, or no to disable forwarding");
+    config_reject("[forward a..b]\n", "t.conf:1: invalid name 'a..b': empty label");
+    config_free(config_accept("[forward local]\nupstreams = 10.0.0.1\n"));
 }
 
-static void clusters_have_sections_and_services_name_them(void **state)
+static void failover_refers_to_cluster_sections(void **state)
 {
 #define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
-    static const char why[] = "each failover cluster must be a subdomain of a [dns] domain and have a section, such as "
-                              "[forward dc2.service.local]";
+    static const char reason[] =
+        "each failover cluster must be a subdomain of a [dns] domain and have a section, such as "
+        "[forward dc2.service.local]";
     char text[256];
-    struct config *c = config_good(DC(2) "remote_domain = Service.local\n" DC(
+    struct config *c = config_accept(DC(2) "remote_domain = Service.local\n" DC(
         3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
            "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
-    assert_memory_equal(forward_config(c)->domains[0].as.wire, "\7service\5local", 15);
+    assert_memory_equal(forward_config(c)->domains[0].remote_domain.wire, "\7service\5local", 15);
     assert_true(forward_config(c)->domains[0].is_cluster);
     assert_memory_equal(c->dns.policy.failover, "\2\1\0\0", 4);
     assert_memory_equal(c->services[0].policy.failover, "\1\0\0\0", 4);
     assert_memory_equal(c->services[1].policy.failover, "\0\0\0\0", 4);
     assert_memory_equal(c->services[2].policy.failover, "\2\1\0\0", 4);
     config_free(c);
-    snprintf(text, sizeof(text), "t.conf:2: [dns] failover: %s", why);
-    config_bad("[dns]\nfailover = dc2.service.local\n", text);
-    snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
-    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
-    config_bad("[service web]\nfailover = a,b,c,d,e\n",
-               "t.conf:2: [service web] failover: too many failover clusters: at most 4");
-    config_bad(
+    snprintf(text, sizeof(text), "t.conf:2: [dns] failover: %s", reason);
+    config_reject("[dns]\nfailover = dc2.service.local\n", text);
+    snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", reason);
+    config_reject("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
+    config_reject("[service web]\nfailover = a,b,c,d,e\n",
+                  "t.conf:2: [service web] failover: too many failover clusters: at most 4");
+    config_reject(
         "[forward]\nremote_domain = service.local\n",
         "t.conf:2: [forward] remote_domain: only valid in a per-domain section, such as [forward dc2.service.local]");
-    config_bad(DC(2) "remote_domain = .\n", "t.conf:3: [forward dc2.service.local] remote_domain: invalid domain "
-                                            "\".\": expected a name such as service.local");
+    config_reject(DC(2) "remote_domain = .\n", "t.conf:3: [forward dc2.service.local] remote_domain: invalid domain "
+                                               "\".\": expected a name such as service.local");
 #undef DC
 }
 
@@ -111,8 +115,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(forward_options_match_the_specification),
         cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
-        cmocka_unit_test(a_domain_is_forwarded_by_one_section_and_is_not_ours),
-        cmocka_unit_test(clusters_have_sections_and_services_name_them),
+        cmocka_unit_test(domain_sections_are_validated),
+        cmocka_unit_test(failover_refers_to_cluster_sections),
     };
     return cmocka_run_group_tests_name("forward options", tests, NULL, NULL);
 }

@@ -14,80 +14,80 @@
 
 #define START_MS 1000000
 
-static void note(struct upstreams *u, const char *what, const char *more)
+static void record_event(struct upstreams *u, const char *text, const char *suffix)
 {
     if (!u->is_quiet)
-        buf_printf(&u->log, "%u %s%s\n", (unsigned)(u->now_ms - u->start_ms), what, more);
+        buf_printf(&u->log, "%u %s%s\n", (unsigned)(u->now_ms - u->start_ms), text, suffix);
 }
 
 /* ── forwarder callbacks ── */
 
-static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, bool is_tcp)
 {
     struct upstreams *u = arg;
-    assert_false(u->paths[path].is_open);
-    u->paths[path].is_open = true;
-    u->paths[path].is_tcp = is_tcp;
-    u->paths[path].server = (uint8_t)(to->address[3] - 1);
+    assert_false(u->sockets[sock].is_open);
+    u->sockets[sock].is_open = true;
+    u->sockets[sock].is_tcp = is_tcp;
+    u->sockets[sock].server = (uint8_t)(to->address[3] - 1);
     u->n_opened++;
     u->n_open++;
     return true;
 }
 
-static void on_close(void *arg, uint32_t path)
+static void on_close(void *arg, uint32_t sock)
 {
     struct upstreams *u = arg;
-    assert_true(u->paths[path].is_open);
-    u->paths[path].is_open = false;
-    u->paths[path].serial++;
+    assert_true(u->sockets[sock].is_open);
+    u->sockets[sock].is_open = false;
+    u->sockets[sock].serial++;
     u->n_open--;
 }
 
-static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+static void on_send(void *arg, uint32_t sock, const uint8_t *query, size_t len)
 {
     struct upstreams *u = arg;
-    uint8_t server = u->paths[path].server;
+    uint8_t server = u->sockets[sock].server;
     const struct upstream *s = &u->servers[server];
     char name[2] = {(char)('a' + server)};
-    assert_true(u->paths[path].is_open && u->n_queries < UPSTREAM_SENDS && len <= sizeof(u->queries[0].bytes));
-    note(u, name, u->paths[path].is_tcp ? "+tcp" : "");
+    assert_true(u->sockets[sock].is_open && u->n_queries < UPSTREAM_SENDS && len <= sizeof(u->queries[0].bytes));
+    record_event(u, name, u->sockets[sock].is_tcp ? "+tcp" : "");
     struct upstream_query *q = &u->queries[u->n_queries++];
-    *q = (struct upstream_query){.at_ms = s->is_silent ? UINT64_MAX : u->now_ms + s->delay_ms,
-                                 .path = path,
-                                 .serial = u->paths[path].serial,
+    *q = (struct upstream_query){.at_ms = s->is_unresponsive ? UINT64_MAX : u->now_ms + s->delay_ms,
+                                 .sock = sock,
+                                 .serial = u->sockets[sock].serial,
                                  .server = server,
                                  .len = (uint16_t)len};
     memcpy(q->bytes, query, len);
 }
 
-static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
+static void on_response(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
     static const char *const rcodes[16] = {"NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"};
     struct upstreams *u = arg;
     struct dns_name name;
     char text[64];
-    snprintf(text, sizeof(text), "%s %s%s", waiter < 64 ? u->asked[waiter] : "?", rcodes[packet[3] & 15],
+    snprintf(text, sizeof(text), "%s %s%s", waiter < 64 ? u->qnames[waiter] : "?", rcodes[packet[3] & 15],
              (packet[2] & 2) != 0 ? " truncated" : "");
-    note(u, text, "");
-    if (waiter < 64 && u->asked[waiter][0] != '\0') { /* The response must preserve the query's case. */
-        assert_int_equal(dns_name_parse(u->asked[waiter], &name, NULL), 0);
+    record_event(u, text, "");
+    if (waiter < 64 && u->qnames[waiter][0] != '\0') { /* The response must preserve the query's case. */
+        assert_int_equal(dns_name_parse(u->qnames[waiter], &name, NULL), 0);
         assert_memory_equal(packet + DNS_HEADER_LEN, name.wire, name.len);
     }
-    memcpy(u->reply, packet, len);
-    u->reply_len = len;
-    u->n_replies++;
+    memcpy(u->response, packet, len);
+    u->response_len = len;
+    u->n_responses++;
 }
 
-static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+static size_t on_local_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
 {
     const struct upstreams *u = arg;
-    note(arg, "own", "");
+    record_event(arg, "own", "");
     assert_int_equal(wire_get16(packet + 2) & DNS_RD, 0);
-    wire_put16(packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->own_rcode));
-    return u->has_no_own ? 0 : len;
+    wire_put16(packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
+    return u->is_local_unbuilt ? 0 : len;
 }
 
-static uint64_t on_draw(void *arg)
+static uint64_t on_random(void *arg)
 {
     return rng_u64(&((struct upstreams *)arg)->rng);
 }
@@ -106,14 +106,14 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
     for (size_t i = 0; i < n; i++)
         u->o.table.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
     u->o.table.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
-    const struct forward_hooks hooks = {.arg = u,
-                                        .open = on_open,
-                                        .close = on_close,
-                                        .send = on_send,
-                                        .reply = on_reply,
-                                        .answer = on_answer,
-                                        .draw = on_draw};
-    assert_int_equal(forward_new(&hooks, outstanding, u->now_ms, &u->forward), 0);
+    const struct forward_callbacks callbacks = {.arg = u,
+                                                .open = on_open,
+                                                .close = on_close,
+                                                .send = on_send,
+                                                .reply = on_response,
+                                                .answer_locally = on_local_answer,
+                                                .random = on_random};
+    assert_int_equal(forward_new(&callbacks, outstanding, u->now_ms, &u->forward), 0);
     forward_configure(u->forward, &u->o, u->now_ms);
 }
 
@@ -146,38 +146,38 @@ size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8
     return (size_t)(w.at - out);
 }
 
-size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
-                            uint64_t client)
+size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
+                               uint64_t client)
 {
     uint32_t waiter = UINT32_MAX;
-    struct forward_question q = {.packet = packet,
-                                 .len = len,
-                                 .cap = DNS_UDP_MAX,
-                                 .client = client,
-                                 .is_tcp = is_tcp,
-                                 .address = u->client,
-                                 .elsewhere = u->elsewhere};
-    len = forward_ask(u->forward, &q, u->now_ms, &waiter);
+    struct forward_request q = {.packet = packet,
+                                .len = len,
+                                .cap = DNS_UDP_MAX,
+                                .client = client,
+                                .is_tcp = is_tcp,
+                                .address = u->client,
+                                .failover = u->failover};
+    len = forward_submit(u->forward, &q, u->now_ms, &waiter);
     if (len == 0 && waiter < 64)
-        snprintf(u->asked[waiter], sizeof(u->asked[0]), "%s", name);
+        snprintf(u->qnames[waiter], sizeof(u->qnames[0]), "%s", name);
     return len;
 }
 
-size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client)
+size_t upstreams_submit(struct upstreams *u, const char *name, uint64_t client)
 {
     uint8_t packet[DNS_UDP_MAX];
-    return upstreams_ask_packet(u, name, packet, upstreams_query(name, DNS_A, 0, packet), false, client);
+    return upstreams_submit_packet(u, name, packet, upstreams_query(name, DNS_A, 0, packet), false, client);
 }
 
 /* ── upstream responses and virtual time ── */
 
-void upstreams_forge(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len)
+void upstreams_inject(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len)
 {
     static uint8_t buffer[DNS_TCP_MAX]; /* A copy, because the forwarder may modify the packet. */
-    if (!u->paths[to->path].is_open || u->paths[to->path].serial != to->serial)
+    if (!u->sockets[to->sock].is_open || u->sockets[to->sock].serial != to->serial)
         return; /* The socket has been closed, so the kernel would drop the packet. */
     memcpy(buffer, packet, len);
-    forward_receive(u->forward, to->path, buffer, len, u->now_ms);
+    forward_receive(u->forward, to->sock, buffer, len, u->now_ms);
 }
 
 static void put_record(struct wire_writer *w, uint16_t type, uint32_t ttl_s, const void *rdata, uint16_t len)
@@ -211,14 +211,14 @@ static size_t put_records(const struct upstream *s, const struct upstream_query 
     return (size_t)(w.at - packet);
 }
 
-static void answer(struct upstreams *u, struct upstream_query *q)
+static void respond(struct upstreams *u, struct upstream_query *q)
 {
     static uint8_t packet[DNS_TCP_MAX];
     const struct upstream *s = &u->servers[q->server];
     q->at_ms = UINT64_MAX;
-    if (s->is_closed || (s->has_no_tcp && u->paths[q->path].is_tcp)) {
-        if (u->paths[q->path].is_open && u->paths[q->path].serial == q->serial)
-            forward_lost(u->forward, q->path, u->now_ms);
+    if (s->is_closed || (s->has_no_tcp && u->sockets[q->sock].is_tcp)) {
+        if (u->sockets[q->sock].is_open && u->sockets[q->sock].serial == q->serial)
+            forward_socket_failed(u->forward, q->sock, u->now_ms);
         return;
     }
     memset(packet, 0, sizeof(packet));
@@ -228,14 +228,14 @@ static void answer(struct upstreams *u, struct upstream_query *q)
     size_t len = put_records(s, q, packet);
     for (size_t i = DNS_HEADER_LEN; s->is_upper && packet[i] != 0; i++)
         packet[i] ^= packet[i] >= 'a' && packet[i] <= 'z' ? 0x20 : 0;
-    if (s->has_nobody)
+    if (s->has_no_instances)
         len = forward_add_option(packet, len, sizeof(packet), (const uint8_t *)"\0\17\0\3\0\0-", 7);
-    if (s->is_bare) {
+    if (s->is_header_only) {
         memset(packet + 4, 0, DNS_HEADER_LEN - 4);
         len = DNS_HEADER_LEN;
     }
-    for (int i = 0; i <= s->is_double; i++)
-        upstreams_forge(u, q, packet, len + s->padding);
+    for (int i = 0; i <= s->sends_twice; i++)
+        upstreams_inject(u, q, packet, len + s->padding);
 }
 
 void upstreams_run(struct upstreams *u, uint64_t ms)
@@ -244,9 +244,9 @@ void upstreams_run(struct upstreams *u, uint64_t ms)
         u->now_ms++;
         for (size_t i = 0; i < u->n_queries; i++)
             if (u->queries[i].at_ms <= u->now_ms)
-                answer(u, &u->queries[i]);
+                respond(u, &u->queries[i]);
         while (forward_next_ms(u->forward) <= u->now_ms)
-            forward_turn(u->forward, u->now_ms);
+            forward_tick(u->forward, u->now_ms);
     }
 }
 

@@ -17,25 +17,25 @@
 #define UPSTREAM_SENDS 8192 /* Maximum number of upstream queries per test. */
 
 struct upstream {
-    bool is_silent, is_closed; /* The upstream drops queries; its port is closed. */
-    bool has_no_tcp;           /* Only the TCP port is closed. */
+    bool is_unresponsive, is_closed; /* The upstream drops queries; its port is closed. */
+    bool has_no_tcp;                 /* Only the TCP port is closed. */
     uint32_t delay_ms;
     uint16_t rcode;
-    bool is_double; /* Sends each response twice. */
-    bool is_bare;   /* Responses consist of only the DNS header. */
-    size_t padding; /* Number of zero bytes appended to each response. */
-    bool is_upper;  /* Returns the query name in upper case. */
+    bool sends_twice;    /* Sends each response twice. */
+    bool is_header_only; /* Responses consist of only the DNS header. */
+    size_t padding;      /* Number of zero bytes appended to each response. */
+    bool is_upper;       /* Returns the query name in upper case. */
     bool is_truncated;
     uint32_t ttl_s;         /* TTL of the answer records, or 0 for an empty answer section. */
     bool is_alias;          /* Answers with only a CNAME to "cdn.example". */
     uint32_t soa_minimum_s; /* If nonzero, sends a negative response with this SOA MINIMUM. */
     size_t n_records;       /* Number of answer records in addition to the first. */
-    bool has_nobody;        /* Adds the EDE that means "no instances available". */
+    bool has_no_instances;  /* Adds the EDE that means "no instances available". */
 };
 
 struct upstream_query {
     uint64_t at_ms; /* Time at which the response is due, or UINT64_MAX if none is pending. */
-    uint32_t path, serial;
+    uint32_t sock, serial;
     uint8_t server;
     uint16_t len;
     uint8_t bytes[300];
@@ -51,28 +51,28 @@ struct upstreams {
         uint8_t server;
         uint32_t serial;
         bool is_open, is_tcp;
-    } paths[FORWARD_PATHS_MAX];
+    } sockets[FORWARD_SOCKETS_MAX];
     struct upstream_query queries[UPSTREAM_SENDS];
     size_t n_queries;
-    size_t n_opened, n_open, n_replies;
+    size_t n_opened, n_open, n_responses;
     struct buf log;
-    uint8_t reply[DNS_TCP_MAX]; /* The last response sent to a client. */
-    size_t reply_len;
-    char asked[64][32];                /* Query names of the first 64 waiter slots. */
-    bool is_quiet;                     /* Disables the event log. */
-    uint16_t own_rcode;                /* RCODE of the local response during failover. */
-    bool has_no_own;                   /* Simulates a local response that is not built yet. */
-    struct cookie_client client;       /* Cookie secrets and client address for subsequent queries. */
-    const struct elsewhere *elsewhere; /* If set, subsequent queries fail over to these clusters. */
+    uint8_t response[DNS_TCP_MAX]; /* The last response sent to a client. */
+    size_t response_len;
+    char qnames[64][32];                  /* Query names of the first 64 waiter slots. */
+    bool is_quiet;                        /* Disables the event log. */
+    uint16_t local_rcode;                 /* RCODE of the local response during failover. */
+    bool is_local_unbuilt;                /* Simulates a local response that is not built yet. */
+    struct cookie_client client;          /* Cookie secrets and client address for subsequent queries. */
+    const struct failover_list *failover; /* If set, subsequent queries fail over to these clusters. */
 };
 
 /* Creates a forwarder whose default route uses the first `n` of the upstreams a, b and c. */
 void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding);
 void upstreams_fini(struct upstreams *u);
-/* Submits an A query for `name` and returns the result of forward_ask(). */
-size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client);
-size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
-                            uint64_t client);
+/* Submits an A query for `name` and returns the result of forward_submit(). */
+size_t upstreams_submit(struct upstreams *u, const char *name, uint64_t client);
+size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
+                               uint64_t client);
 /* Builds a query and returns its length. Adds an OPT record unless `udp_size` is 0. */
 size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512]);
 /* Advances virtual time by `ms`, delivering responses and running timers. */
@@ -80,7 +80,7 @@ void upstreams_run(struct upstreams *u, uint64_t ms);
 /* Asserts that the event log equals `lines`, then clears the log. */
 void upstreams_expect(struct upstreams *u, const char *lines);
 /* Delivers `packet` to the socket from which the query `to` was sent. */
-void upstreams_forge(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len);
+void upstreams_inject(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len);
 uint64_t upstreams_count(_Atomic const uint64_t *counter);
 
 #endif

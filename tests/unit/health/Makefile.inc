@@ -5,15 +5,15 @@ unit_tests += \
 	tests/unit/health/test_probe_script \
 	tests/unit/health/test_scheduler
 
-probe_bench = tests/unit/health/probe_bench.c tests/unit/health/probe_bench.h
+probe_fixture = tests/unit/health/probe_fixture.c tests/unit/health/probe_fixture.h
 
-tests_unit_health_test_probe_grpc_SOURCES = tests/unit/health/test_probe_grpc.c $(grpc_target) $(probe_bench)
+tests_unit_health_test_probe_grpc_SOURCES = tests/unit/health/test_probe_grpc.c $(grpc_target) $(probe_fixture)
 tests_unit_health_test_probe_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_health_test_probe_net_SOURCES = tests/unit/health/test_probe_net.c $(http_target) $(probe_bench)
+tests_unit_health_test_probe_net_SOURCES = tests/unit/health/test_probe_net.c $(http_target) $(probe_fixture)
 tests_unit_health_test_probe_net_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_health_test_probe_script_SOURCES = tests/unit/health/test_probe_script.c $(probe_bench) $(heap)
+tests_unit_health_test_probe_script_SOURCES = tests/unit/health/test_probe_script.c $(probe_fixture) $(heap)
 tests_unit_health_test_probe_script_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_health_test_probe_script_LDFLAGS = $(WRAP_HEAP)
 tests_unit_health_test_scheduler_SOURCES = tests/unit/health/test_scheduler.c $(heap)
 tests_unit_health_test_scheduler_LDFLAGS = $(WRAP_HEAP)
-tests_unit_health_test_options_SOURCES = tests/unit/health/test_options.c $(config_try)
+tests_unit_health_test_options_SOURCES = tests/unit/health/test_options.c $(config_fixture)

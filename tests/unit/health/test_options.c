@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "health/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void health_options_match_the_specification(void **state)
 {
@@ -22,17 +22,17 @@ static void health_options_match_the_specification(void **state)
     config_check_section(&health_section, OPTIONS(specs), NULL);
 }
 
-static void holds_are_ordered(void **state)
+static void flap_hold_must_not_exceed_maximum(void **state)
 {
-    config_bad("[health]\nflap_hold = 20m\n",
-               "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
-    config_free(config_good("[health]\nflap_hold = 10m\n"));
+    config_reject("[health]\nflap_hold = 20m\n",
+                  "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
+    config_free(config_accept("[health]\nflap_hold = 10m\n"));
 }
 
 static void the_registry_receives_the_flap_options(void **state)
 {
     struct config *c =
-        config_good("[health]\nflap_changes = 3\nflap_window = 20s\nflap_hold = 4s\nflap_hold_max = 5s\n");
+        config_accept("[health]\nflap_changes = 3\nflap_window = 20s\nflap_hold = 4s\nflap_hold_max = 5s\n");
     assert_int_equal(c->registry.options.flap_changes, 3);
     assert_int_equal(c->registry.options.flap_window_ms, 20000);
     assert_int_equal(c->registry.options.flap_hold_ms, 4000);
@@ -44,7 +44,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(health_options_match_the_specification),
-        cmocka_unit_test(holds_are_ordered),
+        cmocka_unit_test(flap_hold_must_not_exceed_maximum),
         cmocka_unit_test(the_registry_receives_the_flap_options),
     };
     return cmocka_run_group_tests_name("health options", tests, NULL, NULL);

@@ -21,19 +21,19 @@
 
 #include "health/io/lookups.h"
 #include "tests/lib/fakes/http_target.h"
-#include "tests/unit/health/probe_bench.h"
+#include "tests/unit/health/probe_fixture.h"
 
 struct fixture {
-    struct probe_bench bench;
+    struct probe_fixture probes;
     struct http_target *target;
 };
 
 static int setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
-    bench_init(&f->bench, (struct prober_options){.ca_file = NULL});
-    f->target = http_target_new(f->bench.loop, AF_INET);
-    f->bench.desc->port = http_target_port(f->target);
+    fixture_init(&f->probes, (struct prober_options){.ca_file = NULL});
+    f->target = http_target_new(f->probes.loop, AF_INET);
+    f->probes.desc->port = http_target_port(f->target);
     *state = f;
     return 0;
 }
@@ -42,7 +42,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
     http_target_free(f->target);
-    bench_fini(&f->bench);
+    fixture_fini(&f->probes);
     free(f);
     return 0;
 }
@@ -60,7 +60,7 @@ static struct check_spec tcp(uint16_t port)
 /* Returns a port on 127.0.0.1 that has no listener. */
 static uint16_t closed_port(struct fixture *f)
 {
-    struct http_target *t = http_target_new(f->bench.loop, AF_INET);
+    struct http_target *t = http_target_new(f->probes.loop, AF_INET);
     uint16_t port = http_target_port(t);
     http_target_free(t);
     return port;
@@ -69,96 +69,96 @@ static uint16_t closed_port(struct fixture *f)
 static void http_200_passes(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
 }
 
-static void http_asks_as_documented(void **state)
+static void http_request_matches_documentation(void **state)
 {
     struct fixture *f = *state;
     setenv("http_proxy", "http://127.0.0.1:1", 1); /* Probes must ignore the proxy. */
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     unsetenv("http_proxy");
     char expected[128];
     snprintf(expected, sizeof(expected), "GET /ok HTTP/1.1\r\nHost: 127.0.0.1:%u\r\nUser-Agent: rollcall/%s\r\n",
-             f->bench.desc->port, PACKAGE_VERSION);
+             f->probes.desc->port, PACKAGE_VERSION);
     assert_memory_equal(http_target_last(f->target), expected, strlen(expected));
 }
 
 static void http_other_status_is_critical(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, http("/500"), CHECK_CRITICAL, "HTTP 500, expected 200");
+    fixture_expect(&f->probes, http("/500"), CHECK_CRITICAL, "HTTP 500, expected 200");
 }
 
-static void http_expect_names_the_status(void **state)
+static void http_expected_status_is_configurable(void **state)
 {
     struct fixture *f = *state;
     struct check_spec s = http("/204");
     s.expect = 204;
-    bench_expect(&f->bench, s, CHECK_PASSING, "HTTP 204");
+    fixture_expect(&f->probes, s, CHECK_PASSING, "HTTP 204");
     s = http("/ok");
     s.expect = 204;
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "HTTP 200, expected 204");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "HTTP 200, expected 204");
 }
 
 static void http_redirect_is_not_followed(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, http("/301"), CHECK_CRITICAL, "HTTP 301, expected 200");
+    fixture_expect(&f->probes, http("/301"), CHECK_CRITICAL, "HTTP 301, expected 200");
     assert_int_equal(http_target_requests(f->target), 1);
 }
 
-static void http_slow_is_a_timeout(void **state)
+static void http_slow_response_times_out(void **state)
 {
     struct fixture *f = *state;
     struct check_spec s = http("/slow");
     s.timeout_ms = 100;
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 100ms");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 100ms");
 }
 
-static void http_broken_answers(void **state)
+static void http_invalid_response_is_critical(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, http("/reset"), CHECK_CRITICAL, "connection reset by peer");
-    bench_expect(&f->bench, http("/empty"), CHECK_CRITICAL, "connection closed without a response");
-    bench_expect(&f->bench, http("/half"), CHECK_CRITICAL, "transfer closed with 198 bytes remaining to read");
-    bench_expect(&f->bench, http("/noise"), CHECK_CRITICAL, "Received HTTP/0.9 when not allowed");
+    fixture_expect(&f->probes, http("/reset"), CHECK_CRITICAL, "connection reset by peer");
+    fixture_expect(&f->probes, http("/empty"), CHECK_CRITICAL, "connection closed without a response");
+    fixture_expect(&f->probes, http("/half"), CHECK_CRITICAL, "transfer closed with 198 bytes remaining to read");
+    fixture_expect(&f->probes, http("/noise"), CHECK_CRITICAL, "Received HTTP/0.9 when not allowed");
 }
 
-static void http_refused(void **state)
+static void http_refused_connection_is_critical(void **state)
 {
     struct fixture *f = *state;
     struct check_spec s = http("/ok");
     s.port = closed_port(f);
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "connection refused");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "connection refused");
 }
 
-static void http_endless_body_counts_by_its_status(void **state)
+static void http_endless_body_passes_on_status(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, http("/huge"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, http("/huge"), CHECK_PASSING, "HTTP 200");
 }
 
-static void http_connections_are_kept(void **state)
+static void http_connections_are_reused(void **state)
 {
     struct fixture *f = *state;
     for (int i = 0; i < 5; i++)
-        bench_expect(&f->bench, http(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
-                     i % 2 ? "HTTP 500, expected 200" : "HTTP 200");
+        fixture_expect(&f->probes, http(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
+                       i % 2 ? "HTTP 500, expected 200" : "HTTP 200");
     assert_int_equal(http_target_requests(f->target), 5);
     assert_int_equal(http_target_connections(f->target), 1);
 }
 
 /* A target always maps to the same libcurl shard, which keeps the connection open. */
-static void http_connections_to_many_targets_are_kept(void **state)
+static void http_connections_to_many_targets_are_reused(void **state)
 {
     struct fixture *f = *state;
     struct http_target *targets[25];
     for (int i = 0; i < 25; i++)
-        targets[i] = http_target_new(f->bench.loop, AF_INET);
+        targets[i] = http_target_new(f->probes.loop, AF_INET);
     for (int i = 0; i < 50; i++) {
-        f->bench.desc->port = http_target_port(targets[i % 25]);
-        bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
+        f->probes.desc->port = http_target_port(targets[i % 25]);
+        fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     }
     for (int i = 0; i < 25; i++) {
         assert_int_equal(http_target_requests(targets[i]), 2);
@@ -168,54 +168,54 @@ static void http_connections_to_many_targets_are_kept(void **state)
 }
 
 /* The server may close a keep-alive connection at any time. That must not fail the health check. */
-static void http_kept_connection_that_died_is_replaced(void **state)
+static void http_closed_connection_is_reopened(void **state)
 {
     struct fixture *f = *state;
     for (int i = 0; i < 3; i++)
-        bench_expect(&f->bench, http("/close"), CHECK_PASSING, "HTTP 200");
+        fixture_expect(&f->probes, http("/close"), CHECK_PASSING, "HTTP 200");
     assert_int_equal(http_target_connections(f->target), 3);
 }
 
-static void http_many_at_once(void **state)
+static void http_probes_run_concurrently(void **state)
 {
     struct fixture *f = *state;
     for (int i = 0; i < 40; i++)
-        bench_start(&f->bench, http("/ok"));
-    bench_wait(&f->bench, 40);
+        fixture_start(&f->probes, http("/ok"));
+    fixture_wait(&f->probes, 40);
     for (unsigned i = 0; i < 40; i++)
-        assert_string_equal(f->bench.results[i].output, "HTTP 200");
+        assert_string_equal(f->probes.results[i].output, "HTTP 200");
 }
 
 static void http_over_ipv6(void **state)
 {
     struct fixture *f = *state;
-    struct http_target *t6 = http_target_new(f->bench.loop, AF_INET6);
+    struct http_target *t6 = http_target_new(f->probes.loop, AF_INET6);
     if (t6 == NULL)
         skip();
-    f->bench.desc->has_v4 = false;
-    f->bench.desc->has_v6 = true;
-    f->bench.more.v6[15] = 1;
-    f->bench.desc->port = http_target_port(t6);
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
-    bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
+    f->probes.desc->has_v4 = false;
+    f->probes.desc->has_v6 = true;
+    f->probes.more.v6[15] = 1;
+    f->probes.desc->port = http_target_port(t6);
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     struct check_spec s = http("/ok"); /* Now set the IPv6 address in the check itself. */
     s.host = "::1";
-    bench_expect(&f->bench, s, CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, s, CHECK_PASSING, "HTTP 200");
     http_target_free(t6);
 }
 
 static void tcp_connects(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
+    fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     /* The HTTP probe must not reuse the TCP probe's connection. */
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     assert_int_equal(http_target_connections(f->target), 2);
-    bench_expect(&f->bench, tcp(closed_port(f)), CHECK_CRITICAL, "connection refused");
+    fixture_expect(&f->probes, tcp(closed_port(f)), CHECK_CRITICAL, "connection refused");
 }
 
 /* A listener with a full backlog ignores SYN packets, like a host behind a firewall. */
-static void tcp_without_answer_is_a_timeout(void **state)
+static void tcp_dropped_syn_times_out(void **state)
 {
     struct fixture *f = *state;
     int fd = socket(AF_INET, SOCK_STREAM, 0), full[2];
@@ -230,35 +230,35 @@ static void tcp_without_answer_is_a_timeout(void **state)
     }
     struct check_spec s = tcp(ntohs(at.sin_port));
     s.timeout_ms = 100;
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 100ms");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 100ms");
     close(full[0]);
     close(full[1]);
     close(fd);
 }
 
 /* Running out of file descriptors locally must not mark an instance unhealthy. */
-static void no_descriptors_is_no_result(void **state)
+static void fd_exhaustion_gives_no_result(void **state)
 {
     struct fixture *f = *state;
     /* Warm up, so that lazily opened descriptors exist before the limit is lowered. */
-    bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
+    fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     struct rlimit files, none;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
-    const struct bench_result *r = bench_probe(&f->bench, tcp(0));
+    const struct fixture_result *r = fixture_probe(&f->probes, tcp(0));
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
     assert_string_equal(r->output, "too many open files");
     assert_int_equal(r->status, CHECK_NONE);
 }
 
-static void prober_free_cancels(void **state)
+static void prober_free_cancels_probes(void **state)
 {
     struct fixture *f = *state;
-    bench_start(&f->bench, http("/slow"));
-    bench_start(&f->bench, http("/huge"));
-    bench_start(&f->bench, tcp(0));
-    ev_run(f->bench.loop, EVRUN_NOWAIT);
+    fixture_start(&f->probes, http("/slow"));
+    fixture_start(&f->probes, http("/huge"));
+    fixture_start(&f->probes, tcp(0));
+    ev_run(f->probes.loop, EVRUN_NOWAIT);
     /* Teardown frees the running probes; the sanitizers catch errors. */
 }
 
@@ -291,7 +291,7 @@ void freeaddrinfo(struct addrinfo *info)
     free(info);
 }
 
-static struct check_spec at_host(struct check_spec s, const char *host)
+static struct check_spec with_host(struct check_spec s, const char *host)
 {
     s.host = host;
     return s;
@@ -300,10 +300,10 @@ static struct check_spec at_host(struct check_spec s, const char *host)
 static void host_names_are_resolved(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, at_host(http("/ok"), "here.test"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, with_host(http("/ok"), "here.test"), CHECK_PASSING, "HTTP 200");
     assert_non_null(strstr(http_target_last(f->target), "\r\nHost: here.test:"));
-    bench_expect(&f->bench, at_host(tcp(0), "here.test"), CHECK_PASSING, "connected");
-    bench_expect(&f->bench, at_host(tcp(0), "nowhere.test"), CHECK_CRITICAL, "cannot resolve nowhere.test");
+    fixture_expect(&f->probes, with_host(tcp(0), "here.test"), CHECK_PASSING, "connected");
+    fixture_expect(&f->probes, with_host(tcp(0), "nowhere.test"), CHECK_CRITICAL, "cannot resolve nowhere.test");
 }
 
 static unsigned count_threads(void)
@@ -320,9 +320,9 @@ static void slow_resolver_does_not_block(void **state)
     struct fixture *f = *state;
     unsigned before = count_threads();
     assert_int_equal(sem_init(&may_answer, 0, 0), 0);
-    struct check_spec s = at_host(http("/ok"), "slow.test");
+    struct check_spec s = with_host(http("/ok"), "slow.test");
     s.timeout_ms = 100;
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 100ms");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 100ms");
     assert_int_equal(count_threads(), before + 1);
     sem_post(&may_answer);
     while (count_threads() > before) /* Wait for the resolver thread, or the leak check runs too early. */
@@ -330,22 +330,22 @@ static void slow_resolver_does_not_block(void **state)
 }
 
 /* The number of hung lookups is limited. Reaching the limit does not affect probes of IP addresses. */
-static void names_are_not_looked_up_in_vain_for_ever(void **state)
+static void hung_lookups_are_limited(void **state)
 {
     struct fixture *f = *state;
     unsigned before = count_threads();
     assert_int_equal(sem_init(&may_answer, 0, 0), 0);
-    struct check_spec s = at_host(http("/ok"), "slow.test");
+    struct check_spec s = with_host(http("/ok"), "slow.test");
     s.timeout_ms = 1;
-    for (unsigned i = 0; i < LOOKUPS_LEFT_MAX; i++) {
-        f->bench.n = f->bench.last_probe = 0;
-        bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 1ms");
+    for (unsigned i = 0; i < LOOKUPS_ABANDONED_MAX; i++) {
+        f->probes.n = f->probes.last_probe = 0;
+        fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 1ms");
     }
     struct err e;
-    const struct probe_job job = {.spec = &s, .desc = f->bench.desc};
-    assert_int_equal(prober_start(f->bench.prober, &job, &e), ERR_LIMIT);
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
-    for (unsigned i = 0; i < LOOKUPS_LEFT_MAX; i++)
+    const struct probe_job job = {.spec = &s, .desc = f->probes.desc};
+    assert_int_equal(prober_start(f->probes.prober, &job, &e), ERR_LIMIT);
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    for (unsigned i = 0; i < LOOKUPS_ABANDONED_MAX; i++)
         sem_post(&may_answer);
     while (count_threads() > before)
         sched_yield();
@@ -419,31 +419,31 @@ static void https_verifies_the_certificate(void **state)
         skip(); /* The openssl program is not available. */
     }
     struct check_spec s = {.type = CHECK_HTTPS, .host = "", .path = "/"};
-    struct probe_bench strangers, friends;
-    bench_init(&strangers, (struct prober_options){.ca_file = NULL});
-    strangers.desc->port = server.port;
-    const struct bench_result *r = bench_probe(&strangers, s);
+    struct probe_fixture without_ca, with_ca;
+    fixture_init(&without_ca, (struct prober_options){.ca_file = NULL});
+    without_ca.desc->port = server.port;
+    const struct fixture_result *r = fixture_probe(&without_ca, s);
     assert_int_equal(r->status, CHECK_CRITICAL);
     assert_non_null(strstr(r->output, "self-signed certificate"));
-    struct check_spec trusting = s;
-    trusting.is_insecure = true;
-    bench_expect(&strangers, trusting, CHECK_PASSING, "HTTP 200");
-    r = bench_probe(&strangers, s); /* Must not reuse the unverified connection. */
+    struct check_spec insecure = s;
+    insecure.is_insecure = true;
+    fixture_expect(&without_ca, insecure, CHECK_PASSING, "HTTP 200");
+    r = fixture_probe(&without_ca, s); /* Must not reuse the unverified connection. */
     assert_int_equal(r->status, CHECK_CRITICAL);
-    bench_fini(&strangers);
+    fixture_fini(&without_ca);
 
-    bench_init(&friends, (struct prober_options){.ca_file = server.cert});
-    friends.desc->port = server.port;
-    bench_expect(&friends, s, CHECK_PASSING, "HTTP 200");
+    fixture_init(&with_ca, (struct prober_options){.ca_file = server.cert});
+    with_ca.desc->port = server.port;
+    fixture_expect(&with_ca, s, CHECK_PASSING, "HTTP 200");
     /* The certificate is trusted, but the host name does not match. */
-    r = bench_probe(&friends, at_host(s, "here.test"));
+    r = fixture_probe(&with_ca, with_host(s, "here.test"));
     assert_int_equal(r->status, CHECK_CRITICAL);
     assert_non_null(strstr(r->output, "here.test"));
-    bench_fini(&friends);
+    fixture_fini(&with_ca);
     tls_stop(&server);
 }
 
-static void ca_file_must_be_there(void **state)
+static void missing_ca_file_is_rejected(void **state)
 {
     struct prober_options o = {.ca_file = "/nowhere/ca.pem"};
     struct prober *p;
@@ -458,28 +458,28 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(http_200_passes),
-        TEST(http_asks_as_documented),
+        TEST(http_request_matches_documentation),
         TEST(http_other_status_is_critical),
-        TEST(http_expect_names_the_status),
+        TEST(http_expected_status_is_configurable),
         TEST(http_redirect_is_not_followed),
-        TEST(http_slow_is_a_timeout),
-        TEST(http_broken_answers),
-        TEST(http_refused),
-        TEST(http_endless_body_counts_by_its_status),
-        TEST(http_connections_are_kept),
-        TEST(http_connections_to_many_targets_are_kept),
-        TEST(http_kept_connection_that_died_is_replaced),
-        TEST(http_many_at_once),
+        TEST(http_slow_response_times_out),
+        TEST(http_invalid_response_is_critical),
+        TEST(http_refused_connection_is_critical),
+        TEST(http_endless_body_passes_on_status),
+        TEST(http_connections_are_reused),
+        TEST(http_connections_to_many_targets_are_reused),
+        TEST(http_closed_connection_is_reopened),
+        TEST(http_probes_run_concurrently),
         TEST(http_over_ipv6),
         TEST(tcp_connects),
-        TEST(tcp_without_answer_is_a_timeout),
-        TEST(no_descriptors_is_no_result),
-        TEST(prober_free_cancels),
+        TEST(tcp_dropped_syn_times_out),
+        TEST(fd_exhaustion_gives_no_result),
+        TEST(prober_free_cancels_probes),
         TEST(host_names_are_resolved),
         TEST(slow_resolver_does_not_block),
-        TEST(names_are_not_looked_up_in_vain_for_ever),
+        TEST(hung_lookups_are_limited),
         cmocka_unit_test(https_verifies_the_certificate),
-        cmocka_unit_test(ca_file_must_be_there),
+        cmocka_unit_test(missing_ca_file_is_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

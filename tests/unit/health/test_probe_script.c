@@ -18,13 +18,13 @@
 
 #include "base/log.h"
 #include "tests/lib/c/heap.h"
-#include "tests/unit/health/probe_bench.h"
+#include "tests/unit/health/probe_fixture.h"
 
 #define SCRIPTS_MAX 8
 
 /* A prober and a temporary directory that holds the test's shell scripts. */
 struct fixture {
-    struct probe_bench bench;
+    struct probe_fixture probes;
     char dir[64], path[SCRIPTS_MAX][128], out[128];
     struct config_script scripts[SCRIPTS_MAX];
     size_t n;
@@ -38,7 +38,7 @@ static int setup(void **state)
     assert_int_equal(chmod(f->dir, 0755), 0);
     snprintf(f->out, sizeof(f->out), "%s/out", f->dir);
     log_set_level(LOG_LEVEL_ERROR); /* Hide the warning about scripts without a user when run as root. */
-    bench_init(&f->bench, (struct prober_options){.n_scripts = 0});
+    fixture_init(&f->probes, (struct prober_options){.n_scripts = 0});
     *state = f;
     return 0;
 }
@@ -46,7 +46,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *f = *state;
-    bench_fini(&f->bench);
+    fixture_fini(&f->probes);
     for (size_t i = 0; i < f->n; i++)
         unlink(f->path[i]);
     unlink(f->out);
@@ -58,7 +58,7 @@ static int teardown(void **state)
 }
 
 /* Writes `text` to a shell script and configures it in the prober as [script NAME]. */
-static struct config_script *add(struct fixture *f, const char *name, const char *text)
+static struct config_script *add_script(struct fixture *f, const char *name, const char *text)
 {
     struct config_script *s = &f->scripts[f->n];
     char *path = f->path[f->n];
@@ -74,7 +74,7 @@ static struct config_script *add(struct fixture *f, const char *name, const char
     s->timeout_ms = 20000;
     f->n++;
     struct err e;
-    if (prober_set_scripts(f->bench.prober, f->scripts, f->n, &e) != 0)
+    if (prober_set_scripts(f->probes.prober, f->scripts, f->n, &e) != 0)
         fail_msg("%s", e.text);
     return s;
 }
@@ -88,11 +88,11 @@ static void expect(struct fixture *f, const char *text, enum check_status status
 {
     char name[8];
     snprintf(name, sizeof(name), "s%zu", f->n);
-    add(f, name, text);
-    bench_expect(&f->bench, script(name), status, output);
+    add_script(f, name, text);
+    fixture_expect(&f->probes, script(name), status, output);
 }
 
-static const char *content_of_out(const struct fixture *f)
+static const char *read_output(const struct fixture *f)
 {
     static char text[4096];
     int fd = open(f->out, O_RDONLY | O_CLOEXEC);
@@ -102,7 +102,7 @@ static const char *content_of_out(const struct fixture *f)
     return text;
 }
 
-static void exit_status_decides(void **state)
+static void exit_code_determines_status(void **state)
 {
     struct fixture *f = *state;
     expect(f, "exit 0", CHECK_PASSING, "exit 0");
@@ -127,20 +127,20 @@ static void output_is_made_printable(void **state)
 static void unknown_name_is_critical(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, script("nobody"), CHECK_CRITICAL, "there is no [script nobody] in the configuration");
+    fixture_expect(&f->probes, script("nobody"), CHECK_CRITICAL, "there is no [script nobody] in the configuration");
 }
 
-static void what_cannot_be_run_says_why(void **state)
+static void exec_failure_reports_reason(void **state)
 {
     struct fixture *f = *state;
-    add(f, "gone", "exit 0");
+    add_script(f, "gone", "exit 0");
     unlink(f->path[0]);
     char expected[256];
     snprintf(expected, sizeof(expected), "exit 127: cannot run %s: No such file or directory", f->path[0]);
-    bench_expect(&f->bench, script("gone"), CHECK_CRITICAL, expected);
+    fixture_expect(&f->probes, script("gone"), CHECK_CRITICAL, expected);
 }
 
-static bool is_gone(pid_t pid)
+static bool wait_for_exit(pid_t pid)
 {
     for (int i = 0; i < 3000; i++) { /* A killed orphan may not have been reaped yet, so accept a zombie. */
         char path[64], line[256] = "";
@@ -162,50 +162,50 @@ static void timeout_kills_the_group(void **state)
     struct fixture *f = *state;
     char text[256];
     snprintf(text, sizeof(text), "echo waiting; sleep 100 & echo $! $$ > %s; wait", f->out);
-    add(f, "slow", text);
+    add_script(f, "slow", text);
     struct check_spec s = script("slow");
     s.timeout_ms = 300;
     int child = 0, self = 0;
     /* Retry with longer timeouts: a busy machine may be slow to start the script. */
     for (int i = 0; i < 10 && self == 0; i++) {
         s.timeout_ms += (uint32_t)i * 500;
-        assert_int_equal(bench_probe(&f->bench, s)->status, CHECK_CRITICAL);
-        (void)sscanf(content_of_out(f), "%d %d", &child, &self);
+        assert_int_equal(fixture_probe(&f->probes, s)->status, CHECK_CRITICAL);
+        (void)sscanf(read_output(f), "%d %d", &child, &self);
     }
     assert_true(child != 0 && self != 0);
-    const char *output = f->bench.results[f->bench.n - 1].output;
+    const char *output = f->probes.results[f->probes.n - 1].output;
     assert_memory_equal(output, "timeout after ", strlen("timeout after "));
     assert_non_null(strstr(output, ": waiting"));
-    assert_true(is_gone(child));
-    assert_true(is_gone(self));
-    ev_run(f->bench.loop, EVRUN_ONCE); /* Reap the killed script. */
+    assert_true(wait_for_exit(child));
+    assert_true(wait_for_exit(self));
+    ev_run(f->probes.loop, EVRUN_ONCE); /* Reap the killed script. */
 }
 
 static void configuration_bounds_the_timeout(void **state)
 {
     struct fixture *f = *state;
-    struct config_script *c = add(f, "slow", "sleep 100");
+    struct config_script *c = add_script(f, "slow", "sleep 100");
     c->timeout_ms = 50;
-    assert_int_equal(prober_set_scripts(f->bench.prober, f->scripts, f->n, NULL), 0);
+    assert_int_equal(prober_set_scripts(f->probes.prober, f->scripts, f->n, NULL), 0);
     struct check_spec s = script("slow");
     s.timeout_ms = 4000;
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 50ms");
-    ev_run(f->bench.loop, EVRUN_ONCE);
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 50ms");
+    ev_run(f->probes.loop, EVRUN_ONCE);
     s.timeout_ms = 0; /* The check sets no timeout of its own. */
-    bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 50ms");
-    ev_run(f->bench.loop, EVRUN_ONCE);
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 50ms");
+    ev_run(f->probes.loop, EVRUN_ONCE);
 }
 
 /* If a script leaves a background process, the script's exit completes the probe and its process group is killed. */
-static void what_is_left_behind_is_killed(void **state)
+static void background_processes_are_killed(void **state)
 {
     struct fixture *f = *state;
     char text[256];
     snprintf(text, sizeof(text), "sleep 100 & echo $! > %s; exit 0", f->out);
     expect(f, text, CHECK_PASSING, "exit 0");
     int child = 0;
-    assert_int_equal(sscanf(content_of_out(f), "%d", &child), 1);
-    assert_true(is_gone(child));
+    assert_int_equal(sscanf(read_output(f), "%d", &child), 1);
+    assert_true(wait_for_exit(child));
 }
 
 static void output_is_capped(void **state)
@@ -217,17 +217,17 @@ static void output_is_capped(void **state)
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
     expect(f, "yes", CHECK_CRITICAL, "killed after 65536 bytes of output: y");
-    ev_run(f->bench.loop, EVRUN_ONCE);
+    ev_run(f->probes.loop, EVRUN_ONCE);
 }
 
-static void environment_holds_the_instance(void **state)
+static void environment_describes_instance(void **state)
 {
     struct fixture *f = *state;
     const struct named_port ports[] = {{.name = "http-alt", .number = 8081}};
     const char *const tags[] = {"blue", "v2"};
     const struct meta meta[] = {{.key = "rack-id", .value = "a b; $(c)"}, {.key = "LD_PRELOAD=x", .value = "no"}};
-    struct description *d = f->bench.desc;
-    struct description_more *more = &f->bench.more;
+    struct instance_spec *d = f->probes.desc;
+    struct spec_more *more = &f->probes.more;
     d->port = 8080;
     d->has_v6 = true;
     more->v6[15] = 1;
@@ -243,46 +243,46 @@ static void environment_holds_the_instance(void **state)
              f->out);
     expect(f, text, CHECK_PASSING, "exit 0");
     unsetenv("SECRET");
-    assert_string_equal(content_of_out(f), "LANG=C.UTF-8\n"
-                                           "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n"
-                                           "ROLLCALL_ADDRESS=127.0.0.1\n"
-                                           "ROLLCALL_ADDRESS_V4=127.0.0.1\n"
-                                           "ROLLCALL_ADDRESS_V6=::1\n"
-                                           "ROLLCALL_ID=w1\n"
-                                           "ROLLCALL_META_RACK_ID=a b; $(c)\n"
-                                           "ROLLCALL_PORT=8080\n"
-                                           "ROLLCALL_PORT_HTTP_ALT=8081\n"
-                                           "ROLLCALL_SERVICE=web\n"
-                                           "ROLLCALL_TAGS=blue,v2\n");
+    assert_string_equal(read_output(f), "LANG=C.UTF-8\n"
+                                        "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n"
+                                        "ROLLCALL_ADDRESS=127.0.0.1\n"
+                                        "ROLLCALL_ADDRESS_V4=127.0.0.1\n"
+                                        "ROLLCALL_ADDRESS_V6=::1\n"
+                                        "ROLLCALL_ID=w1\n"
+                                        "ROLLCALL_META_RACK_ID=a b; $(c)\n"
+                                        "ROLLCALL_PORT=8080\n"
+                                        "ROLLCALL_PORT_HTTP_ALT=8081\n"
+                                        "ROLLCALL_SERVICE=web\n"
+                                        "ROLLCALL_TAGS=blue,v2\n");
 }
 
-static void environment_holds_the_host(void **state)
+static void environment_includes_host_name(void **state)
 {
     struct fixture *f = *state;
     struct host_addresses resolved = {.n_v4 = 2, .v4 = {{10, 0, 0, 7}, {10, 0, 0, 8}}};
     char text[256];
-    f->bench.desc->has_v4 = false;
-    f->bench.desc->has_host = true;
-    f->bench.more.host = "db.example";
+    f->probes.desc->has_v4 = false;
+    f->probes.desc->has_host = true;
+    f->probes.more.host = "db.example";
     snprintf(text, sizeof(text), "/usr/bin/env | grep -e ^ROLLCALL_ADDRESS -e ^ROLLCALL_HOST | sort > %s", f->out);
     expect(f, text, CHECK_PASSING, "exit 0");
     /* While the host name is unresolved, it is also passed as the address. */
-    assert_string_equal(content_of_out(f), "ROLLCALL_ADDRESS=db.example\nROLLCALL_HOST=db.example\n");
-    f->bench.resolved = &resolved;
+    assert_string_equal(read_output(f), "ROLLCALL_ADDRESS=db.example\nROLLCALL_HOST=db.example\n");
+    f->probes.resolved = &resolved;
     expect(f, text, CHECK_PASSING, "exit 0");
-    assert_string_equal(content_of_out(f),
+    assert_string_equal(read_output(f),
                         "ROLLCALL_ADDRESS=10.0.0.7\nROLLCALL_ADDRESS_V4=10.0.0.7\nROLLCALL_HOST=db.example\n");
 }
 
 static void command_has_arguments_and_no_shell(void **state)
 {
     struct fixture *f = *state;
-    struct config_script *c = add(f, "args", "echo \"$#:$1:$2\"");
+    struct config_script *c = add_script(f, "args", "echo \"$#:$1:$2\"");
     char command[256];
     snprintf(command, sizeof(command), "%s  -w\t$(id);ls ", f->path[0]);
     c->command = command;
-    assert_int_equal(prober_set_scripts(f->bench.prober, f->scripts, f->n, NULL), 0);
-    bench_expect(&f->bench, script("args"), CHECK_PASSING, "exit 0: 2:-w:$(id);ls");
+    assert_int_equal(prober_set_scripts(f->probes.prober, f->scripts, f->n, NULL), 0);
+    fixture_expect(&f->probes, script("args"), CHECK_PASSING, "exit 0: 2:-w:$(id);ls");
 }
 
 /* A script inherits only stdin, stdout and stderr, even if the server has descriptors without O_CLOEXEC. Running the
@@ -291,11 +291,11 @@ static void descriptors_are_closed(void **state)
 {
     struct fixture *f = *state;
     expect(f, "exit 0", CHECK_PASSING, "exit 0");
-    unsigned before = bench_open_fds();
+    unsigned before = fixture_open_fds();
     int leaky = dup(STDIN_FILENO);
     expect(f, "exec ls -m /proc/self/fd", CHECK_PASSING, "exit 0: 0, 1, 2, 3"); /* ls itself opens descriptor 3. */
     close(leaky);
-    assert_int_equal(bench_open_fds(), before);
+    assert_int_equal(fixture_open_fds(), before);
 }
 
 static void signals_are_default(void **state)
@@ -314,43 +314,43 @@ static void signals_are_default(void **state)
     signal(SIGPIPE, SIG_DFL);
 }
 
-static void many_run_at_once(void **state)
+static void scripts_run_concurrently(void **state)
 {
     struct fixture *f = *state;
-    add(f, "ok", "exit 0");
+    add_script(f, "ok", "exit 0");
     for (int i = 0; i < 20; i++)
-        bench_start(&f->bench, script("ok"));
-    bench_wait(&f->bench, 20);
+        fixture_start(&f->probes, script("ok"));
+    fixture_wait(&f->probes, 20);
     for (int i = 0; i < 20; i++)
-        assert_int_equal(f->bench.results[i].status, CHECK_PASSING);
+        assert_int_equal(f->probes.results[i].status, CHECK_PASSING);
 }
 
-static void prober_free_kills(void **state)
+static void prober_free_kills_scripts(void **state)
 {
     struct fixture *f = *state;
     char text[256];
     snprintf(text, sizeof(text), "echo $$ > %s; echo up; exec sleep 100", f->out);
-    add(f, "slow", text);
-    bench_start(&f->bench, script("slow"));
-    while (strchr(content_of_out(f), '\n') == NULL)
-        ev_run(f->bench.loop, EVRUN_ONCE); /* The script's output wakes the event loop. */
+    add_script(f, "slow", text);
+    fixture_start(&f->probes, script("slow"));
+    while (strchr(read_output(f), '\n') == NULL)
+        ev_run(f->probes.loop, EVRUN_ONCE); /* The script's output wakes the event loop. */
     int pid = 0;
-    assert_int_equal(sscanf(content_of_out(f), "%d", &pid), 1);
-    prober_free(f->bench.prober);
-    f->bench.prober = NULL;
-    assert_true(is_gone(pid));
+    assert_int_equal(sscanf(read_output(f), "%d", &pid), 1);
+    prober_free(f->probes.prober);
+    f->probes.prober = NULL;
+    assert_true(wait_for_exit(pid));
 }
 
-static void wrong_sections_are_named(void **state)
+static void unknown_user_is_rejected(void **state)
 {
     struct fixture *f = *state;
     struct err e;
     const struct config_script s = {.name = "disk", .command = (char[]){"/bin/df"}, .user = (char[]){"no-such-user"}};
-    assert_int_equal(prober_set_scripts(f->bench.prober, &s, 1, &e), ERR_BADARG);
+    assert_int_equal(prober_set_scripts(f->probes.prober, &s, 1, &e), ERR_BADARG);
     assert_string_equal(e.text, "[script disk] user: unknown user \"no-such-user\"");
 }
 
-static void user_is_changed_for_good(void **state)
+static void script_runs_as_configured_user(void **state)
 {
     struct fixture *f = *state;
     const struct passwd *other = getpwnam("nobody");
@@ -360,9 +360,9 @@ static void user_is_changed_for_good(void **state)
         skip();
     char user[32], expected[128];
     snprintf(user, sizeof(user), "%s", other->pw_name);
-    add(f, "who", "id -u; id -g")->user = user;
+    add_script(f, "who", "id -u; id -g")->user = user;
     struct err e;
-    int rc = prober_set_scripts(f->bench.prober, f->scripts, f->n, &e);
+    int rc = prober_set_scripts(f->probes.prober, f->scripts, f->n, &e);
     if (geteuid() != 0) {
         snprintf(expected, sizeof(expected),
                  "[script who] user: only a server that runs as root can run scripts as \"%s\"", user);
@@ -372,20 +372,20 @@ static void user_is_changed_for_good(void **state)
     }
     assert_int_equal(rc, 0);
     snprintf(expected, sizeof(expected), "exit 0: %u", (unsigned)other->pw_uid);
-    bench_expect(&f->bench, script("who"), CHECK_PASSING, expected);
+    fixture_expect(&f->probes, script("who"), CHECK_PASSING, expected);
 }
 
 /* ── allocation failures ── */
 
-static void no_memory_for_a_prober(void **state)
+static void prober_new_handles_allocation_failure(void **state)
 {
     struct fixture *f = *state;
-    add(f, "ok", "exit 0");
+    add_script(f, "ok", "exit 0");
     long live = heap_live();
     unsigned n = 0;
     for (;; n++) {
         struct prober_options o = {
-            .loop = f->bench.loop, .ca_file = "/dev/null", .scripts = f->scripts, .n_scripts = f->n};
+            .loop = f->probes.loop, .ca_file = "/dev/null", .scripts = f->scripts, .n_scripts = f->n};
         struct prober *p = NULL;
         struct err e;
         heap_fail_at(n);
@@ -402,30 +402,30 @@ static void no_memory_for_a_prober(void **state)
     assert_true(n >= 6);
 }
 
-static void no_memory_for_a_probe(void **state)
+static void prober_start_handles_allocation_failure(void **state)
 {
     struct fixture *f = *state;
-    add(f, "ok", "exit 0");
+    add_script(f, "ok", "exit 0");
     struct check_spec specs[] = {script("ok"), script("nobody"), {.type = CHECK_TCP, .host = "", .timeout_ms = 100}};
     for (size_t i = 0; i < sizeof(specs) / sizeof(specs[0]); i++) {
         long live = heap_live(),
              /* The first network probe of a target allocates a libcurl shard, which outlives the probe. */
-            place = specs[i].type == CHECK_TCP;
-        struct probe_job job = {.probe = 1, .spec = &specs[i], .desc = f->bench.desc, .service = "web", .id = "w1"};
+            n_shards = specs[i].type == CHECK_TCP;
+        struct probe_job job = {.probe = 1, .spec = &specs[i], .desc = f->probes.desc, .service = "web", .id = "w1"};
         struct err e;
         unsigned n = 0;
         for (;; n++) {
             heap_fail_at(n);
-            int rc = prober_start(f->bench.prober, &job, &e);
+            int rc = prober_start(f->probes.prober, &job, &e);
             if (!heap_reset())
                 break;
             assert_int_equal(rc, ERR_NOMEM);
-            assert_in_range(heap_live(), live, live + place);
+            assert_in_range(heap_live(), live, live + n_shards);
         }
         assert_true(n >= 1);
-        bench_wait(&f->bench, 1); /* Wait for the probe that finally started. */
+        fixture_wait(&f->probes, 1); /* Wait for the probe that finally started. */
     }
-    assert_int_equal(f->bench.n, 3); /* The failed attempts produced no results. */
+    assert_int_equal(f->probes.n, 3); /* The failed attempts produced no results. */
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -433,26 +433,26 @@ static void no_memory_for_a_probe(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(exit_status_decides),
+        TEST(exit_code_determines_status),
         TEST(signal_is_critical),
         TEST(output_is_made_printable),
         TEST(unknown_name_is_critical),
-        TEST(what_cannot_be_run_says_why),
+        TEST(exec_failure_reports_reason),
         TEST(timeout_kills_the_group),
         TEST(configuration_bounds_the_timeout),
-        TEST(what_is_left_behind_is_killed),
+        TEST(background_processes_are_killed),
         TEST(output_is_capped),
-        TEST(environment_holds_the_instance),
-        TEST(environment_holds_the_host),
+        TEST(environment_describes_instance),
+        TEST(environment_includes_host_name),
         TEST(command_has_arguments_and_no_shell),
         TEST(descriptors_are_closed),
         TEST(signals_are_default),
-        TEST(many_run_at_once),
-        TEST(prober_free_kills),
-        TEST(wrong_sections_are_named),
-        TEST(user_is_changed_for_good),
-        TEST(no_memory_for_a_prober),
-        TEST(no_memory_for_a_probe),
+        TEST(scripts_run_concurrently),
+        TEST(prober_free_kills_scripts),
+        TEST(unknown_user_is_rejected),
+        TEST(script_runs_as_configured_user),
+        TEST(prober_new_handles_allocation_failure),
+        TEST(prober_start_handles_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

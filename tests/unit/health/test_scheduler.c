@@ -13,22 +13,22 @@
 
 #define BATCH 64
 
-static struct world {
+static struct fixture {
     struct registry *registry;
     struct health *health;
     struct registry_options options;
     uint64_t now_ms;
-    bool is_deaf; /* If set, registry effects are not passed to the scheduler. */
-    int plan_rc;  /* Result of the last health_effect() call. */
-} w;
+    bool drops_effects; /* If set, registry effects are not passed to the scheduler. */
+    int effect_rc;      /* Result of the last health_effect() call. */
+} f;
 
 static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
 
 static void start(uint32_t max_probes)
 {
-    memset(&w, 0, sizeof(w));
-    w.now_ms = 1000;
-    w.options = (struct registry_options){
+    memset(&f, 0, sizeof(f));
+    f.now_ms = 1000;
+    f.options = (struct registry_options){
         .lease_default_ms = 30000,
         .lease_min_ms = 1000,
         .lease_max_ms = 86400000,
@@ -39,34 +39,34 @@ static void start(uint32_t max_probes)
         .limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1024},
         .expiry_slice = 1000,
     };
-    assert_int_equal(registry_new(&w.options, &policy, 1, 7, w.now_ms, &w.registry), 0);
-    assert_int_equal(health_new(max_probes, 42, w.now_ms, &w.health), 0);
+    assert_int_equal(registry_new(&f.options, &policy, 1, 7, f.now_ms, &f.registry), 0);
+    assert_int_equal(health_new(max_probes, 42, f.now_ms, &f.health), 0);
 }
 
-static int finish(void **state)
+static int teardown(void **state)
 {
-    health_free(w.health);
-    registry_free(w.registry);
+    health_free(f.health);
+    registry_free(f.registry);
     return 0;
 }
 
 /* ── registry helpers ── */
 
-static void carry_out(struct effects *x)
+static void apply_effects(struct effects *x)
 {
     for (size_t i = 0; i < x->n; i++) {
         if (x->items[i].type == EFFECT_REPLY && x->items[i].u.reply.code != 0)
             fail_msg("%s", x->items[i].u.reply.text);
-        if (!w.is_deaf)
-            w.plan_rc = health_effect(w.health, &x->items[i], w.now_ms);
+        if (!f.drops_effects)
+            f.effect_rc = health_effect(f.health, &x->items[i], f.now_ms);
         if (x->items[i].type != EFFECT_PERSIST)
             continue;
-        const struct store_news news = {.kind = NEWS_DONE, .ticket = x->items[i].u.persist.ticket};
-        struct event done = {.type = EVENT_STORE, .u.news = &news};
+        const struct store_update update = {.kind = UPDATE_DONE, .ticket = x->items[i].u.persist.ticket};
+        struct event done = {.type = EVENT_STORE, .u.update = &update};
         struct effects after;
         effects_init(&after);
-        assert_int_equal(registry_step(w.registry, &done, w.now_ms, &after), 0);
-        carry_out(&after);
+        assert_int_equal(registry_step(f.registry, &done, f.now_ms, &after), 0);
+        apply_effects(&after);
         effects_fini(&after);
     }
 }
@@ -75,21 +75,21 @@ static void feed(const struct event *ev)
 {
     struct effects x;
     effects_init(&x);
-    assert_int_equal(registry_step(w.registry, ev, w.now_ms, &x), 0);
-    carry_out(&x);
+    assert_int_equal(registry_step(f.registry, ev, f.now_ms, &x), 0);
+    apply_effects(&x);
     effects_fini(&x);
 }
 
 /* Registers a permanent instance of "web" on port 80 with the given checks. */
 static void put_at(const char *id, const char *address, const char *const *checks, size_t n_checks)
 {
-    struct description_input in = {.id = id, .address = address, .port = "80", .checks = checks, .n_checks = n_checks};
-    struct description *d;
+    struct spec_input in = {.id = id, .address = address, .port = "80", .checks = checks, .n_checks = n_checks};
+    struct instance_spec *d;
     struct err e;
-    if (description_new(&in, &w.options.limits, &d, &e) != 0)
+    if (spec_new(&in, &f.options.limits, &d, &e) != 0)
         fail_msg("%s", e.text);
     feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = id, .u.reg = {.desc = d}});
-    description_unref(d);
+    spec_unref(d);
 }
 
 static void put(const char *id, const char *check)
@@ -105,16 +105,16 @@ static void drop(const char *id)
 static void set_service_check(const char *check)
 {
     struct check_spec spec;
-    char room[CHECK_STRINGS_MAX];
+    char strings[CHECK_STRINGS_MAX];
     struct service_section web = {.name = "web", .policy = policy};
     if (check != NULL) {
-        assert_int_equal(check_spec_parse(check, room, &spec, NULL), 0);
+        assert_int_equal(check_spec_parse(check, strings, &spec, NULL), 0);
         web.policy.check = &spec;
     }
     struct effects x;
     effects_init(&x);
-    assert_int_equal(registry_configure(w.registry, &w.options, &policy, &web, 1, w.now_ms, &x), 0);
-    carry_out(&x);
+    assert_int_equal(registry_configure(f.registry, &f.options, &policy, &web, 1, f.now_ms, &x), 0);
+    apply_effects(&x);
     effects_fini(&x);
 }
 
@@ -124,7 +124,7 @@ static void set_service_check(const char *check)
 static const struct probe_job *due(void)
 {
     static struct probe_job job[2];
-    size_t n = health_due(w.health, w.now_ms, job, 2);
+    size_t n = health_due(f.health, f.now_ms, job, 2);
     assert_true(n <= 1);
     return n == 1 ? &job[0] : NULL;
 }
@@ -139,35 +139,35 @@ static uint64_t must_start(void)
 static bool done(uint64_t probe)
 {
     struct event ev;
-    return health_done(w.health, probe, CHECK_PASSING, "fine", w.now_ms, &ev);
+    return health_done(f.health, probe, CHECK_PASSING, "fine", f.now_ms, &ev);
 }
 
 /* Advances time until a probe is due and returns the elapsed milliseconds, accurate to one timing wheel tick. Fails the
  * test after `limit_ms`. */
 static uint64_t wait_due(uint64_t limit_ms, uint64_t *probe)
 {
-    uint64_t begin = w.now_ms;
+    uint64_t begin = f.now_ms;
     for (;;) {
         const struct probe_job *job = due();
         if (job != NULL) {
             *probe = job->probe;
-            return w.now_ms - begin;
+            return f.now_ms - begin;
         }
-        uint64_t next_ms = health_next_ms(w.health);
+        uint64_t next_ms = health_next_ms(f.health);
         assert_true(next_ms != UINT64_MAX);
-        w.now_ms = next_ms > w.now_ms ? next_ms : w.now_ms + 1;
-        assert_true(w.now_ms - begin <= limit_ms);
+        f.now_ms = next_ms > f.now_ms ? next_ms : f.now_ms + 1;
+        assert_true(f.now_ms - begin <= limit_ms);
     }
 }
 
 /* ── tests ── */
 
-static void first_probe_is_due_at_once(void **state)
+static void first_probe_is_due_immediately(void **state)
 {
     start(10);
-    assert_true(health_next_ms(w.health) == UINT64_MAX);
+    assert_true(health_next_ms(f.health) == UINT64_MAX);
     put("a", "http://:8080/healthz interval=10s timeout=1s");
-    assert_true(health_next_ms(w.health) <= w.now_ms);
+    assert_true(health_next_ms(f.health) <= f.now_ms);
     const struct probe_job *job = due();
     assert_non_null(job);
     assert_string_equal(job->service, "web");
@@ -184,14 +184,14 @@ static void result_becomes_an_event(void **state)
     put_at("a", "10.0.0.1", (const char *const[]){"ttl 30s", "tcp:// interval=10s"}, 2);
     uint64_t probe = must_start();
     struct event ev;
-    assert_true(health_done(w.health, probe, CHECK_WARNING, "so so", w.now_ms, &ev));
+    assert_true(health_done(f.health, probe, CHECK_WARNING, "so so", f.now_ms, &ev));
     assert_int_equal(ev.type, EVENT_PROBE_RESULT);
     assert_string_equal(ev.service, "web");
     assert_string_equal(ev.id, "a");
     assert_int_equal(ev.u.probe.check, 1);
     assert_int_equal(ev.u.probe.status, CHECK_WARNING);
     assert_string_equal(ev.u.probe.output, "so so");
-    struct instance *i = registry_instance(registry_service(w.registry, "web"), "a");
+    struct instance *i = registry_instance(registry_service(f.registry, "web"), "a");
     assert_int_equal(ev.u.probe.epoch, i->checks->epoch);
     feed(&ev);
     assert_int_equal(i->checks->states[1].status, CHECK_WARNING);
@@ -203,7 +203,7 @@ static void ttl_checks_are_not_probed(void **state)
     put("a", "ttl 30s");
     put("b", NULL);
     assert_null(due());
-    assert_true(health_next_ms(w.health) == UINT64_MAX);
+    assert_true(health_next_ms(f.health) == UINT64_MAX);
 }
 
 static void interval_has_jitter_of_ten_percent(void **state)
@@ -228,17 +228,17 @@ static void interval_counts_from_the_start(void **state)
     start(10);
     put("a", "tcp:// interval=10s");
     uint64_t probe = must_start();
-    w.now_ms += 3000; /* The probe takes 3 s. */
+    f.now_ms += 3000; /* The probe takes 3 s. */
     assert_true(done(probe));
     assert_in_range(wait_due(20000, &probe), 6000, 8000 + WHEEL_TICK_MS);
 }
 
-static void overrun_delays_and_never_doubles(void **state)
+static void overrun_does_not_overlap_probes(void **state)
 {
     start(10);
     put("a", "tcp:// interval=1s");
     uint64_t probe = must_start();
-    w.now_ms += 5000;
+    f.now_ms += 5000;
     assert_null(due());
     assert_true(done(probe));
     assert_int_equal(wait_due(1000, &probe), 0); /* One probe starts immediately; missed ones are skipped. */
@@ -258,7 +258,7 @@ static void short_intervals_work(void **state)
 }
 
 /* Ten checks are always due, but only three probes may run at once. No check runs again before all others have run. */
-static void the_longest_waiting_goes_first(void **state)
+static void queued_probes_start_in_fifo_order(void **state)
 {
     start(3);
     unsigned probed[10] = {0};
@@ -267,13 +267,13 @@ static void the_longest_waiting_goes_first(void **state)
     struct probe_job jobs[BATCH];
     struct health_counts counts;
     for (int round = 0; round < 200; round++) {
-        size_t n = health_due(w.health, w.now_ms, jobs, BATCH);
+        size_t n = health_due(f.health, f.now_ms, jobs, BATCH);
         assert_int_equal(n, 3);
-        assert_int_equal(health_due(w.health, w.now_ms, jobs + n, BATCH - n), 0);
-        health_counts(w.health, &counts);
+        assert_int_equal(health_due(f.health, f.now_ms, jobs + n, BATCH - n), 0);
+        health_counts(f.health, &counts);
         assert_int_equal(counts.running, 3);
         assert_int_equal(counts.waiting + counts.running, 10);
-        w.now_ms += 1000;
+        f.now_ms += 1000;
         for (size_t i = 0; i < n; i++) {
             probed[jobs[i].id[1] - '0']++;
             assert_true(done(jobs[i].probe));
@@ -294,54 +294,54 @@ static void max_probes_can_change(void **state)
     for (int i = 0; i < 4; i++)
         put((char[]){'i', (char)('0' + i), '\0'}, "tcp:// interval=1s");
     struct probe_job jobs[BATCH];
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
-    assert_true(health_next_ms(w.health) > w.now_ms);
-    health_set_max_probes(w.health, 3);
-    assert_true(health_next_ms(w.health) <= w.now_ms);
-    assert_int_equal(health_due(w.health, w.now_ms, jobs + 1, BATCH), 2);
-    health_set_max_probes(w.health, 1);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 1);
+    assert_true(health_next_ms(f.health) > f.now_ms);
+    health_set_max_probes(f.health, 3);
+    assert_true(health_next_ms(f.health) <= f.now_ms);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs + 1, BATCH), 2);
+    health_set_max_probes(f.health, 1);
     assert_true(done(jobs[0].probe));
     assert_true(done(jobs[1].probe));
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 0);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 0);
     assert_true(done(jobs[2].probe));
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 1);
 }
 
-static void result_of_a_gone_instance_is_dropped(void **state)
+static void result_of_removed_instance_is_dropped(void **state)
 {
     start(10);
     put("a", "tcp:// interval=1s");
     const struct probe_job *job = due();
-    struct probe_job kept = *job;
+    struct probe_job saved = *job;
     drop("a");
     put("b", NULL); /* The next registry event frees the removed instance. */
-    assert_string_equal(kept.service, "web");
-    assert_string_equal(kept.id, "a");
-    assert_int_equal(kept.spec->type, CHECK_TCP);
+    assert_string_equal(saved.service, "web");
+    assert_string_equal(saved.id, "a");
+    assert_int_equal(saved.spec->type, CHECK_TCP);
     struct health_counts counts;
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.running, 1);
-    assert_false(done(kept.probe));
-    health_counts(w.health, &counts);
+    assert_false(done(saved.probe));
+    health_counts(f.health, &counts);
     assert_int_equal(counts.running, 0);
-    assert_true(health_next_ms(w.health) == UINT64_MAX);
+    assert_true(health_next_ms(f.health) == UINT64_MAX);
 }
 
-static void gone_while_due_or_waiting(void **state)
+static void removal_cancels_pending_probes(void **state)
 {
     start(1);
     put("a", "tcp:// interval=1s");
     put("b", "tcp:// interval=1s");
     put("c", "tcp:// interval=1s");
     struct probe_job jobs[BATCH];
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 1);
     drop("b"); /* Its probe is queued for a free slot. */
     assert_true(done(jobs[0].probe));
     drop("a"); /* Its next probe is not due yet. */
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 1);
     assert_string_equal(jobs[0].id, "c");
     struct health_counts counts;
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.waiting, 0);
 }
 
@@ -352,19 +352,19 @@ static void same_checks_keep_their_schedule(void **state)
     uint64_t probe = must_start();
     /* An identical registration is only a renewal. */
     put_at("a", "10.0.0.1", (const char *const[]){"tcp:// interval=10s"}, 1);
-    struct description_input in = {.id = "a", .address = "10.0.0.1", .port = "80", .weight = "7"};
+    struct spec_input in = {.id = "a", .address = "10.0.0.1", .port = "80", .weight = "7"};
     in.checks = (const char *const[]){"tcp:// interval=10s"};
     in.n_checks = 1;
-    struct description *d;
-    assert_int_equal(description_new(&in, &w.options.limits, &d, NULL), 0);
+    struct instance_spec *d;
+    assert_int_equal(spec_new(&in, &f.options.limits, &d, NULL), 0);
     feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = "a", .u.reg = {.desc = d}});
-    description_unref(d);
+    spec_unref(d);
     assert_null(due());
     assert_true(done(probe));
     assert_in_range(wait_due(20000, &probe), 9000, 11000 + WHEEL_TICK_MS);
 }
 
-static void other_checks_start_afresh(void **state)
+static void changed_checks_restart_schedule(void **state)
 {
     start(10);
     put("a", "tcp:// interval=10s");
@@ -378,7 +378,7 @@ static void other_checks_start_afresh(void **state)
     assert_true(done(now));
 }
 
-static void another_address_is_probed_at_once(void **state)
+static void changed_address_is_probed_immediately(void **state)
 {
     start(10);
     put("a", "tcp:// interval=10s");
@@ -390,7 +390,7 @@ static void another_address_is_probed_at_once(void **state)
     uint64_t now = job->probe;
     assert_false(done(before)); /* The result for the old address is discarded. */
     assert_true(done(now));
-    assert_true(health_next_ms(w.health) > w.now_ms);
+    assert_true(health_next_ms(f.health) > f.now_ms);
 }
 
 static void draining_is_still_checked(void **state)
@@ -404,7 +404,7 @@ static void draining_is_still_checked(void **state)
     assert_in_range(wait_due(20000, &probe), 9000, 11000 + WHEEL_TICK_MS);
 }
 
-static void check_of_the_service_comes_and_goes(void **state)
+static void service_check_follows_reloads(void **state)
 {
     start(10);
     put("a", NULL);
@@ -422,54 +422,54 @@ static void check_of_the_service_comes_and_goes(void **state)
     probe = job->probe;
     set_service_check(NULL);
     assert_false(done(probe));
-    assert_true(health_next_ms(w.health) == UINT64_MAX);
+    assert_true(health_next_ms(f.health) == UINT64_MAX);
 }
 
-static void probe_that_could_not_be_made_says_nothing(void **state)
+static void unstarted_probe_produces_no_event(void **state)
 {
     start(10);
     put("a", "tcp:// interval=10s");
     uint64_t probe = must_start();
     struct event ev;
-    assert_false(health_done(w.health, probe, CHECK_NONE, "too many open files", w.now_ms, &ev));
+    assert_false(health_done(f.health, probe, CHECK_NONE, "too many open files", f.now_ms, &ev));
     assert_in_range(wait_due(20000, &probe), 9000, 11000 + WHEEL_TICK_MS);
     struct health_counts counts;
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.failed, 1);
     assert_int_equal(counts.started, 2);
 }
 
-static void no_memory_for_a_plan(void **state)
+static void resync_handles_allocation_failure(void **state)
 {
     start(10);
-    w.is_deaf = true;
+    f.drops_effects = true;
     put("a", "tcp:// interval=10s");
-    w.is_deaf = false;
+    f.drops_effects = false;
     heap_fail_at(0);
-    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), ERR_NOMEM);
+    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), ERR_NOMEM);
     assert_true(heap_reset());
     assert_null(due());
-    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0);
-    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0); /* Resyncing is idempotent. */
+    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0);
+    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0); /* Resyncing is idempotent. */
     uint64_t probe = must_start();
-    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0);
+    assert_int_equal(health_resync(f.health, f.registry, f.now_ms), 0);
     assert_true(done(probe));
 }
 
-static void no_memory_for_a_probe(void **state)
+static void probe_is_retried_after_allocation_failure(void **state)
 {
     start(10);
     put("a", "tcp:// interval=10s");
     heap_fail_at(0);
     assert_null(due());
     assert_true(heap_reset());
-    assert_in_range(health_next_ms(w.health), w.now_ms + 1, w.now_ms + 1000);
+    assert_in_range(health_next_ms(f.health), f.now_ms + 1, f.now_ms + 1000);
     uint64_t probe;
     assert_true(wait_due(1000, &probe) > 0);
     assert_true(done(probe));
 }
 
-static void no_memory_at_the_beginning(void **state)
+static void constructor_handles_allocation_failure(void **state)
 {
     long before = heap_live();
     unsigned n = 0;
@@ -489,7 +489,7 @@ static void no_memory_at_the_beginning(void **state)
 
 /* Runs 10,000 checks with a 10 s interval for one minute. Each probe takes 20 ms and at most 256 run concurrently. No
  * probe may be late or skipped. */
-static void ten_thousand_checks(void **state)
+static void ten_thousand_checks_run_on_time(void **state)
 {
     start(256);
     char id[16];
@@ -498,21 +498,21 @@ static void ten_thousand_checks(void **state)
         put(id, "tcp:// interval=10s");
     }
     static struct probe_job running[256];
-    uint64_t end_ms = w.now_ms + 60000, started = 0;
+    uint64_t end_ms = f.now_ms + 60000, started = 0;
     struct health_counts counts;
-    while (w.now_ms < end_ms) {
+    while (f.now_ms < end_ms) {
         size_t n = 0;
         do
-            n += health_due(w.health, w.now_ms, running + n, 256 - n);
-        while (n < 256 && health_next_ms(w.health) <= w.now_ms);
+            n += health_due(f.health, f.now_ms, running + n, 256 - n);
+        while (n < 256 && health_next_ms(f.health) <= f.now_ms);
         started += n;
-        w.now_ms += 20;
+        f.now_ms += 20;
         for (size_t i = 0; i < n; i++)
             assert_true(done(running[i].probe));
-        if (w.now_ms == end_ms - 51100)
+        if (f.now_ms == end_ms - 51100)
             assert_int_equal(started, 10000); /* At 8.9 s, each check has run once; none repeats before 9 s. */
     }
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.started, started);
     assert_in_range(started, 60000 - 10000 * 6 / 10, 60000 + 10000 * 6 / 10);
     assert_in_range(counts.late_max_ms, 0, 20 + WHEEL_TICK_MS); /* This includes each check's first probe. */
@@ -521,25 +521,25 @@ static void ten_thousand_checks(void **state)
 }
 
 /* A burst of 1000 new checks does not delay an existing check. */
-static void newcomers_wait_in_line(void **state)
+static void new_checks_are_paced(void **state)
 {
     start(10000);
     static struct probe_job jobs[2000];
     char id[16];
     put("old", "tcp:// interval=1s");
     assert_true(done(must_start()));
-    w.now_ms += 850;
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, 1), 0);
+    f.now_ms += 850;
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, 1), 0);
     for (int i = 0; i < 1000; i++) {
         snprintf(id, sizeof(id), "i%d", i);
         put(id, "tcp:// interval=10s");
     }
-    assert_int_equal(health_due(w.health, w.now_ms, jobs, 2000), 64);
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, 2000), 64);
     size_t started = 64;
     bool has_old = false;
-    for (uint64_t end_ms = w.now_ms + 480; w.now_ms < end_ms;) {
-        w.now_ms += WHEEL_TICK_MS;
-        size_t n = health_due(w.health, w.now_ms, jobs, 2000);
+    for (uint64_t end_ms = f.now_ms + 480; f.now_ms < end_ms;) {
+        f.now_ms += WHEEL_TICK_MS;
+        size_t n = health_due(f.health, f.now_ms, jobs, 2000);
         assert_in_range(n, 0, 4 * WHEEL_TICK_MS);
         for (size_t i = 0; i < n; i++)
             has_old |= strcmp(jobs[i].id, "old") == 0 && jobs[i].late_ms <= WHEEL_TICK_MS;
@@ -551,9 +551,9 @@ static void newcomers_wait_in_line(void **state)
     assert_non_null(due()); /* After the burst, a new check starts immediately. */
 }
 
-/* A time jump makes 20,000 checks due at once. Each call handles at most HEALTH_SLICE of them, in order. While more
+/* A time jump makes 20,000 checks due at once. Each call handles at most HEALTH_BATCH of them, in order. While more
  * remain, the scheduler requests another call, even if no probe slot is free. */
-static void what_is_due_is_taken_in_slices(void **state)
+static void due_checks_are_handled_in_batches(void **state)
 {
     enum { N = 20000 };
     start(1);
@@ -562,15 +562,15 @@ static void what_is_due_is_taken_in_slices(void **state)
         snprintf(id, sizeof(id), "i%d", i);
         put(id, "tcp:// interval=10m");
     }
-    w.now_ms += 60000;
+    f.now_ms += 60000;
     uint64_t probe = must_start(), taken = 1, late_ms = UINT64_MAX;
     struct health_counts counts;
     for (;;) {
-        health_counts(w.health, &counts);
+        health_counts(f.health, &counts);
         uint64_t all = counts.waiting + counts.running;
-        assert_in_range(all - taken, 0, HEALTH_SLICE);
+        assert_in_range(all - taken, 0, HEALTH_BATCH);
         taken = all;
-        if (health_next_ms(w.health) > w.now_ms)
+        if (health_next_ms(f.health) > f.now_ms)
             break;
         assert_null(due());
     }
@@ -593,53 +593,53 @@ static void late_starts_are_counted(void **state)
     put("a", "tcp:// interval=1s");
     put("b", "tcp:// interval=1s");
     uint64_t probe = must_start();
-    w.now_ms += 3500;
+    f.now_ms += 3500;
     assert_null(due());
     assert_true(done(probe));
     const struct probe_job *job = due();
     assert_non_null(job);
     assert_int_equal(job->late_ms, 3500);
     struct health_counts counts;
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.skipped, 3);
-    for (size_t i = 0; i < HEALTH_LATE_STEPS; i++)
+    for (size_t i = 0; i < HEALTH_LATE_BUCKETS; i++)
         assert_int_equal(counts.late[i], 1);
     assert_true(done(job->probe));
     assert_int_equal(counts.checks, 2);
     drop("a");
     drop("b");
-    health_counts(w.health, &counts);
+    health_counts(f.health, &counts);
     assert_int_equal(counts.checks, 0);
 }
 
-#define TEST(f) cmocka_unit_test_teardown(f, finish)
+#define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(first_probe_is_due_at_once),
+        TEST(first_probe_is_due_immediately),
         TEST(result_becomes_an_event),
         TEST(ttl_checks_are_not_probed),
         TEST(interval_has_jitter_of_ten_percent),
         TEST(interval_counts_from_the_start),
-        TEST(overrun_delays_and_never_doubles),
+        TEST(overrun_does_not_overlap_probes),
         TEST(short_intervals_work),
-        TEST(the_longest_waiting_goes_first),
+        TEST(queued_probes_start_in_fifo_order),
         TEST(max_probes_can_change),
-        TEST(result_of_a_gone_instance_is_dropped),
-        TEST(gone_while_due_or_waiting),
+        TEST(result_of_removed_instance_is_dropped),
+        TEST(removal_cancels_pending_probes),
         TEST(same_checks_keep_their_schedule),
-        TEST(other_checks_start_afresh),
-        TEST(another_address_is_probed_at_once),
+        TEST(changed_checks_restart_schedule),
+        TEST(changed_address_is_probed_immediately),
         TEST(draining_is_still_checked),
-        TEST(check_of_the_service_comes_and_goes),
-        TEST(probe_that_could_not_be_made_says_nothing),
-        TEST(no_memory_for_a_plan),
-        TEST(no_memory_for_a_probe),
-        cmocka_unit_test(no_memory_at_the_beginning),
-        TEST(ten_thousand_checks),
-        TEST(newcomers_wait_in_line),
-        TEST(what_is_due_is_taken_in_slices),
+        TEST(service_check_follows_reloads),
+        TEST(unstarted_probe_produces_no_event),
+        TEST(resync_handles_allocation_failure),
+        TEST(probe_is_retried_after_allocation_failure),
+        cmocka_unit_test(constructor_handles_allocation_failure),
+        TEST(ten_thousand_checks_run_on_time),
+        TEST(new_checks_are_paced),
+        TEST(due_checks_are_handled_in_batches),
         TEST(late_starts_are_counted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -13,25 +13,25 @@
 
 #include "http/consul/ids.h"
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/http_world.h"
+#include "tests/lib/c/http_fixture.h"
 
 #define REGISTER "PUT /v1/agent/service/register"
 
-static void has(const struct http_world *w, const char *part)
+static void assert_contains(const struct http_fixture *f, const char *part)
 {
-    if (strstr(w->text, part) == NULL)
-        fail_msg("no %s in %s", part, w->text);
+    if (strstr(f->text, part) == NULL)
+        fail_msg("no %s in %s", part, f->text);
 }
 
-static void lacks(const struct http_world *w, const char *part)
+static void assert_omits(const struct http_fixture *f, const char *part)
 {
-    if (strstr(w->text, part) != NULL)
-        fail_msg("%s in %s", part, w->text);
+    if (strstr(f->text, part) != NULL)
+        fail_msg("%s in %s", part, f->text);
 }
 
-static struct instance *only(const struct http_world *w, const char *service)
+static struct instance *sole_instance(const struct http_fixture *f, const char *service)
 {
-    const struct service *s = registry_service(w->registry, service);
+    const struct service *s = registry_service(f->registry, service);
     assert_non_null(s);
     assert_int_equal(s->n_registered, 1);
     return CONTAINER_OF(s->ordered.next, struct instance, link);
@@ -51,256 +51,256 @@ static void ids_round_trip(void **state)
         {"web:web-7", "web-7", "service:web:web-7"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct http_world w;
+        struct http_fixture f;
         char body[300], text[HTTP_ID_MAX];
         uint16_t check;
-        http_world_init(&w, NULL);
+        http_fixture_init(&f, NULL);
         snprintf(body, sizeof(body),
                  "{\"Name\":\"web\",\"ID\":\"%s\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}",
                  rows[i].service_id);
-        assert_int_equal(http_ask(&w, REGISTER, body), 200);
-        struct instance *one = only(&w, "web");
+        assert_int_equal(http_fetch(&f, REGISTER, body), 200);
+        struct instance *one = sole_instance(&f, "web");
         if (strncmp(one->desc->id, rows[i].id, strlen(rows[i].id)) != 0)
             fail_msg("%s: %s", rows[i].service_id, one->desc->id);
         assert_string_equal(http_service_id(one, text), rows[i].service_id);
         assert_string_equal(http_check_id(one, 0, text), rows[i].check_id);
-        assert_ptr_equal(http_ids_service(w.server.ids, rows[i].service_id), one);
-        assert_ptr_equal(http_ids_check(w.server.ids, rows[i].check_id, &check), one);
-        assert_int_equal(http_ask(&w, REGISTER, body), 200); /* An identical registration is only a renewal. */
-        assert_ptr_equal(only(&w, "web"), one);
-        http_world_fini(&w);
+        assert_ptr_equal(http_ids_service(f.server.ids, rows[i].service_id), one);
+        assert_ptr_equal(http_ids_check(f.server.ids, rows[i].check_id, &check), one);
+        assert_int_equal(http_fetch(&f, REGISTER, body), 200); /* An identical registration is only a renewal. */
+        assert_ptr_equal(sole_instance(&f, "web"), one);
+        http_fixture_fini(&f);
     }
 }
 
 static void an_id_moves_to_another_service(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"x\",\"Port\":80}"), 200);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"WEB\",\"ID\":\"x\",\"Port\":81}"), 200);
-    assert_int_equal(only(&w, "web")->desc->port, 81);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80}"), 200);
-    assert_int_equal(only(&w, "api")->desc->port, 80);
-    assert_null(registry_service(w.registry, "web"));
-    http_world_fini(&w);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"x\",\"Port\":80}"), 200);
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"WEB\",\"ID\":\"x\",\"Port\":81}"), 200);
+    assert_int_equal(sole_instance(&f, "web")->desc->port, 81);
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80}"), 200);
+    assert_int_equal(sole_instance(&f, "api")->desc->port, 80);
+    assert_null(registry_service(f.registry, "web"));
+    http_fixture_fini(&f);
 }
 
 /* All services of an external node are indexed under the node's name, and their leases expire in registration order.
  * Removing them in that order must not take quadratic time. */
-static void a_node_with_very_many_services_goes_quickly(void **state)
+static void large_node_is_removed_in_linear_time(void **state)
 {
     static struct instance many[50000];
     size_t n = sizeof(many) / sizeof(many[0]);
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     assert_int_equal(
-        http_ask(&w, "PUT /v1/catalog/register",
-                 "{\"Node\":\"ext\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"db\",\"Port\":1}}"),
+        http_fetch(&f, "PUT /v1/catalog/register",
+                   "{\"Node\":\"ext\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"db\",\"Port\":1}}"),
         200);
-    struct instance *first = only(&w, "db");
-    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
+    struct instance *first = sole_instance(&f, "db");
+    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     for (size_t i = 0; i < n; i++) {
         many[i].desc = first->desc;
-        http_ids_change(w.server.ids, &(struct effect){.u.change = {.instance = &many[i], .new_desc = first->desc}});
+        http_ids_change(f.server.ids, &(struct effect){.u.change = {.instance = &many[i], .new_desc = first->desc}});
     }
-    assert_ptr_equal(http_ids_of_node(w.server.ids, "ext"), &many[n - 1]);
+    assert_ptr_equal(http_ids_node_instance(f.server.ids, "ext"), &many[n - 1]);
     for (size_t i = 0; i < n; i++) {
-        const struct effect gone = {.u.change = {.instance = &many[i], .old_desc = first->desc, .gone = true}};
-        http_ids_change(w.server.ids, &gone);
+        const struct effect removal = {.u.change = {.instance = &many[i], .old_desc = first->desc, .is_removed = true}};
+        http_ids_change(f.server.ids, &removal);
     }
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* Typically 50 ms; the limit catches quadratic behaviour. */
-    assert_ptr_equal(http_ids_of_node(w.server.ids, "ext"), first);
-    http_world_fini(&w);
+    assert_true(clock() - start < 5 * CLOCKS_PER_SEC); /* Typically 50 ms; the limit catches quadratic behaviour. */
+    assert_ptr_equal(http_ids_node_instance(f.server.ids, "ext"), first);
+    http_fixture_fini(&f);
 }
 
-static void checks_come_and_go_and_keep_their_names(void **state)
+static void check_ids_survive_adding_and_removing(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     assert_int_equal(
-        http_ask(&w, REGISTER,
-                 "{\"Name\":\"web\",\"ID\":\"w\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Checks\":[{\"TTL\":\"9s\"},{"
-                 "\"TTL\":\"9s\"},"
-                 "{\"CheckID\":\"mine\",\"Name\":\"My check\",\"TCP\":\"10.0.0.5:80\",\"Interval\":\"10s\"}]}"),
+        http_fetch(&f, REGISTER,
+                   "{\"Name\":\"web\",\"ID\":\"w\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Checks\":[{\"TTL\":\"9s\"},{"
+                   "\"TTL\":\"9s\"},"
+                   "{\"CheckID\":\"mine\",\"Name\":\"My check\",\"TCP\":\"10.0.0.5:80\",\"Interval\":\"10s\"}]}"),
         200);
     assert_int_equal(
-        http_ask(&w, "PUT /v1/agent/check/register",
-                 "{\"Name\":\"third\",\"ServiceID\":\"w\",\"HTTP\":\"http://10.0.0.5/\",\"Interval\":\"1m30s\"}"),
+        http_fetch(&f, "PUT /v1/agent/check/register",
+                   "{\"Name\":\"third\",\"ServiceID\":\"w\",\"HTTP\":\"http://10.0.0.5/\",\"Interval\":\"1m30s\"}"),
         200);
-    assert_int_equal(http_ask(&w, "GET /v1/health/checks/web", ""), 200);
-    has(&w, "\"CheckID\":\"service:w:1\"");
-    has(&w, "\"CheckID\":\"mine\",\"Name\":\"My check\"");
-    has(&w, "\"CheckID\":\"third\",\"Name\":\"third\"");
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/deregister/service:w:1", ""), 200);
-    assert_int_equal(http_ask(&w, "GET /v1/agent/checks", ""), 200);
-    lacks(&w, "service:w:1\"");
-    has(&w, "\"mine\":{");
-    has(&w, "\"service:w:2\":{"); /* The check keeps its ID although it is now the first one. */
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/mine", ""), 500);
-    http_world_fini(&w);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/checks/web", ""), 200);
+    assert_contains(&f, "\"CheckID\":\"service:w:1\"");
+    assert_contains(&f, "\"CheckID\":\"mine\",\"Name\":\"My check\"");
+    assert_contains(&f, "\"CheckID\":\"third\",\"Name\":\"third\"");
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/deregister/service:w:1", ""), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/agent/checks", ""), 200);
+    assert_omits(&f, "service:w:1\"");
+    assert_contains(&f, "\"mine\":{");
+    assert_contains(&f, "\"service:w:2\":{"); /* The check keeps its ID although it is now the first one. */
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/mine", ""), 500);
+    http_fixture_fini(&f);
 }
 
-static void a_region_is_consuls_locality(void **state)
+static void locality_maps_to_region(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     assert_int_equal(
-        http_ask(&w, REGISTER,
-                 "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"EU\",\"Zone\":\"EU-1\"}}"),
+        http_fetch(&f, REGISTER,
+                   "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"EU\",\"Zone\":\"EU-1\"}}"),
         200);
     assert_int_equal(
-        http_ask(&w, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
-    assert_string_equal(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION),
+        http_fetch(&f, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
+    assert_string_equal(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION),
                         "eu"); /* Adding a check preserves the region. */
-    assert_int_equal(http_ask(&w, "GET /v1/agent/service/w", ""), 200);
-    has(&w, "\"Locality\":{\"Region\":\"eu\"}");
+    assert_int_equal(http_fetch(&f, "GET /v1/agent/service/w", ""), 200);
+    assert_contains(&f, "\"Locality\":{\"Region\":\"eu\"}");
     assert_int_equal(
-        http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
-    assert_null(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION));
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
-    has(&w, "Locality: expected {\"region\": \"NAME\"}");
-    http_world_fini(&w);
+        http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
+    assert_null(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION));
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
+    assert_contains(&f, "Locality: expected {\"region\": \"NAME\"}");
+    http_fixture_fini(&f);
 }
 
-static void the_catalog_ends_what_it_is_told_to(void **state)
+static void catalog_deregisters_only_the_named_service(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"x\",\"Port\":80}"), 200);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"x\",\"Port\":80}"), 200);
     static const char *const nodes[] = {
         "{\"Node\":\"a\",\"Address\":\"10.0.0.1\",\"Service\":{\"Service\":\"web\",\"ID\":\"x\"}}",
         "{\"Node\":\"b\",\"Address\":\"10.0.0.2\",\"Service\":{\"Service\":\"web\",\"ID\":\"x\"}}"};
     for (size_t i = 0; i < 2; i++)
-        assert_int_equal(http_ask(&w, "PUT /v1/catalog/register", nodes[i]), 200);
-    assert_int_equal(registry_service(w.registry, "web")->n_registered, 3); /* Service IDs are scoped per node. */
-    assert_int_equal(http_ask(&w, "PUT /v1/catalog/register", nodes[0]), 200);
-    assert_int_equal(registry_service(w.registry, "web")->n_registered, 3);
-    assert_int_equal(http_ask(&w, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"CheckID\":\"service:x\"}"), 400);
-    assert_int_equal(http_ask(&w, "PUT /v1/catalog/deregister", "{\"Node\":\"c\",\"ServiceID\":\"x\"}"), 200);
-    assert_int_equal(registry_service(w.registry, "web")->n_registered, 3);
-    assert_int_equal(http_ask(&w, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"ServiceID\":\"x\"}"), 200);
-    assert_int_equal(http_ask(&w, "GET /v1/catalog/service/web", ""), 200);
-    lacks(&w, "\"Node\":\"a\"");
-    has(&w, "\"Node\":\"b\"");
-    has(&w, "\"Node\":\"n1\"");
-    http_world_fini(&w);
+        assert_int_equal(http_fetch(&f, "PUT /v1/catalog/register", nodes[i]), 200);
+    assert_int_equal(registry_service(f.registry, "web")->n_registered, 3); /* Service IDs are scoped per node. */
+    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/register", nodes[0]), 200);
+    assert_int_equal(registry_service(f.registry, "web")->n_registered, 3);
+    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"CheckID\":\"service:x\"}"), 400);
+    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"c\",\"ServiceID\":\"x\"}"), 200);
+    assert_int_equal(registry_service(f.registry, "web")->n_registered, 3);
+    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"ServiceID\":\"x\"}"), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/catalog/service/web", ""), 200);
+    assert_omits(&f, "\"Node\":\"a\"");
+    assert_contains(&f, "\"Node\":\"b\"");
+    assert_contains(&f, "\"Node\":\"n1\"");
+    http_fixture_fini(&f);
 }
 
 /* A request body of the maximum size can hold 40,000 checks. */
-static void many_checks_are_refused_at_once(void **state)
+static void too_many_checks_are_rejected_quickly(void **state)
 {
-    struct http_world w;
+    struct http_fixture f;
     struct buf body;
-    http_world_init(&w, NULL);
+    http_fixture_init(&f, NULL);
     buf_init(&body, 0);
     buf_puts(&body, "{\"Name\":\"web\",\"Port\":80,\"Checks\":[{\"TTL\":\"1s\"}");
     for (unsigned i = 1; i < 40000; i++)
         buf_puts(&body, ",{\"TTL\":\"1s\"}");
     buf_puts(&body, "]}");
     alarm(20); /* Abort on regression: this request once took hours. */
-    assert_int_equal(http_ask(&w, REGISTER, buf_cstr(&body)), 400);
+    assert_int_equal(http_fetch(&f, REGISTER, buf_cstr(&body)), 400);
     alarm(0);
-    has(&w, "more than 64 checks");
+    assert_contains(&f, "more than 64 checks");
     buf_fini(&body);
-    http_world_fini(&w);
+    http_fixture_fini(&f);
 }
 
 /* The rollcall protocol or a service file can set consul-check-N metadata for checks that do not exist. */
-static void metadata_name_checks_that_are_not_there(void **state)
+static void metadata_for_missing_checks_is_ignored(void **state)
 {
     static const struct meta meta[] = {
         {"consul-check-0", "none"}, {"consul-check-1", "one"}, {"consul-check-2", "two"}};
     static const char *const checks[] = {"ttl 9s"};
-    struct description_input in = {
+    struct spec_input in = {
         .address = "10.0.0.5", .port = "80", .meta = meta, .n_meta = 3, .checks = checks, .n_checks = 1};
-    struct http_world w;
+    struct http_fixture f;
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
     struct err e;
-    http_world_init(&w, NULL);
-    assert_int_equal(description_new(&in, &w.options.limits, &ev.u.reg.desc, &e), 0);
+    http_fixture_init(&f, NULL);
+    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.desc, &e), 0);
     ev.id = ev.u.reg.desc->id;
-    core_event(w.core, &ev, &w.time);
+    core_event(f.core, &ev, &f.time);
     http_event_release(&ev);
-    http_advance(&w, 100);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/none", ""), 500);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/two", ""), 500);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/one", ""), 200);
-    http_world_fini(&w);
+    http_advance(&f, 100);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/none", ""), 500);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/two", ""), 500);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/one", ""), 200);
+    http_fixture_fini(&f);
 }
 
-static void silence_and_removal_are_consuls(void **state)
+static void ttl_expiry_and_removal_match_consul(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     assert_int_equal(
-        http_ask(&w, REGISTER,
-                 "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\",\"Status\":\"passing\","
-                 "\"DeregisterCriticalServiceAfter\":\"1m\"}}"),
+        http_fetch(&f, REGISTER,
+                   "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\",\"Status\":\"passing\","
+                   "\"DeregisterCriticalServiceAfter\":\"1m\"}}"),
         200);
-    assert_int_equal(only(&w, "web")->state, STATE_PASSING);
-    http_advance(&w, 9000);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/warn/service:w?note=slow", ""), 200);
-    assert_int_equal(only(&w, "web")->state, STATE_WARNING);
-    http_advance(&w, 11000);
-    assert_int_equal(only(&w, "web")->state, STATE_CRITICAL);
-    http_advance(&w, 58000);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w", ""), 200);
-    http_advance(&w, 71000);
-    assert_null(registry_service(w.registry, "web"));
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w", ""), 500);
-    http_world_fini(&w);
+    assert_int_equal(sole_instance(&f, "web")->state, STATE_PASSING);
+    http_advance(&f, 9000);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/warn/service:w?note=slow", ""), 200);
+    assert_int_equal(sole_instance(&f, "web")->state, STATE_WARNING);
+    http_advance(&f, 11000);
+    assert_int_equal(sole_instance(&f, "web")->state, STATE_CRITICAL);
+    http_advance(&f, 58000);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/service:w", ""), 200);
+    http_advance(&f, 71000);
+    assert_null(registry_service(f.registry, "web"));
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/service:w", ""), 500);
+    http_fixture_fini(&f);
 }
 
-static void a_query_waits_for_its_time_and_no_longer(void **state)
+static void blocking_query_honours_wait_time(void **state)
 {
-    struct http_world w;
+    struct http_fixture f;
     char line[100];
-    http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web", ""), 200);
-    snprintf(line, sizeof(line), "GET /v1/health/service/web?index=%s&wait=16s", http_header(&w, "X-Consul-Index"));
-    uint64_t begin_ms = w.time.now_ms;
-    assert_int_equal(http_ask(&w, line, ""), 200);
-    assert_in_range(w.time.now_ms - begin_ms, 16000, 17000); /* Jitter adds up to 1/16 of the wait time. */
-    begin_ms = w.time.now_ms;
+    http_fixture_init(&f, NULL);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web", ""), 200);
+    snprintf(line, sizeof(line), "GET /v1/health/service/web?index=%s&wait=16s", http_header(&f, "X-Consul-Index"));
+    uint64_t begin_ms = f.time.now_ms;
+    assert_int_equal(http_fetch(&f, line, ""), 200);
+    assert_in_range(f.time.now_ms - begin_ms, 16000, 17000); /* Jitter adds up to 1/16 of the wait time. */
+    begin_ms = f.time.now_ms;
     /* Neither a future index nor an outdated one blocks. */
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=999999&wait=10s", ""), 200);
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=1&wait=10s", ""), 200);
-    assert_int_equal(w.time.now_ms, begin_ms);
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=x", ""), 400);
-    http_world_fini(&w);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?index=999999&wait=10s", ""), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?index=1&wait=10s", ""), 200);
+    assert_int_equal(f.time.now_ms, begin_ms);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?index=x", ""), 400);
+    http_fixture_fini(&f);
 }
 
-static void tokens_hide_what_they_may_not_read(void **state)
+static void tokens_hide_unreadable_services(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, "root 12345678 write=*\nall - read=web\n");
-    assert_int_equal(http_ask_as(&w, "12345678", REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80}"), 200);
-    assert_int_equal(http_ask_as(&w, "12345678", REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80}"), 200);
+    struct http_fixture f;
+    http_fixture_init(&f, "root 12345678 write=*\nall - read=web\n");
+    assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80}"), 200);
+    assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80}"), 200);
     static const char *const lists[] = {"GET /v1/agent/services",   "GET /v1/agent/checks",
                                         "GET /v1/catalog/services", "GET /v1/health/state/any",
                                         "GET /v1/catalog/node/n1",  "GET /v1/health/node/n1"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
-        assert_int_equal(http_ask(&w, lists[i], ""), 200);
-        lacks(&w, "db");
+        assert_int_equal(http_fetch(&f, lists[i], ""), 200);
+        assert_omits(&f, "db");
     }
-    static const char *const secrets[] = {"GET /v1/agent/service/b",
-                                          "GET /v1/health/service/db",
-                                          "GET /v1/catalog/service/db",
-                                          "GET /v1/health/checks/db",
-                                          "GET /v1/agent/health/service/id/b",
-                                          "GET /v1/agent/health/service/name/db",
-                                          "PUT /v1/agent/service/deregister/b",
-                                          "PUT /v1/agent/service/maintenance/b?enable=true"};
-    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
-        assert_int_equal(http_ask(&w, secrets[i], ""), 403);
-    assert_int_equal(http_ask_as(&w, "wrong-one", "GET /v1/agent/services", ""), 403);
-    http_world_fini(&w);
+    static const char *const forbidden[] = {"GET /v1/agent/service/b",
+                                            "GET /v1/health/service/db",
+                                            "GET /v1/catalog/service/db",
+                                            "GET /v1/health/checks/db",
+                                            "GET /v1/agent/health/service/id/b",
+                                            "GET /v1/agent/health/service/name/db",
+                                            "PUT /v1/agent/service/deregister/b",
+                                            "PUT /v1/agent/service/maintenance/b?enable=true"};
+    for (size_t i = 0; i < sizeof(forbidden) / sizeof(forbidden[0]); i++)
+        assert_int_equal(http_fetch(&f, forbidden[i], ""), 403);
+    assert_int_equal(http_fetch_as(&f, "wrong-one", "GET /v1/agent/services", ""), 403);
+    http_fixture_fini(&f);
 }
 
-static void the_history_is_for_who_may_read_the_service(void **state)
+static void history_requires_read_permission(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, "root 12345678 write=*\nall - read=web\n");
+    struct http_fixture f;
+    http_fixture_init(&f, "root 12345678 write=*\nall - read=web\n");
     static const char *const calls[][2] = {
         {REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80,\"Check\":{\"TTL\":\"1h\"}}"},
         {REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80,\"Check\":{\"TTL\":\"1h\"}}"},
@@ -309,105 +309,106 @@ static void the_history_is_for_who_may_read_the_service(void **state)
         {"PUT /v1/agent/check/fail/service:b", ""},
     };
     for (size_t i = 0; i < sizeof(calls) / sizeof(calls[0]); i++)
-        assert_int_equal(http_ask_as(&w, "12345678", calls[i][0], calls[i][1]), 200);
-    assert_int_equal(http_ask_as(&w, "12345678", "GET /v1/history", ""), 200);
-    has(&w, "\"service\":\"db\"");
-    assert_int_equal(http_ask(&w, "GET /v1/history", ""), 200);
-    has(&w, "\"event\":\"critical\",\"service\":\"web\",\"id\":\"a\",\"reason\":\"ttl 1h: disk\"");
-    lacks(&w, "db");
-    assert_int_equal(http_ask(&w, "GET /v1/history?service=WEB&count=1", ""), 200);
-    has(&w, "[{\"severity\":\"critical\",\"event\":\"service_down\",\"service\":\"web\",\"id\":null,");
-    lacks(&w, "disk");
-    assert_int_equal(http_ask(&w, "GET /v1/history?count=x", ""), 400);
-    assert_int_equal(http_ask(&w, "GET /v1/history?service=a.b", ""), 400);
-    http_world_fini(&w);
+        assert_int_equal(http_fetch_as(&f, "12345678", calls[i][0], calls[i][1]), 200);
+    assert_int_equal(http_fetch_as(&f, "12345678", "GET /v1/history", ""), 200);
+    assert_contains(&f, "\"service\":\"db\"");
+    assert_int_equal(http_fetch(&f, "GET /v1/history", ""), 200);
+    assert_contains(&f, "\"event\":\"critical\",\"service\":\"web\",\"id\":\"a\",\"reason\":\"ttl 1h: disk\"");
+    assert_omits(&f, "db");
+    assert_int_equal(http_fetch(&f, "GET /v1/history?service=WEB&count=1", ""), 200);
+    assert_contains(&f, "[{\"severity\":\"critical\",\"event\":\"service_down\",\"service\":\"web\",\"id\":null,");
+    assert_omits(&f, "disk");
+    assert_int_equal(http_fetch(&f, "GET /v1/history?count=x", ""), 400);
+    assert_int_equal(http_fetch(&f, "GET /v1/history?service=a.b", ""), 400);
+    http_fixture_fini(&f);
 }
 
-static void an_id_cannot_be_taken_from_a_service_of_others(void **state)
+static void reusing_an_id_requires_write_permission(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, "root 12345678 write=*\nci 87654321 write=api\n");
+    struct http_fixture f;
+    http_fixture_init(&f, "root 12345678 write=*\nci 87654321 write=api\n");
     static const char db[] = "{\"Name\":\"db\",\"ID\":\"x\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}",
                       api[] = "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}";
-    assert_int_equal(http_ask_as(&w, "12345678", REGISTER, db), 200);
-    assert_int_equal(http_ask_as(&w, "87654321", REGISTER, api), 403);
-    assert_int_equal(http_ask_as(&w, "87654321", REGISTER,
-                                 "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"),
+    assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, db), 200);
+    assert_int_equal(http_fetch_as(&f, "87654321", REGISTER, api), 403);
+    assert_int_equal(http_fetch_as(&f, "87654321", REGISTER,
+                                   "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"),
                      403);
-    assert_null(registry_service(w.registry, "api"));
-    assert_int_equal(http_ask_as(&w, "12345678", "PUT /v1/agent/check/pass/service:x", ""), 200);
-    assert_int_equal(only(&w, "db")->state, STATE_PASSING);
-    assert_int_equal(http_ask_as(&w, "12345678", "PUT /v1/agent/service/deregister/x", ""), 200);
-    assert_int_equal(http_ask_as(&w, "87654321", REGISTER, api), 200);
-    http_world_fini(&w);
+    assert_null(registry_service(f.registry, "api"));
+    assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/check/pass/service:x", ""), 200);
+    assert_int_equal(sole_instance(&f, "db")->state, STATE_PASSING);
+    assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/service/deregister/x", ""), 200);
+    assert_int_equal(http_fetch_as(&f, "87654321", REGISTER, api), 200);
+    http_fixture_fini(&f);
 }
 
-static void register_at(struct http_world *w, unsigned port, unsigned priority)
+static void register_at(struct http_fixture *f, unsigned port, unsigned priority)
 {
     char texts[2][8];
     snprintf(texts[0], sizeof(texts[0]), "%u", port);
     snprintf(texts[1], sizeof(texts[1]), "%u", priority);
-    struct description_input in = {.address = "10.0.0.5", .port = texts[0], .lease_ms = 9000, .priority = texts[1]};
+    struct spec_input in = {.address = "10.0.0.5", .port = texts[0], .lease_ms = 9000, .priority = texts[1]};
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
-    assert_int_equal(description_new(&in, &w->options.limits, &ev.u.reg.desc, NULL), 0);
-    core_event(w->core, &ev, &w->time);
-    if (core_is_full(w->core))
-        http_advance(w, 1);
-    description_unref(ev.u.reg.desc);
+    assert_int_equal(spec_new(&in, &f->options.limits, &ev.u.reg.desc, NULL), 0);
+    core_event(f->core, &ev, &f->time);
+    if (core_is_full(f->core))
+        http_advance(f, 1);
+    spec_unref(ev.u.reg.desc);
 }
 
-static void envoy_gets_very_many_priorities_quickly(void **state)
+static void envoy_priorities_are_not_quadratic(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     for (unsigned i = 20000; i > 0; i--)
-        register_at(&w, i, 3 * i);
-    http_advance(&w, 1);
-    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
-    assert_int_equal(http_ask(&w, "POST /v3/discovery:endpoints", "{\"resource_names\":[\"web\"]}"), 200);
-    assert_true(clock() - began < CLOCKS_PER_SEC); /* Typically 20 ms; the limit catches quadratic behaviour. */
-    has(&w, "\"port_value\":1}");
-    has(&w, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0."
+        register_at(&f, i, 3 * i);
+    http_advance(&f, 1);
+    clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
+    assert_int_equal(http_fetch(&f, "POST /v3/discovery:endpoints", "{\"resource_names\":[\"web\"]}"), 200);
+    assert_true(clock() - start < CLOCKS_PER_SEC); /* Typically 20 ms; the limit catches quadratic behaviour. */
+    assert_contains(&f, "\"port_value\":1}");
+    assert_contains(
+        &f, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0."
             "5\",\"port_value\":2}");
-    http_world_fini(&w);
+    http_fixture_fini(&f);
 }
 
-static void a_filter_that_nothing_fits_leaves_time_to_others(void **state)
+static void filter_without_matches_yields_to_event_loop(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     for (unsigned i = 1; i <= 2000; i++)
-        register_at(&w, i, 0);
-    http_advance(&w, 1);
-    assert_int_equal(http_ask(&w, "GET /v1/agent/services?filter=Service==nobody", ""), 200);
-    assert_string_equal(w.text, "{}");
-    assert_true(w.n_pieces > 5);
-    http_world_fini(&w);
+        register_at(&f, i, 0);
+    http_advance(&f, 1);
+    assert_int_equal(http_fetch(&f, "GET /v1/agent/services?filter=Service==nobody", ""), 200);
+    assert_string_equal(f.text, "{}");
+    assert_true(f.n_chunks > 5);
+    http_fixture_fini(&f);
 }
 
-static void a_reply_is_shared_until_something_changes(void **state)
+static void response_is_cached_until_a_change(void **state)
 {
-    struct http_world w;
-    http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\"}}"),
-                     200);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w?note=one", ""), 200);
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web", ""), 200);
-    const struct http_reply *first = w.reply;
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?wait=5s&index=1", ""), 200);
-    assert_ptr_equal(w.reply, first);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    assert_int_equal(
+        http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\"}}"), 200);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/service:w?note=one", ""), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web", ""), 200);
+    const struct http_response *first = f.reply;
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?wait=5s&index=1", ""), 200);
+    assert_ptr_equal(f.reply, first);
     /* Changing only the output creates no new revision, but must invalidate the cached response. */
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w?note=two", ""), 200);
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web", ""), 200);
-    has(&w, "\"Output\":\"two\"");
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?tag=x", ""), 200);
-    assert_string_equal(w.text, "[]");
-    http_world_fini(&w);
+    assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/service:w?note=two", ""), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web", ""), 200);
+    assert_contains(&f, "\"Output\":\"two\"");
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?tag=x", ""), 200);
+    assert_string_equal(f.text, "[]");
+    http_fixture_fini(&f);
 }
 
 /* Fails each allocation in turn. The request may get an error or no response, but nothing leaks and a retry
  * succeeds. */
-static void no_memory(void **state)
+static void requests_handle_allocation_failure(void **state)
 {
     static const char *const requests[][2] = {
         {REGISTER, "{\"Name\":\"web\",\"ID\":\"a:b\",\"Port\":80,\"Tags\":[\"t\"],\"Meta\":{\"k\":\"v\"},\"Check\":{"
@@ -423,20 +424,20 @@ static void no_memory(void **state)
     };
     long live = heap_live();
     for (unsigned n = 0, reached = 1; reached > 0; n++) {
-        struct http_world w;
-        http_world_init(&w, NULL);
+        struct http_fixture f;
+        http_fixture_init(&f, NULL);
         reached = 0;
         for (size_t i = 0; i < sizeof(requests) / sizeof(requests[0]); i++) {
             heap_fail_at(n);
-            int status = http_ask(&w, requests[i][0], requests[i][1]);
+            int status = http_fetch(&f, requests[i][0], requests[i][1]);
             bool has_failed = heap_reset();
             reached += has_failed;
             if (!has_failed || (status != 0 && status != 500 && status != 400 && status != 503))
                 assert_int_equal(status, 200);
-            if (http_ask(&w, requests[i][0], requests[i][1]) != 200)
-                fail_msg("%s after allocation %u failed: %s", requests[i][0], n, w.text);
+            if (http_fetch(&f, requests[i][0], requests[i][1]) != 200)
+                fail_msg("%s after allocation %u failed: %s", requests[i][0], n, f.text);
         }
-        http_world_fini(&w);
+        http_fixture_fini(&f);
         assert_int_equal(heap_live(), live);
     }
 }
@@ -445,22 +446,22 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ids_round_trip),
-        cmocka_unit_test(a_node_with_very_many_services_goes_quickly),
+        cmocka_unit_test(large_node_is_removed_in_linear_time),
         cmocka_unit_test(an_id_moves_to_another_service),
-        cmocka_unit_test(checks_come_and_go_and_keep_their_names),
-        cmocka_unit_test(a_region_is_consuls_locality),
-        cmocka_unit_test(the_catalog_ends_what_it_is_told_to),
-        cmocka_unit_test(many_checks_are_refused_at_once),
-        cmocka_unit_test(metadata_name_checks_that_are_not_there),
-        cmocka_unit_test(silence_and_removal_are_consuls),
-        cmocka_unit_test(a_query_waits_for_its_time_and_no_longer),
-        cmocka_unit_test(tokens_hide_what_they_may_not_read),
-        cmocka_unit_test(the_history_is_for_who_may_read_the_service),
-        cmocka_unit_test(an_id_cannot_be_taken_from_a_service_of_others),
-        cmocka_unit_test(envoy_gets_very_many_priorities_quickly),
-        cmocka_unit_test(a_filter_that_nothing_fits_leaves_time_to_others),
-        cmocka_unit_test(a_reply_is_shared_until_something_changes),
-        cmocka_unit_test(no_memory),
+        cmocka_unit_test(check_ids_survive_adding_and_removing),
+        cmocka_unit_test(locality_maps_to_region),
+        cmocka_unit_test(catalog_deregisters_only_the_named_service),
+        cmocka_unit_test(too_many_checks_are_rejected_quickly),
+        cmocka_unit_test(metadata_for_missing_checks_is_ignored),
+        cmocka_unit_test(ttl_expiry_and_removal_match_consul),
+        cmocka_unit_test(blocking_query_honours_wait_time),
+        cmocka_unit_test(tokens_hide_unreadable_services),
+        cmocka_unit_test(history_requires_read_permission),
+        cmocka_unit_test(reusing_an_id_requires_write_permission),
+        cmocka_unit_test(envoy_priorities_are_not_quadratic),
+        cmocka_unit_test(filter_without_matches_yields_to_event_loop),
+        cmocka_unit_test(response_is_cached_until_a_change),
+        cmocka_unit_test(requests_handle_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

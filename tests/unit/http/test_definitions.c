@@ -11,7 +11,7 @@
 
 #include "http/consul/ids.h"
 #include "servicefile/file.h"
-#include "tests/lib/c/http_world.h"
+#include "tests/lib/c/http_fixture.h"
 
 #define TEXT_MAX       1024
 #define SERVICE        "{'Name':'web','Address':'10.0.0.5','Port':80,%s}"
@@ -26,7 +26,7 @@ static const char *requote(char *text)
 }
 
 /* Writes the attributes that differ from their defaults, without the metadata that stores Consul's IDs. */
-static void summarize(const struct description *d, char out[TEXT_MAX])
+static void summarize(const struct instance_spec *d, char out[TEXT_MAX])
 {
     size_t len = 0;
     out[0] = '\0';
@@ -36,7 +36,7 @@ static void summarize(const struct description *d, char out[TEXT_MAX])
             attribute_get(d, id, i, &item);
             bool is_default =
                 attribute_table[id].type == ATTR_NUMBER && attribute_number(d, id) == attribute_table[id].fallback;
-            if (is_default || (id == ATTRIBUTE_META && http_meta_is_ours(item.key)))
+            if (is_default || (id == ATTRIBUTE_META && http_meta_is_reserved(item.key)))
                 continue;
             len += (size_t)snprintf(out + len, TEXT_MAX - len, "%s%s %s%s%s", len > 0 ? ", " : "",
                                     attribute_table[id].keyword, item.key != NULL ? item.key : "",
@@ -45,7 +45,7 @@ static void summarize(const struct description *d, char out[TEXT_MAX])
 }
 
 /* `expected` is a summary, or '!' followed by a part of the error message. */
-static void expect(const char *input, const struct description *d, const char *error, const char *expected)
+static void expect(const char *input, const struct instance_spec *d, const char *error, const char *expected)
 {
     char summary[TEXT_MAX];
     if (d != NULL)
@@ -56,7 +56,7 @@ static void expect(const char *input, const struct description *d, const char *e
 
 static void expect_from_file(const char *members, const char *expected)
 {
-    static const struct description_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 4, .meta_bytes = 512};
+    static const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 4, .meta_bytes = 512};
     const struct service_file_options options = {.label = "web.json", .limits = &limits};
     char text[TEXT_MAX];
     struct service_file file;
@@ -67,22 +67,22 @@ static void expect_from_file(const char *members, const char *expected)
     service_file_fini(&file);
 }
 
-static void expect_from_request(struct http_world *w, const char *request, char *body, const char *expected)
+static void expect_from_request(struct http_fixture *f, const char *request, char *body, const char *expected)
 {
-    int status = http_ask(w, request, requote(body));
-    const struct instance *i = registry_find(w->registry, "web", "10-0-0-5-80");
-    expect(body, i != NULL ? i->desc : NULL, w->text, expected);
+    int status = http_fetch(f, request, requote(body));
+    const struct instance *i = registry_find(f->registry, "web", "10-0-0-5-80");
+    expect(body, i != NULL ? i->desc : NULL, f->text, expected);
     assert_int_equal(status, expected[0] == '!' ? 400 : 200);
 }
 
 static void expect_from_http(const char *members, const char *expected)
 {
     char body[TEXT_MAX];
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     snprintf(body, sizeof(body), SERVICE, members);
-    expect_from_request(&w, "PUT /v1/agent/service/register", body, expected);
-    http_world_fini(&w);
+    expect_from_request(&f, "PUT /v1/agent/service/register", body, expected);
+    http_fixture_fini(&f);
 }
 
 static const struct {
@@ -132,7 +132,7 @@ static const struct {
     {PROBE("'Args':['id']"), "!Check.Args: Scripts are disabled"},
 };
 
-static void both_routes_agree(void **state)
+static void file_and_http_agree(void **state)
 {
     for (size_t i = 0; i < sizeof(common) / sizeof(common[0]); i++) {
         expect_from_file(common[i].members, common[i].expected);
@@ -140,7 +140,7 @@ static void both_routes_agree(void **state)
     }
 }
 
-static void the_documented_differences(void **state)
+static void file_and_http_differ_as_documented(void **state)
 {
     static const struct {
         const char *members, *from_file, *from_http;
@@ -165,25 +165,25 @@ static void the_documented_differences(void **state)
 
 static void adding_a_check_keeps_all_attributes(void **state)
 {
-#define KEPT "WEIGHT 7, PRIORITY 2, TAG a, META k=v, PORT dns=53/udp, CHECK tcp://:9 interval=5s fall=4, "
+#define PRESERVED "WEIGHT 7, PRIORITY 2, TAG a, META k=v, PORT dns=53/udp, CHECK tcp://:9 interval=5s fall=4, "
     char service[TEXT_MAX];
     char check[] = "{'Name':'c','ServiceID':'web','TCP':':9','Interval':'5s','FailuresBeforeCritical':4}";
-    struct http_world w;
-    http_world_init(&w, NULL);
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
     snprintf(service, sizeof(service), SERVICE,
              "'Weight':7,'Priority':2,'Tags':['a'],'Meta':{'k':'v'},'Ports':{'dns':'53/udp'},"
              "'RegionAddresses':{'us':'192.0.2.1'}," PROBE("'TCP':':9','FailuresBeforeCritical':4"));
-    expect_from_request(&w, "PUT /v1/agent/service/register", service, KEPT "ADDR us=192.0.2.1");
-    expect_from_request(&w, "PUT /v1/agent/check/register", check,
-                        KEPT "CHECK tcp://:9 interval=5001ms fall=4, ADDR us=192.0.2.1");
-    http_world_fini(&w);
+    expect_from_request(&f, "PUT /v1/agent/service/register", service, PRESERVED "ADDR us=192.0.2.1");
+    expect_from_request(&f, "PUT /v1/agent/check/register", check,
+                        PRESERVED "CHECK tcp://:9 interval=5001ms fall=4, ADDR us=192.0.2.1");
+    http_fixture_fini(&f);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_routes_agree),
-        cmocka_unit_test(the_documented_differences),
+        cmocka_unit_test(file_and_http_agree),
+        cmocka_unit_test(file_and_http_differ_as_documented),
         cmocka_unit_test(adding_a_check_keeps_all_attributes),
     };
     return cmocka_run_group_tests_name("definitions", tests, NULL, NULL);

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "http/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void http_options_match_the_specification(void **state)
 {

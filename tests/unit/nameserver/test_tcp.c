@@ -12,20 +12,20 @@
 
 #include "dns/wire.h"
 #include "nameserver/tcp_private.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
 #define LARGE 60000 /* Size of a large forwarded response, in bytes. */
 
 struct fixture {
-    struct scene scene;
+    struct dns_fixture dns;
     struct ev_loop *loop;
     struct forwarder *forwarder;
     struct acl acl;
-    struct acl_outside outside;
+    struct forward_acl forward_acl;
     struct io_counters counters;
     struct tcp *tcp;
     int listener, client;
-    uint8_t answer[DNS_TCP_MAX];
+    uint8_t response[DNS_TCP_MAX];
 };
 
 static const struct tcp_options options = {.idle_ms = 3600000, .clients = 10, .clients_per_address = 10};
@@ -35,19 +35,19 @@ static int setup(void **state)
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof(at);
     struct fixture *f = calloc(1, sizeof(*f));
-    scene_init(&f->scene, &(struct scene_options){0});
-    scene_add(&f->scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    assert_int_equal(scene_flush(&f->scene), 0);
+    dns_fixture_init(&f->dns, &(struct dns_fixture_options){0});
+    dns_fixture_add(&f->dns, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    assert_int_equal(dns_fixture_flush(&f->dns), 0);
     f->loop = ev_loop_new(0);
-    f->acl.is_for_all = true;
-    assert_int_equal(forwarder_new(f->loop, answers_reader(f->scene.answers, 0), 8, 1, &f->forwarder), 0);
-    const struct tcp_parts parts = {.loop = f->loop,
-                                    .reader = answers_reader(f->scene.answers, 0),
-                                    .acl = &f->acl,
-                                    .outside = &f->outside,
-                                    .forwarder = f->forwarder,
-                                    .counters = &f->counters};
-    assert_int_equal(tcp_new(&parts, &options, 1, &f->tcp), 0);
+    f->acl.allows_all = true;
+    assert_int_equal(forwarder_new(f->loop, answer_db_reader(f->dns.answer_db, 0), 8, 1, &f->forwarder), 0);
+    const struct tcp_deps deps = {.loop = f->loop,
+                                  .reader = answer_db_reader(f->dns.answer_db, 0),
+                                  .acl = &f->acl,
+                                  .out_of_zone = &f->forward_acl,
+                                  .forwarder = f->forwarder,
+                                  .counters = &f->counters};
+    assert_int_equal(tcp_new(&deps, &options, 1, &f->tcp), 0);
     f->listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
     assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
     assert_int_equal(listen(f->listener, 10), 0);
@@ -65,25 +65,25 @@ static int teardown(void **state)
     tcp_free(f->tcp);
     forwarder_free(f->forwarder);
     ev_loop_destroy(f->loop);
-    scene_fini(&f->scene);
+    dns_fixture_fini(&f->dns);
     close(f->listener);
     close(f->client);
     free(f);
     return 0;
 }
 
-static void ask(struct fixture *f, const char *name)
+static void send_query(struct fixture *f, const char *name)
 {
     uint8_t frame[2 + 512];
-    size_t len = scene_query(frame + 2, &(struct scene_query){.name = name, .type = DNS_A});
+    size_t len = test_query_encode(frame + 2, &(struct test_query){.name = name, .type = DNS_A});
     wire_put16(frame, (uint16_t)len);
     assert_int_equal(send(f->client, frame, 2 + len, 0), 2 + len);
 }
 
 /* Runs the event loop until `n` queries have been deferred. Returns the server side of the connection. */
-static struct tcp_conn *until_parked(struct fixture *f, uint64_t n)
+static struct tcp_conn *wait_deferred(struct fixture *f, uint64_t n)
 {
-    while (counter_get(&f->counters.tcp_parked) < n)
+    while (counter_get(&f->counters.tcp_deferred) < n)
         ev_run(f->loop, EVRUN_ONCE);
     return CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
 }
@@ -91,12 +91,12 @@ static struct tcp_conn *until_parked(struct fixture *f, uint64_t n)
 /* Acts as the control thread: builds the requested names and resumes the deferred queries. */
 static void build(struct fixture *f)
 {
-    assert_int_equal(scene_flush(&f->scene), 0);
+    assert_int_equal(dns_fixture_flush(&f->dns), 0);
     tcp_resume(f->tcp);
 }
 
 /* Reads exactly `len` bytes. Returns false if the server has closed the connection. */
-static bool take(struct fixture *f, uint8_t *to, size_t len)
+static bool read_exact(struct fixture *f, uint8_t *to, size_t len)
 {
     for (size_t at = 0; at < len;) {
         ev_run(f->loop, EVRUN_NOWAIT);
@@ -113,47 +113,47 @@ static bool take(struct fixture *f, uint8_t *to, size_t len)
 static size_t receive(struct fixture *f)
 {
     uint8_t head[2];
-    if (!take(f, head, sizeof(head)))
+    if (!read_exact(f, head, sizeof(head)))
         return 0;
-    assert_true(take(f, f->answer, wire_get16(head)));
+    assert_true(read_exact(f, f->response, wire_get16(head)));
     return wire_get16(head);
 }
 
 static void assert_found(struct fixture *f)
 {
     assert_true(receive(f) > 0);
-    assert_int_equal(scene_header(f->answer).flags & DNS_RCODE_MASK, DNS_NOERROR);
-    assert_int_equal(scene_header(f->answer).an, 1);
+    assert_int_equal(test_header_parse(f->response).flags & DNS_RCODE_MASK, DNS_NOERROR);
+    assert_int_equal(test_header_parse(f->response).an, 1);
 }
 
 /* Draining a backlog of forwarded responses retries the deferred query before its name is built. The query must be
  * deferred again instead of getting NXDOMAIN. */
-static void forwarded_answers_that_are_not_taken_come_before_a_name_is_built(void **state)
+static void early_retry_is_deferred_again(void **state)
 {
     static uint8_t large[LARGE];
     struct fixture *f = *state;
     size_t n = 0;
-    ask(f, "a.web.service.local");
-    struct tcp_conn *c = until_parked(f, 1);
+    send_query(f, "a.web.service.local");
+    struct tcp_conn *c = wait_deferred(f, 1);
     for (; c->out == NULL; n++)
-        c->asker.answer(&c->asker, large, sizeof(large));
+        c->forward_client.on_response(&c->forward_client, large, sizeof(large));
     while (n-- > 0)
         assert_int_equal(receive(f), sizeof(large));
-    assert_int_equal(counter_get(&f->counters.tcp_parked), 2);
+    assert_int_equal(counter_get(&f->counters.tcp_deferred), 2);
     build(f);
     assert_found(f);
 }
 
 /* During a graceful upgrade, a connection closes after its next queries, including deferred ones, are answered. */
-static void a_connection_ends_after_what_waits(void **state)
+static void connection_closes_after_deferred_queries(void **state)
 {
     struct fixture *f = *state;
     uint8_t forwarded[100] = {0};
-    f->tcp->is_finishing = true;
-    ask(f, "nobody.service.local");
-    ask(f, "a.web.service.local");
-    struct tcp_conn *c = until_parked(f, 1);
-    c->asker.answer(&c->asker, forwarded, sizeof(forwarded));
+    f->tcp->is_draining = true;
+    send_query(f, "nobody.service.local");
+    send_query(f, "a.web.service.local");
+    struct tcp_conn *c = wait_deferred(f, 1);
+    c->forward_client.on_response(&c->forward_client, forwarded, sizeof(forwarded));
     assert_true(receive(f) > 0);
     assert_int_equal(receive(f), sizeof(forwarded));
     build(f);
@@ -161,11 +161,11 @@ static void a_connection_ends_after_what_waits(void **state)
     assert_int_equal(receive(f), 0);
 }
 
-static void who_does_not_read_holds_little(void **state)
+static void slow_reader_uses_bounded_memory(void **state)
 {
     struct fixture *f = *state;
     uint8_t frames[100 * 64];
-    size_t len = 2 + scene_query(frames + 2, &(struct scene_query){.name = "nobody.service.local", .type = DNS_A});
+    size_t len = 2 + test_query_encode(frames + 2, &(struct test_query){.name = "nobody.service.local", .type = DNS_A});
     wire_put16(frames, (uint16_t)(len - 2));
     for (size_t i = 1; i < 100; i++)
         memcpy(frames + i * len, frames, len);
@@ -177,7 +177,7 @@ static void who_does_not_read_holds_little(void **state)
         ev_run(f->loop, EVRUN_NOWAIT);
         n = send(f->client, frames + sent % len, 99 * len, MSG_DONTWAIT);
     }
-    assert_in_range(c->in_len + c->out_len, 1, 3 * TCP_TURN);
+    assert_in_range(c->in_len + c->out_len, 1, 3 * TCP_CHUNK);
     uint64_t answered = counter_get(&f->counters.tcp_queries);
     assert_in_range(answered * receive(f), 1, 1 << 20);
     for (size_t i = 1; i < sent / len; i++)
@@ -187,10 +187,9 @@ static void who_does_not_read_holds_little(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(forwarded_answers_that_are_not_taken_come_before_a_name_is_built, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_connection_ends_after_what_waits, setup, teardown),
-        cmocka_unit_test_setup_teardown(who_does_not_read_holds_little, setup, teardown),
+        cmocka_unit_test_setup_teardown(early_retry_is_deferred_again, setup, teardown),
+        cmocka_unit_test_setup_teardown(connection_closes_after_deferred_queries, setup, teardown),
+        cmocka_unit_test_setup_teardown(slow_reader_uses_bounded_memory, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,7 +39,7 @@ static bool is_in(const char *from, uint8_t prefix_len, const char *address)
     return acl_permits(&a, &s);
 }
 
-static void networks(void **state)
+static void addresses_match_by_prefix(void **state)
 {
     assert_true(is_in("10.0.0.0", 8, "10.255.0.1"));
     assert_false(is_in("10.0.0.0", 8, "11.0.0.0"));
@@ -60,17 +60,17 @@ static void networks(void **state)
     assert_false(is_in("::", 0, "10.0.0.1"));
 }
 
-static void nobody_is_permitted_until_somebody_is(void **state)
+static void empty_acl_denies_all(void **state)
 {
     static struct acl a;
     struct sockaddr_storage s = peer("127.0.0.1");
     acl_init(&a);
     assert_false(acl_permits(&a, &s));
-    a.is_for_all = true;
+    a.allows_all = true;
     assert_true(acl_permits(&a, &s));
 }
 
-static void a_network_counts_once_and_there_is_an_end(void **state)
+static void acl_is_deduplicated_and_bounded(void **state)
 {
     static struct acl a;
     acl_init(&a);
@@ -83,19 +83,19 @@ static void a_network_counts_once_and_there_is_an_end(void **state)
     assert_false(acl_add(&a, &n));
 }
 
-static void outside_questions_are_for_some(void **state)
+static void forwarding_is_limited_to_allowed_clients(void **state)
 {
-    static struct acl_outside o;
+    static struct forward_acl o;
     struct config_network n = network("127.0.0.0", 8);
     struct sockaddr_storage inside = peer("127.0.0.1"), other = peer("192.0.2.1");
-    assert_int_equal(acl_for_outside(&o, &inside), OUTSIDE_IS_REFUSED);
+    assert_int_equal(forward_acl_check(&o, &inside), OUT_OF_ZONE_REFUSED);
     o.is_forwarding = true;
     assert_true(acl_add(&o.allow, &n));
-    assert_int_equal(acl_for_outside(&o, &inside), OUTSIDE_IS_FORWARDED);
-    assert_int_equal(acl_for_outside(&o, &other), OUTSIDE_IS_PROHIBITED);
+    assert_int_equal(forward_acl_check(&o, &inside), OUT_OF_ZONE_FORWARDED);
+    assert_int_equal(forward_acl_check(&o, &other), OUT_OF_ZONE_PROHIBITED);
 }
 
-static void name_servers_of_a_file(void **state)
+static void name_servers_are_read_from_file(void **state)
 {
     char path[] = "/tmp/rollcall-resolv-XXXXXX";
     struct forward_server s[8];
@@ -107,13 +107,13 @@ static void name_servers_of_a_file(void **state)
           "192.0.2.9\noptions rotate",
           f);
     fclose(f);
-    assert_int_equal(host_name_servers(path, s, 8), 3);
+    assert_int_equal(netconf_name_servers(path, s, 8), 3);
     assert_true(!s[0].is_v6 && s[0].address[3] == 1 && s[0].port == 53);
     assert_true(s[1].is_v6 && s[1].address[15] == 1 && s[1].scope == 0);
     assert_true(s[2].is_v6 && s[2].address[0] == 0xfe && s[2].scope == 1);
-    assert_int_equal(host_name_servers(path, s, 1), 1);
+    assert_int_equal(netconf_name_servers(path, s, 1), 1);
     unlink(path);
-    assert_int_equal(host_name_servers(path, s, 8), ERR_IO);
+    assert_int_equal(netconf_name_servers(path, s, 8), ERR_IO);
 }
 
 static void on_network(void *arg, const struct config_network *n, const uint8_t *address)
@@ -121,22 +121,19 @@ static void on_network(void *arg, const struct config_network *n, const uint8_t 
     *(bool *)arg |= !n->is_v6 && n->prefix_len == 8 && n->address[0] == 127 && n->address[3] == 0 && address[3] == 1;
 }
 
-static void networks_of_this_host(void **state)
+static void local_networks_include_loopback(void **state)
 {
     bool has_loopback = false;
-    assert_int_equal(host_networks(on_network, &has_loopback), 0);
+    assert_int_equal(netconf_networks(on_network, &has_loopback), 0);
     assert_true(has_loopback);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(networks),
-        cmocka_unit_test(nobody_is_permitted_until_somebody_is),
-        cmocka_unit_test(a_network_counts_once_and_there_is_an_end),
-        cmocka_unit_test(outside_questions_are_for_some),
-        cmocka_unit_test(name_servers_of_a_file),
-        cmocka_unit_test(networks_of_this_host),
+        cmocka_unit_test(addresses_match_by_prefix),       cmocka_unit_test(empty_acl_denies_all),
+        cmocka_unit_test(acl_is_deduplicated_and_bounded), cmocka_unit_test(forwarding_is_limited_to_allowed_clients),
+        cmocka_unit_test(name_servers_are_read_from_file), cmocka_unit_test(local_networks_include_loopback),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,15 +15,15 @@
 #include "tests/lib/c/heap.h"
 #include "tests/lib/fakes/grpc_target.h"
 
-#define HOLD_MAX    (1 << 20)
-#define PATIENCE_MS 20000
+#define BUFFERED_MAX (1 << 20)
+#define TIMEOUT_MS   20000
 
 struct fixture {
     struct ev_loop *loop;
     struct grpc_target *target;
     struct grpc *grpc;
     bool is_open, is_closed;
-    char why[ERR_TEXT_MAX];
+    char reason[ERR_TEXT_MAX];
 };
 
 struct result {
@@ -32,7 +32,7 @@ struct result {
     unsigned n_ends, n_messages;
     int status;
     bool is_unprocessed, frees, cancels;
-    char why[ERR_TEXT_MAX], answer[64];
+    char reason[ERR_TEXT_MAX], response[64];
 };
 
 static void on_opened(void *arg)
@@ -40,23 +40,24 @@ static void on_opened(void *arg)
     ((struct fixture *)arg)->is_open = true;
 }
 
-static void on_closed(void *arg, int code, const char *why)
+static void on_closed(void *arg, int code, const char *reason)
 {
     struct fixture *f = arg;
     f->is_closed = true;
-    snprintf(f->why, sizeof(f->why), "%s", why);
+    snprintf(f->reason, sizeof(f->reason), "%s", reason);
 }
 
-static int begin(struct fixture *f, const char *host, uint16_t port, uint32_t open_ms)
+static int open_client(struct fixture *f, const char *host, uint16_t port, uint32_t open_ms)
 {
-    struct grpc_options o = {.loop = f->loop, .host = host, .port = port, .open_ms = open_ms, .hold_max = HOLD_MAX};
+    struct grpc_options o = {
+        .loop = f->loop, .host = host, .port = port, .open_ms = open_ms, .buffer_max = BUFFERED_MAX};
     f->is_open = f->is_closed = false;
-    return grpc_new(&o, &(struct grpc_hooks){.arg = f, .opened = on_opened, .closed = on_closed}, &f->grpc);
+    return grpc_new(&o, &(struct grpc_callbacks){.arg = f, .opened = on_opened, .closed = on_closed}, &f->grpc);
 }
 
-static void run_until(struct fixture *f, const bool *is_there)
+static void run_until(struct fixture *f, const bool *condition)
 {
-    while (!*is_there)
+    while (!*condition)
         ev_run(f->loop, EVRUN_ONCE);
 }
 
@@ -65,7 +66,7 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     f->loop = ev_loop_new(0);
     f->target = grpc_target_new(f->loop);
-    assert_int_equal(begin(f, "127.0.0.1", grpc_target_port(f->target), PATIENCE_MS), 0);
+    assert_int_equal(open_client(f, "127.0.0.1", grpc_target_port(f->target), TIMEOUT_MS), 0);
     run_until(f, &f->is_open);
     *state = f;
     return 0;
@@ -84,9 +85,9 @@ static int teardown(void **state)
 static void on_message(void *arg, const uint8_t *message, size_t len)
 {
     struct result *r = arg;
-    assert_true(len < sizeof(r->answer) && r->n_ends == 0);
-    memcpy(r->answer, message, len);
-    r->answer[len] = '\0';
+    assert_true(len < sizeof(r->response) && r->n_ends == 0);
+    memcpy(r->response, message, len);
+    r->response[len] = '\0';
     r->n_messages++;
     if (r->cancels)
         grpc_cancel(r->call);
@@ -102,10 +103,10 @@ static void on_ended(void *arg, const struct grpc_end *end)
     r->n_ends++;
     r->status = end->status;
     r->is_unprocessed = end->is_unprocessed;
-    snprintf(r->why, sizeof(r->why), "%s", end->why);
-    if (end->answer != NULL && end->len < sizeof(r->answer)) {
-        memcpy(r->answer, end->answer, end->len);
-        r->answer[end->len] = '\0';
+    snprintf(r->reason, sizeof(r->reason), "%s", end->reason);
+    if (end->response != NULL && end->len < sizeof(r->response)) {
+        memcpy(r->response, end->response, end->len);
+        r->response[end->len] = '\0';
     }
     if (r->frees) {
         grpc_free(r->f->grpc);
@@ -119,7 +120,7 @@ static void call(struct fixture *f, const char *path, struct result *r)
     struct grpc_request q = {.path = path,
                              .message = message,
                              .len = 5,
-                             .timeout_ms = PATIENCE_MS,
+                             .timeout_ms = TIMEOUT_MS,
                              .is_stream = strcmp(path, "/stream") == 0};
     r->f = f;
     r->call = grpc_call(f->grpc, &q, &(struct grpc_handler){.arg = r, .message = on_message, .ended = on_ended});
@@ -139,20 +140,20 @@ static void expect(struct fixture *f, const char *path, int status, const char *
     call(f, path, &r);
     await(f, &r);
     assert_int_equal(r.status, status);
-    assert_string_equal(status == GRPC_OK ? r.answer : r.why, text);
+    assert_string_equal(status == GRPC_OK ? r.response : r.reason, text);
     assert_false(r.is_unprocessed);
 }
 
 /* ── tests ── */
 
-static void a_call_is_answered(void **state)
+static void calls_share_one_connection(void **state)
 {
     expect(*state, "/echo", GRPC_OK, "hello");
     expect(*state, "/echo", GRPC_OK, "hello");
     assert_int_equal(grpc_target_connections(((struct fixture *)*state)->target), 1);
 }
 
-static void failures_say_what_they_are(void **state)
+static void failures_report_status_and_reason(void **state)
 {
     expect(*state, "/error", GRPC_UNAVAILABLE, "out of A");
     expect(*state, "/http", GRPC_UNAVAILABLE, "HTTP 502");
@@ -162,7 +163,7 @@ static void failures_say_what_they_are(void **state)
     expect(*state, "/echo", GRPC_OK, "hello"); /* The connection is still usable. */
 }
 
-static void an_answer_without_end_is_cut(void **state)
+static void oversized_response_is_aborted(void **state)
 {
     expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
     expect(*state, "/echo", GRPC_OK, "hello");
@@ -170,7 +171,7 @@ static void an_answer_without_end_is_cut(void **state)
     expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
 }
 
-static void a_refused_call_was_not_processed(void **state)
+static void refused_stream_is_unprocessed(void **state)
 {
     struct fixture *f = *state;
     struct result r = {0};
@@ -180,7 +181,7 @@ static void a_refused_call_was_not_processed(void **state)
     assert_true(r.is_unprocessed);
 }
 
-static void a_server_that_goes_says_what_it_has_seen(void **state)
+static void goaway_marks_later_calls_unprocessed(void **state)
 {
     struct fixture *f = *state;
     struct result seen = {0}, unseen = {0};
@@ -192,19 +193,19 @@ static void a_server_that_goes_says_what_it_has_seen(void **state)
     assert_true(seen.n_ends == 0 && !f->is_closed);
 }
 
-static void a_lost_connection_ends_its_calls(void **state)
+static void connection_loss_fails_pending_calls(void **state)
 {
     struct fixture *f = *state;
-    struct result waits = {0}, r = {0};
-    call(f, "/never", &waits);
+    struct result pending = {0}, r = {0};
+    call(f, "/never", &pending);
     call(f, "/drop", &r);
     run_until(f, &f->is_closed);
     assert_true(r.n_ends == 1 && r.status == GRPC_UNAVAILABLE && !r.is_unprocessed);
-    assert_true(waits.n_ends == 1 && waits.status == GRPC_UNAVAILABLE && !waits.is_unprocessed);
-    assert_string_equal(f->why, "connection closed by peer");
+    assert_true(pending.n_ends == 1 && pending.status == GRPC_UNAVAILABLE && !pending.is_unprocessed);
+    assert_string_equal(f->reason, "connection closed by peer");
 }
 
-static void a_deadline_ends_a_call(void **state)
+static void deadline_cancels_call(void **state)
 {
     struct fixture *f = *state;
     struct result r = {0};
@@ -216,21 +217,21 @@ static void a_deadline_ends_a_call(void **state)
     assert_int_equal(grpc_target_cancelled(f->target), 1);
 }
 
-static void a_stream_tells_message_by_message(void **state)
+static void stream_delivers_each_message(void **state)
 {
     struct fixture *f = *state;
     struct result r = {0};
     call(f, "/stream", &r);
     while (r.n_messages < 3)
         ev_run(f->loop, EVRUN_ONCE);
-    assert_string_equal(r.answer, "ccc");
+    assert_string_equal(r.response, "ccc");
     grpc_cancel(r.call);
     expect(f, "/echo", GRPC_OK, "hello");
     assert_true(r.n_ends == 0 && grpc_target_cancelled(f->target) == 1);
 }
 
 /* HTTP/2 stream IDs cannot be reused, so the connection must close when they run out. */
-static void a_connection_without_numbers_ends(void **state)
+static void stream_id_exhaustion_closes_connection(void **state)
 {
     struct fixture *f = *state;
     struct result r = {0};
@@ -242,7 +243,7 @@ static void a_connection_without_numbers_ends(void **state)
     assert_int_equal(r.n_ends, 1);
 }
 
-static void handlers_may_do_what_they_like(void **state)
+static void callbacks_may_cancel_and_free(void **state)
 {
     struct fixture *f = *state;
     struct result cancels = {.cancels = true}, frees = {.frees = true}, never = {0};
@@ -254,49 +255,49 @@ static void handlers_may_do_what_they_like(void **state)
     while (f->grpc != NULL)
         ev_run(f->loop, EVRUN_ONCE);
     assert_true(frees.n_messages == 1 && frees.n_ends == 0 && never.n_ends == 0 && !f->is_closed);
-    assert_int_equal(begin(f, "localhost", grpc_target_port(f->target), PATIENCE_MS), 0);
+    assert_int_equal(open_client(f, "localhost", grpc_target_port(f->target), TIMEOUT_MS), 0);
     run_until(f, &f->is_open);
     frees = (struct result){.frees = true};
     call(f, "/echo", &frees);
     await(f, &frees);
-    assert_string_equal(frees.answer, "hello");
+    assert_string_equal(frees.response, "hello");
 }
 
-static void who_cannot_be_reached_is_closed(void **state)
+static void connect_failure_reports_reason(void **state)
 {
     struct fixture *f = *state;
     uint16_t port = grpc_target_port(f->target);
     grpc_free(f->grpc);
-    assert_int_equal(begin(f, "no-such-host.invalid", port, PATIENCE_MS), 0);
+    assert_int_equal(open_client(f, "no-such-host.invalid", port, TIMEOUT_MS), 0);
     run_until(f, &f->is_closed);
-    assert_non_null(strstr(f->why, "resolve"));
+    assert_non_null(strstr(f->reason, "resolve"));
     grpc_free(f->grpc);
     grpc_target_stop(f->target, true);
     /* The TCP handshake completes, but the server sends nothing. */
-    assert_int_equal(begin(f, "127.0.0.1", port, 200), 0);
+    assert_int_equal(open_client(f, "127.0.0.1", port, 200), 0);
     run_until(f, &f->is_closed);
-    assert_string_equal(f->why, "request timed out");
+    assert_string_equal(f->reason, "request timed out");
     grpc_target_stop(f->target, false);
 }
 
-#define FLOOD        (8 << 20)
-#define TURN_AT_MOST (1 << 20)
+#define FLOOD                   (8 << 20)
+#define BYTES_PER_ITERATION_MAX (1 << 20)
 
 /* Server thread: sends SETTINGS, then a flood of frames of an unknown type, which flow control does not limit. */
 static void *flood(void *arg)
 {
-    static const uint8_t greeting[9] = {0, 0, 0, NGHTTP2_SETTINGS}, unknown[9] = {0, 0, 0, 0xee};
+    static const uint8_t settings[9] = {0, 0, 0, NGHTTP2_SETTINGS}, unknown[9] = {0, 0, 0, 0xee};
     static uint8_t frames[FLOOD / sizeof(unknown) * sizeof(unknown)];
     for (size_t at = 0; at < sizeof(frames); at += sizeof(unknown))
         memcpy(frames + at, unknown, sizeof(unknown));
     int fd = accept(*(int *)arg, NULL, NULL);
-    bool is_sent = send(fd, greeting, sizeof(greeting), 0) == sizeof(greeting) &&
+    bool is_sent = send(fd, settings, sizeof(settings), 0) == sizeof(settings) &&
                    send(fd, frames, sizeof(frames), MSG_NOSIGNAL) == sizeof(frames);
     close(fd);
     return is_sent ? arg : NULL;
 }
 
-static void a_server_that_never_stops_leaves_turns_to_others(void **state)
+static void flood_does_not_starve_event_loop(void **state)
 {
     struct fixture *f = *state;
     struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -308,17 +309,17 @@ static void a_server_that_never_stops_leaves_turns_to_others(void **state)
     assert_int_equal(getsockname(listener, (struct sockaddr *)&a, &len), 0);
     assert_int_equal(pthread_create(&thread, NULL, flood, &listener), 0);
     grpc_free(f->grpc);
-    assert_int_equal(begin(f, "127.0.0.1", ntohs(a.sin_port), PATIENCE_MS), 0);
-    unsigned turns = 0;
-    for (; !f->is_closed; turns++)
+    assert_int_equal(open_client(f, "127.0.0.1", ntohs(a.sin_port), TIMEOUT_MS), 0);
+    unsigned iterations = 0;
+    for (; !f->is_closed; iterations++)
         ev_run(f->loop, EVRUN_ONCE);
     pthread_join(thread, &sent);
     close(listener);
     assert_non_null(sent);
-    assert_true(turns >= FLOOD / TURN_AT_MOST);
+    assert_true(iterations >= FLOOD / BYTES_PER_ITERATION_MAX);
 }
 
-static void out_of_memory_is_an_end_like_any_other(void **state)
+static void allocation_failure_is_reported(void **state)
 {
     struct fixture *f = *state;
     grpc_free(f->grpc);
@@ -327,7 +328,7 @@ static void out_of_memory_is_an_end_like_any_other(void **state)
         struct result r = {0};
         long live = heap_live();
         heap_fail_at(n);
-        int rc = begin(f, "127.0.0.1", grpc_target_port(f->target), PATIENCE_MS);
+        int rc = open_client(f, "127.0.0.1", grpc_target_port(f->target), TIMEOUT_MS);
         bool has_failed = heap_reset();
         if (rc != 0) {
             assert_int_equal(rc, ERR_NOMEM);
@@ -337,7 +338,7 @@ static void out_of_memory_is_an_end_like_any_other(void **state)
         }
         assert_false(has_failed);
         run_until(f, &f->is_open);
-        struct grpc_request q = {.path = "/echo", .timeout_ms = PATIENCE_MS};
+        struct grpc_request q = {.path = "/echo", .timeout_ms = TIMEOUT_MS};
         heap_fail_at(0);
         assert_null(grpc_call(f->grpc, &q, &(struct grpc_handler){.arg = &r, .ended = on_ended}));
         heap_reset();
@@ -350,19 +351,19 @@ int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(a_call_is_answered),
-        TEST(failures_say_what_they_are),
-        TEST(an_answer_without_end_is_cut),
-        TEST(a_refused_call_was_not_processed),
-        TEST(a_server_that_goes_says_what_it_has_seen),
-        TEST(a_lost_connection_ends_its_calls),
-        TEST(a_deadline_ends_a_call),
-        TEST(a_stream_tells_message_by_message),
-        TEST(a_connection_without_numbers_ends),
-        TEST(handlers_may_do_what_they_like),
-        TEST(who_cannot_be_reached_is_closed),
-        TEST(a_server_that_never_stops_leaves_turns_to_others),
-        TEST(out_of_memory_is_an_end_like_any_other),
+        TEST(calls_share_one_connection),
+        TEST(failures_report_status_and_reason),
+        TEST(oversized_response_is_aborted),
+        TEST(refused_stream_is_unprocessed),
+        TEST(goaway_marks_later_calls_unprocessed),
+        TEST(connection_loss_fails_pending_calls),
+        TEST(deadline_cancels_call),
+        TEST(stream_delivers_each_message),
+        TEST(stream_id_exhaustion_closes_connection),
+        TEST(callbacks_may_cancel_and_free),
+        TEST(connect_failure_reports_reason),
+        TEST(flood_does_not_starve_event_loop),
+        TEST(allocation_failure_is_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,17 +7,17 @@ unit_tests += \
 	tests/unit/notify/test_state \
 	tests/unit/notify/test_text
 
-notify_world = tests/unit/notify/notify_world.c tests/unit/notify/notify_world.h $(heap) $(scene)
+notify_fixture = tests/unit/notify/notify_fixture.c tests/unit/notify/notify_fixture.h $(heap) $(dns_fixture)
 
-tests_unit_notify_test_alert_event_SOURCES = tests/unit/notify/test_alert_event.c $(notify_world)
+tests_unit_notify_test_alert_event_SOURCES = tests/unit/notify/test_alert_event.c $(notify_fixture)
 tests_unit_notify_test_alert_event_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_history_SOURCES = tests/unit/notify/test_history.c $(heap)
 tests_unit_notify_test_history_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_notifier_SOURCES = tests/unit/notify/test_notifier.c $(heap)
 tests_unit_notify_test_notifier_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_notify_test_notifier_LDFLAGS = $(WRAP_HEAP)
-tests_unit_notify_test_notify_SOURCES = tests/unit/notify/test_notify.c $(notify_world)
+tests_unit_notify_test_notify_SOURCES = tests/unit/notify/test_notify.c $(notify_fixture)
 tests_unit_notify_test_notify_LDFLAGS = $(WRAP_HEAP)
-tests_unit_notify_test_state_SOURCES = tests/unit/notify/test_state.c $(notify_world)
+tests_unit_notify_test_state_SOURCES = tests/unit/notify/test_state.c $(notify_fixture)
 tests_unit_notify_test_state_LDFLAGS = $(WRAP_HEAP)
-tests_unit_notify_test_options_SOURCES = tests/unit/notify/test_options.c $(config_try)
+tests_unit_notify_test_options_SOURCES = tests/unit/notify/test_options.c $(config_fixture)

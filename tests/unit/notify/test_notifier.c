@@ -21,11 +21,11 @@
 static struct ev_loop *loop;
 static const struct notify_message message = {.id = 1, .notifier = "ops", .sender = "here", .is_test = true};
 
-struct ending {
+struct completion {
     int n, code;
     uint32_t retry_after_s;
     bool has_remedy;
-    char why[200];
+    char reason[200];
 };
 
 static int setup(void **state)
@@ -43,20 +43,20 @@ static int teardown(void **state)
 
 static void on_done(void *arg, const struct notifier_result *r)
 {
-    struct ending *e = arg;
+    struct completion *e = arg;
     e->n++;
     e->code = r->code;
     e->retry_after_s = r->retry_after_s;
     e->has_remedy = r->remedy[0] != '\0';
-    (void)snprintf(e->why, sizeof(e->why), "%s", r->why);
+    (void)snprintf(e->reason, sizeof(e->reason), "%s", r->reason);
     ev_break(loop, EVBREAK_ALL);
 }
 
 /* Sends one message through a new notifier and returns the result. */
-static struct ending send_one(const struct config_notify *c)
+static struct completion send_one(const struct config_notify *c)
 {
     struct notifier *n;
-    struct ending e = {.n = 0};
+    struct completion e = {.n = 0};
     assert_int_equal(notifier_new(loop, c, NULL, &n, NULL), 0);
     notifier_send(n, &message, on_done, &e);
     assert_int_equal(e.n, 0);
@@ -69,14 +69,14 @@ static struct ending send_one(const struct config_notify *c)
 
 /* ── fake HTTP server that sends one response ── */
 
-struct answer {
+struct canned_server {
     int listener;
     const char *text;
 };
 
 static void *serve(void *arg)
 {
-    const struct answer *a = arg;
+    const struct canned_server *a = arg;
     char request[4096];
     int fd = accept(a->listener, NULL, NULL);
     ssize_t n = recv(fd, request, sizeof(request), 0);
@@ -88,11 +88,11 @@ static void *serve(void *arg)
     return NULL;
 }
 
-static struct ending ask(const char *text)
+static struct completion post_webhook(const char *text)
 {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof(at);
-    struct answer a = {.listener = socket(AF_INET, SOCK_STREAM, 0), .text = text};
+    struct canned_server a = {.listener = socket(AF_INET, SOCK_STREAM, 0), .text = text};
     pthread_t thread;
     char url[64];
     assert_int_equal(bind(a.listener, (struct sockaddr *)&at, len), 0);
@@ -100,75 +100,75 @@ static struct ending ask(const char *text)
     assert_int_equal(getsockname(a.listener, (struct sockaddr *)&at, &len), 0);
     assert_int_equal(pthread_create(&thread, NULL, serve, &a), 0);
     (void)snprintf(url, sizeof(url), "http://127.0.0.1:%u/", ntohs(at.sin_port));
-    struct ending e = send_one(&(struct config_notify){.name = "hook", .type = CONFIG_NOTIFY_WEBHOOK, .url = url});
+    struct completion e = send_one(&(struct config_notify){.name = "hook", .type = CONFIG_NOTIFY_WEBHOOK, .url = url});
     pthread_join(thread, NULL);
     close(a.listener);
     return e;
 }
 
-static void a_webhook_says_when_to_come_again(void **state)
+static void webhook_reports_retry_after(void **state)
 {
-    struct ending e = ask("HTTP/1.1 503 Busy\r\nRetry-After: 120\r\nContent-Length: 0\r\n\r\n");
+    struct completion e = post_webhook("HTTP/1.1 503 Busy\r\nRetry-After: 120\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 120);
     /* A Retry-After date in the past means no delay. */
-    e = ask("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n");
+    e = post_webhook("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 0);
-    e = ask("HTTP/1.1 204 Thanks\r\n\r\n");
+    e = post_webhook("HTTP/1.1 204 Thanks\r\n\r\n");
     assert_int_equal(e.code, 0);
     assert_int_equal(e.retry_after_s, 0);
 }
 
-static void what_is_refused_would_be_again(void **state)
+static void webhook_errors_are_classified(void **state)
 {
-    assert_int_equal(ask("HTTP/1.1 422 What?\r\nContent-Length: 0\r\n\r\n").code, ERR_BADARG);
+    assert_int_equal(post_webhook("HTTP/1.1 422 What?\r\nContent-Length: 0\r\n\r\n").code, ERR_BADARG);
     /* 404 is retryable, because an operator may fix the endpoint. */
-    assert_int_equal(ask("HTTP/1.1 404 Where?\r\nContent-Length: 0\r\n\r\n").code, ERR_IO);
-    assert_int_equal(ask("").code, ERR_IO);
+    assert_int_equal(post_webhook("HTTP/1.1 404 Where?\r\nContent-Length: 0\r\n\r\n").code, ERR_IO);
+    assert_int_equal(post_webhook("").code, ERR_IO);
 }
 
 /* ── fake sendmail that prints a line and exits ── */
 
-static struct ending run(const char *says, int status)
+static struct completion run_sendmail(const char *output, int status)
 {
     char path[] = "/tmp/rollcall-sendmail-XXXXXX";
     struct config_notify c = {
         .name = "mail", .type = CONFIG_NOTIFY_MAIL, .command = path, .to = {(char[]){"ops@example.com"}}, .n_to = 1};
     int fd = mkstemp(path);
-    assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", says, status) > 0 &&
+    assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", output, status) > 0 &&
                 fchmod(fd, 0700) == 0);
     close(fd);
-    struct ending e = send_one(&c);
+    struct completion e = send_one(&c);
     unlink(path);
     return e;
 }
 
-static void what_a_mail_server_refuses_by_a_program(void **state)
+static void sendmail_errors_are_classified(void **state)
 {
-    assert_int_equal(run("delivered", 0).code, 0);
-    assert_int_equal(run("server message: 554 5.7.1 spam", 69).code, ERR_BADARG);
-    assert_int_equal(run("server message: 550 5.1.1 no such user", 65).code, ERR_BADARG);
-    assert_int_equal(run("server message: 451 4.7.1 later", 69).code, ERR_IO);
+    assert_int_equal(run_sendmail("delivered", 0).code, 0);
+    assert_int_equal(run_sendmail("server message: 554 5.7.1 spam", 69).code, ERR_BADARG);
+    assert_int_equal(run_sendmail("server message: 550 5.1.1 no such user", 65).code, ERR_BADARG);
+    assert_int_equal(run_sendmail("server message: 451 4.7.1 later", 69).code, ERR_IO);
     /* An authentication failure is retryable, because an operator may fix the credentials. */
-    assert_int_equal(run("server message: 535 5.7.8 wrong password", 77).code, ERR_IO);
+    assert_int_equal(run_sendmail("server message: 535 5.7.8 wrong password", 77).code, ERR_IO);
     /* Postfix and Exim report this error; the result must suggest a fix. */
-    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy);
+    assert_true(run_sendmail("cannot write to the queue: Permission denied", 1).has_remedy);
 }
 
 /* ── cancellation and cleanup ── */
 
-static void who_is_freed_gives_up(void **state)
+static void free_aborts_pending_message(void **state)
 {
     const struct config_notify c = {.name = "ops", .type = CONFIG_NOTIFY_EXEC, .command = (char[]){"/bin/sleep 100"}};
     struct notifier *n;
-    struct ending e = {.n = 0};
+    struct completion e = {.n = 0};
     assert_int_equal(notifier_new(loop, &c, NULL, &n, NULL), 0);
     notifier_send(n, &message, on_done, &e);
     notifier_free(n);
     assert_int_equal(e.n, 1);
     assert_int_equal(e.code, ERR_IO);
-    assert_non_null(strstr(e.why, "delivery canceled"));
+    assert_non_null(strstr(e.reason, "delivery canceled"));
 }
 
 /* Fails each allocation in turn. Nothing may leak, and each message must complete exactly once. */
@@ -177,7 +177,7 @@ static void sweep(const struct config_notify *c)
     long live = heap_live();
     for (unsigned at = 0;; at++) {
         struct notifier *n = NULL;
-        struct ending e = {.n = 0};
+        struct completion e = {.n = 0};
         heap_fail_at(at);
         int rc = notifier_new(loop, c, NULL, &n, NULL);
         if (rc == 0) {
@@ -194,29 +194,29 @@ static void sweep(const struct config_notify *c)
     }
 }
 
-static void has(char *const *env, const char *wanted)
+static void assert_env_has(char *const *env, const char *expected)
 {
     for (size_t i = 0; env[i] != NULL; i++)
-        if (strcmp(env[i], wanted) == 0)
+        if (strcmp(env[i], expected) == 0)
             return;
-    fail_msg("%s is missing", wanted);
+    fail_msg("%s is missing", expected);
 }
 
-static void a_program_learns_what_has_happened(void **state)
+static void exec_environment_describes_event(void **state)
 {
-    const struct notice back = {
-        .kind = NOTICE_PASSING, .service = "web", .subject = "a", .why = "", .since_us = 1000, .wall_us = 7001000};
-    const struct notify_message m = {.notifier = "ops", .sender = "here", .notices = &back, .n_notices = 1};
+    const struct alert_event recovery = {
+        .kind = ALERT_PASSING, .service = "web", .subject = "a", .reason = "", .since_us = 1000, .wall_us = 7001000};
+    const struct notify_message m = {.notifier = "ops", .sender = "here", .events = &recovery, .n_events = 1};
     char **env = notifier_env(&m);
     assert_non_null(env);
-    has(env, "ROLLCALL_EVENT=passing");
-    has(env, "ROLLCALL_SERVICE=web");
-    has(env, "ROLLCALL_ID=a");
-    has(env, "ROLLCALL_DURATION_MS=7000");
+    assert_env_has(env, "ROLLCALL_EVENT=passing");
+    assert_env_has(env, "ROLLCALL_SERVICE=web");
+    assert_env_has(env, "ROLLCALL_ID=a");
+    assert_env_has(env, "ROLLCALL_DURATION_MS=7000");
     free(env);
 }
 
-static void memory_runs_out(void **state)
+static void allocation_failure_does_not_leak(void **state)
 {
     char ops[] = "ops@example.com";
     struct config_notify mail = {
@@ -234,9 +234,9 @@ static void memory_runs_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_webhook_says_when_to_come_again),       cmocka_unit_test(what_is_refused_would_be_again),
-        cmocka_unit_test(what_a_mail_server_refuses_by_a_program), cmocka_unit_test(who_is_freed_gives_up),
-        cmocka_unit_test(a_program_learns_what_has_happened),      cmocka_unit_test(memory_runs_out),
+        cmocka_unit_test(webhook_reports_retry_after),      cmocka_unit_test(webhook_errors_are_classified),
+        cmocka_unit_test(sendmail_errors_are_classified),   cmocka_unit_test(free_aborts_pending_message),
+        cmocka_unit_test(exec_environment_describes_event), cmocka_unit_test(allocation_failure_does_not_leak),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "notify/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static const char *required_keys(const char *key)
 {
@@ -62,7 +62,7 @@ static void notify_options_match_the_specification(void **state)
     config_check_section(&notify_section, OPTIONS(specs), required_keys);
 }
 
-static void notifiers_have_what_their_type_needs(void **state)
+static void options_are_validated_per_notifier_type(void **state)
 {
     static const struct {
         int line;
@@ -89,11 +89,11 @@ static void notifiers_have_what_their_type_needs(void **state)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         snprintf(text, sizeof(text), "[notify x]\n%s\n", cases[i].keys);
         snprintf(message, sizeof(message), "t.conf:%d: %s", cases[i].line, cases[i].message);
-        config_bad(text, message);
+        config_reject(text, message);
     }
-    struct config *c = config_good("[notify a]\ntype = syslog\nevents = service_down, service_up\nservices = web, "
-                                   "db-*\nquiet_hours = 22:00-07:30\n"
-                                   "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
+    struct config *c = config_accept("[notify a]\ntype = syslog\nevents = service_down, service_up\nservices = web, "
+                                     "db-*\nquiet_hours = 22:00-07:30\n"
+                                     "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
     assert_int_equal(notify_config_count(c), 2);
     assert_int_equal(notify_config(c)[0].events, 1 << 5 | 1 << 6);
     assert_string_equal(notify_config(c)[0].services[1], "db-*");
@@ -107,7 +107,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(notify_options_match_the_specification),
-        cmocka_unit_test(notifiers_have_what_their_type_needs),
+        cmocka_unit_test(options_are_validated_per_notifier_type),
     };
     return cmocka_run_group_tests_name("notify options", tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 #include "notify/text.h"
 
-#define NIGHT_US UINT64_C(1797649200000000) /* 2026-12-19 03:00:00 UTC */
+#define START_US UINT64_C(1797649200000000) /* 2026-12-19 03:00:00 UTC */
 #define SECOND   UINT64_C(1000000)
 
 static struct buf out;
@@ -26,44 +26,44 @@ static int teardown(void **state)
     return 0;
 }
 
-static struct description *describe(const char *id, const char *address)
+static struct instance_spec *make_spec(const char *id, const char *address)
 {
     static const char *const tags[] = {"eu"};
     static const struct meta meta[] = {{"owner", "team \"a\""}};
-    const struct description_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 255};
-    const struct description_input in = {
+    const struct spec_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 255};
+    const struct spec_input in = {
         .id = id, .address = address, .port = "8080", .tags = tags, .n_tags = 1, .meta = meta, .n_meta = 1};
-    struct description *d;
-    assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
+    struct instance_spec *d;
+    assert_int_equal(spec_new(&in, &limits, &d, NULL), 0);
     return d;
 }
 
-static struct notice critical(const char *id, const char *why, uint32_t n_served)
+static struct alert_event critical(const char *id, const char *reason, uint32_t n_served)
 {
-    return (struct notice){.number = 100 - n_served,
-                           .wall_us = NIGHT_US + (5 - n_served) * SECOND,
-                           .kind = NOTICE_CRITICAL,
-                           .severity = SEVERITY_WARNING,
-                           .service = "web",
-                           .subject = id,
-                           .why = why,
-                           .n_served = n_served,
-                           .n_registered = 5};
+    return (struct alert_event){.number = 100 - n_served,
+                                .wall_us = START_US + (5 - n_served) * SECOND,
+                                .kind = ALERT_CRITICAL,
+                                .severity = SEVERITY_WARNING,
+                                .service = "web",
+                                .subject = id,
+                                .reason = reason,
+                                .n_served = n_served,
+                                .n_registered = 5};
 }
 
 /* Builds a message that contains exactly these events. */
-static struct notify_message message(const struct notice *notices, size_t n)
+static struct notify_message message(const struct alert_event *events, size_t n)
 {
     struct notify_message m = {.id = 1234,
                                .notifier = "ops",
                                .sender = "node-a",
-                               .wall_us = NIGHT_US + 30 * SECOND,
-                               .severity = notices[0].severity,
-                               .notices = notices,
-                               .n_notices = n,
+                               .wall_us = START_US + 30 * SECOND,
+                               .severity = events[0].severity,
+                               .events = events,
+                               .n_events = n,
                                .n_services = 1};
     for (size_t i = 0; i < n; i++)
-        m.n_by_kind[notices[i].kind]++;
+        m.n_by_kind[events[i].kind]++;
     return m;
 }
 
@@ -82,12 +82,12 @@ static void assert_out(const char *expected)
 
 /* ── summary line ── */
 
-static void summary_says_it_all(void **state)
+static void summary_of_failed_instances(void **state)
 {
-    struct notice some[] = {critical("web-1", "", 4), critical("web-2", "", 3), critical("web-3", "", 2)};
-    struct notify_message m = message(some, 1);
+    struct alert_event events[] = {critical("web-1", "", 4), critical("web-2", "", 3), critical("web-3", "", 2)};
+    struct notify_message m = message(events, 1);
     assert_summary(&m, "web: web-1 critical");
-    m = message(some, 3);
+    m = message(events, 3);
     assert_summary(&m, "web: 3 of 5 instances critical");
     m.is_repeat = true;
     assert_summary(&m, "web: still 3 of 5 instances critical");
@@ -98,43 +98,44 @@ static void summary_says_it_all(void **state)
 /* The last three of five instances fail, so the service is down. */
 static void summary_of_a_service_that_is_down(void **state)
 {
-    struct notice some[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1),
-                            critical("web-3", "", 0)};
-    some[0].kind = NOTICE_EMPTY;
-    some[0].subject = NULL;
-    struct notify_message m = message(some, 4);
+    struct alert_event events[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1),
+                                   critical("web-3", "", 0)};
+    events[0].kind = ALERT_SERVICE_DOWN;
+    events[0].subject = NULL;
+    struct notify_message m = message(events, 4);
     assert_summary(&m, "web: down, none of 5 instances left");
     for (int i = 0; i < 4; i++)
-        some[i].n_registered = 1;
-    m = message(some, 2);
+        events[i].n_registered = 1;
+    m = message(events, 2);
     assert_summary(&m, "web: down, web-1 critical");
-    some[0].kind = NOTICE_BACK;
-    m = message(some, 1);
+    events[0].kind = ALERT_SERVICE_UP;
+    m = message(events, 1);
     assert_summary(&m, "web: up again");
 }
 
 /* The summary lists as many service names as fit. */
 static void summary_of_several_services(void **state)
 {
-    struct notice some[] = {critical("a", "", 4), critical("b", "", 3), critical("c", "", 2), critical("d", "", 1)};
-    struct notify_message m = message(some, 4);
-    some[1].service = "a-service-with-a-long-name";
-    some[2].service = "db";
+    struct alert_event events[] = {critical("a", "", 4), critical("b", "", 3), critical("c", "", 2),
+                                   critical("d", "", 1)};
+    struct notify_message m = message(events, 4);
+    events[1].service = "a-service-with-a-long-name";
+    events[2].service = "db";
     m.n_services = 3;
-    m.n_by_kind[NOTICE_EMPTY] = 1;
+    m.n_by_kind[ALERT_SERVICE_DOWN] = 1;
     assert_summary(&m, "web, db +1: 1 down, 4 instances critical");
-    some[0].service = some[2].service = some[3].service = some[1].service;
+    events[0].service = events[2].service = events[3].service = events[1].service;
     m.n_services = 12;
     assert_summary(&m, "a-service-with-a-long-name +11: 1 down, 4 instances crit...");
     for (int i = 0; i < 4; i++)
-        some[i].service = "a-service-with-a-name-of-28-";
+        events[i].service = "a-service-with-a-name-of-28-";
     assert_summary(&m, "12 services: 1 down, 4 instances critical");
 }
 
-static void summary_of_the_registry(void **state)
+static void summary_of_server_alert(void **state)
 {
-    struct notice store = {
-        .kind = NOTICE_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .why = "disk full"};
+    struct alert_event store = {
+        .kind = ALERT_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .reason = "disk full"};
     struct notify_message m = message(&store, 1);
     m.n_services = 0;
     assert_summary(&m, "registry: store degraded");
@@ -146,14 +147,15 @@ static void summary_of_the_registry(void **state)
 
 /* ── message body ── */
 
-static void text_for_an_operator(void **state)
+static void text_matches_exactly(void **state)
 {
-    struct description *d = describe("web-3", "10.0.0.5"), *v6 = describe("web-2", "2001:db8::5");
-    struct notice some[] = {critical("web-3", "HTTP 503, expected 200", 3), critical("web-2", "connection refused", 4)};
-    some[0].desc = d;
-    some[1].desc = v6;
-    struct notify_message m = message(some, 2);
-    m.n_by_kind[NOTICE_CRITICAL] = 3;
+    struct instance_spec *d = make_spec("web-3", "10.0.0.5"), *v6 = make_spec("web-2", "2001:db8::5");
+    struct alert_event events[] = {critical("web-3", "HTTP 503, expected 200", 3),
+                                   critical("web-2", "connection refused", 4)};
+    events[0].desc = d;
+    events[1].desc = v6;
+    struct notify_message m = message(events, 2);
+    m.n_by_kind[ALERT_CRITICAL] = 3;
     notify_text(&m, NOTIFY_LISTED, &out);
     assert_out("web: 3 of 5 instances critical\n\n"
                "Dec 19 03:00:02  web: web-3 at 10.0.0.5:8080 has failed: HTTP 503, expected 200\n"
@@ -163,27 +165,27 @@ static void text_for_an_operator(void **state)
                "Details: rollcall ls web\n"
                "To silence these alerts: rollcall silence web 2h\n\n"
                "Sent by node-a on Dec 19 03:00:30. Times are UTC.\n");
-    description_unref(d);
-    description_unref(v6);
+    spec_unref(d);
+    spec_unref(v6);
 }
 
-static void text_says_how_long_it_lasted(void **state)
+static void text_includes_duration(void **state)
 {
-    struct notice back = {.kind = NOTICE_BACK,
-                          .wall_us = NIGHT_US + 750 * SECOND,
-                          .since_us = NIGHT_US,
-                          .service = "web",
-                          .why = "",
-                          .n_served = 1,
-                          .n_registered = 5};
-    struct notify_message m = message(&back, 1);
+    struct alert_event recovery = {.kind = ALERT_SERVICE_UP,
+                                   .wall_us = START_US + 750 * SECOND,
+                                   .since_us = START_US,
+                                   .service = "web",
+                                   .reason = "",
+                                   .n_served = 1,
+                                   .n_registered = 5};
+    struct notify_message m = message(&recovery, 1);
     notify_line(&m, &out);
     assert_out("web: up again; web is up again");
     notify_text(&m, NOTIFY_LISTED, &out);
     assert_non_null(strstr(buf_cstr(&out), "Dec 19 03:12:30  web is up again, after 12m30s\n"));
     assert_null(strstr(buf_cstr(&out), "silence"));
     buf_reset(&out);
-    struct notice n = critical("web-1", "HTTP 503", 4);
+    struct alert_event n = critical("web-1", "HTTP 503", 4);
     m = message(&n, 1);
     m.wall_us = n.wall_us + 4 * 3600 * SECOND;
     notify_text(&m, NOTIFY_LISTED, &out);
@@ -191,9 +193,9 @@ static void text_says_how_long_it_lasted(void **state)
 }
 
 /* Check output is untrusted: it must not inject line breaks or control characters. */
-static void no_output_makes_a_line(void **state)
+static void check_output_is_sanitized(void **state)
 {
-    struct notice n = critical("web-1", "a\nb\x1b[31m\xff\xc2\x85\xe2\x80\xa8.\r\n.\r\nQUIT", 4);
+    struct alert_event n = critical("web-1", "a\nb\x1b[31m\xff\xc2\x85\xe2\x80\xa8.\r\n.\r\nQUIT", 4);
     struct notify_message m = message(&n, 1);
     notify_line(&m, &out);
     assert_out("web: web-1 critical; web: web-1 has failed: a b?[31m???.? .? QUIT");
@@ -201,14 +203,14 @@ static void no_output_makes_a_line(void **state)
 
 /* ── mail ── */
 
-static void mail_to_the_byte(void **state)
+static void mail_matches_exactly(void **state)
 {
     static const char *const to[] = {"ops@example.com", "root"};
     const struct notify_mail mail = {.from = "rollcall@example.com", .to = to, .n_to = 2};
-    struct notice n = critical("web-1",
-                               "gr\xc3\xbc\xc3\x9f"
-                               "e = 1 \n",
-                               4);
+    struct alert_event n = critical("web-1",
+                                    "gr\xc3\xbc\xc3\x9f"
+                                    "e = 1 \n",
+                                    4);
     struct notify_message m = message(&n, 1);
     notify_mail(&m, &mail, &out);
     assert_out("Date: Sat, 19 Dec 2026 03:00:30 +0000\r\n"
@@ -231,14 +233,14 @@ static void mail_to_the_byte(void **state)
 }
 
 /* For any check output, mail lines are short, end with CRLF and never begin with a dot. */
-static void mail_lines_are_harmless(void **state)
+static void mail_lines_are_smtp_safe(void **state)
 {
     static const char *const to[] = {"ops@example.com"};
     const struct notify_mail mail = {.from = "rollcall", .to = to, .n_to = 1};
     char dots[CHECK_OUTPUT_MAX];
     memset(dots, '.', sizeof(dots));
     dots[sizeof(dots) - 1] = '\0';
-    struct notice n = critical("web-1", dots, 4);
+    struct alert_event n = critical("web-1", dots, 4);
     struct notify_message m = message(&n, 1);
     notify_mail(&m, &mail, &out);
     size_t n_lines = 0;
@@ -254,10 +256,10 @@ static void mail_lines_are_harmless(void **state)
 
 /* ── webhook payloads ── */
 
-static void json_to_the_byte(void **state)
+static void json_matches_exactly(void **state)
 {
-    struct description *d = describe("web-1", "10.0.0.5");
-    struct notice n = critical("web-1", "said \"no\"\n", 4);
+    struct instance_spec *d = make_spec("web-1", "10.0.0.5");
+    struct alert_event n = critical("web-1", "said \"no\"\n", 4);
     n.desc = d;
     struct notify_message m = message(&n, 1);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON}, &out);
@@ -268,12 +270,12 @@ static void json_to_the_byte(void **state)
         "\"id\":\"web-1\",\"reason\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
         "\"served\":4,\"registered\":5,\"duration_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
         "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
-    description_unref(d);
+    spec_unref(d);
 }
 
-static void rooms_are_not_called(void **state)
+static void chat_mentions_are_escaped(void **state)
 {
-    struct notice n = critical("web-1", "![x](http://a) <!channel> & \"@all\"", 4);
+    struct alert_event n = critical("web-1", "![x](http://a) <!channel> & \"@all\"", 4);
     struct notify_message m = message(&n, 1);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_SLACK}, &out);
     assert_non_null(strstr(buf_cstr(&out),
@@ -289,12 +291,12 @@ static void rooms_are_not_called(void **state)
 
 /* Discord rejects messages longer than 2,000 characters. Chat formats list only the most severe events, but the count
  * of served instances still reflects all of them. */
-static void rooms_get_less(void **state)
+static void chat_messages_are_shortened(void **state)
 {
-    struct notice some[50];
+    struct alert_event events[50];
     for (int i = 0; i < 50; i++)
-        some[i] = critical("web-1", "no answer within 2s", i == 49 ? 0 : 4);
-    struct notify_message m = message(some, 50);
+        events[i] = critical("web-1", "no answer within 2s", i == 49 ? 0 : 4);
+    struct notify_message m = message(events, 50);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_SLACK}, &out);
     assert_true(out.len < 2000);
     assert_non_null(strstr(buf_cstr(&out), "\\nand 25 more: rollcall events"));
@@ -302,12 +304,12 @@ static void rooms_get_less(void **state)
 }
 
 /* A resolved alert has the same labels as the firing one. A firing alert's endsAt is four repeat intervals ahead. */
-static void alerts_begin_and_end(void **state)
+static void alertmanager_alerts_fire_and_resolve(void **state)
 {
-    struct notice n[] = {critical("web-1", "HTTP 503", 4), critical("web-2", "", 5)};
-    n[1].kind = NOTICE_PASSING;
+    struct alert_event n[] = {critical("web-1", "HTTP 503", 4), critical("web-2", "", 5)};
+    n[1].kind = ALERT_PASSING;
     n[1].severity = SEVERITY_INFO;
-    n[1].since_us = NIGHT_US - 60 * SECOND;
+    n[1].since_us = START_US - 60 * SECOND;
     struct notify_message m = message(n, 2);
     struct config_notify c = {.format = CONFIG_FORMAT_ALERTMANAGER, .repeat_ms = 5 * 60000};
     notify_body(&m, &c, &out);
@@ -329,19 +331,19 @@ static void alerts_begin_and_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(summary_says_it_all, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_of_failed_instances, setup, teardown),
         cmocka_unit_test_setup_teardown(summary_of_a_service_that_is_down, setup, teardown),
         cmocka_unit_test_setup_teardown(summary_of_several_services, setup, teardown),
-        cmocka_unit_test_setup_teardown(summary_of_the_registry, setup, teardown),
-        cmocka_unit_test_setup_teardown(text_for_an_operator, setup, teardown),
-        cmocka_unit_test_setup_teardown(text_says_how_long_it_lasted, setup, teardown),
-        cmocka_unit_test_setup_teardown(no_output_makes_a_line, setup, teardown),
-        cmocka_unit_test_setup_teardown(mail_to_the_byte, setup, teardown),
-        cmocka_unit_test_setup_teardown(mail_lines_are_harmless, setup, teardown),
-        cmocka_unit_test_setup_teardown(json_to_the_byte, setup, teardown),
-        cmocka_unit_test_setup_teardown(rooms_are_not_called, setup, teardown),
-        cmocka_unit_test_setup_teardown(rooms_get_less, setup, teardown),
-        cmocka_unit_test_setup_teardown(alerts_begin_and_end, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_of_server_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_matches_exactly, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_includes_duration, setup, teardown),
+        cmocka_unit_test_setup_teardown(check_output_is_sanitized, setup, teardown),
+        cmocka_unit_test_setup_teardown(mail_matches_exactly, setup, teardown),
+        cmocka_unit_test_setup_teardown(mail_lines_are_smtp_safe, setup, teardown),
+        cmocka_unit_test_setup_teardown(json_matches_exactly, setup, teardown),
+        cmocka_unit_test_setup_teardown(chat_mentions_are_escaped, setup, teardown),
+        cmocka_unit_test_setup_teardown(chat_messages_are_shortened, setup, teardown),
+        cmocka_unit_test_setup_teardown(alertmanager_alerts_fire_and_resolve, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

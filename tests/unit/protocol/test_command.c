@@ -6,33 +6,33 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/c/protocol_world.h"
+#include "tests/lib/c/protocol_fixture.h"
 
-static struct protocol_world w;
+static struct protocol_fixture f;
 
 static int setup(void **state)
 {
-    protocol_world_init(&w, NULL);
+    protocol_fixture_init(&f, NULL);
     return 0;
 }
 
 static int setup_password(void **state)
 {
-    protocol_world_init(&w, "sesame");
+    protocol_fixture_init(&f, "sesame");
     return 0;
 }
 
 static int teardown(void **state)
 {
-    protocol_world_fini(&w);
+    protocol_fixture_fini(&f);
     return 0;
 }
 
-#define expect(text, reply) assert_string_equal(protocol_say(&w, text), reply)
+#define expect(text, reply) assert_string_equal(protocol_exchange(&f, text), reply)
 
 static void expect_start(const char *text, const char *start)
 {
-    const char *reply = protocol_say(&w, text);
+    const char *reply = protocol_exchange(&f, text);
 
     if (strncmp(reply, start, strlen(start)) != 0)
         fail_msg("%s replied %s, which should begin with %s", text, reply, start);
@@ -40,20 +40,20 @@ static void expect_start(const char *text, const char *start)
 
 static void expect_has(const char *text, const char *part)
 {
-    const char *reply = protocol_say(&w, text);
+    const char *reply = protocol_exchange(&f, text);
 
     if (strstr(reply, part) == NULL)
         fail_msg("%s replied %s, which should hold %s", text, reply, part);
 }
 
-static void a_registration_lives_and_ends(void **state)
+static void register_renew_expire_and_deregister(void **state)
 {
     expect("REGISTER web 10.0.0.5 8080 ID a TTL 10s\n", "*3\r\n$1\r\na\r\n:10\r\n:1001\r\n");
     expect("renew web a\n", ":10\r\n");
     expect("RENEW WEB A\n", ":10\r\n");
-    protocol_advance(&w, 9900);
+    protocol_advance(&f, 9900);
     expect("RENEW web a\n", ":10\r\n");
-    protocol_advance(&w, 10100);
+    protocol_advance(&f, 10100);
     expect_start("RENEW web a\n", "-NOLEASE ");
     expect("REGISTER web 10.0.0.5 8080\n", "*3\r\n$13\r\n10-0-0-5-8080\r\n:30\r\n:1003\r\n");
     expect("DEREGISTER web 10-0-0-5-8080\n", ":1\r\n");
@@ -62,18 +62,19 @@ static void a_registration_lives_and_ends(void **state)
 
 #define FIELD(name, value) name "\r\n" value "\r\n"
 
-static void what_failed_is_shown(void **state)
+static void events_lists_failures(void **state)
 {
-    protocol_say(&w, "HELLO 3\nREGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREGISTER db 10.0.0.6 80 ID b TTL 1s\n"
-                     "REPORT web a PASSING\n");
+    protocol_exchange(&f,
+                      "HELLO 3\nREGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREGISTER db 10.0.0.6 80 ID b TTL 1s\n"
+                      "REPORT web a PASSING\n");
     expect("EVENTS\n", "*0\r\n");
-    protocol_say(&w, "REPORT web a CRITICAL disk\n");
-    protocol_advance(&w, 2000);
+    protocol_exchange(&f, "REPORT web a CRITICAL disk\n");
+    protocol_advance(&f, 2000);
     expect_start("EVENTS\n", "*4\r\n");
     expect_start("EVENTS Db\n", "*2\r\n");
     expect_has("EVENTS web\n", "ttl 15s: disk\r\n");
-    w.time.wall_us += 90000000;
-    protocol_say(&w, "REPORT web a PASSING\n");
+    f.time.wall_us += 90000000;
+    protocol_exchange(&f, "REPORT web a PASSING\n");
     expect("EVENTS WEB COUNT 1\n",
            "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$10\r\nservice_up")
                FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$6\r\nreason", "$0\r\n")
@@ -87,11 +88,11 @@ static void what_failed_is_shown(void **state)
 
 static void silences_are_listed(void **state)
 {
-    protocol_say(&w, "HELLO 3\n");
+    protocol_exchange(&f, "HELLO 3\n");
     expect("SILENCE\n", "*0\r\n");
     expect("SILENCE Db-* 2h \"a move\"\n", "+OK\r\n");
     expect("SILENCE web 30\n", "+OK\r\n");
-    w.time.wall_us += 9000000;
+    f.time.wall_us += 9000000;
     expect("SILENCE\n", "*2\r\n%3\r\n" FIELD("$7\r\nservice", "$4\r\ndb-*") FIELD("$9\r\nremaining", ":7191")
                             FIELD("$4\r\nnote", "$6\r\na move") "%3\r\n" FIELD("$7\r\nservice", "$3\r\nweb")
                                 FIELD("$9\r\nremaining", ":21") FIELD("$4\r\nnote", "$0\r\n"));
@@ -110,7 +111,7 @@ static void repeating_a_registration_renews_it(void **state)
     expect("REGISTER web 10.0.0.5 80 ID a WEIGHT 3\n", "*3\r\n$1\r\na\r\n:30\r\n:1002\r\n");
 }
 
-static void every_option_arrives(void **state)
+static void register_accepts_every_option(void **state)
 {
     expect_start("REGISTER web 10.0.0.5,2001:db8::1 8080 id a ttl 5m WEIGHT 3 PRIORITY 2 TAG v1 TAG blue META k v META "
                  "k2 \"v 2\" "
@@ -133,7 +134,7 @@ static void every_option_arrives(void **state)
     expect_has("LIST web\n", "$11\r\nall is well\r\n");
 }
 
-static void regions_are_listed_when_there_are_some(void **state)
+static void regions_are_validated_and_listed(void **state)
 {
     expect_start(
         "REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n",
@@ -148,19 +149,19 @@ static void regions_are_listed_when_there_are_some(void **state)
     expect_start("REGISTER web 10.0.0.5 80 ID a REGION b REGION c\n", "-BADARG argument 8: REGION is given twice");
 }
 
-static void a_lease_is_told_in_whole_seconds(void **state)
+static void lease_is_reported_in_whole_seconds(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 1500ms\n", "*3\r\n$1\r\na\r\n:2\r\n:1001\r\n");
-    protocol_advance(&w, 1000);
+    protocol_advance(&f, 1000);
     expect_has("LIST web\n", "$9\r\nremaining\r\n:1\r\n");
     expect("RENEW web a\n", ":2\r\n");
 }
 
-static void permanent_instances_have_no_end(void **state)
+static void permanent_instances_have_no_expiry(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 0\n", "*3\r\n$1\r\na\r\n:0\r\n:1001\r\n");
     expect_has("LIST web\n", "$5\r\nlease\r\n:0\r\n$8\r\nlease_ms\r\n:0\r\n$9\r\nremaining\r\n$-1\r\n");
-    w.options.allow_permanent = false;
+    f.options.allow_permanent = false;
     expect_start("REGISTER web 10.0.0.6 80 TTL 0\n", "-BADARG TTL 0 (permanent) needs allow_permanent");
 }
 
@@ -180,7 +181,7 @@ static void services_are_listed_with_their_states(void **state)
     expect_start("LIST CONSISTENT\n", "*1\r\n*26\r\n");
 }
 
-static void draining_and_reporting(void **state)
+static void drain_and_report_change_state(void **state)
 {
     expect_start("REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\n", "*3");
     expect("REPORT web a warning\n", "+OK\r\n");
@@ -192,16 +193,16 @@ static void draining_and_reporting(void **state)
     expect_start("DRAIN web b\n", "-NOLEASE ");
 }
 
-static void a_held_id_may_not_come_back(void **state)
+static void hold_blocks_reregistration(void **state)
 {
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "*3");
     expect("DEREGISTER web a HOLD 10s\n", ":1\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "-UNAVAILABLE ");
-    protocol_advance(&w, 10100);
+    protocol_advance(&f, 10100);
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "*3");
 }
 
-static void one_is_picked(void **state)
+static void pick_returns_a_served_instance(void **state)
 {
     expect("PICK web\n", "-UNAVAILABLE nobody has registered \"web\"\r\n");
     expect_start("REGISTER web 10.0.0.5,2001:db8::1 80 ID a TAG v1 PORT m 9\n", "*3");
@@ -213,8 +214,8 @@ static void one_is_picked(void **state)
 static void a_session_ends_with_its_connection(void **state)
 {
     expect_start("REGISTER web 10.0.0.5 80 ID a SESSION\nREGISTER web 10.0.0.6 80 ID b\n", "*3");
-    protocol_reconnect(&w);
-    protocol_advance(&w, 5200);
+    protocol_reconnect(&f);
+    protocol_advance(&f, 5200);
     expect_start("RENEW web a\n", "-NOLEASE");
     expect("RENEW web b\n", ":30\r\n");
 }
@@ -230,10 +231,10 @@ static void replies_keep_the_order_of_requests(void **state)
 }
 
 /* Each error names the offending argument and the expected form. */
-static void errors_say_what_would_be_right(void **state)
+static void errors_describe_expected_input(void **state)
 {
     static const struct {
-        const char *say, *start;
+        const char *request, *start;
     } cases[] = {
         {"RENW web a\n", "-BADARG unknown command \"RENW\"; did you mean RENEW?"},
         {"REGSITER\n", "-BADARG unknown command \"REGSITER\"; did you mean REGISTER?"},
@@ -282,13 +283,13 @@ static void errors_say_what_would_be_right(void **state)
     };
 
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        expect_start(cases[i].say, cases[i].start);
-        assert_false(w.is_closed);
+        expect_start(cases[i].request, cases[i].start);
+        assert_false(f.is_closed);
     }
-    assert_int_equal(registry_revision(w.registry), 1000);
+    assert_int_equal(registry_revision(f.registry), 1000);
 }
 
-static void what_redis_clients_ask_is_answered(void **state)
+static void redis_client_commands_are_supported(void **state)
 {
     expect("PING\n", "+PONG\r\n");
     expect("PING hello\n", "$5\r\nhello\r\n");
@@ -323,7 +324,7 @@ static void hello_chooses_the_protocol(void **state)
     expect("RESET\nCLIENT GETNAME\n", "+RESET\r\n$-1\r\n");
 }
 
-static void a_password_is_wanted(void **state)
+static void password_is_required(void **state)
 {
     expect_start("RENEW web a\n", "-NOAUTH authentication required: send");
     expect_start("PING\n", "-NOAUTH ");
@@ -333,16 +334,16 @@ static void a_password_is_wanted(void **state)
     expect_start("AUTH \"\"\n", "-NOAUTH ");
     expect_start("AUTH root sesame\n", "-NOAUTH ");
     expect_start("PING\n", "-NOAUTH ");
-    assert_int_equal(w.client.auth_failures, 4);
+    assert_int_equal(f.client.auth_failures, 4);
     expect("AUTH default sesame\nPING\n", "+OK\r\n+PONG\r\n");
     expect_start("RESET\nPING\n", "+RESET\r\n-NOAUTH ");
     expect("AUTH sesame\nPING\n", "+OK\r\n+PONG\r\n");
-    protocol_reconnect(&w);
+    protocol_reconnect(&f);
     expect_start("HELLO 3 AUTH default sesame SETNAME x\n", "%7\r\n");
     expect("PING\n", "+PONG\r\n");
 }
 
-static void figures(void **state)
+static void info_reports_metrics(void **state)
 {
     expect_start("REGISTER web 10.0.0.5 80 ID a\n", "*3");
     expect_has("INFO\n", "# Registry\r\nrevision:1001\r\nservices:1\r\ninstances:1\r\nserved:1\r\n");
@@ -350,34 +351,34 @@ static void figures(void **state)
     expect_has("INFO everything\n", "registers_total:1\r\n");
 }
 
-static void quit_and_noise_end_the_connection(void **state)
+static void quit_and_bad_framing_close_connection(void **state)
 {
     expect("QUIT\nPING\n", "+OK\r\n");
-    assert_true(w.is_closed);
-    protocol_reconnect(&w);
+    assert_true(f.is_closed);
+    protocol_reconnect(&f);
     expect_start("POST /x HTTP/1.1\r\nHost: localhost\r\n\r\nREGISTER evil 10.0.0.1 80\r\n",
                  "-BADARG this port speaks the rollcall");
-    assert_true(w.is_closed);
-    protocol_reconnect(&w);
+    assert_true(f.is_closed);
+    protocol_reconnect(&f);
     expect_start("Host: localhost\n", "-BADARG this port speaks");
-    assert_true(w.is_closed);
-    protocol_reconnect(&w);
+    assert_true(f.is_closed);
+    protocol_reconnect(&f);
     expect_start("*1\r\n:4\r\n", "-BADARG framing: unexpected byte 0x3a");
-    assert_true(w.is_closed);
-    protocol_reconnect(&w);
+    assert_true(f.is_closed);
+    protocol_reconnect(&f);
     expect("LIST\n", "*0\r\n");
 }
 
 /* HELP, COMMAND and the man page are generated from the command table. */
-static void the_table_is_complete(void **state)
+static void command_table_is_complete(void **state)
 {
     size_t n;
     const struct command *all = command_table(&n);
 
     for (size_t i = 0; i < n; i++) {
-        struct resp_arg verb = {.text = strdup(all[i].name), .len = strlen(all[i].name)};
-        assert_ptr_equal(command_find(&verb), &all[i]);
-        free(verb.text);
+        struct resp_arg word = {.text = strdup(all[i].name), .len = strlen(all[i].name)};
+        assert_ptr_equal(command_find(&word), &all[i]);
+        free(word.text);
         assert_true(all[i].min >= 1 && (all[i].max == 0 || all[i].max >= all[i].min));
         assert_true(strlen(all[i].help) > 10 && all[i].usage != NULL);
     }
@@ -386,27 +387,27 @@ static void the_table_is_complete(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_registration_lives_and_ends, setup, teardown),
+        cmocka_unit_test_setup_teardown(register_renew_expire_and_deregister, setup, teardown),
         cmocka_unit_test_setup_teardown(repeating_a_registration_renews_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_failed_is_shown, setup, teardown),
+        cmocka_unit_test_setup_teardown(events_lists_failures, setup, teardown),
         cmocka_unit_test_setup_teardown(silences_are_listed, setup, teardown),
-        cmocka_unit_test_setup_teardown(every_option_arrives, setup, teardown),
-        cmocka_unit_test_setup_teardown(regions_are_listed_when_there_are_some, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lease_is_told_in_whole_seconds, setup, teardown),
-        cmocka_unit_test_setup_teardown(permanent_instances_have_no_end, setup, teardown),
+        cmocka_unit_test_setup_teardown(register_accepts_every_option, setup, teardown),
+        cmocka_unit_test_setup_teardown(regions_are_validated_and_listed, setup, teardown),
+        cmocka_unit_test_setup_teardown(lease_is_reported_in_whole_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(permanent_instances_have_no_expiry, setup, teardown),
         cmocka_unit_test_setup_teardown(services_are_listed_with_their_states, setup, teardown),
-        cmocka_unit_test_setup_teardown(draining_and_reporting, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_held_id_may_not_come_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(one_is_picked, setup, teardown),
+        cmocka_unit_test_setup_teardown(drain_and_report_change_state, setup, teardown),
+        cmocka_unit_test_setup_teardown(hold_blocks_reregistration, setup, teardown),
+        cmocka_unit_test_setup_teardown(pick_returns_a_served_instance, setup, teardown),
         cmocka_unit_test_setup_teardown(a_session_ends_with_its_connection, setup, teardown),
         cmocka_unit_test_setup_teardown(replies_keep_the_order_of_requests, setup, teardown),
-        cmocka_unit_test_setup_teardown(errors_say_what_would_be_right, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_redis_clients_ask_is_answered, setup, teardown),
+        cmocka_unit_test_setup_teardown(errors_describe_expected_input, setup, teardown),
+        cmocka_unit_test_setup_teardown(redis_client_commands_are_supported, setup, teardown),
         cmocka_unit_test_setup_teardown(hello_chooses_the_protocol, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_password_is_wanted, setup_password, teardown),
-        cmocka_unit_test_setup_teardown(figures, setup, teardown),
-        cmocka_unit_test_setup_teardown(quit_and_noise_end_the_connection, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_table_is_complete, setup, teardown),
+        cmocka_unit_test_setup_teardown(password_is_required, setup_password, teardown),
+        cmocka_unit_test_setup_teardown(info_reports_metrics, setup, teardown),
+        cmocka_unit_test_setup_teardown(quit_and_bad_framing_close_connection, setup, teardown),
+        cmocka_unit_test_setup_teardown(command_table_is_complete, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,149 +8,150 @@
 #include <cmocka.h>
 
 #include "protocol/peer_codec.h"
-#include "tests/lib/c/protocol_world.h"
+#include "tests/lib/c/protocol_fixture.h"
 
-#define OURS   "0123456789abcdef0123456789abcdef"
-#define THEIRS "fedcba9876543210fedcba9876543210"
+#define LOCAL_TOKEN "0123456789abcdef0123456789abcdef"
+#define PEER_TOKEN  "fedcba9876543210fedcba9876543210"
 
-static struct protocol_world w;
+static struct protocol_fixture f;
 
 static bool knows_token(void *arg, const char *token)
 {
-    return strcmp(token, OURS) == 0;
+    return strcmp(token, LOCAL_TOKEN) == 0;
 }
 
 static const char *token_of(void *arg, const char *node)
 {
-    return strcmp(node, "b") == 0 ? THEIRS : NULL;
+    return strcmp(node, "b") == 0 ? PEER_TOKEN : NULL;
 }
 
 static const struct command_cluster cluster = {.knows_token = knows_token, .token_of = token_of};
 
 static int setup(void **state)
 {
-    protocol_world_init(&w, "sesame");
-    w.server.cluster = &cluster;
+    protocol_fixture_init(&f, "sesame");
+    f.server.cluster = &cluster;
     return 0;
 }
 
 static int teardown(void **state)
 {
-    protocol_world_fini(&w);
+    protocol_fixture_fini(&f);
     return 0;
 }
 
 /* Decodes one reply and asserts that the server sent nothing else. */
-static struct passed_answer answer(void)
+static struct proxy_reply read_reply(void)
 {
-    struct passed_answer a;
-    assert_int_equal(passed_read((const char *)w.out.data, w.out.len, &a), w.out.len);
+    struct proxy_reply a;
+    assert_int_equal(proxy_parse_reply((const char *)f.out.data, f.out.len, &a), f.out.len);
     return a;
 }
 
-static struct passed_answer introduce(const char *name, const char *token)
+static struct proxy_reply handshake(const char *name, const char *token)
 {
     struct buf out;
     buf_init(&out, 0);
-    passed_write_node(&out, name, token);
-    buf_reset(&w.out);
-    protocol_feed(&w, out.data, out.len);
+    proxy_write_node(&out, name, token);
+    buf_reset(&f.out);
+    protocol_feed(&f, out.data, out.len);
     buf_fini(&out);
-    return answer();
+    return read_reply();
 }
 
-static struct passed_answer ask(uint32_t number, const struct peer_question *q)
+static struct proxy_reply send_request(uint32_t number, const struct proxy_request *q)
 {
     struct buf out;
     buf_init(&out, 0);
-    passed_write(&out, number, q);
-    buf_reset(&w.out);
-    protocol_feed(&w, out.data, out.len);
+    proxy_write_request(&out, number, q);
+    buf_reset(&f.out);
+    protocol_feed(&f, out.data, out.len);
     buf_fini(&out);
-    struct passed_answer a = answer();
+    struct proxy_reply a = read_reply();
     assert_int_equal(a.number, number);
     return a;
 }
 
 /* Runs the REGISTER command `text` on a separate, authenticated connection. */
-static void registered(const char *text)
+static void register_instance(const char *text)
 {
-    (void)protocol_say(&w, "AUTH sesame\n");
-    assert_non_null(strstr(protocol_say(&w, text), "*3\r\n"));
-    protocol_reconnect(&w);
+    (void)protocol_exchange(&f, "AUTH sesame\n");
+    assert_non_null(strstr(protocol_exchange(&f, text), "*3\r\n"));
+    protocol_reconnect(&f);
 }
 
-static void tokens_introduce(void **state)
+static void handshake_exchanges_tokens(void **state)
 {
-    struct passed_answer a = introduce("b", THEIRS);
-    assert_int_equal(a.refused.code, ERR_NOAUTH);
-    a = introduce("c", OURS);
-    assert_int_equal(a.refused.code, ERR_UNAVAILABLE);
-    assert_string_equal(a.refused.text, "unknown cluster node \"c\"");
-    a = introduce("b", OURS);
-    assert_int_equal(a.refused.code, 0);
+    struct proxy_reply a = handshake("b", PEER_TOKEN);
+    assert_int_equal(a.error.code, ERR_NOAUTH);
+    a = handshake("c", LOCAL_TOKEN);
+    assert_int_equal(a.error.code, ERR_UNAVAILABLE);
+    assert_string_equal(a.error.text, "unknown cluster node \"c\"");
+    a = handshake("b", LOCAL_TOKEN);
+    assert_int_equal(a.error.code, 0);
     assert_true(a.is_token);
-    assert_string_equal(a.text, THEIRS);
+    assert_string_equal(a.text, PEER_TOKEN);
 }
 
-static void a_stranger_passes_nothing_and_a_node_does_nothing_else(void **state)
+static void only_nodes_proxy_and_nodes_only_proxy(void **state)
 {
-    assert_string_equal(protocol_say(&w, "PASS 7 RENEW web a\n"),
+    assert_string_equal(protocol_exchange(&f, "PASS 7 RENEW web a\n"),
                         "-NOAUTH PASS is reserved for cluster nodes authenticated with NODE <name> <token>\r\n");
-    (void)introduce("b", OURS);
-    assert_string_equal(protocol_say(&w, "REGISTER web 10.0.0.1 80\n"),
+    (void)handshake("b", LOCAL_TOKEN);
+    assert_string_equal(protocol_exchange(&f, "REGISTER web 10.0.0.1 80\n"),
                         "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
-    assert_string_equal(protocol_say(&w, "LIST\n"),
+    assert_string_equal(protocol_exchange(&f, "LIST\n"),
                         "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
-    w.server.cluster = NULL;
-    assert_string_equal(protocol_say(&w, "NODE b " OURS "\n"), "-BADARG this server is not part of a cluster\r\n");
+    f.server.cluster = NULL;
+    assert_string_equal(protocol_exchange(&f, "NODE b " LOCAL_TOKEN "\n"),
+                        "-BADARG this server is not part of a cluster\r\n");
 }
 
-static void renewals_and_reports_are_answered_by_number(void **state)
+static void replies_carry_request_number(void **state)
 {
-    registered("REGISTER web 10.0.0.1 80 ID a TTL 20s CHECK \"ttl 15s\"\n");
-    (void)introduce("b", OURS);
-    struct passed_answer a = ask(7, &(struct peer_question){.service = "web", .id = "a"});
-    assert_int_equal(a.refused.code, 0);
+    register_instance("REGISTER web 10.0.0.1 80 ID a TTL 20s CHECK \"ttl 15s\"\n");
+    (void)handshake("b", LOCAL_TOKEN);
+    struct proxy_reply a = send_request(7, &(struct proxy_request){.service = "web", .id = "a"});
+    assert_int_equal(a.error.code, 0);
     assert_int_equal(a.lease_ms, 20000);
-    a = ask(PASSED_NUMBER_MAX,
-            &(struct peer_question){.service = "web", .id = "a", .status = CHECK_WARNING, .note = "4 \"ms\"\n"});
-    assert_int_equal(a.refused.code, 0);
-    assert_int_equal(registry_instance(registry_service(w.registry, "web"), "a")->state, STATE_WARNING);
-    a = ask(0, &(struct peer_question){.service = "web", .id = "none"});
-    assert_int_equal(a.refused.code, ERR_NOLEASE);
-    a = ask(1, &(struct peer_question){.service = "we b", .id = "a"});
-    assert_int_equal(a.refused.code, ERR_BADARG);
+    a = send_request(PROXY_NUMBER_MAX, &(struct proxy_request){
+                                           .service = "web", .id = "a", .status = CHECK_WARNING, .note = "4 \"ms\"\n"});
+    assert_int_equal(a.error.code, 0);
+    assert_int_equal(registry_instance(registry_service(f.registry, "web"), "a")->state, STATE_WARNING);
+    a = send_request(0, &(struct proxy_request){.service = "web", .id = "none"});
+    assert_int_equal(a.error.code, ERR_NOLEASE);
+    a = send_request(1, &(struct proxy_request){.service = "we b", .id = "a"});
+    assert_int_equal(a.error.code, ERR_BADARG);
 }
 
-static void wrong_requests_are_answered_by_number_too(void **state)
+static void errors_carry_request_number(void **state)
 {
-    (void)introduce("b", OURS);
-    assert_string_equal(protocol_say(&w, "PASS 7 DEREGISTER web a\n"),
+    (void)handshake("b", LOCAL_TOKEN);
+    assert_string_equal(protocol_exchange(&f, "PASS 7 DEREGISTER web a\n"),
                         "*2\r\n:7\r\n-BADARG only RENEW and REPORT can be proxied with PASS\r\n");
-    assert_string_equal(protocol_say(&w, "PASS 7 REPORT web a BAD\n"),
+    assert_string_equal(protocol_exchange(&f, "PASS 7 REPORT web a BAD\n"),
                         "*2\r\n:7\r\n-BADARG argument 3 (\"BAD\") must be PASSING, WARNING or CRITICAL\r\n");
-    assert_string_equal(protocol_say(&w, "PASS 16777216 RENEW web a\n"),
+    assert_string_equal(protocol_exchange(&f, "PASS 16777216 RENEW web a\n"),
                         "-BADARG argument 1 (\"16777216\") must be a number of at most 24 bits\r\n");
 }
 
 /* ── reply parsing ── */
 
-static int read_text(const char *text, struct passed_answer *a)
+static int read_text(const char *text, struct proxy_reply *a)
 {
     size_t len = strlen(text);
     char *exact = malloc(len > 0 ? len : 1); /* The exact size lets the sanitizer detect overreads. */
     memcpy(exact, text, len);
-    int n = passed_read(exact, len, a);
+    int n = proxy_parse_reply(exact, len, a);
     free(exact);
     return n;
 }
 
-static void answers_come_in_pieces(void **state)
+static void partial_replies_need_more_data(void **state)
 {
-    static const char *const texts[] = {"*2\r\n:7\r\n:30\r\n", "*2\r\n:7\r\n-MOVED away\r\n", "$32\r\n" OURS "\r\n",
-                                        "-NOAUTH no\r\n"};
-    struct passed_answer a;
+    static const char *const texts[] = {"*2\r\n:7\r\n:30\r\n", "*2\r\n:7\r\n-MOVED away\r\n",
+                                        "$32\r\n" LOCAL_TOKEN "\r\n", "-NOAUTH no\r\n"};
+    struct proxy_reply a;
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         char part[64];
         for (size_t len = 0; len < strlen(texts[i]); len++) {
@@ -161,13 +162,13 @@ static void answers_come_in_pieces(void **state)
         assert_int_equal(read_text(texts[i], &a), strlen(texts[i]));
     }
     assert_int_equal(read_text("*2\r\n:7\r\n-MOVED away\r\n", &a), 21);
-    assert_int_equal(a.refused.code, ERR_MOVED);
-    assert_string_equal(a.refused.text, "away");
+    assert_int_equal(a.error.code, ERR_MOVED);
+    assert_string_equal(a.error.text, "away");
     assert_int_equal(read_text("*2\r\n:7\r\n-WHATEVER\r\n", &a), 19);
-    assert_int_equal(a.refused.code, ERR_UNAVAILABLE);
+    assert_int_equal(a.error.code, ERR_UNAVAILABLE);
 }
 
-static void other_bytes_are_no_answer(void **state)
+static void malformed_replies_are_rejected(void **state)
 {
     static const char *const texts[] = {
         "HTTP/1.1 400\r\n",
@@ -183,7 +184,7 @@ static void other_bytes_are_no_answer(void **state)
         ":\r\n",
         "*2\n",
     };
-    struct passed_answer a;
+    struct proxy_reply a;
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
         if (read_text(texts[i], &a) != ERR_FORMAT)
             fail_msg("%s is taken for an answer", texts[i]);
@@ -198,12 +199,12 @@ int main(void)
 {
 #define ROW(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
     const struct CMUnitTest tests[] = {
-        ROW(tokens_introduce),
-        ROW(a_stranger_passes_nothing_and_a_node_does_nothing_else),
-        ROW(renewals_and_reports_are_answered_by_number),
-        ROW(wrong_requests_are_answered_by_number_too),
-        cmocka_unit_test(answers_come_in_pieces),
-        cmocka_unit_test(other_bytes_are_no_answer),
+        ROW(handshake_exchanges_tokens),
+        ROW(only_nodes_proxy_and_nodes_only_proxy),
+        ROW(replies_carry_request_number),
+        ROW(errors_carry_request_number),
+        cmocka_unit_test(partial_replies_need_more_data),
+        cmocka_unit_test(malformed_replies_are_rejected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -50,7 +50,7 @@ static void expect(const char *text)
     buf_reset(&out);
 }
 
-static void in_order_they_go_straight_out(void **state)
+static void in_order_replies_are_not_buffered(void **state)
 {
     uint32_t a = push(), b = push();
 
@@ -59,10 +59,10 @@ static void in_order_they_go_straight_out(void **state)
     fill(b, 2);
     expect(":2\r\n");
     assert_true(reply_fifo_is_empty(&f));
-    assert_int_equal(f.kept, 0);
+    assert_int_equal(f.buffered, 0);
 }
 
-static void early_ones_wait(void **state)
+static void early_replies_are_buffered(void **state)
 {
     uint32_t a = push(), b = push(), c;
 
@@ -71,14 +71,14 @@ static void early_ones_wait(void **state)
     fill(c, 3);
     fill(b, 2);
     expect("");
-    assert_int_equal(f.kept, 4 + 7 + 4);
+    assert_int_equal(f.buffered, 4 + 7 + 4);
     fill(a, 1);
     expect(":1\r\n:2\r\n+PONG\r\n:3\r\n");
     assert_true(reply_fifo_is_empty(&f));
-    assert_int_equal(f.kept, 0);
+    assert_int_equal(f.buffered, 0);
 }
 
-static void written_ones_keep_the_order(void **state)
+static void preformatted_replies_keep_order(void **state)
 {
     uint32_t a = push(), b = push();
 
@@ -88,10 +88,10 @@ static void written_ones_keep_the_order(void **state)
     assert_int_equal(reply_fifo_fill_ready(&f, a, "+one\r\n", 6, &w), 0);
     expect("+one\r\n+two\r\n");
     assert_true(reply_fifo_is_empty(&f));
-    assert_int_equal(f.kept, 0);
+    assert_int_equal(f.buffered, 0);
 }
 
-static void replies_that_nobody_waits_for_are_ignored(void **state)
+static void unexpected_replies_are_ignored(void **state)
 {
     uint32_t a = push(), b = push();
 
@@ -104,7 +104,7 @@ static void replies_that_nobody_waits_for_are_ignored(void **state)
     expect(":1\r\n:2\r\n");
 }
 
-static void it_holds_as_many_as_it_says(void **state)
+static void fifo_holds_maximum_number_of_replies(void **state)
 {
     for (unsigned i = 0; i < REPLY_FIFO_MAX; i++)
         assert_int_equal(push(), i);
@@ -118,7 +118,7 @@ static void it_holds_as_many_as_it_says(void **state)
 }
 
 /* Completes batches of random size in random order, across the wraparound of the sequence number. */
-static void any_order_of_replies_gives_the_order_of_requests(void **state)
+static void random_completion_keeps_request_order(void **state)
 {
     struct rng rng = {.state = 7};
     uint32_t seqs[64], expected = 0;
@@ -126,13 +126,13 @@ static void any_order_of_replies_gives_the_order_of_requests(void **state)
     f.head = f.tail = (1U << REPLY_SEQ_BITS) - 1000;
     for (int round = 0; round < 500; round++) {
         uint32_t n = 1 + rng_below(&rng, 64), order[64];
-        struct buf want;
-        buf_init(&want, 0);
+        struct buf expected_text;
+        buf_init(&expected_text, 0);
         for (uint32_t i = 0; i < n; i++) {
             seqs[i] = push();
             assert_true(seqs[i] < 1U << REPLY_SEQ_BITS);
             order[i] = i;
-            buf_printf(&want, ":%u\r\n", expected + i);
+            buf_printf(&expected_text, ":%u\r\n", expected + i);
         }
         for (uint32_t i = n; i-- > 1;) {
             uint32_t other = rng_below(&rng, i + 1), swap = order[i];
@@ -141,14 +141,14 @@ static void any_order_of_replies_gives_the_order_of_requests(void **state)
         }
         for (uint32_t i = 0; i < n; i++)
             fill(seqs[order[i]], expected + order[i]);
-        expect(buf_cstr(&want));
+        expect(buf_cstr(&expected_text));
         expected += n;
-        buf_fini(&want);
+        buf_fini(&expected_text);
     }
 }
 
 /* Queues 40 requests and completes them in reverse order. Returns 0 or the first error. */
-static int converse(void)
+static int run_pipeline(void)
 {
     struct effect reply = {.type = EFFECT_REPLY, .u.reply = {.lease_ms = 1000}};
     uint32_t seqs[40];
@@ -161,14 +161,14 @@ static int converse(void)
     return r;
 }
 
-static void without_memory_it_says_so(void **state)
+static void allocation_failure_is_reported(void **state)
 {
     long live = heap_live();
 
     for (unsigned n = 0;; n++) {
         reply_fifo_init(&f);
         heap_fail_at(n);
-        int r = converse();
+        int r = run_pipeline();
         bool was_reached = heap_reset();
         if (!was_reached)
             assert_true(r == 0 && reply_fifo_is_empty(&f) && !out.failed);
@@ -199,13 +199,13 @@ static void renewals_allocate_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(in_order_they_go_straight_out, setup, teardown),
-        cmocka_unit_test_setup_teardown(early_ones_wait, setup, teardown),
-        cmocka_unit_test_setup_teardown(written_ones_keep_the_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(replies_that_nobody_waits_for_are_ignored, setup, teardown),
-        cmocka_unit_test_setup_teardown(it_holds_as_many_as_it_says, setup, teardown),
-        cmocka_unit_test_setup_teardown(any_order_of_replies_gives_the_order_of_requests, setup, teardown),
-        cmocka_unit_test_setup_teardown(without_memory_it_says_so, setup, teardown),
+        cmocka_unit_test_setup_teardown(in_order_replies_are_not_buffered, setup, teardown),
+        cmocka_unit_test_setup_teardown(early_replies_are_buffered, setup, teardown),
+        cmocka_unit_test_setup_teardown(preformatted_replies_keep_order, setup, teardown),
+        cmocka_unit_test_setup_teardown(unexpected_replies_are_ignored, setup, teardown),
+        cmocka_unit_test_setup_teardown(fifo_holds_maximum_number_of_replies, setup, teardown),
+        cmocka_unit_test_setup_teardown(random_completion_keeps_request_order, setup, teardown),
+        cmocka_unit_test_setup_teardown(allocation_failure_is_reported, setup, teardown),
         cmocka_unit_test_setup_teardown(renewals_allocate_nothing, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

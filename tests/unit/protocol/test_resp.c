@@ -13,9 +13,9 @@
 #include "protocol/resp.h"
 #include "protocol/resp_write.h"
 
-#define MAX       4096 /* Maximum request size in these tests, in bytes. */
-#define TRACE_MAX 8192
-#define ROOM      (4 * 4096)
+#define MAX         4096 /* Maximum request size in these tests, in bytes. */
+#define TRACE_MAX   8192
+#define BUFFER_SIZE (4 * 4096)
 
 static struct resp_request rq;
 
@@ -26,8 +26,8 @@ static int setup(void **state)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
 
-    guarded = mmap(NULL, ROOM + page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (guarded == MAP_FAILED || mprotect(guarded + ROOM, page, PROT_NONE) != 0)
+    guarded = mmap(NULL, BUFFER_SIZE + page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (guarded == MAP_FAILED || mprotect(guarded + BUFFER_SIZE, page, PROT_NONE) != 0)
         return -1;
     resp_request_init(&rq);
     return 0;
@@ -36,16 +36,16 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     resp_request_fini(&rq);
-    return munmap(guarded, ROOM);
+    return munmap(guarded, BUFFER_SIZE);
 }
 
 static char *at_guard(const char *data, size_t len)
 {
-    assert_true(len <= ROOM);
-    return memcpy(guarded + ROOM - len, data, len);
+    assert_true(len <= BUFFER_SIZE);
+    return memcpy(guarded + BUFFER_SIZE - len, data, len);
 }
 
-static void show(char *trace, const char *text, size_t len)
+static void trace_bytes(char *trace, const char *text, size_t len)
 {
     size_t at = strlen(trace);
 
@@ -55,9 +55,9 @@ static void show(char *trace, const char *text, size_t len)
     }
 }
 
-static void note(char *trace, const char *text)
+static void trace_string(char *trace, const char *text)
 {
-    show(trace, text, strlen(text));
+    trace_bytes(trace, text, strlen(text));
 }
 
 /* Feeds `data` to resp_parse() as a connection would: first `split` bytes, then `step` bytes at a time. Writes the
@@ -81,21 +81,21 @@ static void read_stream(const char *data, size_t len, size_t split, size_t step,
         if (r == 0)
             r = resp_terminate(&rq, true, &e);
         for (size_t i = 0; r == 0 && i < rq.n; i++) {
-            note(trace, i > 0 ? "|" : "");
-            show(trace, rq.args[i].text, rq.args[i].len);
+            trace_string(trace, i > 0 ? "|" : "");
+            trace_bytes(trace, rq.args[i].text, rq.args[i].len);
             assert_int_equal(rq.args[i].text[rq.args[i].len], '\0');
         }
         if (r != 0) {
-            note(trace, rq.consumed > 0 ? "!" : "!!");
-            note(trace, err_word(r));
+            trace_string(trace, rq.consumed > 0 ? "!" : "!!");
+            trace_string(trace, err_prefix(r));
         }
-        note(trace, ";");
+        trace_string(trace, ";");
         if (r != 0 && rq.consumed == 0)
             return;
         from += rq.consumed;
     }
     if (from < until)
-        note(trace, "...");
+        trace_string(trace, "...");
 }
 
 #define S(text) text, sizeof(text) - 1
@@ -161,7 +161,7 @@ static void every_stream_byte_by_byte(void **state)
     }
 }
 
-static void a_line_may_be_as_long_as_the_limit_and_no_longer(void **state)
+static void inline_request_size_is_limited(void **state)
 {
     struct resp_progress p = {0};
     char line[MAX + 2];
@@ -181,7 +181,7 @@ static void a_line_may_be_as_long_as_the_limit_and_no_longer(void **state)
     assert_non_null(strstr(e.text, "4096"));
 }
 
-static void a_word_may_fill_the_limit_and_no_more(void **state)
+static void bulk_string_size_is_limited(void **state)
 {
     for (size_t extra = 0; extra <= 1; extra++) {
         struct resp_progress p = {0};
@@ -197,21 +197,21 @@ static void a_word_may_fill_the_limit_and_no_more(void **state)
     }
 }
 
-static void a_request_of_many_words_counts_as_a_whole(void **state)
+static void size_limit_covers_all_arguments(void **state)
 {
     struct resp_progress p = {0};
-    char data[ROOM];
+    char data[BUFFER_SIZE];
     size_t len = (size_t)snprintf(data, sizeof(data), "*1000\r\n");
     struct err e;
 
     for (int i = 0; i < 1000; i++)
         len += (size_t)snprintf(data + len, sizeof(data) - len, "$4\r\nabcd\r\n");
     assert_int_equal(resp_parse(&p, data, len, MAX, &rq, &e), ERR_LIMIT);
-    assert_int_equal(resp_parse(&p, data, len, ROOM, &rq, &e), 0);
+    assert_int_equal(resp_parse(&p, data, len, BUFFER_SIZE, &rq, &e), 0);
     assert_int_equal(rq.n, 1000);
 }
 
-static void a_line_of_too_many_words_is_skipped(void **state)
+static void line_with_too_many_arguments_is_skipped(void **state)
 {
     struct resp_progress p = {0};
     char line[2 * (RESP_ARGS_MAX + 1) + 1];
@@ -228,7 +228,7 @@ static void a_line_of_too_many_words_is_skipped(void **state)
 }
 
 /* A long argument that arrives slowly is not parsed again until it is complete. */
-static void dripping_costs_two_looks(void **state)
+static void incomplete_argument_is_not_reparsed(void **state)
 {
     struct resp_progress p = {0};
     char data[MAX];
@@ -247,7 +247,7 @@ static void dripping_costs_two_looks(void **state)
 }
 
 /* A request that has to wait is parsed again later, so parsing must not modify the buffer. */
-static void reading_twice_gives_the_same(void **state)
+static void parsing_does_not_modify_input(void **state)
 {
     struct resp_progress p = {0};
     char data[] = "*2\r\n$4\r\nPING\r\n$2\r\nab\r\n", copy[sizeof(data)];
@@ -301,12 +301,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_stream_at_every_split),
         cmocka_unit_test(every_stream_byte_by_byte),
-        cmocka_unit_test(a_line_may_be_as_long_as_the_limit_and_no_longer),
-        cmocka_unit_test(a_word_may_fill_the_limit_and_no_more),
-        cmocka_unit_test(a_request_of_many_words_counts_as_a_whole),
-        cmocka_unit_test(a_line_of_too_many_words_is_skipped),
-        cmocka_unit_test(dripping_costs_two_looks),
-        cmocka_unit_test(reading_twice_gives_the_same),
+        cmocka_unit_test(inline_request_size_is_limited),
+        cmocka_unit_test(bulk_string_size_is_limited),
+        cmocka_unit_test(size_limit_covers_all_arguments),
+        cmocka_unit_test(line_with_too_many_arguments_is_skipped),
+        cmocka_unit_test(incomplete_argument_is_not_reparsed),
+        cmocka_unit_test(parsing_does_not_modify_input),
         cmocka_unit_test(replies_in_both_protocols),
     };
     return cmocka_run_group_tests(tests, setup, teardown);

@@ -9,23 +9,23 @@
 #include <cmocka.h>
 
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/protocol_world.h"
+#include "tests/lib/c/protocol_fixture.h"
 
-static struct protocol_world w;
+static struct protocol_fixture f;
 
 static int setup(void **state)
 {
-    protocol_world_init(&w, NULL);
+    protocol_fixture_init(&f, NULL);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    protocol_world_fini(&w);
+    protocol_fixture_fini(&f);
     return 0;
 }
 
-#define expect(text, reply) assert_string_equal(protocol_say(&w, text), reply)
+#define expect(text, reply) assert_string_equal(protocol_exchange(&f, text), reply)
 
 #define FRAME(type, revision, kind, service, id, old, new)                                                             \
     "*10\r\n" type revision kind service id old new "$8\r\n10.0.0.5\r\n:80\r\n:1700000000000000\r\n"
@@ -38,7 +38,7 @@ static int teardown(void **state)
 #define PASSING             "$7\r\npassing\r\n"
 #define REPLY(id, revision) "*3\r\n$1\r\n" id "\r\n:30\r\n:" revision "\r\n"
 
-static void a_watch_begins_with_a_snapshot(void **state)
+static void watch_begins_with_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
     expect("WATCH\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
@@ -51,7 +51,7 @@ static void a_watch_begins_with_a_snapshot(void **state)
            ":1\r\n" FRAME(CHANGE, ":1004\r\n", DEREGISTERED, "$3\r\nweb\r\n", "$1\r\nc\r\n", PASSING, NONE));
 }
 
-static void a_watch_of_one_service_sees_only_that(void **state)
+static void watch_filters_by_service(void **state)
 {
     expect("REGISTER my_web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
     expect("WATCH MY-WEB\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$6\r\nmy_web\r\n", "$1\r\na\r\n", NONE,
@@ -62,7 +62,7 @@ static void a_watch_of_one_service_sees_only_that(void **state)
     expect("WATCH nobody\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1004\r\n");
 }
 
-static void a_watch_resumes_where_it_was(void **state)
+static void watch_resumes_from_revision(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER web 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
     expect("WATCH FROM 1001\n", "+OK\r\n" FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE,
@@ -75,7 +75,7 @@ static void a_watch_resumes_where_it_was(void **state)
 }
 
 /* A watch cannot resume from a revision that predates the change log or belongs to another run of the server. */
-static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
+static void unknown_revision_gets_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\n", REPLY("a", "1001"));
     const char *snapshot = "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE,
@@ -86,16 +86,16 @@ static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
 }
 
 /* Streams the alert events that EVENTS lists, optionally resuming after an event number. */
-static void a_watch_of_events(void **state)
+static void watch_streams_alert_events(void **state)
 {
-    (void)protocol_say(
-        &w, "REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREPORT web a PASSING\nREPORT web a CRITICAL\n");
-    const char *frames = protocol_say(&w, "WATCH * EVENTS\n");
+    (void)protocol_exchange(
+        &f, "REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREPORT web a PASSING\nREPORT web a CRITICAL\n");
+    const char *frames = protocol_exchange(&f, "WATCH * EVENTS\n");
     assert_ptr_equal(strstr(frames, "+OK\r\n*3\r\n$5\r\nevent\r\n:2006\r\n*20\r\n"), frames);
     assert_non_null(strstr(frames, "$5\r\nevent\r\n:2007\r\n"));
     assert_non_null(strstr(frames, "*2\r\n$4\r\nlive\r\n:2007\r\n"));
     expect("REGISTER db 10.0.0.5 80 ID b\n", REPLY("b", "1004"));
-    frames = protocol_say(&w, "REPORT web a PASSING\n");
+    frames = protocol_exchange(&f, "REPORT web a PASSING\n");
     assert_non_null(strstr(frames, "$7\r\npassing\r\n"));
     assert_non_null(strstr(frames, "$10\r\nservice_up\r\n"));
     expect("WATCH db EVENTS\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
@@ -103,12 +103,12 @@ static void a_watch_of_events(void **state)
     expect("WATCH web CHANGES FROM 1\n", "-BADARG argument 2 (\"CHANGES\") must be EVENTS\r\n");
 }
 
-static void resp3_pushes(void **state)
+static void resp3_uses_push_frames(void **state)
 {
-    (void)protocol_say(&w, "HELLO 3\n");
+    (void)protocol_exchange(&f, "HELLO 3\n");
     expect("WATCH\n", "+OK\r\n>2\r\n$4\r\nlive\r\n:1000\r\n");
     expect("SUBSCRIBE web\n", "-BADARG cannot subscribe while WATCH is active; use another connection\r\n");
-    assert_non_null(strstr(protocol_say(&w, "RESET\nHELLO 3\n"), "+RESET"));
+    assert_non_null(strstr(protocol_exchange(&f, "RESET\nHELLO 3\n"), "+RESET"));
     expect("SUBSCRIBE web\n", ">3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:1\r\n");
     expect("PING\n", "+PONG\r\n");
 }
@@ -118,7 +118,7 @@ static void resp3_pushes(void **state)
     "\"passing\","                                                                                                     \
     "\"address\":\"10.0.0.5\",\"port\":80,\"time_us\":1700000000000000}"
 
-static void messages_as_redis_has_them(void **state)
+static void pubsub_messages_match_redis(void **state)
 {
     expect("SUBSCRIBE web *\n",
            "*3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:1\r\n*3\r\n$9\r\nsubscribe\r\n$1\r\n*\r\n:2\r\n");
@@ -140,13 +140,13 @@ static void messages_as_redis_has_them(void **state)
     expect("DEREGISTER web a\n", ":1\r\n");
 }
 
-static void only_so_many_subscriptions(void **state)
+static void subscriptions_are_limited(void **state)
 {
     char line[64];
 
     for (int i = 0; i < WATCH_CHANNELS_MAX; i++) {
         (void)snprintf(line, sizeof(line), "SUBSCRIBE s%d\n", i);
-        assert_non_null(strstr(protocol_say(&w, line), "subscribe"));
+        assert_non_null(strstr(protocol_exchange(&f, line), "subscribe"));
     }
     expect("SUBSCRIBE other\n", "-LIMIT too many subscriptions: at most 256 per connection\r\n");
 }
@@ -168,53 +168,53 @@ static void populate(int n)
 
     for (int i = 0; i < n; i++) {
         (void)snprintf(line, sizeof(line), "REGISTER s%d 10.0.0.5 80 ID i%d\n", i / 3, i);
-        assert_int_equal(protocol_say(&w, line)[0], '*');
+        assert_int_equal(protocol_exchange(&f, line)[0], '*');
     }
 }
 
 static enum watch_result pump(struct watch *watch, size_t budget)
 {
-    struct resp_writer out = {.out = &w.out};
+    struct resp_writer out = {.out = &f.out};
 
-    return watch_pump(watch, &w.server, &out, budget);
+    return watch_pump(watch, &f.server, &out, budget);
 }
 
 /* A snapshot is written in chunks. By the "live" marker, the client has received every instance. */
-static void a_snapshot_goes_on_where_it_stopped(void **state)
+static void snapshot_is_written_in_chunks(void **state)
 {
     struct watch *watch;
     enum watch_result r;
-    int pieces = 0;
+    int chunks = 0;
 
     populate(30);
-    assert_int_equal(watch_new(&w.server, NULL, NULL, &watch), 0);
-    buf_reset(&w.out);
+    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), 0);
+    buf_reset(&f.out);
     while ((r = pump(watch, 200)) == WATCH_MORE)
-        pieces++;
+        chunks++;
     assert_int_equal(r, WATCH_CURRENT);
-    assert_true(pieces >= 10);
-    assert_int_equal(count(buf_cstr(&w.out), "snapshot"), 30);
-    assert_int_equal(count(buf_cstr(&w.out), "live"), 1);
+    assert_true(chunks >= 10);
+    assert_int_equal(count(buf_cstr(&f.out), "snapshot"), 30);
+    assert_int_equal(count(buf_cstr(&f.out), "live"), 1);
     watch_free(watch);
 }
 
-static void a_snapshot_survives_the_end_of_where_it_stopped(void **state)
+static void snapshot_survives_removal_at_cursor(void **state)
 {
     struct watch *watch;
     struct buf seen;
 
     populate(9);
-    assert_int_equal(watch_new(&w.server, NULL, NULL, &watch), 0);
-    buf_reset(&w.out);
+    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), 0);
+    buf_reset(&f.out);
     assert_int_equal(pump(watch, 500), WATCH_MORE); /* Writes service s0 and part of s1. */
     buf_init(&seen, 0);
-    buf_append(&seen, w.out.data, w.out.len);
+    buf_append(&seen, f.out.data, f.out.len);
     /* Remove the instance at the snapshot's cursor, and with it the whole service. */
-    (void)protocol_say(&w, "DEREGISTER s1 i3\nDEREGISTER s1 i4\nDEREGISTER s1 i5\n");
-    buf_reset(&w.out);
+    (void)protocol_exchange(&f, "DEREGISTER s1 i3\nDEREGISTER s1 i4\nDEREGISTER s1 i5\n");
+    buf_reset(&f.out);
     while (pump(watch, 500) == WATCH_MORE)
         ;
-    buf_append(&seen, w.out.data, w.out.len);
+    buf_append(&seen, f.out.data, f.out.len);
     for (int i = 0; i < 9; i++) {
         char id[16];
         (void)snprintf(id, sizeof(id), "$2\r\ni%d\r\n", i);
@@ -227,18 +227,18 @@ static void a_snapshot_survives_the_end_of_where_it_stopped(void **state)
     watch_free(watch);
 }
 
-static void a_reader_that_the_history_overtakes_is_told(void **state)
+static void slow_consumer_gets_watch_lost(void **state)
 {
     struct watch *watch;
-    uint64_t from = registry_revision(w.registry);
+    uint64_t from = registry_revision(f.registry);
 
-    populate(PROTOCOL_WORLD_HISTORY);
-    assert_int_equal(watch_new(&w.server, NULL, &from, &watch), 0);
-    buf_reset(&w.out);
+    populate(PROTOCOL_FIXTURE_HISTORY);
+    assert_int_equal(watch_new(&f.server, NULL, &from, &watch), 0);
+    buf_reset(&f.out);
     assert_int_equal(pump(watch, 1), WATCH_MORE); /* Writes one change. */
     populate(2);                                  /* These are only renewals, which log no change. */
     assert_int_equal(pump(watch, 1), WATCH_MORE);
-    (void)protocol_say(&w, "DEREGISTER s0 i0\nDEREGISTER s0 i1\nDEREGISTER s0 i2\n");
+    (void)protocol_exchange(&f, "DEREGISTER s0 i0\nDEREGISTER s0 i1\nDEREGISTER s0 i2\n");
     assert_int_equal(pump(watch, 1), WATCH_LOST);
     watch_free(watch);
 }
@@ -252,77 +252,77 @@ static struct effect change_of(struct service *s, struct instance *i, uint64_t r
         .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_desc = i->desc, .revision = revision}};
 }
 
-static void the_history_keeps_the_newest(void **state)
+static void changelog_keeps_newest_changes(void **state)
 {
-    struct description_input in = {.address = "10.0.0.5", .port = "80"};
+    struct spec_input in = {.address = "10.0.0.5", .port = "80"};
     struct instance i = {0};
     struct service s = {.name = "web"};
-    struct changes *c;
+    struct changelog *c;
 
-    assert_int_equal(description_new(&in, &w.options.limits, &i.desc, NULL), 0);
-    assert_int_equal(changes_new(4, 100, &c), 0);
-    assert_null(changes_after(c, 0));
-    assert_true(changes_reach(c, 100));
-    assert_false(changes_reach(c, 99));
+    assert_int_equal(spec_new(&in, &f.options.limits, &i.desc, NULL), 0);
+    assert_int_equal(changelog_new(4, 100, &c), 0);
+    assert_null(changelog_after(c, 0));
+    assert_true(changelog_covers(c, 100));
+    assert_false(changelog_covers(c, 99));
     for (uint64_t revision = 102; revision <= 120; revision += 2) {
         struct effect x = change_of(&s, &i, revision);
-        changes_effect(c, &x, 1);
+        changelog_record(c, &x, 1);
     }
     assert_int_equal(i.desc->refs, 5);
     for (uint64_t after = 0; after < 125; after++) {
-        const struct change *found = changes_after(c, after);
+        const struct change *found = changelog_after(c, after);
         uint64_t expected = after < 114 ? 114 : after / 2 * 2 + 2;
-        assert_int_equal(changes_reach(c, after), after >= 112);
+        assert_int_equal(changelog_covers(c, after), after >= 112);
         if (after >= 120)
             assert_null(found);
         else
             assert_int_equal(found->revision, expected);
     }
-    changes_restart(c, 130);
-    assert_null(changes_after(c, 0));
-    assert_true(changes_reach(c, 130));
-    assert_false(changes_reach(c, 129));
-    changes_free(c);
+    changelog_reset(c, 130);
+    assert_null(changelog_after(c, 0));
+    assert_true(changelog_covers(c, 130));
+    assert_false(changelog_covers(c, 129));
+    changelog_free(c);
     assert_int_equal(i.desc->refs, 1);
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
 /* If copying a service name fails, the change log restarts, and watchers that are behind get WATCH_LOST. */
-static void a_history_without_memory_forgets(void **state)
+static void changelog_restarts_on_allocation_failure(void **state)
 {
     struct watch *watch;
 
     populate(2);
-    uint64_t from = registry_revision(w.registry);
-    assert_int_equal(watch_new(&w.server, NULL, &from, &watch), 0);
-    struct service *s = registry_service(w.registry, "s0");
+    uint64_t from = registry_revision(f.registry);
+    assert_int_equal(watch_new(&f.server, NULL, &from, &watch), 0);
+    struct service *s = registry_service(f.registry, "s0");
     struct effect x = change_of(s, registry_instance(s, "i0"), from + 1);
     heap_fail_at(0);
-    changes_effect(w.changes, &x, 1);
+    changelog_record(f.changelog, &x, 1);
     assert_true(heap_reset());
-    assert_null(changes_after(w.changes, 0));
-    assert_false(changes_reach(w.changes, from));
-    assert_true(changes_reach(w.changes, from + 1));
-    buf_reset(&w.out);
+    assert_null(changelog_after(f.changelog, 0));
+    assert_false(changelog_covers(f.changelog, from));
+    assert_true(changelog_covers(f.changelog, from + 1));
+    buf_reset(&f.out);
     assert_int_equal(pump(watch, 1000), WATCH_LOST);
     watch_free(watch);
 }
 
-static void a_watch_without_memory_is_refused(void **state)
+static void watch_reports_allocation_failure(void **state)
 {
     long live = heap_live();
     struct watch *watch = NULL;
-    struct changes *c = NULL;
+    struct changelog *c = NULL;
 
     for (unsigned n = 0; n < 2; n++) {
         heap_fail_at(n);
-        assert_int_equal(changes_new(4, 0, &c), ERR_NOMEM);
+        assert_int_equal(changelog_new(4, 0, &c), ERR_NOMEM);
         assert_true(heap_reset());
     }
     heap_fail_at(0);
-    assert_int_equal(watch_new(&w.server, NULL, NULL, &watch), ERR_NOMEM);
+    assert_int_equal(watch_new(&f.server, NULL, NULL, &watch), ERR_NOMEM);
     assert_true(heap_reset());
-    assert_int_equal(watch_new_subscription(&w.server, &watch), 0);
+    assert_int_equal(watch_new_subscription(&f.server, &watch), 0);
     heap_fail_at(0); /* Fail the allocation of the channel array. */
     assert_int_equal(watch_subscribe(watch, "web", false), ERR_NOMEM);
     assert_true(heap_reset());
@@ -337,20 +337,20 @@ static void a_watch_without_memory_is_refused(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_watch_begins_with_a_snapshot, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_watch_of_one_service_sees_only_that, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_watch_resumes_where_it_was, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_watch_that_cannot_resume_gets_a_snapshot, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_watch_of_events, setup, teardown),
-        cmocka_unit_test_setup_teardown(resp3_pushes, setup, teardown),
-        cmocka_unit_test_setup_teardown(messages_as_redis_has_them, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_so_many_subscriptions, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_snapshot_goes_on_where_it_stopped, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_snapshot_survives_the_end_of_where_it_stopped, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_reader_that_the_history_overtakes_is_told, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_history_keeps_the_newest, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_history_without_memory_forgets, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_watch_without_memory_is_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(watch_begins_with_snapshot, setup, teardown),
+        cmocka_unit_test_setup_teardown(watch_filters_by_service, setup, teardown),
+        cmocka_unit_test_setup_teardown(watch_resumes_from_revision, setup, teardown),
+        cmocka_unit_test_setup_teardown(unknown_revision_gets_snapshot, setup, teardown),
+        cmocka_unit_test_setup_teardown(watch_streams_alert_events, setup, teardown),
+        cmocka_unit_test_setup_teardown(resp3_uses_push_frames, setup, teardown),
+        cmocka_unit_test_setup_teardown(pubsub_messages_match_redis, setup, teardown),
+        cmocka_unit_test_setup_teardown(subscriptions_are_limited, setup, teardown),
+        cmocka_unit_test_setup_teardown(snapshot_is_written_in_chunks, setup, teardown),
+        cmocka_unit_test_setup_teardown(snapshot_survives_removal_at_cursor, setup, teardown),
+        cmocka_unit_test_setup_teardown(slow_consumer_gets_watch_lost, setup, teardown),
+        cmocka_unit_test_setup_teardown(changelog_keeps_newest_changes, setup, teardown),
+        cmocka_unit_test_setup_teardown(changelog_restarts_on_allocation_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(watch_reports_allocation_failure, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

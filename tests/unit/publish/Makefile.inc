@@ -7,15 +7,15 @@ unit_tests += \
 	tests/unit/publish/test_spillover \
 	tests/unit/publish/test_threads
 
-tests_unit_publish_test_lazy_SOURCES = tests/unit/publish/test_lazy.c $(heap) $(scene)
+tests_unit_publish_test_lazy_SOURCES = tests/unit/publish/test_lazy.c $(heap) $(dns_fixture)
 tests_unit_publish_test_lazy_LDFLAGS = $(WRAP_HEAP)
-tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(scene)
+tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(dns_fixture)
 tests_unit_publish_test_publish_LDFLAGS = $(WRAP_HEAP)
-tests_unit_publish_test_regions_SOURCES = tests/unit/publish/test_regions.c $(heap) $(scene)
+tests_unit_publish_test_regions_SOURCES = tests/unit/publish/test_regions.c $(heap) $(dns_fixture)
 tests_unit_publish_test_regions_LDFLAGS = $(WRAP_HEAP)
-tests_unit_publish_test_reload_SOURCES = tests/unit/publish/test_reload.c $(heap) $(scene)
+tests_unit_publish_test_reload_SOURCES = tests/unit/publish/test_reload.c $(heap) $(dns_fixture)
 tests_unit_publish_test_reload_LDFLAGS = $(WRAP_HEAP)
-tests_unit_publish_test_reverse_SOURCES = tests/unit/publish/test_reverse.c $(heap) $(scene)
+tests_unit_publish_test_reverse_SOURCES = tests/unit/publish/test_reverse.c $(heap) $(dns_fixture)
 tests_unit_publish_test_reverse_LDFLAGS = $(WRAP_HEAP)
-tests_unit_publish_test_spillover_SOURCES = tests/unit/publish/test_spillover.c $(scene)
-tests_unit_publish_test_threads_SOURCES = tests/unit/publish/test_threads.c $(scene)
+tests_unit_publish_test_spillover_SOURCES = tests/unit/publish/test_spillover.c $(dns_fixture)
+tests_unit_publish_test_threads_SOURCES = tests/unit/publish/test_threads.c $(dns_fixture)

@@ -9,210 +9,210 @@
 #include <ldns/ldns.h>
 
 #include "dns/wire.h"
+#include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/scene.h"
 
-static struct scene scene;
+static struct dns_fixture f;
 
 static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE};
 
-static void begin(void)
+static void setup(void)
 {
-    static const struct scene_heap heap = {.fail_at = heap_fail_at, .reset = heap_reset};
-    scene_init(&scene, &(struct scene_options){.policy = policy});
-    scene.heap = &heap;
+    static const struct dns_fixture_heap heap = {.fail_at = heap_fail_at, .reset = heap_reset};
+    dns_fixture_init(&f, &(struct dns_fixture_options){.policy = policy});
+    f.heap = &heap;
 }
 
 static unsigned rcode(const char *name, uint16_t type)
 {
-    scene_ask(&scene, name, type);
-    return scene_header(scene.packet).flags & DNS_RCODE_MASK;
+    dns_fixture_lookup(&f, name, type);
+    return test_header_parse(f.packet).flags & DNS_RCODE_MASK;
 }
 
-static unsigned answers(const char *name, uint16_t type)
+static unsigned answer_count(const char *name, uint16_t type)
 {
-    scene_ask(&scene, name, type);
-    return scene_header(scene.packet).an;
+    dns_fixture_lookup(&f, name, type);
+    return test_header_parse(f.packet).an;
 }
 
 /* Queries `name` and returns the TTL of the first answer record. */
 static uint32_t ttl(const char *name, uint16_t type)
 {
-    assert_true(answers(name, type) > 0);
-    return wire_get32(scene.packet + DNS_HEADER_LEN + strlen(name) + 2 + 4 + 6);
+    assert_true(answer_count(name, type) > 0);
+    return wire_get32(f.packet + DNS_HEADER_LEN + strlen(name) + 2 + 4 + 6);
 }
 
 /* ── leases and TTLs ── */
 
 static void add(const char *service, const char *id, const char *address, uint32_t lease_ms)
 {
-    scene_add(&scene, service, &(struct scene_instance){.id = id, .address = address, .lease_ms = lease_ms});
+    dns_fixture_add(&f, service, &(struct test_instance){.id = id, .address = address, .lease_ms = lease_ms});
 }
 
-static void test_ttl_counts_down_to_the_lapse(void **state)
+static void test_ttl_counts_down_to_lease_expiry(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 8000);
-    scene_flush(&scene);
+    dns_fixture_flush(&f);
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
-    scene_advance(&scene, 4000);
+    dns_fixture_advance(&f, 4000);
     assert_int_equal(ttl("web.service.local", DNS_A), 4);
     assert_int_equal(ttl("a.web.service.local", DNS_A), 4);
     assert_int_equal(ttl("_web._tcp.service.local", DNS_SRV), 4);
-    scene_advance(&scene, 2500);
+    dns_fixture_advance(&f, 2500);
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
-    scene_advance(&scene, 1600);
+    dns_fixture_advance(&f, 1600);
     assert_int_equal(rcode("a.web.service.local", DNS_A), DNS_NXDOMAIN);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 static void test_renewals_keep_the_ttl_up(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 10000);
     add("web", "b", "10.0.0.2", 10000);
-    scene_flush(&scene);
+    dns_fixture_flush(&f);
     for (int i = 0; i < 40; i++) { /* Renew early enough that the leases never limit the TTL. */
-        scene_advance(&scene, 1000);
+        dns_fixture_advance(&f, 1000);
         if (i % 4 == 3) {
-            scene_renew(&scene, "web", "a");
-            scene_renew(&scene, "web", "b");
+            dns_fixture_renew(&f, "web", "a");
+            dns_fixture_renew(&f, "web", "b");
         }
-        scene_flush(&scene);
+        dns_fixture_flush(&f);
         assert_int_equal(ttl("web.service.local", DNS_A), 5);
     }
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 static void test_late_renewal_raises_the_ttl_again(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 10000);
     add("web", "b", "10.0.0.2", 3600000);
-    scene_flush(&scene);
-    scene_advance(&scene, 8500);
+    dns_fixture_flush(&f);
+    dns_fixture_advance(&f, 8500);
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
-    scene_renew(&scene, "web", "a");
-    scene_flush(&scene);
+    dns_fixture_renew(&f, "web", "a");
+    dns_fixture_flush(&f);
     assert_int_equal(ttl("a.web.service.local", DNS_A), 5); /* The instance's own name is updated immediately. */
-    scene_advance(&scene, 150); /* Wait for the next periodic check of the service's leases. */
+    dns_fixture_advance(&f, 150); /* Wait for the next periodic check of the service's leases. */
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
-static void test_next_ms_says_when_to_look(void **state)
+static void test_next_ms_reports_next_deadline(void **state)
 {
-    begin();
-    assert_true(publish_next_ms(scene.publisher) == UINT64_MAX);
+    setup();
+    assert_true(publish_next_ms(f.publisher) == UINT64_MAX);
     add("web", "a", "10.0.0.1", 30000);
-    assert_true(publish_next_ms(scene.publisher) <= scene.now_ms);
-    scene_flush(&scene);
-    assert_true(publish_next_ms(scene.publisher) == UINT64_MAX); /* No timer is needed while no name is cached. */
-    answers("web.service.local", DNS_A);
-    uint64_t next = publish_next_ms(scene.publisher);
-    assert_true(next > scene.now_ms && next <= scene.now_ms + 25000);
-    scene_fini(&scene);
+    assert_true(publish_next_ms(f.publisher) <= f.now_ms);
+    dns_fixture_flush(&f);
+    assert_true(publish_next_ms(f.publisher) == UINT64_MAX); /* No timer is needed while no name is cached. */
+    answer_count("web.service.local", DNS_A);
+    uint64_t next = publish_next_ms(f.publisher);
+    assert_true(next > f.now_ms && next <= f.now_ms + 25000);
+    dns_fixture_fini(&f);
 }
 
 /* ── name existence ── */
 
-static void test_names_come_and_go(void **state)
+static void test_names_follow_registrations(void **state)
 {
-    begin();
-    scene_add(
-        &scene, "web",
-        &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"blue"}, .ports = {{"http", "8080"}}});
-    scene_flush(&scene);
+    setup();
+    dns_fixture_add(
+        &f, "web",
+        &(struct test_instance){.id = "a", .address = "10.0.0.1", .tags = {"blue"}, .ports = {{"http", "8080"}}});
+    dns_fixture_flush(&f);
     static const char *const names[] = {
         "web.service.local",       "a.web.service.local",      "blue.web.service.local",      "_web._tcp.service.local",
         "_web._udp.service.local", "_web._blue.service.local", "_http._tcp.web.service.local"};
     for (size_t i = 0; i < 7; i++)
-        assert_int_equal(answers(names[i], DNS_SRV), 1);
+        assert_int_equal(answer_count(names[i], DNS_SRV), 1);
     assert_int_equal(rcode("_tcp.web.service.local", DNS_A), DNS_NOERROR);
     assert_int_equal(rcode("_tcp.service.local", DNS_A), DNS_NOERROR);
     assert_int_equal(rcode("_udp.web.service.local", DNS_A), DNS_NXDOMAIN);
     /* Register again without the tag and the named port. */
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene);
+    dns_fixture_add(&f, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+    dns_fixture_flush(&f);
     assert_int_equal(rcode("blue.web.service.local", DNS_SRV), DNS_NXDOMAIN);
     assert_int_equal(rcode("_tcp.web.service.local", DNS_A), DNS_NXDOMAIN);
-    assert_int_equal(answers("web.service.local", DNS_SRV), 1);
-    scene_remove(&scene, "web", "a");
-    scene_flush(&scene);
+    assert_int_equal(answer_count("web.service.local", DNS_SRV), 1);
+    dns_fixture_remove(&f, "web", "a");
+    dns_fixture_flush(&f);
     for (size_t i = 0; i < 7; i++)
         assert_int_equal(rcode(names[i], DNS_SRV), DNS_NXDOMAIN);
     assert_int_equal(rcode("_tcp.service.local", DNS_A), DNS_NXDOMAIN);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
-static void test_back_in_the_same_turn(void **state)
+static void test_reregistration_before_flush(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 0);
-    scene_flush(&scene);
-    scene_remove(&scene, "web", "a");
+    dns_fixture_flush(&f);
+    dns_fixture_remove(&f, "web", "a");
     add("web", "a", "10.0.0.2", 0);
-    scene_flush(&scene);
-    assert_int_equal(answers("web.service.local", DNS_A), 1);
-    assert_int_equal(scene.packet[DNS_HEADER_LEN + 19 + 4 + 15], 2);
-    scene_fini(&scene);
+    dns_fixture_flush(&f);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 1);
+    assert_int_equal(f.packet[DNS_HEADER_LEN + 19 + 4 + 15], 2);
+    dns_fixture_fini(&f);
 }
 
-static void test_reload(void **state)
+static void test_reload_changes_domains_and_zones(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 0);
-    scene_flush(&scene);
-    struct scene_options o = {.domains = {"corp.example"}, .policy = policy};
-    assert_int_equal(scene_configure(&scene, &o), 0);
+    dns_fixture_flush(&f);
+    struct dns_fixture_options o = {.domains = {"corp.example"}, .policy = policy};
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
     assert_int_equal(rcode("web.service.local", DNS_A), DNS_REFUSED);
-    assert_int_equal(answers("web.corp.example", DNS_A), 1);
+    assert_int_equal(answer_count("web.corp.example", DNS_A), 1);
     o.zones[0] = "Web IN A 192.0.2.1\n"; /* A static name takes precedence over the service. */
-    assert_int_equal(scene_configure(&scene, &o), 0);
-    assert_int_equal(answers("web.corp.example", DNS_SRV), 0);
-    assert_int_equal(answers("a.web.corp.example", DNS_SRV), 1);
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    assert_int_equal(answer_count("web.corp.example", DNS_SRV), 0);
+    assert_int_equal(answer_count("a.web.corp.example", DNS_SRV), 1);
     o.zones[0] = NULL;
-    assert_int_equal(scene_configure(&scene, &o), 0);
-    assert_int_equal(answers("web.corp.example", DNS_SRV), 1);
-    scene_fini(&scene);
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    assert_int_equal(answer_count("web.corp.example", DNS_SRV), 1);
+    dns_fixture_fini(&f);
 }
 
-static void test_hidden_service(void **state)
+static void test_reserved_name_hides_service(void **state)
 {
-    begin();
+    setup();
     add("web", "a", "10.0.0.1", 0);
-    scene_flush(&scene);
+    dns_fixture_flush(&f);
     const char *const reserved[] = {"web"};
-    assert_int_equal(registry_reserve(scene.registry, reserved, 1, scene.now_ms, &scene.effects), 0);
-    scene_event(&scene, &(struct event){.type = EVENT_TIME});
-    scene_flush(&scene);
+    assert_int_equal(registry_reserve(f.registry, reserved, 1, f.now_ms, &f.effects), 0);
+    dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
+    dns_fixture_flush(&f);
     assert_int_equal(rcode("web.service.local", DNS_A), DNS_NXDOMAIN);
     assert_int_equal(rcode("a.web.service.local", DNS_A), DNS_NXDOMAIN);
-    assert_int_equal(registry_reserve(scene.registry, NULL, 0, scene.now_ms, &scene.effects), 0);
-    scene_event(&scene, &(struct event){.type = EVENT_TIME});
-    scene_flush(&scene);
-    assert_int_equal(answers("web.service.local", DNS_A), 1);
-    scene_fini(&scene);
+    assert_int_equal(registry_reserve(f.registry, NULL, 0, f.now_ms, &f.effects), 0);
+    dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
+    dns_fixture_flush(&f);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 1);
+    dns_fixture_fini(&f);
 }
 
 /* ── 1,000 instances over TCP ── */
 
-static void test_a_thousand_over_tcp(void **state)
+static void test_thousand_instances_over_tcp(void **state)
 {
-    begin();
+    setup();
     for (unsigned i = 0; i < 1000; i++) {
         char id[16], address[32];
         snprintf(id, sizeof(id), "n%u", i);
         snprintf(address, sizeof(address), "10.0.%u.%u", i >> 8, i & 255);
         add("web", id, address, 0);
     }
-    scene_flush(&scene);
-    size_t len = scene_query_ask(
-        &scene, &(struct scene_query){
-                    .name = "web.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = 4096, .is_tcp = true});
+    dns_fixture_flush(&f);
+    size_t len = dns_fixture_query(
+        &f, &(struct test_query){
+                .name = "web.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = 4096, .is_tcp = true});
     assert_true(len > 40000 && len <= DNS_TCP_MAX);
     ldns_pkt *p = NULL;
-    assert_int_equal(ldns_wire2pkt(&p, scene.packet, len), LDNS_STATUS_OK);
+    assert_int_equal(ldns_wire2pkt(&p, f.packet, len), LDNS_STATUS_OK);
     assert_int_equal(ldns_pkt_ancount(p), 1000);
     assert_false(ldns_pkt_tc(p));
     const ldns_rr_list *extra = ldns_pkt_additional(p);
@@ -224,7 +224,7 @@ static void test_a_thousand_over_tcp(void **state)
         assert_int_equal(ldns_dname_compare(ldns_rr_rdf(srv, 3), ldns_rr_owner(a)), 0);
     }
     ldns_pkt_free(p);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* ── cost of changes ── */
@@ -232,155 +232,156 @@ static void test_a_thousand_over_tcp(void **state)
 static void register_many(unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
-        char id[16], address[32], own[16], rare[16];
+        char id[16], address[32], unique[16], rare[16];
         snprintf(id, sizeof(id), "n%u", i);
-        snprintf(own, sizeof(own), "own%u", i);
+        snprintf(unique, sizeof(unique), "own%u", i);
         snprintf(rare, sizeof(rare), "rare%u", i % 100);
         snprintf(address, sizeof(address), "10.0.%u.%u", i >> 8, i & 255);
-        scene_add(&scene, "web",
-                  &(struct scene_instance){
-                      .id = id, .address = address, .lease_ms = 20000, .tags = {own, rare}, .ports = {{own, "8080"}}});
+        dns_fixture_add(
+            &f, "web",
+            &(struct test_instance){
+                .id = id, .address = address, .lease_ms = 20000, .tags = {unique, rare}, .ports = {{unique, "8080"}}});
     }
 }
 
 /* Flushes and returns the work done, counted as names built plus instances examined. */
 static uint64_t flush_visits(void)
 {
-    uint64_t before = publish_visits(scene.publisher);
-    assert_int_equal(scene_flush(&scene), 0);
-    return publish_visits(scene.publisher) - before;
+    uint64_t before = publish_visits(f.publisher);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    return publish_visits(f.publisher) - before;
 }
 
-static void test_work_is_of_the_touched_names(void **state)
+static void test_only_affected_names_are_rebuilt(void **state)
 {
     enum { N = 1000 };
-    begin();
+    setup();
     register_many(N);
     /* One visit for each unique tag, each unique port, the 100 shared tags and the service. */
     assert_int_equal(flush_visits(), 2 * N + 100 + 1);
     assert_int_equal(flush_visits(), 0);
-    scene_add(&scene, "web", &(struct scene_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
+    dns_fixture_add(&f, "web", &(struct test_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
     /* Only the removed port and this instance's unique tag are visited, because no name is cached. */
     assert_int_equal(flush_visits(), 2);
-    assert_int_equal(answers("web.service.local", DNS_A), 8);
-    assert_int_equal(answers("rare7.web.service.local", DNS_A), 8);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 8);
+    assert_int_equal(answer_count("rare7.web.service.local", DNS_A), 8);
     for (unsigned i = 0; i < 3; i++) {
-        char id[16], own[16];
+        char id[16], unique[16];
         snprintf(id, sizeof(id), "n%u", 100 * i + 7);
-        snprintf(own, sizeof(own), "own%u", 100 * i + 7);
-        scene_add(&scene, "web", &(struct scene_instance){.id = id, .address = "10.1.1.1", .tags = {own, "rare7"}});
+        snprintf(unique, sizeof(unique), "own%u", 100 * i + 7);
+        dns_fixture_add(&f, "web", &(struct test_instance){.id = id, .address = "10.1.1.1", .tags = {unique, "rare7"}});
         /* The flush visits the instance's name, unique tag and removed port, the 10 instances of rare7, and all
          * instances of the service. */
         uint64_t visits = flush_visits();
         assert_true(visits >= N + N / 100 && visits <= N + N / 100 + 10);
     }
-    scene_remove(&scene, "web", "n500");
+    dns_fixture_remove(&f, "web", "n500");
     assert_true(flush_visits() <= N + N / 100 + 10);
     assert_int_equal(rcode("own500.web.service.local", DNS_A), DNS_NXDOMAIN);
-    assert_int_equal(answers("own501.web.service.local", DNS_A), 1);
-    scene_fini(&scene);
+    assert_int_equal(answer_count("own501.web.service.local", DNS_A), 1);
+    dns_fixture_fini(&f);
 }
 
 static void drain(unsigned i, bool can_wait)
 {
     char id[16];
     snprintf(id, sizeof(id), "n%u", i);
-    scene.can_wait = can_wait;
-    scene_drain(&scene, "web", id, false);
-    scene.can_wait = false;
+    f.can_defer = can_wait;
+    dns_fixture_drain(&f, "web", id, false);
+    f.can_defer = false;
 }
 
 /* Rebuilds of a large response are throttled, unless a client is waiting for the change to be acknowledged. */
-static void test_large_answers_rest(void **state)
+static void test_large_rebuilds_are_throttled(void **state)
 {
-    enum { N = 5000, REST_MS = 6 };
-    begin();
+    enum { N = 5000, THROTTLE_MS = 6 };
+    setup();
     register_many(N);
-    assert_int_equal(scene_flush(&scene), 0);
-    assert_int_equal(answers("web.service.local", DNS_A), 8);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 8);
     for (unsigned i = 0; i < N - 3; i++)
         drain(i, true);
     assert_true(flush_visits() < N);
-    assert_int_equal(answers("web.service.local", DNS_A), 8);
-    assert_int_equal(publish_next_ms(scene.publisher), scene.now_ms + REST_MS);
-    scene.now_ms += REST_MS - 1;
+    assert_int_equal(answer_count("web.service.local", DNS_A), 8);
+    assert_int_equal(publish_next_ms(f.publisher), f.now_ms + THROTTLE_MS);
+    f.now_ms += THROTTLE_MS - 1;
     assert_int_equal(flush_visits(), 0);
-    scene.now_ms++;
+    f.now_ms++;
     assert_true(flush_visits() > N);
-    assert_int_equal(answers("web.service.local", DNS_A), 3);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 3);
     drain(N - 3, true);
     assert_int_equal(flush_visits(), 0);
     drain(N - 2, false);
     assert_true(flush_visits() > N);
-    assert_int_equal(answers("web.service.local", DNS_A), 1);
+    assert_int_equal(answer_count("web.service.local", DNS_A), 1);
     assert_int_equal(flush_visits(), 0);
-    scene.now_ms += REST_MS;
+    f.now_ms += THROTTLE_MS;
     assert_int_equal(flush_visits(), 0);
-    assert_true(publish_next_ms(scene.publisher) > scene.now_ms);
+    assert_true(publish_next_ms(f.publisher) > f.now_ms);
     for (unsigned i = 0; i < N; i++) { /* Remove the whole service while its rebuild is throttled. */
         char id[16];
         snprintf(id, sizeof(id), "n%u", i);
-        scene.can_wait = true;
-        scene_remove(&scene, "web", id);
+        f.can_defer = true;
+        dns_fixture_remove(&f, "web", id);
     }
-    assert_int_equal(scene_flush(&scene), 0);
+    assert_int_equal(dns_fixture_flush(&f), 0);
     assert_int_equal(rcode("web.service.local", DNS_A), DNS_NXDOMAIN);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* Renewing a nearly expired lease updates only the names that include the instance, not the service's other names. */
-static void test_late_renewal_looks_at_its_names(void **state)
+static void test_late_renewal_updates_only_its_names(void **state)
 {
     enum { N = 1000 };
-    begin();
+    setup();
     register_many(N);
-    scene_flush(&scene);
-    scene_advance(&scene, 10000);
+    dns_fixture_flush(&f);
+    dns_fixture_advance(&f, 10000);
     for (unsigned i = 0; i < N; i++) {
         char id[16];
         snprintf(id, sizeof(id), "n%u", i);
         if (i != 7)
-            scene_renew(&scene, "web", id);
+            dns_fixture_renew(&f, "web", id);
     }
-    scene_advance(&scene, 9000); /* The original expiry time approaches; only n7 has not been renewed. */
-    scene_flush(&scene);
+    dns_fixture_advance(&f, 9000); /* The original expiry time approaches; only n7 has not been renewed. */
+    dns_fixture_flush(&f);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 1);
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
     assert_int_equal(ttl("own8.web.service.local", DNS_A), 5);
-    scene_renew(&scene, "web", "n7");
+    dns_fixture_renew(&f, "web", "n7");
     uint64_t visits = flush_visits();
     assert_true(visits >= N && visits <= N + N / 100 + 2);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 5);
     assert_int_equal(ttl("rare7.web.service.local", DNS_A), 5);
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* Updated instances keep their registration order. This also holds under a new tag, regardless of the order in which
  * they received the tag. */
-static void test_carriers_keep_the_order_of_registration(void **state)
+static void test_records_keep_registration_order(void **state)
 {
-    begin();
+    setup();
     register_many(30);
-    scene_flush(&scene);
+    dns_fixture_flush(&f);
     for (unsigned i = 0; i < 30; i++) {
         char id[16];
         unsigned which = i * 7 % 30;
         snprintf(id, sizeof(id), "n%u", which);
-        scene_add(&scene, "web",
-                  &(struct scene_instance){.id = id, .address = "10.0.0.1", .port = 1000 + which, .tags = {"new"}});
+        dns_fixture_add(
+            &f, "web", &(struct test_instance){.id = id, .address = "10.0.0.1", .port = 1000 + which, .tags = {"new"}});
         if (i % 5 == 0)
-            scene_flush(&scene);
+            dns_fixture_flush(&f);
     }
     struct service_policy fixed = policy;
     fixed.order = ORDER_FIXED;
-    scene_policy(&scene, &fixed, NULL, 0);
-    scene_flush(&scene);
+    dns_fixture_policy(&f, &fixed, NULL, 0);
+    dns_fixture_flush(&f);
     static const char *const names[] = {"web.service.local", "new.web.service.local"};
     for (unsigned k = 0; k < 2; k++) {
-        size_t len = scene_query_ask(&scene, &(struct scene_query){.name = names[k], .type = DNS_SRV, .is_tcp = true});
+        size_t len = dns_fixture_query(&f, &(struct test_query){.name = names[k], .type = DNS_SRV, .is_tcp = true});
         ldns_pkt *p = NULL;
-        assert_int_equal(ldns_wire2pkt(&p, scene.packet, len), LDNS_STATUS_OK);
+        assert_int_equal(ldns_wire2pkt(&p, f.packet, len), LDNS_STATUS_OK);
         assert_int_equal(ldns_pkt_ancount(p), 30);
         for (unsigned i = 0; i < 30; i++)
             assert_int_equal(ldns_rdf2native_int16(ldns_rr_rdf(ldns_rr_list_rr(ldns_pkt_answer(p), i), 2)), 1000 + i);
@@ -388,10 +389,9 @@ static void test_carriers_keep_the_order_of_registration(void **state)
     }
     struct publish_pick first;
     struct err e;
-    assert_int_equal(
-        publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "new"}, &first, &e), 0);
+    assert_int_equal(publish_pick(f.publisher, &(struct pick_request){.service = "web", .tag = "new"}, &first, &e), 0);
     assert_int_equal(first.port, 1000);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* ── allocation failures ── */
@@ -400,44 +400,44 @@ static void change_everything(unsigned round)
 {
     char port[8];
     snprintf(port, sizeof(port), "%u", 8000 + round);
-    scene_add(&scene, "web",
-              &(struct scene_instance){.id = "a",
-                                       .address = "10.0.0.1,2001:db8::1",
-                                       .weight = 1 + round % 3,
-                                       .tags = {"blue", round % 2 == 0 ? "even" : "odd"},
-                                       .ports = {{"http", port}}});
+    dns_fixture_add(&f, "web",
+                    &(struct test_instance){.id = "a",
+                                            .address = "10.0.0.1,2001:db8::1",
+                                            .weight = 1 + round % 3,
+                                            .tags = {"blue", round % 2 == 0 ? "even" : "odd"},
+                                            .ports = {{"http", port}}});
     if (round % 2 == 0) {
         add("db", "one", "10.0.1.1", 5000);
         add("web", "b", "10.0.0.2", 0);
     } else {
-        scene_remove(&scene, "db", "one");
-        scene_remove(&scene, "web", "b");
+        dns_fixture_remove(&f, "db", "one");
+        dns_fixture_remove(&f, "web", "b");
     }
 }
 
 static void expect_everything(unsigned round)
 {
-    assert_int_equal(answers("web.service.local", DNS_A), round % 2 == 0 ? 2 : 1);
-    assert_int_equal(answers("a.web.service.local", DNS_TXT), 1);
-    assert_int_equal(answers("_web._tcp.service.local", DNS_SRV), round % 2 == 0 ? 2 : 1);
-    assert_int_equal(answers("blue.web.service.local", DNS_AAAA), 1);
-    assert_int_equal(answers("_web._blue.service.local", DNS_SRV), 1);
-    assert_int_equal(answers("_http._tcp.web.service.local", DNS_SRV), 1);
-    assert_int_equal(wire_get16(scene.packet + DNS_HEADER_LEN + 30 + 4 + 12 + 4), 8000 + round);
+    assert_int_equal(answer_count("web.service.local", DNS_A), round % 2 == 0 ? 2 : 1);
+    assert_int_equal(answer_count("a.web.service.local", DNS_TXT), 1);
+    assert_int_equal(answer_count("_web._tcp.service.local", DNS_SRV), round % 2 == 0 ? 2 : 1);
+    assert_int_equal(answer_count("blue.web.service.local", DNS_AAAA), 1);
+    assert_int_equal(answer_count("_web._blue.service.local", DNS_SRV), 1);
+    assert_int_equal(answer_count("_http._tcp.web.service.local", DNS_SRV), 1);
+    assert_int_equal(wire_get16(f.packet + DNS_HEADER_LEN + 30 + 4 + 12 + 4), 8000 + round);
     assert_int_equal(rcode("even.web.service.local", DNS_A), round % 2 == 0 ? DNS_NOERROR : DNS_NXDOMAIN);
     assert_int_equal(rcode("odd.web.service.local", DNS_A), round % 2 == 0 ? DNS_NXDOMAIN : DNS_NOERROR);
     assert_int_equal(rcode("one.db.service.local", DNS_A), round % 2 == 0 ? DNS_NOERROR : DNS_NXDOMAIN);
 }
 
 /* Fails each allocation of a flush in turn. The next flush must complete the work. */
-static void test_flush_without_memory(void **state)
+static void test_flush_survives_allocation_failure(void **state)
 {
-    begin();
+    setup();
     unsigned round = 0, failures = 0;
     for (unsigned n = 0;; n++, round++) {
         change_everything(round);
         heap_fail_at(n);
-        int rc = scene_flush(&scene);
+        int rc = dns_fixture_flush(&f);
         if (!heap_reset()) {
             assert_int_equal(rc, 0);
             break;
@@ -445,46 +445,46 @@ static void test_flush_without_memory(void **state)
         failures++;
         if (rc != 0) {
             assert_int_equal(rc, ERR_NOMEM);
-            assert_true(publish_next_ms(scene.publisher) <= scene.now_ms + 1000);
+            assert_true(publish_next_ms(f.publisher) <= f.now_ms + 1000);
             rcode("web.service.local", DNS_A); /* The response may be outdated, but querying must be safe. */
         }
-        assert_int_equal(scene_flush(&scene), 0);
+        assert_int_equal(dns_fixture_flush(&f), 0);
         expect_everything(round);
     }
     expect_everything(round);
     assert_true(failures > 5);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* Fails each allocation in turn while the publisher processes registry effects; no change may be lost. The registry's
  * own allocations succeed. */
-static void test_effects_without_memory(void **state)
+static void test_effects_survive_allocation_failure(void **state)
 {
-    begin();
+    setup();
     for (unsigned n = 0; n < 40; n++) {
-        scene.fail_effects_at = n + 1;
+        f.fail_effects_at = n + 1;
         change_everything(n);
-        scene.fail_effects_at = 0;
-        scene_flush(&scene);
-        assert_int_equal(scene_flush(&scene), 0);
+        f.fail_effects_at = 0;
+        dns_fixture_flush(&f);
+        assert_int_equal(dns_fixture_flush(&f), 0);
         expect_everything(n);
     }
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
-static void test_reload_without_memory(void **state)
+static void test_reload_survives_allocation_failure(void **state)
 {
-    begin();
+    setup();
     change_everything(0);
-    scene_flush(&scene);
-    struct scene_options o = {.domains = {"service.local", "corp.example"},
-                              .policy = policy,
-                              .zones = {"www IN CNAME web\n_x._tcp IN SRV 0 0 1 www\n"}};
+    dns_fixture_flush(&f);
+    struct dns_fixture_options o = {.domains = {"service.local", "corp.example"},
+                                    .policy = policy,
+                                    .zones = {"www IN CNAME web\n_x._tcp IN SRV 0 0 1 www\n"}};
     unsigned failures = 0;
     for (unsigned n = 0;; n++) {
-        scene.fail_configure_at = n + 1;
-        int rc = scene_configure(&scene, &o);
-        if (scene.fail_configure_at == 0)
+        f.fail_configure_at = n + 1;
+        int rc = dns_fixture_configure(&f, &o);
+        if (f.fail_configure_at == 0)
             break;
         failures++;
         assert_int_equal(rc, ERR_NOMEM);
@@ -493,16 +493,16 @@ static void test_reload_without_memory(void **state)
     }
     assert_true(failures > 10);
     expect_everything(0);
-    assert_int_equal(answers("www.service.local", DNS_A), 3); /* The CNAME and two A records. */
-    assert_int_equal(answers("web.corp.example", DNS_A), 2);
-    scene_fini(&scene);
+    assert_int_equal(answer_count("www.service.local", DNS_A), 3); /* The CNAME and two A records. */
+    assert_int_equal(answer_count("web.corp.example", DNS_A), 2);
+    dns_fixture_fini(&f);
 }
 
 static void test_queries_allocate_nothing(void **state)
 {
-    begin();
+    setup();
     change_everything(0);
-    scene_flush(&scene);
+    dns_fixture_flush(&f);
     expect_everything(0); /* Warm up, so that all names are cached. */
     unsigned long before = heap_calls();
     expect_everything(0);
@@ -510,28 +510,28 @@ static void test_queries_allocate_nothing(void **state)
     rcode("nobody.web.service.local", DNS_A);
     rcode("example.org", DNS_ANY);
     assert_true(heap_calls() == before);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_ttl_counts_down_to_the_lapse),
+        cmocka_unit_test(test_ttl_counts_down_to_lease_expiry),
         cmocka_unit_test(test_renewals_keep_the_ttl_up),
         cmocka_unit_test(test_late_renewal_raises_the_ttl_again),
-        cmocka_unit_test(test_next_ms_says_when_to_look),
-        cmocka_unit_test(test_names_come_and_go),
-        cmocka_unit_test(test_back_in_the_same_turn),
-        cmocka_unit_test(test_reload),
-        cmocka_unit_test(test_hidden_service),
-        cmocka_unit_test(test_a_thousand_over_tcp),
-        cmocka_unit_test(test_work_is_of_the_touched_names),
-        cmocka_unit_test(test_large_answers_rest),
-        cmocka_unit_test(test_late_renewal_looks_at_its_names),
-        cmocka_unit_test(test_carriers_keep_the_order_of_registration),
-        cmocka_unit_test(test_flush_without_memory),
-        cmocka_unit_test(test_effects_without_memory),
-        cmocka_unit_test(test_reload_without_memory),
+        cmocka_unit_test(test_next_ms_reports_next_deadline),
+        cmocka_unit_test(test_names_follow_registrations),
+        cmocka_unit_test(test_reregistration_before_flush),
+        cmocka_unit_test(test_reload_changes_domains_and_zones),
+        cmocka_unit_test(test_reserved_name_hides_service),
+        cmocka_unit_test(test_thousand_instances_over_tcp),
+        cmocka_unit_test(test_only_affected_names_are_rebuilt),
+        cmocka_unit_test(test_large_rebuilds_are_throttled),
+        cmocka_unit_test(test_late_renewal_updates_only_its_names),
+        cmocka_unit_test(test_records_keep_registration_order),
+        cmocka_unit_test(test_flush_survives_allocation_failure),
+        cmocka_unit_test(test_effects_survive_allocation_failure),
+        cmocka_unit_test(test_reload_survives_allocation_failure),
         cmocka_unit_test(test_queries_allocate_nothing),
     };
     return cmocka_run_group_tests_name("publish", tests, NULL, NULL);

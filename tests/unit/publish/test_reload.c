@@ -10,13 +10,13 @@
 
 #include "answer/db/template.h"
 #include "dns/wire.h"
+#include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/scene.h"
 
 #define N_SERVICES 10000
-#define N_HOT      10
+#define N_CACHED   10
 
-static struct scene scene;
+static struct dns_fixture f;
 
 /* A macro, because clang does not accept a const struct in a static initializer. */
 #define POLICY                                                                                                         \
@@ -27,13 +27,13 @@ static const struct service_policy policy = POLICY;
 
 static const char zone_text[] = "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 www\n";
 
-static const struct scene_options options = {.zones = {zone_text}, .policy = POLICY};
+static const struct dns_fixture_options options = {.zones = {zone_text}, .policy = POLICY};
 
-static void begin(void)
+static void setup(void)
 {
-    static const struct scene_heap heap = {.fail_at = heap_fail_at, .reset = heap_reset};
-    scene_init(&scene, &options);
-    scene.heap = &heap;
+    static const struct dns_fixture_heap heap = {.fail_at = heap_fail_at, .reset = heap_reset};
+    dns_fixture_init(&f, &options);
+    f.heap = &heap;
 }
 
 static const char *service_name(unsigned n, const char *domain)
@@ -48,80 +48,80 @@ static const char *service_name(unsigned n, const char *domain)
 static void add_services(unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
-        scene_add(&scene, service_name(i, ""), &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-        scene_add(&scene, service_name(i, ""), &(struct scene_instance){.id = "b", .address = "10.0.0.2"});
+        dns_fixture_add(&f, service_name(i, ""), &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+        dns_fixture_add(&f, service_name(i, ""), &(struct test_instance){.id = "b", .address = "10.0.0.2"});
     }
-    assert_int_equal(scene_flush(&scene), 0);
-    for (unsigned i = 0; i < N_HOT; i++)
-        scene_ask(&scene, service_name(i, ".service.local"), DNS_A);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    for (unsigned i = 0; i < N_CACHED; i++)
+        dns_fixture_lookup(&f, service_name(i, ".service.local"), DNS_A);
 }
 
-static uint64_t reload_visits(const struct scene_options *o)
+static uint64_t reload_visits(const struct dns_fixture_options *o)
 {
-    uint64_t before = publish_visits(scene.publisher);
-    assert_int_equal(scene_configure(&scene, o), 0);
-    assert_int_equal(scene_flush(&scene), 0);
-    return publish_visits(scene.publisher) - before;
+    uint64_t before = publish_visits(f.publisher);
+    assert_int_equal(dns_fixture_configure(&f, o), 0);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    return publish_visits(f.publisher) - before;
 }
 
-static struct scene_header ask(const char *name, uint16_t type, uint16_t class)
+static struct test_header send_query(const char *name, uint16_t type, uint16_t class)
 {
-    scene_query_ask(&scene, &(struct scene_query){.name = name, .type = type, .class = class});
-    return scene_header(scene.packet);
+    dns_fixture_query(&f, &(struct test_query){.name = name, .type = type, .class = class});
+    return test_header_parse(f.packet);
 }
 
 /* Queries `name` and returns the last octet of the first address in the response. */
 static unsigned first_address(const char *name)
 {
-    assert_true(ask(name, DNS_A, DNS_IN).an > 0);
-    return scene.packet[DNS_HEADER_LEN + strlen(name) + 2 + 4 + RR_FIXED + 3];
+    assert_true(send_query(name, DNS_A, DNS_IN).an > 0);
+    return f.packet[DNS_HEADER_LEN + strlen(name) + 2 + 4 + RR_FIXED + 3];
 }
 
 static uint32_t ttl(const char *name)
 {
-    assert_true(ask(name, DNS_A, DNS_IN).an > 0);
-    return wire_get32(scene.packet + DNS_HEADER_LEN + strlen(name) + 2 + 4 + RR_TTL_AT);
+    assert_true(send_query(name, DNS_A, DNS_IN).an > 0);
+    return wire_get32(f.packet + DNS_HEADER_LEN + strlen(name) + 2 + 4 + RR_TTL_AT);
 }
 
-static void test_nothing_changed(void **state)
+static void test_unchanged_config_rebuilds_nothing(void **state)
 {
-    begin();
+    setup();
     add_services(N_SERVICES);
-    unsigned last[N_HOT];
-    for (unsigned i = 0; i < N_HOT; i++)
+    unsigned last[N_CACHED];
+    for (unsigned i = 0; i < N_CACHED; i++)
         last[i] = first_address(service_name(i, ".service.local"));
     struct publish_counts before, after;
-    publish_counts(scene.publisher, &before);
-    size_t retired = answers_retired(scene.answers);
-    struct scene_options o = options;
+    publish_counts(f.publisher, &before);
+    size_t retired = answer_db_retired(f.answer_db);
+    struct dns_fixture_options o = options;
     assert_int_equal(reload_visits(&o), 0);
     o.zones[0] = "; a comment\n\n$TTL 1m\nwww.service.local. A 192.0.2.1\n\n A 192.0.2.2\nmail MX 10 www\n";
     assert_int_equal(reload_visits(&o), 0);
-    assert_true(answers_retired(scene.answers) == retired);
-    for (unsigned i = 0; i < N_HOT; i++) /* The rotation continues where it left off. */
+    assert_true(answer_db_retired(f.answer_db) == retired);
+    for (unsigned i = 0; i < N_CACHED; i++) /* The rotation continues where it left off. */
         assert_int_equal(first_address(service_name(i, ".service.local")), 3 - last[i]);
-    publish_counts(scene.publisher, &after);
-    assert_true(after.wants == before.wants && after.hot == N_HOT);
-    scene_fini(&scene);
+    publish_counts(f.publisher, &after);
+    assert_true(after.build_requests == before.build_requests && after.cached == N_CACHED);
+    dns_fixture_fini(&f);
 }
 
-static void test_limits_take_effect(void **state)
+static void test_limits_apply_without_rebuild(void **state)
 {
-    begin();
-    add_services(N_HOT);
+    setup();
+    add_services(N_CACHED);
     const char *name = "s0.service.local";
-    struct scene_options o = options;
-    assert_false(ask(name, DNS_A, DNS_IN).flags & DNS_RA);
-    assert_int_equal(ask("version.bind", DNS_TXT, DNS_CH).an, 1);
+    struct dns_fixture_options o = options;
+    assert_false(send_query(name, DNS_A, DNS_IN).flags & DNS_RA);
+    assert_int_equal(send_query("version.bind", DNS_TXT, DNS_CH).an, 1);
     o.has_ra = o.no_chaos = true;
     assert_int_equal(reload_visits(&o), 0);
-    assert_true(ask(name, DNS_A, DNS_IN).flags & DNS_RA);
-    assert_int_equal(ask("version.bind", DNS_TXT, DNS_CH).flags & DNS_RCODE_MASK, DNS_REFUSED);
+    assert_true(send_query(name, DNS_A, DNS_IN).flags & DNS_RA);
+    assert_int_equal(send_query("version.bind", DNS_TXT, DNS_CH).flags & DNS_RCODE_MASK, DNS_REFUSED);
     o.has_ra = o.no_chaos = false;
     assert_int_equal(reload_visits(&o), 0);
-    assert_false(ask(name, DNS_A, DNS_IN).flags & DNS_RA);
-    assert_int_equal(ask("version.bind", DNS_TXT, DNS_CH).an, 1);
-    scene_fini(&scene);
+    assert_false(send_query(name, DNS_A, DNS_IN).flags & DNS_RA);
+    assert_int_equal(send_query("version.bind", DNS_TXT, DNS_CH).an, 1);
+    dns_fixture_fini(&f);
 }
 
 /* ── changes that require a new snapshot ── */
@@ -147,25 +147,25 @@ static void domain_of(struct publish_domain *d, const char *name, const struct z
 
 static uint64_t configure_visits(const struct publish_options *o)
 {
-    uint64_t before = publish_visits(scene.publisher);
-    assert_int_equal(publish_configure(scene.publisher, o, scene.now_ms), 0);
-    return publish_visits(scene.publisher) - before;
+    uint64_t before = publish_visits(f.publisher);
+    assert_int_equal(publish_configure(f.publisher, o, f.now_ms), 0);
+    return publish_visits(f.publisher) - before;
 }
 
 /* Switches from `base` to `other` and back. Each switch must rebuild the names; reapplying the same options must
  * not. */
-static void expect_new_world(const struct publish_options *base, const struct publish_options *other)
+static void expect_new_snapshot(const struct publish_options *base, const struct publish_options *other)
 {
-    assert_true(configure_visits(other) >= N_HOT);
+    assert_true(configure_visits(other) >= N_CACHED);
     assert_int_equal(configure_visits(other), 0);
-    assert_true(configure_visits(base) >= N_HOT);
+    assert_true(configure_visits(base) >= N_CACHED);
     assert_int_equal(configure_visits(base), 0);
 }
 
-static void test_options_in_answers(void **state)
+static void test_changed_options_rebuild_snapshot(void **state)
 {
-    begin();
-    add_services(N_HOT);
+    setup();
+    add_services(N_CACHED);
     struct publish_domain domain, two[2];
     domain_of(&domain, "service.local", NULL);
     domain_of(&two[0], "service.local", NULL);
@@ -177,8 +177,8 @@ static void test_options_in_answers(void **state)
                                          .ttl_s = 5,
                                          .ns_v4 = ns_v4,
                                          .n_ns_v4 = 1,
-                                         .limits = {.version = "rollcall 0", .server_id = "node1"}};
-    assert_true(configure_visits(&base) >= N_HOT);
+                                         .answer = {.version = "rollcall 0", .server_id = "node1"}};
+    assert_true(configure_visits(&base) >= N_CACHED);
     struct publish_options o[9];
     for (unsigned i = 0; i < 9; i++)
         o[i] = base;
@@ -189,27 +189,27 @@ static void test_options_in_answers(void **state)
     o[4].n_ns_v4 = 2;
     o[5].ns_v6 = ns_v6;
     o[5].n_ns_v6 = 1;
-    o[6].limits.server_id = "node2";
-    o[7].limits.version = "rollcall 1";
+    o[6].answer.server_id = "node2";
+    o[7].answer.version = "rollcall 1";
     o[8].domains = two;
     o[8].n_domains = 2;
     for (unsigned i = 0; i < 9; i++)
-        expect_new_world(&base, &o[i]);
+        expect_new_snapshot(&base, &o[i]);
     struct publish_options floor = base;
     floor.ttl_min_s = 0; /* 0 is treated as 1, so nothing changes. */
     assert_int_equal(configure_visits(&floor), 0);
-    struct publish_domain turned[2] = {two[1], two[0]};
-    assert_true(configure_visits(&o[8]) >= N_HOT);
+    struct publish_domain swapped[2] = {two[1], two[0]};
+    assert_true(configure_visits(&o[8]) >= N_CACHED);
     o[0] = o[8];
-    o[0].domains = turned;
-    expect_new_world(&o[8], &o[0]);
-    scene_fini(&scene);
+    o[0].domains = swapped;
+    expect_new_snapshot(&o[8], &o[0]);
+    dns_fixture_fini(&f);
 }
 
-static void test_static_records(void **state)
+static void test_changed_zone_rebuilds_snapshot(void **state)
 {
-    begin();
-    add_services(N_HOT);
+    setup();
+    add_services(N_CACHED);
     static const char *const others[] = {
         "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.3\nmail MX 10 www\n", /* Different address. */
         "$TTL 60\nwww A 192.0.2.2\nwww A 192.0.2.1\nmail MX 10 www\n", /* Different record order. */
@@ -226,145 +226,149 @@ static void test_static_records(void **state)
     domain_of(&domain, "service.local", base_zone);
     const struct publish_options base = {
         .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
-    assert_true(configure_visits(&base) >= N_HOT);
+    assert_true(configure_visits(&base) >= N_CACHED);
     for (unsigned i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
         struct zone *z = zone_of(others[i]);
         domain_of(&other_domain, "service.local", z);
         struct publish_options o = base;
         o.domains = &other_domain;
-        expect_new_world(&base, &o);
+        expect_new_snapshot(&base, &o);
         zone_free(z);
     }
-    assert_int_equal(ask("www.service.local", DNS_A, DNS_IN).an, 2);
-    publisher_free(scene.publisher);
-    scene.publisher = NULL;
+    assert_int_equal(send_query("www.service.local", DNS_A, DNS_IN).an, 2);
+    publisher_free(f.publisher);
+    f.publisher = NULL;
     zone_free(base_zone);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
-static void test_a_new_world_keeps_turns(void **state)
+static void test_new_snapshot_keeps_rotation(void **state)
 {
-    begin();
+    setup();
     add_services(N_SERVICES / 100);
-    unsigned last[N_HOT];
-    for (unsigned i = 0; i < N_HOT; i++)
+    unsigned last[N_CACHED];
+    for (unsigned i = 0; i < N_CACHED; i++)
         last[i] = first_address(service_name(i, ".service.local"));
-    struct scene_options o = options;
+    struct dns_fixture_options o = options;
     o.zones[0] = "s7 A 192.0.2.7\n";
     assert_true(reload_visits(&o) >= N_SERVICES / 100);
-    for (unsigned i = 0; i < N_HOT; i++)
+    for (unsigned i = 0; i < N_CACHED; i++)
         if (i != 7)
             assert_int_equal(first_address(service_name(i, ".service.local")), 3 - last[i]);
     assert_int_equal(first_address("s7.service.local"), 7);
-    assert_int_equal(ask("www.service.local", DNS_A, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
+    assert_int_equal(send_query("www.service.local", DNS_A, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
     assert_true(reload_visits(&options) >= N_SERVICES / 100);
-    for (unsigned i = 0; i < N_HOT; i++)
+    for (unsigned i = 0; i < N_CACHED; i++)
         if (i != 7)
             assert_int_equal(first_address(service_name(i, ".service.local")), last[i]);
-    assert_int_equal(ask("s7.service.local", DNS_A, DNS_IN).an, 2);
-    scene_fini(&scene);
+    assert_int_equal(send_query("s7.service.local", DNS_A, DNS_IN).an, 2);
+    dns_fixture_fini(&f);
 }
 
 /* ── policies ── */
 
-static void test_policies(void **state)
+static void test_policy_change_rebuilds_cached_names(void **state)
 {
-    begin();
+    setup();
     add_services(N_SERVICES);
     struct service_policy other = policy;
-    scene_policy(&scene, &policy, NULL, 0);
+    dns_fixture_policy(&f, &policy, NULL, 0);
     assert_int_equal(reload_visits(&options), 0);
     other.ttl_s = 40;
-    scene_policy(&scene, &other, NULL, 0);
-    uint64_t before = publish_visits(scene.publisher);
+    dns_fixture_policy(&f, &other, NULL, 0);
+    uint64_t before = publish_visits(f.publisher);
     /* The reload itself rebuilds the cached names, without a flush. */
-    assert_int_equal(scene_configure(&scene, &options), 0);
-    assert_int_equal(publish_visits(scene.publisher) - before, N_HOT * 3);
+    assert_int_equal(dns_fixture_configure(&f, &options), 0);
+    assert_int_equal(publish_visits(f.publisher) - before, N_CACHED * 3);
     assert_int_equal(ttl("s3.service.local"), 40);
     assert_int_equal(ttl("s99.service.local"), 40);
     struct service_section section = {.name = "s5", .policy = policy};
-    scene_policy(&scene, &other, &section, 1);
+    dns_fixture_policy(&f, &other, &section, 1);
     assert_int_equal(reload_visits(&options), 3);
     assert_int_equal(ttl("s5.service.local"), 5);
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* With on_empty = nxdomain, the SRV aliases of a service without served instances do not exist. Changing this policy
  * must therefore update uncached names too. */
-static void test_policy_of_nodes(void **state)
+static void test_on_empty_change_updates_uncached_names(void **state)
 {
-    begin();
-    add_services(N_HOT);
-    const char *cold = "_quiet._tcp.service.local", *service = "quiet";
-    scene_add(&scene, service, &(struct scene_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h"});
-    assert_int_equal(scene_flush(&scene), 0);
+    setup();
+    add_services(N_CACHED);
+    const char *uncached = "_quiet._tcp.service.local", *service = "quiet";
+    dns_fixture_add(&f, service, &(struct test_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h"});
+    assert_int_equal(dns_fixture_flush(&f), 0);
     struct service_policy other = policy;
     other.on_empty = ON_EMPTY_NXDOMAIN;
-    scene_policy(&scene, &other, NULL, 0);
-    assert_int_equal(reload_visits(&options), N_HOT * 3 + 2);
-    assert_int_equal(ask(cold, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
-    scene_policy(&scene, &policy, NULL, 0);
-    assert_int_equal(reload_visits(&options), N_HOT * 3 + 1);
-    assert_int_equal(ask(cold, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NOERROR);
-    scene_fini(&scene);
+    dns_fixture_policy(&f, &other, NULL, 0);
+    assert_int_equal(reload_visits(&options), N_CACHED * 3 + 2);
+    assert_int_equal(send_query(uncached, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
+    dns_fixture_policy(&f, &policy, NULL, 0);
+    assert_int_equal(reload_visits(&options), N_CACHED * 3 + 1);
+    assert_int_equal(send_query(uncached, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NOERROR);
+    dns_fixture_fini(&f);
 }
 
 /* ── allocation failures ── */
 
-static void test_without_memory(void **state)
+static void test_failed_reload_keeps_old_config(void **state)
 {
-    begin();
-    add_services(N_HOT);
-    struct scene_options o = options;
+    setup();
+    add_services(N_CACHED);
+    struct dns_fixture_options o = options;
     unsigned failures = 0;
     for (unsigned n = 0; n < 100; n++) {
         o.has_ra = true;
-        scene.fail_configure_at = n + 1;
-        int rc = scene_configure(&scene, &o);
-        if (scene.fail_configure_at == 0)
+        f.fail_configure_at = n + 1;
+        int rc = dns_fixture_configure(&f, &o);
+        if (f.fail_configure_at == 0)
             break;
         failures++;
         assert_int_equal(rc, ERR_NOMEM);
-        assert_false(ask("s0.service.local", DNS_A, DNS_IN).flags & DNS_RA);
-        assert_int_equal(ask("www.service.local", DNS_A, DNS_IN).an, 2);
+        assert_false(send_query("s0.service.local", DNS_A, DNS_IN).flags & DNS_RA);
+        assert_int_equal(send_query("www.service.local", DNS_A, DNS_IN).an, 2);
     }
     assert_true(failures > 0);
-    assert_true(ask("s0.service.local", DNS_A, DNS_IN).flags & DNS_RA);
-    scene_fini(&scene);
+    assert_true(send_query("s0.service.local", DNS_A, DNS_IN).flags & DNS_RA);
+    dns_fixture_fini(&f);
 }
 
 /* If rebuilding a dirty name runs out of memory, the reload still succeeds and the next flush rebuilds the name. */
-static void test_marked_without_memory(void **state)
+static void test_failed_rebuild_is_left_to_next_flush(void **state)
 {
-    begin();
-    add_services(N_HOT);
+    setup();
+    add_services(N_CACHED);
     struct service_policy other = policy;
-    unsigned n = 0, left = 0;
+    unsigned n = 0, postponed = 0;
     for (; n < 1000; n++) {
         other.ttl_s = 40 + n;
-        scene_policy(&scene, &other, NULL, 0);
-        scene.fail_configure_at = n + 1;
-        int rc = scene_configure(&scene, &options);
-        bool has_failed = scene.fail_configure_at != 0;
-        scene.fail_configure_at = 0;
-        left += has_failed && rc == 0;
-        assert_int_equal(scene_flush(&scene), 0);
+        dns_fixture_policy(&f, &other, NULL, 0);
+        f.fail_configure_at = n + 1;
+        int rc = dns_fixture_configure(&f, &options);
+        bool has_failed = f.fail_configure_at != 0;
+        f.fail_configure_at = 0;
+        postponed += has_failed && rc == 0;
+        assert_int_equal(dns_fixture_flush(&f), 0);
         assert_int_equal(ttl("s3.service.local"), 40 + n);
         if (!has_failed)
             break;
     }
-    assert_true(n < 1000 && left >= N_HOT);
-    scene_fini(&scene);
+    assert_true(n < 1000 && postponed >= N_CACHED);
+    dns_fixture_fini(&f);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_nothing_changed),         cmocka_unit_test(test_limits_take_effect),
-        cmocka_unit_test(test_options_in_answers),      cmocka_unit_test(test_static_records),
-        cmocka_unit_test(test_a_new_world_keeps_turns), cmocka_unit_test(test_policies),
-        cmocka_unit_test(test_policy_of_nodes),         cmocka_unit_test(test_without_memory),
-        cmocka_unit_test(test_marked_without_memory),
+        cmocka_unit_test(test_unchanged_config_rebuilds_nothing),
+        cmocka_unit_test(test_limits_apply_without_rebuild),
+        cmocka_unit_test(test_changed_options_rebuild_snapshot),
+        cmocka_unit_test(test_changed_zone_rebuilds_snapshot),
+        cmocka_unit_test(test_new_snapshot_keeps_rotation),
+        cmocka_unit_test(test_policy_change_rebuilds_cached_names),
+        cmocka_unit_test(test_on_empty_change_updates_uncached_names),
+        cmocka_unit_test(test_failed_reload_keeps_old_config),
+        cmocka_unit_test(test_failed_rebuild_is_left_to_next_flush),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

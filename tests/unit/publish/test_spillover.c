@@ -8,21 +8,21 @@
 
 #include <cmocka.h>
 
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
 #define EU 0
 #define US 1
 
-static struct scene scene;
-static char told[256];
+static struct dns_fixture f;
+static char reported[256];
 
-static void on_spill(void *arg, const struct service *s, size_t region, const struct publish_shares *now)
+static void on_spillover(void *arg, const struct service *s, size_t region, const struct publish_shares *now)
 {
-    size_t len = strlen(told);
-    snprintf(told + len, sizeof(told) - len, "%s of %s %s, %u of %u are served, %u%% at home\n",
-             publish_region_name(scene.publisher, region), s->name,
-             publish_is_spilling(s, region) ? "spills" : "is well", (unsigned)now->served[region],
-             (unsigned)now->expected[region], spill_percent(now->shares[region * now->n + region]));
+    size_t len = strlen(reported);
+    snprintf(reported + len, sizeof(reported) - len, "%s of %s %s, %u of %u are served, %u%% at home\n",
+             publish_region_name(f.publisher, region), s->name, publish_has_spillover(s, region) ? "spills" : "is well",
+             (unsigned)now->served[region], (unsigned)now->expected[region],
+             spillover_percent(now->shares[region * now->n + region]));
 }
 
 static void report(unsigned from, unsigned to, enum check_status status)
@@ -30,18 +30,18 @@ static void report(unsigned from, unsigned to, enum check_status status)
     for (unsigned i = from; i <= to; i++) {
         char id[8];
         snprintf(id, sizeof(id), "eu%u", i);
-        scene_report(&scene, "web", id, status);
-        assert_int_equal(scene_flush(&scene), 0);
+        dns_fixture_report(&f, "web", id, status);
+        assert_int_equal(dns_fixture_flush(&f), 0);
     }
 }
 
-static void ask(void)
+static void query_from_eu(void)
 {
-    scene_query_ask(&scene, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .from = "10.1.9.9"});
+    dns_fixture_query(&f, &(struct test_query){.name = "web.service.local", .type = DNS_A, .from = "10.1.9.9"});
 }
 
 /* Registers ten instances in each of two regions and sends one query from the EU region. */
-static void begin(void)
+static void setup(void)
 {
     static struct config_region regions[2];
     memset(regions, 0, sizeof(regions));
@@ -50,114 +50,113 @@ static void begin(void)
         regions[r].subnets[regions[r].n_subnets++] =
             (struct config_network){.address = {10, (uint8_t)(r + 1)}, .prefix_len = 16};
     }
-    scene_init(&scene, &(struct scene_options){.regions = {.regions = regions, .n = 2, .threshold = 70}});
+    dns_fixture_init(&f, &(struct dns_fixture_options){.regions = {.regions = regions, .n = 2, .threshold = 70}});
     for (unsigned i = 0; i < 20; i++) {
         char id[8], address[16];
         snprintf(id, sizeof(id), "%s%u", i < 10 ? "eu" : "us", i % 10);
         snprintf(address, sizeof(address), "10.%u.0.%u", i < 10 ? 1 : 2, i);
-        scene_add(&scene, "web", &(struct scene_instance){.id = id, .address = address, .check = "ttl 1d"});
-        scene_report(&scene, "web", id, CHECK_PASSING);
+        dns_fixture_add(&f, "web", &(struct test_instance){.id = id, .address = address, .check = "ttl 1d"});
+        dns_fixture_report(&f, "web", id, CHECK_PASSING);
     }
-    told[0] = '\0';
-    publish_on_spill(scene.publisher, on_spill, NULL);
-    assert_int_equal(scene_flush(&scene), 0);
-    ask();
+    reported[0] = '\0';
+    publish_on_spillover(f.publisher, on_spillover, NULL);
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    query_from_eu();
 }
 
-static void wait(uint64_t ms)
+static void advance(uint64_t ms)
 {
-    scene_advance(&scene, ms);
-    assert_int_equal(scene_flush(&scene), 0);
+    dns_fixture_advance(&f, ms);
+    assert_int_equal(dns_fixture_flush(&f), 0);
 }
 
-static void a_rack_that_fails_is_told_once_and_as_a_whole(void **state)
+static void burst_of_failures_is_reported_once(void **state)
 {
-    begin();
+    setup();
     report(0, 6, CHECK_CRITICAL);
-    assert_int_equal(publish_spilling(scene.publisher, EU), 1);
-    assert_int_equal(publish_spilling(scene.publisher, US), 0);
-    wait(SPILL_TELL_MS - 1);
-    assert_string_equal(told, "");
-    assert_true(publish_next_ms(scene.publisher) <= scene.now_ms + 1);
-    wait(1);
-    assert_string_equal(told, "eu of web spills, 3 of 10 are served, 45% at home\n");
+    assert_int_equal(publish_spillover_count(f.publisher, EU), 1);
+    assert_int_equal(publish_spillover_count(f.publisher, US), 0);
+    advance(SPILLOVER_REPORT_MS - 1);
+    assert_string_equal(reported, "");
+    assert_true(publish_next_ms(f.publisher) <= f.now_ms + 1);
+    advance(1);
+    assert_string_equal(reported, "eu of web spills, 3 of 10 are served, 45% at home\n");
     report(0, 6, CHECK_PASSING);
-    wait(SPILL_TELL_MS);
-    assert_string_equal(strchr(told, '\n'), "\neu of web is well, 10 of 10 are served, 100% at home\n");
-    assert_int_equal(publish_spilling(scene.publisher, EU), 0);
-    scene_fini(&scene);
+    advance(SPILLOVER_REPORT_MS);
+    assert_string_equal(strchr(reported, '\n'), "\neu of web is well, 10 of 10 are served, 100% at home\n");
+    assert_int_equal(publish_spillover_count(f.publisher, EU), 0);
+    dns_fixture_fini(&f);
 }
 
-static void what_is_over_soon_is_not_told(void **state)
+static void brief_spillover_is_not_reported(void **state)
 {
-    begin();
+    setup();
     for (int i = 0; i < 5; i++) {
         report(0, 3, CHECK_CRITICAL);
-        wait(SPILL_TELL_MS / 4);
+        advance(SPILLOVER_REPORT_MS / 4);
         report(0, 3, CHECK_PASSING);
-        wait(SPILL_TELL_MS / 4);
+        advance(SPILLOVER_REPORT_MS / 4);
     }
-    assert_string_equal(told, "");
-    scene_fini(&scene);
+    assert_string_equal(reported, "");
+    dns_fixture_fini(&f);
 }
 
 /* The end of spillover is reported even if the service no longer receives queries. */
-static void the_end_is_told(void **state)
+static void end_of_spillover_is_reported(void **state)
 {
-    begin();
+    setup();
     report(0, 6, CHECK_CRITICAL);
     for (int i = 0; i < 10; i++)
-        wait(60000);
+        advance(60000);
     report(0, 6, CHECK_PASSING);
-    wait(SPILL_TELL_MS);
-    assert_non_null(strstr(told, "is well"));
+    advance(SPILLOVER_REPORT_MS);
+    assert_non_null(strstr(reported, "is well"));
     for (int i = 0; i < 3; i++)
-        wait(60000);
+        advance(60000);
     struct publish_counts names;
-    publish_counts(scene.publisher, &names);
-    assert_int_equal(names.hot, 0);
-    scene_fini(&scene);
+    publish_counts(f.publisher, &names);
+    assert_int_equal(names.cached, 0);
+    dns_fixture_fini(&f);
 }
 
-static void a_service_that_goes_counts_no_more(void **state)
+static void removed_service_is_not_counted(void **state)
 {
-    begin();
+    setup();
     report(0, 6, CHECK_CRITICAL);
     for (unsigned i = 0; i < 20; i++) {
         char id[8];
         snprintf(id, sizeof(id), "%s%u", i < 10 ? "us" : "eu", i % 10);
-        scene_remove(&scene, "web", id);
+        dns_fixture_remove(&f, "web", id);
     }
-    wait(0);
-    assert_int_equal(publish_spilling(scene.publisher, EU), 0);
-    wait(SPILL_TELL_MS);
-    assert_string_equal(told, "");
-    scene_fini(&scene);
+    advance(0);
+    assert_int_equal(publish_spillover_count(f.publisher, EU), 0);
+    advance(SPILLOVER_REPORT_MS);
+    assert_string_equal(reported, "");
+    dns_fixture_fini(&f);
 }
 
-static void a_reload_with_other_regions_begins_anew(void **state)
+static void changed_regions_reset_spillover(void **state)
 {
     static struct config_region only = {.name = "all", .subnets = {{.address = {10}, .prefix_len = 8}}, .n_subnets = 1};
-    begin();
+    setup();
     report(0, 6, CHECK_CRITICAL);
-    wait(SPILL_TELL_MS);
-    told[0] = '\0';
-    assert_int_equal(
-        scene_configure(&scene, &(struct scene_options){.regions = {.regions = &only, .n = 1, .threshold = 70}}), 0);
-    assert_int_equal(publish_spilling(scene.publisher, EU), 0);
-    wait(SPILL_TELL_MS);
-    assert_string_equal(told, "");
-    scene_fini(&scene);
+    advance(SPILLOVER_REPORT_MS);
+    reported[0] = '\0';
+    assert_int_equal(dns_fixture_configure(
+                         &f, &(struct dns_fixture_options){.regions = {.regions = &only, .n = 1, .threshold = 70}}),
+                     0);
+    assert_int_equal(publish_spillover_count(f.publisher, EU), 0);
+    advance(SPILLOVER_REPORT_MS);
+    assert_string_equal(reported, "");
+    dns_fixture_fini(&f);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_rack_that_fails_is_told_once_and_as_a_whole),
-        cmocka_unit_test(what_is_over_soon_is_not_told),
-        cmocka_unit_test(the_end_is_told),
-        cmocka_unit_test(a_service_that_goes_counts_no_more),
-        cmocka_unit_test(a_reload_with_other_regions_begins_anew),
+        cmocka_unit_test(burst_of_failures_is_reported_once), cmocka_unit_test(brief_spillover_is_not_reported),
+        cmocka_unit_test(end_of_spillover_is_reported),       cmocka_unit_test(removed_service_is_not_counted),
+        cmocka_unit_test(changed_regions_reset_spillover),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -14,29 +14,29 @@
 
 #include "base/rcu.h"
 #include "dns/wire.h"
-#include "tests/lib/c/scene.h"
+#include "tests/lib/c/dns_fixture.h"
 
 /* Sanitizers detect latent errors, so they need fewer rounds. Other builds must run until a race corrupts a result. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-#define SHORTER 16
+#define ROUNDS_DIVISOR 16
 #else
-#define SHORTER 1
+#define ROUNDS_DIVISOR 1
 #endif
 
 #define N_READERS 2
-#define N_ROUNDS  (20000 / SHORTER)
+#define N_ROUNDS  (20000 / ROUNDS_DIVISOR)
 
-static struct scene scene;
-static _Atomic bool is_over;
+static struct dns_fixture f;
+static _Atomic bool should_stop;
 
 struct reader {
     pthread_t thread;
     unsigned index;
-    uint64_t asked, bad;
+    uint64_t n_reads, n_errors;
 };
 
 /* Returns true if the records counted in the header end exactly at the end of the packet. */
-static bool is_sound(const uint8_t *packet, size_t len, size_t question_end)
+static bool is_well_formed(const uint8_t *packet, size_t len, size_t question_end)
 {
     size_t at = question_end;
     unsigned n = (unsigned)wire_get16(packet + 6) + wire_get16(packet + 8) + wire_get16(packet + 10);
@@ -53,162 +53,162 @@ static bool is_sound(const uint8_t *packet, size_t len, size_t question_end)
 
 /* Retries a query, as a worker does, until the control thread has built the response. Returns false if the test ends
  * first. */
-static bool ask_until_built(struct answer_reader *reader, struct answer_request *rq, struct answer_item *item)
+static bool query_until_built(struct answer_reader *reader, struct answer_request *rq, struct answer_item *item)
 {
-    rq->round = 0;
+    rq->retries = 0;
     answer_batch(reader, rq, item, 1);
-    while (item->again > 0) {
-        uint32_t wanted = answer_reader_posted(reader);
+    while (item->deferred_len > 0) {
+        uint32_t posted = answer_reader_posted(reader);
         answer_reader_offline(reader);
-        while (!answer_is_served(wanted, answer_reader_served(reader)) && !atomic_load(&is_over))
+        while (!answer_is_built(posted, answer_reader_completed(reader)) && !atomic_load(&should_stop))
             sched_yield();
         answer_reader_online(reader);
-        if (atomic_load(&is_over))
+        if (atomic_load(&should_stop))
             return false;
-        item->len = item->again;
-        item->again = 0;
-        rq->round += item->is_wanted;
+        item->len = item->deferred_len;
+        item->deferred_len = 0;
+        rq->retries += item->is_build_queued;
         answer_batch(reader, rq, item, 1);
     }
     return true;
 }
 
-static bool ask(struct reader *r, const char *name, uint16_t type, bool must_have)
+static bool check_query(struct reader *r, const char *name, uint16_t type, bool must_resolve)
 {
     uint8_t packet[DNS_UDP_MAX];
-    size_t query =
-        scene_query(packet, &(struct scene_query){.name = name, .type = type, .has_edns = true, .udp_size = 1232});
-    struct answer_request rq = {.now_ms = SCENE_START_MS + SCENE_LAG_MS};
-    struct answer_item item = {.packet = packet, .len = query, .cap = sizeof(packet)};
-    r->asked++;
-    if (!ask_until_built(answers_reader(scene.answers, r->index), &rq, &item))
+    size_t query_len =
+        test_query_encode(packet, &(struct test_query){.name = name, .type = type, .has_edns = true, .udp_size = 1232});
+    struct answer_request rq = {.now_ms = DNS_FIXTURE_START_MS + DNS_FIXTURE_LAG_MS};
+    struct answer_item item = {.packet = packet, .len = query_len, .cap = sizeof(packet)};
+    r->n_reads++;
+    if (!query_until_built(answer_db_reader(f.answer_db, r->index), &rq, &item))
         return true;
     bool has_answer = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && wire_get16(packet + 6) > 0;
-    return is_sound(packet, item.len, query - DNS_OPT_LEN) && (has_answer || !must_have);
+    return is_well_formed(packet, item.len, query_len - DNS_OPT_LEN) && (has_answer || !must_resolve);
 }
 
 static void *read_all(void *arg)
 {
     struct reader *r = arg;
-    struct answer_reader *answers = answers_reader(scene.answers, r->index);
-    while (!atomic_load(&is_over)) {
-        answer_reader_online(answers); /* Like a worker, stay online for one batch of queries. */
-        r->bad += !ask(r, "web.service.local", DNS_A, true);
-        r->bad += !ask(r, "web.service.local", DNS_SRV, true);
-        r->bad += !ask(r, "stable.web.service.local", DNS_A, true);
-        r->bad += !ask(r, "_web._blue.service.local", DNS_SRV, true);
-        r->bad += !ask(r, "alias.service.local", DNS_AAAA, true);
-        r->bad += !ask(r, "n1.web.service.local", DNS_TXT, false);
-        r->bad += !ask(r, "nowhere.service.local", DNS_A, false);
-        answer_reader_offline(answers);
+    struct answer_reader *db_reader = answer_db_reader(f.answer_db, r->index);
+    while (!atomic_load(&should_stop)) {
+        answer_reader_online(db_reader); /* Like a worker, stay online for one batch of queries. */
+        r->n_errors += !check_query(r, "web.service.local", DNS_A, true);
+        r->n_errors += !check_query(r, "web.service.local", DNS_SRV, true);
+        r->n_errors += !check_query(r, "stable.web.service.local", DNS_A, true);
+        r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, true);
+        r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, true);
+        r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, false);
+        r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, false);
+        answer_reader_offline(db_reader);
     }
     return NULL;
 }
 
-static void change(unsigned round, const struct scene_options *o)
+static void change(unsigned round, const struct dns_fixture_options *o)
 {
     char id[16], address[48];
     snprintf(id, sizeof(id), "n%u", round % 40);
     snprintf(address, sizeof(address), "10.0.0.%u,2001:db8::%x", round % 40, round % 40);
     if (round / 40 % 2 == 0)
-        scene_add(&scene, "web",
-                  &(struct scene_instance){.id = id,
-                                           .address = address,
-                                           .weight = 1 + round % 5,
-                                           .tags = {"blue", round % 3 == 0 ? "red" : "green"},
-                                           .ports = {{"http", "8080"}}});
+        dns_fixture_add(&f, "web",
+                        &(struct test_instance){.id = id,
+                                                .address = address,
+                                                .weight = 1 + round % 5,
+                                                .tags = {"blue", round % 3 == 0 ? "red" : "green"},
+                                                .ports = {{"http", "8080"}}});
     else
-        scene_remove(&scene, "web", id);
+        dns_fixture_remove(&f, "web", id);
     if (round % 100 == 99)
-        assert_int_equal(scene_configure(&scene, o), 0);
-    assert_int_equal(scene_flush(&scene), 0);
+        assert_int_equal(dns_fixture_configure(&f, o), 0);
+    assert_int_equal(dns_fixture_flush(&f), 0);
 }
 
-static void test_readers_beside_the_writer(void **state)
+static void test_concurrent_responses_are_valid(void **state)
 {
-    struct scene_options o = {.zones = {"alias IN CNAME web\n"}};
-    scene_init(&scene, &o);
-    scene_add(&scene, "web",
-              &(struct scene_instance){.id = "stable", .address = "10.1.0.1,2001:db8::1:1", .tags = {"blue"}});
-    scene_flush(&scene);
+    struct dns_fixture_options o = {.zones = {"alias IN CNAME web\n"}};
+    dns_fixture_init(&f, &o);
+    dns_fixture_add(&f, "web",
+                    &(struct test_instance){.id = "stable", .address = "10.1.0.1,2001:db8::1:1", .tags = {"blue"}});
+    dns_fixture_flush(&f);
     struct reader readers[N_READERS] = {{.index = 0}, {.index = 1}};
     for (unsigned i = 0; i < N_READERS; i++)
         assert_int_equal(pthread_create(&readers[i].thread, NULL, read_all, &readers[i]), 0);
     for (unsigned round = 0; round < N_ROUNDS; round++)
         change(round, &o);
-    atomic_store(&is_over, true);
+    atomic_store(&should_stop, true);
     for (unsigned i = 0; i < N_READERS; i++) {
         pthread_join(readers[i].thread, NULL);
-        assert_true(readers[i].asked > 0);
-        assert_int_equal(readers[i].bad, 0);
+        assert_true(readers[i].n_reads > 0);
+        assert_int_equal(readers[i].n_errors, 0);
     }
-    scene_fini(&scene);
+    dns_fixture_fini(&f);
 }
 
 /* ── a response's TTL must be consistent with its records ── */
 
 #define LEASE_S      2 /* Lease of the instance that is repeatedly added and removed. */
-#define LEASE_ROUNDS (40000 / SHORTER)
+#define LEASE_ROUNDS (40000 / ROUNDS_DIVISOR)
 
 static void *read_ttls(void *arg)
 {
     struct reader *r = arg;
-    struct answer_reader *answers = answers_reader(scene.answers, r->index);
-    while (!atomic_load(&is_over)) {
+    struct answer_reader *db_reader = answer_db_reader(f.answer_db, r->index);
+    while (!atomic_load(&should_stop)) {
         uint8_t packet[DNS_UDP_MAX];
-        struct answer_request rq = {.now_ms = SCENE_START_MS + SCENE_LAG_MS};
-        size_t query = scene_query(packet, &(struct scene_query){.name = "web.service.local", .type = DNS_A});
-        answer_reader_online(answers);
+        struct answer_request rq = {.now_ms = DNS_FIXTURE_START_MS + DNS_FIXTURE_LAG_MS};
+        size_t query_len = test_query_encode(packet, &(struct test_query){.name = "web.service.local", .type = DNS_A});
+        answer_reader_online(db_reader);
         for (unsigned i = 0; i < 64; i++) {
-            uint8_t answer[DNS_UDP_MAX];
-            memcpy(answer, packet, query);
-            struct answer_item item = {.packet = answer, .len = query, .cap = sizeof(answer)};
-            bool has_leased = ask_until_built(answers, &rq, &item) && wire_get16(answer + 6) == 2;
-            r->asked++;
-            r->bad += has_leased && wire_get32(answer + query + 6) > LEASE_S;
+            uint8_t response[DNS_UDP_MAX];
+            memcpy(response, packet, query_len);
+            struct answer_item item = {.packet = response, .len = query_len, .cap = sizeof(response)};
+            bool has_leased = query_until_built(db_reader, &rq, &item) && wire_get16(response + 6) == 2;
+            r->n_reads++;
+            r->n_errors += has_leased && wire_get32(response + query_len + 6) > LEASE_S;
         }
-        answer_reader_offline(answers);
+        answer_reader_offline(db_reader);
     }
     return NULL;
 }
 
-static void test_ttls_beside_the_writer(void **state)
+static void test_concurrent_ttl_matches_records(void **state)
 {
-    scene_init(&scene, &(struct scene_options){0});
-    scene_add(&scene, "web", &(struct scene_instance){.id = "stays", .address = "10.0.0.1"});
-    scene_flush(&scene);
-    atomic_store(&is_over, false);
+    dns_fixture_init(&f, &(struct dns_fixture_options){0});
+    dns_fixture_add(&f, "web", &(struct test_instance){.id = "stays", .address = "10.0.0.1"});
+    dns_fixture_flush(&f);
+    atomic_store(&should_stop, false);
     struct reader r = {.index = 0};
     assert_int_equal(pthread_create(&r.thread, NULL, read_ttls, &r), 0);
     for (unsigned round = 0; round < LEASE_ROUNDS; round++) {
         if (round % 2 == 0)
-            scene_add(&scene, "web",
-                      &(struct scene_instance){.id = "goes", .address = "10.0.0.2", .lease_ms = LEASE_S * 1000});
+            dns_fixture_add(&f, "web",
+                            &(struct test_instance){.id = "goes", .address = "10.0.0.2", .lease_ms = LEASE_S * 1000});
         else
-            scene_remove(&scene, "web", "goes");
-        assert_int_equal(scene_flush(&scene), 0);
+            dns_fixture_remove(&f, "web", "goes");
+        assert_int_equal(dns_fixture_flush(&f), 0);
     }
-    atomic_store(&is_over, true);
+    atomic_store(&should_stop, true);
     pthread_join(r.thread, NULL);
-    assert_true(r.asked > 0);
-    assert_int_equal(r.bad, 0);
-    scene_fini(&scene);
+    assert_true(r.n_reads > 0);
+    assert_int_equal(r.n_errors, 0);
+    dns_fixture_fini(&f);
 }
 
 /* ── RCU: reading a pointer immediately after going online ── */
 
 /* The reader's critical section is minimal, so the writer often checks it just as it goes online. This detects a memory
  * ordering bug in which the reader's "online" store becomes visible too late. */
-#define SWAPS (3200000 / SHORTER)
-#define LOOKS 64 /* Number of reads of an object per critical section. */
+#define SWAPS (3200000 / ROUNDS_DIVISOR)
+#define READS 64 /* Number of reads of an object per critical section. */
 
 struct object {
     struct retired retired;
     uint64_t words[8];
 };
 
-static struct grace grace;
-static struct grace_reader swap_reader;
+static struct rcu rcu;
+static struct rcu_reader swap_reader;
 static _Atomic(struct object *) current;
 
 static struct object *object_new(uint64_t serial)
@@ -223,47 +223,48 @@ static struct object *object_new(uint64_t serial)
 static void *read_words(void *arg)
 {
     struct reader *r = arg;
-    while (!atomic_load_explicit(&is_over, memory_order_relaxed)) {
-        grace_online(&grace, &swap_reader);
+    while (!atomic_load_explicit(&should_stop, memory_order_relaxed)) {
+        rcu_online(&rcu, &swap_reader);
         const volatile struct object *o = atomic_load_explicit(&current, memory_order_acquire);
         uint64_t serial = o->words[0];
-        for (unsigned i = 1; i < LOOKS; i++)
-            r->bad += o->words[i % 8] != serial; /* A freed object is quickly reused, which changes its contents. */
-        grace_offline(&swap_reader);
-        r->asked++;
+        for (unsigned i = 1; i < READS; i++)
+            r->n_errors +=
+                o->words[i % 8] != serial; /* A freed object is quickly reused, which changes its contents. */
+        rcu_offline(&swap_reader);
+        r->n_reads++;
     }
     return NULL;
 }
 
-static void test_a_pointer_in_the_first_instant(void **state)
+static void test_rcu_protects_newly_online_reader(void **state)
 {
     struct retire_batch batch = {0};
     struct reader r = {0};
-    grace_init(&grace);
-    grace_add(&grace, &swap_reader);
+    rcu_init(&rcu);
+    rcu_add_reader(&rcu, &swap_reader);
     atomic_store(&current, object_new(0));
-    atomic_store(&is_over, false);
+    atomic_store(&should_stop, false);
     assert_int_equal(pthread_create(&r.thread, NULL, read_words, &r), 0);
     for (unsigned i = 0; i < SWAPS; i++) {
         struct object *old = atomic_load_explicit(&current, memory_order_relaxed);
         atomic_store_explicit(&current, object_new(i + 1), memory_order_release);
         retire(&batch, &old->retired);
-        grace_flush(&grace, &batch);
+        rcu_flush(&rcu, &batch);
     }
-    atomic_store(&is_over, true);
+    atomic_store(&should_stop, true);
     pthread_join(r.thread, NULL);
-    assert_int_equal(r.bad, 0);
-    grace_flush(&grace, &batch);
-    assert_int_equal(batch.bytes + grace.waiting.bytes, 0);
+    assert_int_equal(r.n_errors, 0);
+    rcu_flush(&rcu, &batch);
+    assert_int_equal(batch.bytes + rcu.waiting.bytes, 0);
     free(atomic_load(&current));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_readers_beside_the_writer),
-        cmocka_unit_test(test_ttls_beside_the_writer),
-        cmocka_unit_test(test_a_pointer_in_the_first_instant),
+        cmocka_unit_test(test_concurrent_responses_are_valid),
+        cmocka_unit_test(test_concurrent_ttl_matches_records),
+        cmocka_unit_test(test_rcu_protects_newly_online_reader),
     };
     return cmocka_run_group_tests_name("publish_threads", tests, NULL, NULL);
 }

@@ -63,18 +63,18 @@ static void test_history(void **state)
     assert_string_equal(check_status_name(c.status), "passing");
 }
 
-static void expect_output(const char *in, const char *want)
+static void expect_output(const char *in, const char *expected)
 {
     char *out;
     assert_int_equal(check_output_copy(in, &out), 0);
-    if (want == NULL)
+    if (expected == NULL)
         assert_null(out);
     else
-        assert_string_equal(out, want);
+        assert_string_equal(out, expected);
     free(out);
 }
 
-static void test_output(void **state)
+static void test_output_is_sanitized(void **state)
 {
     expect_output(NULL, NULL);
     expect_output("", NULL);
@@ -90,7 +90,7 @@ static void test_output(void **state)
 }
 
 /* Truncation must not split a two-byte UTF-8 character that straddles the limit. */
-static void test_output_is_cut(void **state)
+static void test_output_is_truncated(void **state)
 {
     char in[CHECK_OUTPUT_MAX + 64], *out;
     memset(in, 'x', sizeof(in) - 1);
@@ -104,7 +104,7 @@ static void test_output_is_cut(void **state)
     free(out);
 }
 
-static void test_no_memory(void **state)
+static void test_allocation_failure(void **state)
 {
     char *out = NULL;
     heap_fail_at(0);
@@ -116,8 +116,9 @@ static void test_no_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rise_and_fall), cmocka_unit_test(test_history),   cmocka_unit_test(test_output),
-        cmocka_unit_test(test_output_is_cut), cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_rise_and_fall),       cmocka_unit_test(test_history),
+        cmocka_unit_test(test_output_is_sanitized), cmocka_unit_test(test_output_is_truncated),
+        cmocka_unit_test(test_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,7 +13,7 @@
 
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
-static void test_accepted(void **state)
+static void test_valid_specs(void **state)
 {
     static const struct {
         const char *in;
@@ -41,9 +41,9 @@ static void test_accepted(void **state)
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct check_spec s;
-        char room[CHECK_STRINGS_MAX];
+        char strings[CHECK_STRINGS_MAX];
         struct err e = {.text = ""};
-        if (check_spec_parse(rows[i].in, room, &s, &e) != 0)
+        if (check_spec_parse(rows[i].in, strings, &s, &e) != 0)
             fail_msg("%s: %s", rows[i].in, e.text);
         assert_int_equal(s.type, rows[i].type);
         assert_int_equal(s.port, rows[i].port);
@@ -59,22 +59,22 @@ static void test_accepted(void **state)
     }
 }
 
-static void test_words(void **state)
+static void test_whitespace_and_options(void **state)
 {
     struct check_spec s;
-    char room[CHECK_STRINGS_MAX];
-    assert_int_equal(check_spec_parse("  tcp://:1 \t interval=5s  ", room, &s, NULL), 0);
+    char strings[CHECK_STRINGS_MAX];
+    assert_int_equal(check_spec_parse("  tcp://:1 \t interval=5s  ", strings, &s, NULL), 0);
     assert_string_equal(s.text, "tcp://:1 interval=5s");
-    assert_int_equal(check_spec_parse("script:x", room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse("script:x", strings, &s, NULL), 0);
     assert_string_equal(s.script, "x");
     assert_int_equal(s.timeout_ms, 0);
-    assert_int_equal(check_spec_parse("https://:8443/ insecure=yes", room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse("https://:8443/ insecure=yes", strings, &s, NULL), 0);
     assert_true(s.is_insecure);
-    assert_int_equal(check_spec_parse("https://:8443/", room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse("https://:8443/", strings, &s, NULL), 0);
     assert_false(s.is_insecure);
 }
 
-static void test_refused(void **state)
+static void test_invalid_specs(void **state)
 {
     static const struct {
         const char *in, *word;
@@ -134,9 +134,9 @@ static void test_refused(void **state)
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct check_spec s;
-        char room[CHECK_STRINGS_MAX];
+        char strings[CHECK_STRINGS_MAX];
         struct err e = {.text = ""};
-        int rc = check_spec_parse(rows[i].in, room, &s, &e);
+        int rc = check_spec_parse(rows[i].in, strings, &s, &e);
         if (rc != ERR_BADARG || strstr(e.text, rows[i].word) == NULL)
             fail_msg("\"%s\": code %d, text \"%s\", expected \"%s\"", rows[i].in, rc, e.text, rows[i].word);
     }
@@ -145,36 +145,36 @@ static void test_refused(void **state)
 static void test_limits(void **state)
 {
     char text[CHECK_SPEC_TEXT_MAX + 16];
-    char room[CHECK_STRINGS_MAX];
+    char strings[CHECK_STRINGS_MAX];
     struct check_spec s;
     int n = snprintf(text, sizeof(text), "http://h/");
     memset(text + n, 'p', CHECK_PATH_MAX - 2);
     text[n + CHECK_PATH_MAX - 2] = '\0'; /* With its leading slash, the path has the maximum length. */
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), 0);
     assert_int_equal(strlen(s.path), CHECK_PATH_MAX - 1);
     text[n + CHECK_PATH_MAX - 2] = 'p';
     text[n + CHECK_PATH_MAX - 1] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), ERR_LIMIT);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), ERR_LIMIT);
 
     n = snprintf(text, sizeof(text), "tcp://");
     memset(text + n, 'h', CHECK_HOST_MAX - 1);
     text[n + CHECK_HOST_MAX - 1] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), 0);
     text[n + CHECK_HOST_MAX - 1] = 'h';
     text[n + CHECK_HOST_MAX] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), ERR_BADARG);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), ERR_BADARG);
 
     n = snprintf(text, sizeof(text), "script:");
     memset(text + n, 's', CHECK_SCRIPT_NAME_MAX + 1);
     text[n + CHECK_SCRIPT_NAME_MAX] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), 0);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), 0);
     text[n + CHECK_SCRIPT_NAME_MAX] = 's';
     text[n + CHECK_SCRIPT_NAME_MAX + 1] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), ERR_BADARG);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), ERR_BADARG);
 
     memset(text, 'x', sizeof(text));
     text[CHECK_SPEC_TEXT_MAX] = '\0';
-    assert_int_equal(check_spec_parse(text, room, &s, NULL), ERR_LIMIT);
+    assert_int_equal(check_spec_parse(text, strings, &s, NULL), ERR_LIMIT);
 }
 
 static void assert_same(const struct check_spec *a, const struct check_spec *b)
@@ -188,9 +188,9 @@ static void assert_same(const struct check_spec *a, const struct check_spec *b)
     assert_int_equal(a->is_insecure, b->is_insecure);
 }
 
-/* The buffer size from check_strings_room() suffices for the longest host, path and script name, and for invalid
+/* The buffer size from check_strings_size() suffices for the longest host, path and script name, and for invalid
  * input. */
-static void test_room(void **state)
+static void test_string_buffer_is_large_enough(void **state)
 {
     static const char *const shapes[] = {"http://%h/%p",
                                          " \t http://[::%a]/%p  interval=5s ",
@@ -219,22 +219,22 @@ static void test_room(void **state)
                 }
         }
         text[len] = '\0';
-        size_t room = check_strings_room(text);
-        assert_in_range(room, 1, CHECK_STRINGS_MAX);
+        size_t size = check_strings_size(text);
+        assert_in_range(size, 1, CHECK_STRINGS_MAX);
         struct check_spec s;
-        char *strings = malloc(room + 64);
+        char *strings = malloc(size + 64);
         assert_non_null(strings);
-        memset(strings + room, '!', 64);
+        memset(strings + size, '!', 64);
         int rc = check_spec_parse(text, strings, &s, NULL);
         assert_true((rc == 0) == (i < 2 || i == 3 || i == 4));
         for (size_t k = 0; k < 64; k++)
-            assert_int_equal(strings[room + k], '!');
+            assert_int_equal(strings[size + k], '!');
         free(strings);
     }
 }
 
 /* Parses random sequences of tokens. For each accepted spec, parsing its normalized text must give the same spec. */
-static void test_random(void **state)
+static void test_random_specs_round_trip(void **state)
 {
     static const char *const words[] = {"http://", "tcp://",    "ttl",     " ",       "15s",  ":",   "80",
                                         "/",       "interval=", "rise=",   "1",       "[",    "::1", "]",
@@ -260,8 +260,12 @@ static void test_random(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_accepted), cmocka_unit_test(test_words), cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_limits),   cmocka_unit_test(test_room),  cmocka_unit_test(test_random),
+        cmocka_unit_test(test_valid_specs),
+        cmocka_unit_test(test_whitespace_and_options),
+        cmocka_unit_test(test_invalid_specs),
+        cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_string_buffer_is_large_enough),
+        cmocka_unit_test(test_random_specs_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

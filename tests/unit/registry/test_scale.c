@@ -22,7 +22,7 @@ static struct {
     struct effects effects;
     uint64_t tickets[4096];
     size_t n_tickets;
-} w;
+} f;
 
 static int setup(void **state)
 {
@@ -34,58 +34,58 @@ static int setup(void **state)
                                                     .max_instances = 100000,
                                                     .expiry_slice = SLICE};
     static const struct service_policy policy = {.ttl_s = 5};
-    memset(&w, 0, sizeof(w));
-    effects_init(&w.effects);
-    return registry_new(&options, &policy, 100, 42, 0, &w.registry);
+    memset(&f, 0, sizeof(f));
+    effects_init(&f.effects);
+    return registry_new(&options, &policy, 100, 42, 0, &f.registry);
 }
 
 static int teardown(void **state)
 {
-    registry_free(w.registry);
-    effects_fini(&w.effects);
+    registry_free(f.registry);
+    effects_fini(&f.effects);
     return 0;
 }
 
 static void step(const struct event *ev, uint64_t now_ms)
 {
-    assert_int_equal(registry_step(w.registry, ev, now_ms, &w.effects), 0);
+    assert_int_equal(registry_step(f.registry, ev, now_ms, &f.effects), 0);
 }
 
-static void end_op(enum store_news_kind kind, uint64_t ticket, uint64_t now_ms)
+static void complete_op(enum store_update_kind kind, uint64_t ticket, uint64_t now_ms)
 {
-    const struct store_news news = {.kind = kind, .ticket = ticket};
-    step(&(struct event){.type = EVENT_STORE, .u.news = &news}, now_ms);
+    const struct store_update update = {.kind = kind, .ticket = ticket};
+    step(&(struct event){.type = EVENT_STORE, .u.update = &update}, now_ms);
 }
 
 static size_t count(enum effect_type type)
 {
     size_t n = 0;
-    for (size_t i = 0; i < w.effects.n; i++)
-        n += w.effects.items[i].type == type;
+    for (size_t i = 0; i < f.effects.n; i++)
+        n += f.effects.items[i].type == type;
     return n;
 }
 
-static void keep_tickets(void)
+static void collect_tickets(void)
 {
-    for (size_t i = 0; i < w.effects.n; i++)
-        if (w.effects.items[i].type == EFFECT_PERSIST)
-            w.tickets[w.n_tickets++] = w.effects.items[i].u.persist.ticket;
-    effects_clear(&w.effects);
+    for (size_t i = 0; i < f.effects.n; i++)
+        if (f.effects.items[i].type == EFFECT_PERSIST)
+            f.tickets[f.n_tickets++] = f.effects.items[i].u.persist.ticket;
+    effects_clear(&f.effects);
 }
 
 /* Completes all pending store writes. Returns the number of instances removed. */
 static size_t commit(uint64_t now_ms)
 {
-    size_t gone = 0;
-    keep_tickets();
-    for (size_t i = 0; i < w.n_tickets; i++) {
-        end_op(NEWS_DONE, w.tickets[i], now_ms);
-        for (size_t k = 0; k < w.effects.n; k++)
-            gone += w.effects.items[k].type == EFFECT_CHANGE && w.effects.items[k].u.change.gone;
-        effects_clear(&w.effects);
+    size_t removed = 0;
+    collect_tickets();
+    for (size_t i = 0; i < f.n_tickets; i++) {
+        complete_op(UPDATE_DONE, f.tickets[i], now_ms);
+        for (size_t k = 0; k < f.effects.n; k++)
+            removed += f.effects.items[k].type == EFFECT_CHANGE && f.effects.items[k].u.change.is_removed;
+        effects_clear(&f.effects);
     }
-    w.n_tickets = 0;
-    return gone;
+    f.n_tickets = 0;
+    return removed;
 }
 
 static void name_service(unsigned n, char out[32])
@@ -100,16 +100,16 @@ static void name_id(unsigned n, char out[32])
 
 static void request_add_with(unsigned n, uint64_t session, const char *check, uint64_t now_ms)
 {
-    static const struct description_limits limits = {.tags = 1, .checks = 1};
+    static const struct spec_limits limits = {.tags = 1, .checks = 1};
     char service[32], address[32];
-    struct description_input in = {
+    struct spec_input in = {
         .address = address, .port = "8080", .lease_ms = LEASE_MS, .checks = &check, .n_checks = check != NULL};
     struct event ev = {.type = EVENT_REGISTER, .request = 1, .service = service, .u.reg.session = session};
     name_service(n, service);
     snprintf(address, sizeof(address), "10.20.%u.%u", 100 + n / 156, 100 + n % 156);
-    assert_int_equal(description_new(&in, &limits, &ev.u.reg.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &limits, &ev.u.reg.desc, NULL), 0);
     step(&ev, now_ms);
-    description_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.desc);
 }
 
 static void request_add(unsigned n, uint64_t session, uint64_t now_ms)
@@ -128,7 +128,7 @@ static const struct instance *find(unsigned n)
     char service[32], id[32];
     name_service(n, service);
     name_id(n, id);
-    struct service *s = registry_service(w.registry, service);
+    struct service *s = registry_service(f.registry, service);
     return s != NULL ? registry_instance(s, id) : NULL;
 }
 
@@ -143,7 +143,7 @@ static void request(enum event_type type, unsigned n, uint64_t now_ms)
 
 /* ── memory ── */
 
-static long bytes_of_each(const char *check)
+static long bytes_per_instance(const char *check)
 {
     enum { N = 20000 };
     long before = heap_bytes();
@@ -156,38 +156,38 @@ static long bytes_of_each(const char *check)
     return (heap_bytes() - before) / N;
 }
 
-static void an_instance_is_small(void **state)
+static void instance_memory_is_bounded(void **state)
 {
-    assert_in_range(bytes_of_each(NULL), 100, BYTES);
+    assert_in_range(bytes_per_instance(NULL), 100, BYTES);
 }
 
-static void a_check_is_little_more_than_its_text(void **state)
+static void check_memory_is_bounded(void **state)
 {
-    assert_in_range(bytes_of_each(CHECK), 100, CHECK_BYTES);
+    assert_in_range(bytes_per_instance(CHECK), 100, CHECK_BYTES);
 }
 
 /* ── bounded work per step ── */
 
-static void the_end_of_all_leases_comes_in_slices(void **state)
+static void mass_expiry_is_batched(void **state)
 {
     enum { N = 2000 };
     const struct event tick = {.type = EVENT_TIME};
     for (unsigned n = 0; n < N; n++)
         add(n, 0, 0);
-    size_t steps = 0, gone = 0;
-    while (registry_next_ms(w.registry) <= LEASE_MS) {
+    size_t steps = 0, removed = 0;
+    while (registry_next_ms(f.registry) <= LEASE_MS) {
         step(&tick, LEASE_MS);
-        assert_true(w.effects.n <= SLICE);
-        assert_int_equal(count(EFFECT_PERSIST), w.effects.n);
-        gone += commit(LEASE_MS);
+        assert_true(f.effects.n <= SLICE);
+        assert_int_equal(count(EFFECT_PERSIST), f.effects.n);
+        removed += commit(LEASE_MS);
         assert_true(++steps < N);
     }
-    assert_int_equal(gone, N);
+    assert_int_equal(removed, N);
     assert_true(steps >= N / SLICE);
 }
 
 /* The timers of renewed leases are also rescheduled in batches. */
-static void timers_that_have_moved_come_in_slices(void **state)
+static void timer_rescheduling_is_batched(void **state)
 {
     enum { N = 2000 };
     const struct event tick = {.type = EVENT_TIME};
@@ -195,16 +195,16 @@ static void timers_that_have_moved_come_in_slices(void **state)
         add(n, 0, 0);
     for (unsigned n = 0; n < N; n++)
         request(EVENT_RENEW, n, 30000);
-    effects_clear(&w.effects);
+    effects_clear(&f.effects);
     size_t steps = 0;
-    for (; registry_next_ms(w.registry) <= LEASE_MS; steps++) {
+    for (; registry_next_ms(f.registry) <= LEASE_MS; steps++) {
         step(&tick, LEASE_MS);
-        assert_int_equal(w.effects.n, 0);
+        assert_int_equal(f.effects.n, 0);
     }
     assert_in_range(steps, N / SLICE, N / SLICE + 20);
 }
 
-static void a_session_is_cut_in_slices(void **state)
+static void session_close_is_batched(void **state)
 {
     enum { N = 1000 };
     const struct event tick = {.type = EVENT_TIME};
@@ -212,10 +212,10 @@ static void a_session_is_cut_in_slices(void **state)
     for (unsigned n = 0; n < N; n++)
         add(n, 7, 0);
     step(&close, 1000);
-    assert_int_equal(w.effects.n, SLICE);
+    assert_int_equal(f.effects.n, SLICE);
     assert_int_equal(find(0)->deadline_ms, 1000 + GRACE_MS);
-    assert_int_equal(registry_next_ms(w.registry), 0);
-    effects_clear(&w.effects);
+    assert_int_equal(registry_next_ms(f.registry), 0);
+    effects_clear(&f.effects);
 
     /* These requests arrive before the close has reached their instances. They must still take effect after the
      * close. */
@@ -226,14 +226,14 @@ static void a_session_is_cut_in_slices(void **state)
     assert_int_equal(commit(2000), 1);
     add(N, 7, 2000); /* A new connection may reuse the session number. */
 
-    size_t cut = SLICE;
-    while (registry_next_ms(w.registry) <= 2000) {
+    size_t shortened = SLICE;
+    while (registry_next_ms(f.registry) <= 2000) {
         step(&tick, 2000);
         assert_true(count(EFFECT_LEASE) <= (SLICE + 1) / 2);
-        cut += count(EFFECT_LEASE);
+        shortened += count(EFFECT_LEASE);
         assert_int_equal(commit(2000), 0);
     }
-    assert_int_equal(cut, N - 4);
+    assert_int_equal(shortened, N - 4);
     for (unsigned n = 0; n < N - 4; n++)
         /* The grace period starts at the close, not when the instance's batch is processed. */
         assert_int_equal(find(n)->deadline_ms, 1000 + GRACE_MS);
@@ -250,7 +250,7 @@ static void a_session_is_cut_in_slices(void **state)
 
 /* A lost instance that renews after its session has closed gets a full lease, even if the close has not reached it
  * yet. */
-static void a_lost_one_may_come_before_its_turn(void **state)
+static void lost_instance_renews_during_session_close(void **state)
 {
     enum { N = 1000, LAST = N - 1 };
     const struct event tick = {.type = EVENT_TIME};
@@ -260,19 +260,19 @@ static void a_lost_one_may_come_before_its_turn(void **state)
         add(n, 7, 0);
     for (unsigned n = 0; n < LAST; n++)
         request(EVENT_RENEW, n, 30000);
-    effects_clear(&w.effects);
-    while (registry_next_ms(w.registry) <= LEASE_MS)
+    effects_clear(&f.effects);
+    while (registry_next_ms(f.registry) <= LEASE_MS)
         step(&tick, LEASE_MS);
-    keep_tickets();
-    assert_int_equal(w.n_tickets, 1);
-    end_op(NEWS_FAILED, w.tickets[--w.n_tickets], LEASE_MS);
+    collect_tickets();
+    assert_int_equal(f.n_tickets, 1);
+    complete_op(UPDATE_FAILED, f.tickets[--f.n_tickets], LEASE_MS);
     assert_int_equal(find(LAST)->state, STATE_LOST);
-    effects_clear(&w.effects);
+    effects_clear(&f.effects);
 
     step(&close, now_ms);
     request(EVENT_RENEW, LAST, now_ms);
     commit(now_ms);
-    while (registry_next_ms(w.registry) <= now_ms)
+    while (registry_next_ms(f.registry) <= now_ms)
         step(&tick, now_ms);
     assert_int_equal(find(LAST - 1)->deadline_ms, now_ms + GRACE_MS);
     assert_int_equal(find(LAST)->deadline_ms, now_ms + LEASE_MS);
@@ -280,7 +280,7 @@ static void a_lost_one_may_come_before_its_turn(void **state)
 
 /* Lease expiry gets half of each batch while a closed session's leases are being shortened. Despite allocation
  * failures, each lease is shortened exactly once. */
-static void cuts_share_the_slice_and_wait_for_memory(void **state)
+static void session_close_shares_batch_and_survives_oom(void **state)
 {
     enum { N = 500, OTHERS = 400 };
     const struct event tick = {.type = EVENT_TIME};
@@ -289,31 +289,31 @@ static void cuts_share_the_slice_and_wait_for_memory(void **state)
         add(n, 0, 0);
     for (unsigned n = OTHERS; n < OTHERS + N; n++)
         add(n, 7, 40000);
-    size_t cut = 0, gone = 0;
+    size_t shortened = 0, removed = 0;
     step(&close, LEASE_MS);
-    cut += count(EFFECT_LEASE);
-    effects_clear(&w.effects);
-    while (registry_next_ms(w.registry) <= LEASE_MS) {
-        effects_fini(&w.effects); /* Free the effect list, so that the step has to allocate. */
+    shortened += count(EFFECT_LEASE);
+    effects_clear(&f.effects);
+    while (registry_next_ms(f.registry) <= LEASE_MS) {
+        effects_fini(&f.effects); /* Free the effect list, so that the step has to allocate. */
         heap_fail_from(0);
-        int rc = registry_step(w.registry, &tick, LEASE_MS, &w.effects);
+        int rc = registry_step(f.registry, &tick, LEASE_MS, &f.effects);
         assert_true(heap_reset());
         assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(w.effects.n, 0);
+        assert_int_equal(f.effects.n, 0);
         step(&tick, LEASE_MS);
         assert_true(count(EFFECT_LEASE) + count(EFFECT_PERSIST) <= SLICE);
-        if (cut < N)
+        if (shortened < N)
             assert_true(count(EFFECT_LEASE) > 0);
-        cut += count(EFFECT_LEASE);
-        gone += commit(LEASE_MS);
+        shortened += count(EFFECT_LEASE);
+        removed += commit(LEASE_MS);
     }
-    assert_int_equal(cut, N);
-    assert_int_equal(gone, OTHERS);
+    assert_int_equal(shortened, N);
+    assert_int_equal(removed, OTHERS);
 }
 
 /* A session closes while one of its registrations is pending, and renewals detach all its other instances. The pending
  * instance must still get the shortened lease. */
-static void a_closed_session_outlives_its_instances(void **state)
+static void closed_session_applies_to_pending_registration(void **state)
 {
     enum { N = 2 * SLICE };
     const struct event tick = {.type = EVENT_TIME};
@@ -321,15 +321,15 @@ static void a_closed_session_outlives_its_instances(void **state)
     for (unsigned n = 0; n < N; n++)
         add(n, 7, 0);
     request_add(N, 7, 0);
-    keep_tickets();
+    collect_tickets();
     step(&close, 0);
-    effects_clear(&w.effects);
+    effects_clear(&f.effects);
     for (unsigned n = 0; n < N; n++)
         request(EVENT_RENEW, n, 0);
-    effects_clear(&w.effects);
-    assert_true(registry_next_ms(w.registry) > 0); /* No lease remains to be shortened. */
+    effects_clear(&f.effects);
+    assert_true(registry_next_ms(f.registry) > 0); /* No lease remains to be shortened. */
     step(&tick, 0);
-    assert_int_equal(w.effects.n, 0);
+    assert_int_equal(f.effects.n, 0);
     commit(10);
     assert_int_equal(find(N)->deadline_ms, 10 + GRACE_MS);
     assert_int_equal(find(N - 1)->deadline_ms, LEASE_MS);
@@ -338,7 +338,7 @@ static void a_closed_session_outlives_its_instances(void **state)
 /* ── prefetching ── */
 
 /* Prefetching is only a hint: renewals have the same results with and without it, even for invalid names. */
-static void a_look_ahead_changes_nothing(void **state)
+static void prefetch_does_not_change_results(void **state)
 {
     static const char longest[] = "a123456789012345678901234567890123456789012345678901234567890123456789";
     static const struct {
@@ -359,33 +359,33 @@ static void a_look_ahead_changes_nothing(void **state)
     for (size_t i = 0; i < 2 * N; i++)
         events[i] =
             (struct event){.type = EVENT_RENEW, .request = i + 1, .service = rows[i % N].service, .id = rows[i % N].id};
-    registry_look_ahead(w.registry, events, N);
+    registry_prefetch(f.registry, events, N);
     for (size_t i = 0; i < 2 * N; i++) { /* The second half of the events was not prefetched. */
-        effects_clear(&w.effects);
+        effects_clear(&f.effects);
         step(&events[i], 1000);
-        const struct effect *last = &w.effects.items[w.effects.n - 1];
+        const struct effect *last = &f.effects.items[f.effects.n - 1];
         assert_int_equal(last->u.reply.request, i + 1);
         assert_int_equal(last->u.reply.code, rows[i % N].code);
     }
-    registry_look_ahead(w.registry, events, 0);
+    registry_prefetch(f.registry, events, 0);
     assert_int_equal(find(0)->deadline_ms, 1000 + LEASE_MS);
 }
 
 /* ── error messages ── */
 
 /* When one step rejects many requests, each error message stays valid until the effects are cleared. */
-static void each_refusal_has_its_text(void **state)
+static void each_error_keeps_its_message(void **state)
 {
     enum { N = 300 };
     request_add(0, 0, 0);
-    keep_tickets();
+    collect_tickets();
     for (unsigned i = 0; i < N; i++)
         request(i % 2 == 0 ? EVENT_RENEW : EVENT_DRAIN, 0, 0);
-    w.n_tickets = 0;
-    end_op(NEWS_FAILED, w.tickets[0], 0); /* The registration fails, so the queued requests find no instance. */
-    assert_int_equal(w.effects.n, N + 1);
+    f.n_tickets = 0;
+    complete_op(UPDATE_FAILED, f.tickets[0], 0); /* The registration fails, so the queued requests find no instance. */
+    assert_int_equal(f.effects.n, N + 1);
     for (unsigned i = 0; i < N; i++)
-        assert_string_equal(w.effects.items[1 + i].u.reply.text,
+        assert_string_equal(f.effects.items[1 + i].u.reply.text,
                             i % 2 == 0 ? "no instance \"10-20-100-100-8080\" of service \"service-0\"; register again"
                                        : "no instance \"10-20-100-100-8080\" of service \"service-0\"");
 }
@@ -393,16 +393,16 @@ static void each_refusal_has_its_text(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(an_instance_is_small, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_check_is_little_more_than_its_text, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_end_of_all_leases_comes_in_slices, setup, teardown),
-        cmocka_unit_test_setup_teardown(timers_that_have_moved_come_in_slices, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_session_is_cut_in_slices, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lost_one_may_come_before_its_turn, setup, teardown),
-        cmocka_unit_test_setup_teardown(cuts_share_the_slice_and_wait_for_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_closed_session_outlives_its_instances, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_look_ahead_changes_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(each_refusal_has_its_text, setup, teardown),
+        cmocka_unit_test_setup_teardown(instance_memory_is_bounded, setup, teardown),
+        cmocka_unit_test_setup_teardown(check_memory_is_bounded, setup, teardown),
+        cmocka_unit_test_setup_teardown(mass_expiry_is_batched, setup, teardown),
+        cmocka_unit_test_setup_teardown(timer_rescheduling_is_batched, setup, teardown),
+        cmocka_unit_test_setup_teardown(session_close_is_batched, setup, teardown),
+        cmocka_unit_test_setup_teardown(lost_instance_renews_during_session_close, setup, teardown),
+        cmocka_unit_test_setup_teardown(session_close_shares_batch_and_survives_oom, setup, teardown),
+        cmocka_unit_test_setup_teardown(closed_session_applies_to_pending_registration, setup, teardown),
+        cmocka_unit_test_setup_teardown(prefetch_does_not_change_results, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_error_keeps_its_message, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,5 +4,5 @@ unit_tests += \
 
 tests_unit_resolver_test_cache_SOURCES = tests/unit/resolver/test_cache.c $(heap)
 tests_unit_resolver_test_cache_LDFLAGS = $(WRAP_HEAP)
-tests_unit_resolver_test_instances_SOURCES = tests/unit/resolver/test_instances.c $(protocol_world) $(heap)
+tests_unit_resolver_test_instances_SOURCES = tests/unit/resolver/test_instances.c $(protocol_fixture) $(heap)
 tests_unit_resolver_test_instances_LDFLAGS = $(WRAP_HEAP)

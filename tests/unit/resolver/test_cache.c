@@ -14,284 +14,287 @@
 
 #define T0 UINT64_C(1000000)
 
-struct user {
-    struct host_follower f;
-    struct hosts *hosts;
-    int told;
-    const char *then; /* If set, the callback unsubscribes, then subscribes to this name unless it is "". */
+struct subscriber {
+    struct host_subscriber f;
+    struct host_cache *cache;
+    int n_callbacks;
+    const char *next_name; /* If set, the callback unsubscribes, then subscribes to this name unless it is "". */
 };
 
-static void on_told(struct host_follower *f)
+static void on_update(struct host_subscriber *f)
 {
-    struct user *u = CONTAINER_OF(f, struct user, f);
-    u->told++;
-    if (u->then != NULL)
-        hosts_leave(u->hosts, f);
-    if (u->then != NULL && u->then[0] != '\0')
-        assert_int_equal(hosts_follow(u->hosts, u->then, T0, f), 0);
+    struct subscriber *u = CONTAINER_OF(f, struct subscriber, f);
+    u->n_callbacks++;
+    if (u->next_name != NULL)
+        host_cache_unsubscribe(u->cache, f);
+    if (u->next_name != NULL && u->next_name[0] != '\0')
+        assert_int_equal(host_cache_subscribe(u->cache, u->next_name, T0, f), 0);
 }
 
-static struct hosts *make(void)
+static struct host_cache *make_cache(void)
 {
-    struct hosts *h;
-    assert_int_equal(hosts_new(1, T0, &h), 0);
+    struct host_cache *h;
+    assert_int_equal(host_cache_new(1, T0, &h), 0);
     return h;
 }
 
-static void follow(struct hosts *h, struct user *u, const char *name, uint64_t now_ms)
+static void subscribe(struct host_cache *h, struct subscriber *u, const char *name, uint64_t now_ms)
 {
-    u->hosts = h;
-    u->f.told = on_told;
-    assert_int_equal(hosts_follow(h, name, now_ms, &u->f), 0);
+    u->cache = h;
+    u->f.on_update = on_update;
+    assert_int_equal(host_cache_subscribe(h, name, now_ms, &u->f), 0);
 }
 
 /* Asserts that the only lookup due is for `name`, and returns its cache entry. */
-static struct host *one(struct hosts *h, uint64_t now_ms, const char *name)
+static struct host *expect_due(struct host_cache *h, uint64_t now_ms, const char *name)
 {
     struct host *due[2];
-    assert_int_equal(hosts_due(h, now_ms, due, 2), 1);
-    assert_string_equal(hosts_name(due[0]), name);
+    assert_int_equal(host_cache_due(h, now_ms, due, 2), 1);
+    assert_string_equal(host_cache_name(due[0]), name);
     return due[0];
 }
 
-static struct host_answer answer(uint32_t ttl_s, uint8_t last)
+static struct host_answer make_result(uint32_t ttl_s, uint8_t last)
 {
     struct host_answer a = {.ttl_s = ttl_s};
     host_addresses_add(&a.addresses, false, (const uint8_t[]){10, 0, 0, last});
     return a;
 }
 
-static const struct host_answer unknown = {.why = "host name not found"};
-static const struct host_answer silence = {
-    .lacks_v4 = true, .lacks_v6 = true, .why = "no usable response from any name server"};
+static const struct host_answer nxdomain = {.reason = "host name not found"};
+static const struct host_answer no_response = {
+    .is_v4_unknown = true, .is_v6_unknown = true, .reason = "no usable response from any name server"};
 
-static void test_one_lookup_for_all(void **state)
+static void test_subscribers_share_one_lookup(void **state)
 {
-    struct hosts *h = make();
-    struct user a = {0}, b = {0}, late = {0};
-    struct host_answer one_address = answer(30, 1);
-    follow(h, &a, "DB.example.com", T0);
-    follow(h, &b, "db.example.com", T0);
-    assert_int_equal(hosts_next_ms(h), 0);
-    struct host *host = one(h, T0, "db.example.com");
-    follow(h, &late, "db.example.com", T0); /* Subscribe while the lookup is in progress. */
-    assert_false(hosts_is_settled(&late.f));
-    assert_int_equal(hosts_done(h, host, &one_address, T0), HOST_GOES_ON);
-    assert_int_equal(a.told + b.told + late.told, 3);
-    assert_int_equal(hosts_addresses(&a.f)->n_v4, 1);
-    assert_int_equal(hosts_addresses(&a.f)->v4[0][3], 1);
-    hosts_free(h);
+    struct host_cache *h = make_cache();
+    struct subscriber a = {0}, b = {0}, late = {0};
+    struct host_answer one_address = make_result(30, 1);
+    subscribe(h, &a, "DB.example.com", T0);
+    subscribe(h, &b, "db.example.com", T0);
+    assert_int_equal(host_cache_next_ms(h), 0);
+    struct host *host = expect_due(h, T0, "db.example.com");
+    subscribe(h, &late, "db.example.com", T0); /* Subscribe while the lookup is in progress. */
+    assert_false(host_cache_has_result(&late.f));
+    assert_int_equal(host_cache_done(h, host, &one_address, T0), HOST_UNCHANGED);
+    assert_int_equal(a.n_callbacks + b.n_callbacks + late.n_callbacks, 3);
+    assert_int_equal(host_cache_addresses(&a.f)->n_v4, 1);
+    assert_int_equal(host_cache_addresses(&a.f)->v4[0][3], 1);
+    host_cache_free(h);
 }
 
-static void test_follows_by_ttl(void **state)
+static void test_refresh_follows_ttl(void **state)
 {
-    struct hosts *h = make();
-    struct user u = {0}, second = {0};
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0}, second = {0};
     struct host *none[1];
-    struct host_answer first = answer(30, 1), other = answer(0, 2), forever = answer(UINT32_MAX, 2);
-    follow(h, &u, "db", T0);
-    hosts_done(h, one(h, T0, "db"), &first, T0);
-    assert_int_equal(hosts_due(h, T0 + 29000, none, 1), 0);
-    assert_in_range(hosts_next_ms(h), T0 + 29000, T0 + 30008);
-    hosts_done(h, one(h, T0 + 30008, "db"), &first, T0 + 30008);
-    assert_int_equal(u.told, 1); /* Unchanged addresses cause no callback. */
-    follow(h, &second, "db", T0 + 40000);
-    assert_true(hosts_is_settled(&second.f)); /* A fresh cached result is available immediately. */
-    hosts_done(h, one(h, T0 + 70000, "db"), &other, T0 + 70000);
-    assert_int_equal(u.told, 2);
-    assert_int_equal(hosts_due(h, T0 + 70000 + HOSTS_TTL_MIN_MS - 1, none, 1), 0);
-    hosts_done(h, one(h, T0 + 75008, "db"), &forever, T0 + 75008);
-    assert_int_equal(hosts_due(h, T0 + 75000 + HOSTS_TTL_MAX_MS, none, 1), 0);
-    one(h, T0 + 75016 + HOSTS_TTL_MAX_MS, "db");
-    hosts_free(h);
+    struct host_answer first = make_result(30, 1), other = make_result(0, 2), forever = make_result(UINT32_MAX, 2);
+    subscribe(h, &u, "db", T0);
+    host_cache_done(h, expect_due(h, T0, "db"), &first, T0);
+    assert_int_equal(host_cache_due(h, T0 + 29000, none, 1), 0);
+    assert_in_range(host_cache_next_ms(h), T0 + 29000, T0 + 30008);
+    host_cache_done(h, expect_due(h, T0 + 30008, "db"), &first, T0 + 30008);
+    assert_int_equal(u.n_callbacks, 1); /* Unchanged addresses cause no callback. */
+    subscribe(h, &second, "db", T0 + 40000);
+    assert_true(host_cache_has_result(&second.f)); /* A fresh cached result is available immediately. */
+    host_cache_done(h, expect_due(h, T0 + 70000, "db"), &other, T0 + 70000);
+    assert_int_equal(u.n_callbacks, 2);
+    assert_int_equal(host_cache_due(h, T0 + 70000 + HOST_CACHE_TTL_MIN_MS - 1, none, 1), 0);
+    host_cache_done(h, expect_due(h, T0 + 75008, "db"), &forever, T0 + 75008);
+    assert_int_equal(host_cache_due(h, T0 + 75000 + HOST_CACHE_TTL_MAX_MS, none, 1), 0);
+    expect_due(h, T0 + 75016 + HOST_CACHE_TTL_MAX_MS, "db");
+    host_cache_free(h);
 }
 
-static void test_failure_keeps_what_was_known(void **state)
+static void test_failure_keeps_addresses_and_backs_off(void **state)
 {
-    struct hosts *h = make();
-    struct user u = {0};
-    struct host_answer first = answer(30, 1);
-    uint64_t now = T0, pause = HOSTS_TTL_MIN_MS;
-    follow(h, &u, "db", now);
-    assert_int_equal(hosts_done(h, one(h, now, "db"), &silence, now), HOST_BEGINS_TO_FAIL);
-    assert_int_equal(u.told, 1); /* A failed first lookup also triggers the callback. */
-    assert_string_equal(hosts_why(&u.f), "no usable response from any name server");
-    assert_int_equal(hosts_addresses(&u.f)->n_v4, 0);
-    now += pause + 8;
-    assert_int_equal(hosts_done(h, one(h, now, "db"), &first, now), HOST_IS_WELL_AGAIN);
-    assert_string_equal(hosts_why(&u.f), "");
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0};
+    struct host_answer first = make_result(30, 1);
+    uint64_t now = T0, backoff_ms = HOST_CACHE_TTL_MIN_MS;
+    subscribe(h, &u, "db", now);
+    assert_int_equal(host_cache_done(h, expect_due(h, now, "db"), &no_response, now), HOST_STARTED_FAILING);
+    assert_int_equal(u.n_callbacks, 1); /* A failed first lookup also triggers the callback. */
+    assert_string_equal(host_cache_error(&u.f), "no usable response from any name server");
+    assert_int_equal(host_cache_addresses(&u.f)->n_v4, 0);
+    now += backoff_ms + 8;
+    assert_int_equal(host_cache_done(h, expect_due(h, now, "db"), &first, now), HOST_RECOVERED);
+    assert_string_equal(host_cache_error(&u.f), "");
     now += 30008;
     for (int i = 0; i < 6; i++) {
         struct host *none[1];
-        assert_int_equal(hosts_done(h, one(h, now, "db"), &silence, now), i == 0 ? HOST_BEGINS_TO_FAIL : HOST_GOES_ON);
-        assert_int_equal(hosts_due(h, now + pause - 1, none, 1), 0);
-        now += pause + 8;
-        pause = 2 * pause < HOSTS_PAUSE_MAX_MS ? 2 * pause : HOSTS_PAUSE_MAX_MS;
+        assert_int_equal(host_cache_done(h, expect_due(h, now, "db"), &no_response, now),
+                         i == 0 ? HOST_STARTED_FAILING : HOST_UNCHANGED);
+        assert_int_equal(host_cache_due(h, now + backoff_ms - 1, none, 1), 0);
+        now += backoff_ms + 8;
+        backoff_ms = 2 * backoff_ms < HOST_CACHE_BACKOFF_MAX_MS ? 2 * backoff_ms : HOST_CACHE_BACKOFF_MAX_MS;
     }
-    assert_int_equal(u.told, 2);
-    assert_int_equal(hosts_addresses(&u.f)->n_v4, 1);
-    hosts_free(h);
+    assert_int_equal(u.n_callbacks, 2);
+    assert_int_equal(host_cache_addresses(&u.f)->n_v4, 1);
+    host_cache_free(h);
 }
 
-static void test_nobody_knows_about_one_family(void **state)
+static void test_failed_family_keeps_its_addresses(void **state)
 {
-    struct hosts *h = make();
-    struct user u = {0};
-    struct host_answer both = answer(5, 1), half = answer(5, 2);
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0};
+    struct host_answer both = make_result(5, 1), half = make_result(5, 2);
     host_addresses_add(&both.addresses, true, (const uint8_t[16]){0x20, 1});
-    half.lacks_v6 = true;
-    follow(h, &u, "db", T0);
-    hosts_done(h, one(h, T0, "db"), &both, T0);
-    hosts_done(h, one(h, T0 + 5008, "db"), &half, T0 + 5008);
-    assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 2);
-    assert_int_equal(hosts_addresses(&u.f)->n_v6, 1); /* The AAAA lookup failed, so the old address stays. */
-    half.lacks_v6 = false;
-    hosts_done(h, one(h, T0 + 10016, "db"), &half, T0 + 10016);
-    assert_int_equal(hosts_addresses(&u.f)->n_v6, 0);
-    hosts_free(h);
+    half.is_v6_unknown = true;
+    subscribe(h, &u, "db", T0);
+    host_cache_done(h, expect_due(h, T0, "db"), &both, T0);
+    host_cache_done(h, expect_due(h, T0 + 5008, "db"), &half, T0 + 5008);
+    assert_int_equal(host_cache_addresses(&u.f)->v4[0][3], 2);
+    assert_int_equal(host_cache_addresses(&u.f)->n_v6, 1); /* The AAAA lookup failed, so the old address stays. */
+    half.is_v6_unknown = false;
+    host_cache_done(h, expect_due(h, T0 + 10016, "db"), &half, T0 + 10016);
+    assert_int_equal(host_cache_addresses(&u.f)->n_v6, 0);
+    host_cache_free(h);
 }
 
-static void test_what_is_known_ends(void **state)
+static void test_stale_addresses_expire(void **state)
 {
-    struct hosts *h = make();
-    struct user u = {0};
-    struct host_answer first = answer(5, 1);
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0};
+    struct host_answer first = make_result(5, 1);
     uint64_t now = T0;
-    follow(h, &u, "db", now);
-    hosts_done(h, one(h, now, "db"), &first, now);
-    while (hosts_addresses(&u.f)->n_v4 > 0) {
-        now += HOSTS_PAUSE_MAX_MS + 8;
-        hosts_done(h, one(h, now, "db"), &silence, now);
+    subscribe(h, &u, "db", now);
+    host_cache_done(h, expect_due(h, now, "db"), &first, now);
+    while (host_cache_addresses(&u.f)->n_v4 > 0) {
+        now += HOST_CACHE_BACKOFF_MAX_MS + 8;
+        host_cache_done(h, expect_due(h, now, "db"), &no_response, now);
     }
-    assert_in_range(now - T0, HOSTS_KEPT_MS, HOSTS_KEPT_MS + HOSTS_PAUSE_MAX_MS + 100);
-    assert_int_equal(u.told, 2);
-    now += HOSTS_PAUSE_MAX_MS + 8;
-    hosts_done(h, one(h, now, "db"), &first, now);
-    now += HOSTS_PAUSE_MAX_MS + 8;
-    hosts_done(h, one(h, now, "db"), &unknown, now); /* NXDOMAIN removes the addresses immediately. */
-    assert_int_equal(hosts_addresses(&u.f)->n_v4, 0);
-    assert_int_equal(u.told, 4);
-    hosts_free(h);
+    assert_in_range(now - T0, HOST_CACHE_STALE_MS, HOST_CACHE_STALE_MS + HOST_CACHE_BACKOFF_MAX_MS + 100);
+    assert_int_equal(u.n_callbacks, 2);
+    now += HOST_CACHE_BACKOFF_MAX_MS + 8;
+    host_cache_done(h, expect_due(h, now, "db"), &first, now);
+    now += HOST_CACHE_BACKOFF_MAX_MS + 8;
+    host_cache_done(h, expect_due(h, now, "db"), &nxdomain, now); /* NXDOMAIN removes the addresses immediately. */
+    assert_int_equal(host_cache_addresses(&u.f)->n_v4, 0);
+    assert_int_equal(u.n_callbacks, 4);
+    host_cache_free(h);
 }
 
-static void test_many_in_line(void **state)
+static void test_lookups_are_queued_by_urgency(void **state)
 {
-    enum { N = 3 * HOSTS_RUNNING_MAX };
-    static struct user all[N];
-    struct hosts *h = make();
+    enum { N = 3 * HOST_CACHE_RUNNING_MAX };
+    static struct subscriber all[N];
+    struct host_cache *h = make_cache();
     struct host *due[N];
-    struct host_answer first = answer(30, 1);
-    struct hosts_counts n;
+    struct host_answer first = make_result(30, 1);
+    struct host_cache_counts n;
     memset(all, 0, sizeof(all));
     for (int i = 0; i < N; i++) {
         char name[16];
         snprintf(name, sizeof(name), "db%d", i);
-        follow(h, &all[i], name, T0);
+        subscribe(h, &all[i], name, T0);
     }
-    assert_int_equal(hosts_due(h, T0, due, N), HOSTS_RUNNING_MAX);
-    assert_int_equal(hosts_next_ms(h), UINT64_MAX); /* Nothing is due until a running lookup completes. */
-    struct user probe = {.f.is_urgent = true}, last = {.f.is_urgent = true};
-    follow(h, &probe, "probe", T0);
-    follow(h, &last, "db383", T0); /* An urgent subscriber promotes the last name in the queue. */
+    assert_int_equal(host_cache_due(h, T0, due, N), HOST_CACHE_RUNNING_MAX);
+    assert_int_equal(host_cache_next_ms(h), UINT64_MAX); /* Nothing is due until a running lookup completes. */
+    struct subscriber probe = {.f.is_urgent = true}, last = {.f.is_urgent = true};
+    subscribe(h, &probe, "probe", T0);
+    subscribe(h, &last, "db383", T0); /* An urgent subscriber promotes the last name in the queue. */
     struct host *urgent[3];
-    assert_int_equal(hosts_due(h, T0, urgent, 3), 2);
-    assert_string_equal(hosts_name(urgent[0]), "probe");
-    assert_string_equal(hosts_name(urgent[1]), "db383");
-    hosts_again(h, urgent[0]);
-    one(h, T0, "probe");
+    assert_int_equal(host_cache_due(h, T0, urgent, 3), 2);
+    assert_string_equal(host_cache_name(urgent[0]), "probe");
+    assert_string_equal(host_cache_name(urgent[1]), "db383");
+    host_cache_requeue(h, urgent[0]);
+    expect_due(h, T0, "probe");
     for (int i = 0; i < 3; i++)
-        hosts_done(h, due[i], &first, T0);
-    one(h, T0, "db128");
-    hosts_counts(h, &n);
+        host_cache_done(h, due[i], &first, T0);
+    expect_due(h, T0, "db128");
+    host_cache_counts(h, &n);
     assert_int_equal(n.names, N + 1);
-    hosts_free(h);
+    host_cache_free(h);
 }
 
-static void test_leave_while_told(void **state)
+static void test_unsubscribe_in_callback(void **state)
 {
-    struct hosts *h = make();
-    struct user leaves = {.then = ""}, changes = {.then = "other"}, returns = {.then = "db"}, stays = {0};
-    struct host_answer first = answer(30, 1);
-    struct hosts_counts n;
-    follow(h, &leaves, "db", T0);
-    follow(h, &changes, "db", T0);
-    follow(h, &returns, "db", T0);
-    follow(h, &stays, "db", T0);
-    hosts_done(h, one(h, T0, "db"), &first, T0);
-    assert_int_equal(leaves.told + changes.told + returns.told + stays.told, 4);
-    assert_true(hosts_is_settled(&returns.f));
-    hosts_leave(h, &stays.f);
-    hosts_leave(h, &returns.f);
-    hosts_leave(h, &returns.f); /* Unsubscribing twice is allowed. */
-    changes.then = NULL;
+    struct host_cache *h = make_cache();
+    struct subscriber leaves = {.next_name = ""}, changes = {.next_name = "other"}, returns = {.next_name = "db"},
+                      stays = {0};
+    struct host_answer first = make_result(30, 1);
+    struct host_cache_counts n;
+    subscribe(h, &leaves, "db", T0);
+    subscribe(h, &changes, "db", T0);
+    subscribe(h, &returns, "db", T0);
+    subscribe(h, &stays, "db", T0);
+    host_cache_done(h, expect_due(h, T0, "db"), &first, T0);
+    assert_int_equal(leaves.n_callbacks + changes.n_callbacks + returns.n_callbacks + stays.n_callbacks, 4);
+    assert_true(host_cache_has_result(&returns.f));
+    host_cache_unsubscribe(h, &stays.f);
+    host_cache_unsubscribe(h, &returns.f);
+    host_cache_unsubscribe(h, &returns.f); /* Unsubscribing twice is allowed. */
+    changes.next_name = NULL;
     /* "db" is not refreshed, because it has no subscribers. */
-    hosts_done(h, one(h, T0 + 40000, "other"), &first, T0 + 40000);
-    hosts_counts(h, &n);
+    host_cache_done(h, expect_due(h, T0 + 40000, "other"), &first, T0 + 40000);
+    host_cache_counts(h, &n);
     assert_int_equal(n.names, 1);
-    follow(h, &stays, "db", T0 + 40000);
+    subscribe(h, &stays, "db", T0 + 40000);
     /* The entry is stale, and only serves as a fallback if the new lookup fails. */
-    assert_false(hosts_is_settled(&stays.f));
-    hosts_done(h, one(h, T0 + 40000, "db"), &silence, T0 + 40000);
-    assert_int_equal(hosts_addresses(&stays.f)->n_v4, 1);
-    hosts_free(h);
+    assert_false(host_cache_has_result(&stays.f));
+    host_cache_done(h, expect_due(h, T0 + 40000, "db"), &no_response, T0 + 40000);
+    assert_int_equal(host_cache_addresses(&stays.f)->n_v4, 1);
+    host_cache_free(h);
 }
 
-static void test_what_another_server_knew(void **state)
+static void test_imported_addresses_seed_the_cache(void **state)
 {
-    struct hosts *h = make();
-    struct user u = {0}, leaves = {.then = ""}, nobody = {0};
-    struct host_answer known = answer(30, 1), other = answer(30, 2);
-    follow(h, &u, "db", T0);
-    follow(h, &leaves, "gone", T0);
-    assert_null(hosts_each(h, NULL)); /* No name has addresses yet. */
-    hosts_learn(h, "DB", &known.addresses, T0);
-    hosts_learn(h, "gone", &known.addresses, T0);
-    hosts_learn(h, "never", &known.addresses, T0);
-    assert_int_equal(u.told + leaves.told, 2);
-    assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 1);
-    hosts_learn(h, "db", &other.addresses, T0); /* Ignored, because the name already has addresses. */
-    assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 1);
-    hosts_done(h, one(h, T0, "db"), &silence, T0); /* A name with imported addresses is still looked up. */
-    assert_int_equal(hosts_addresses(&u.f)->n_v4, 1);
-    hosts_done(h, one(h, T0 + HOSTS_TTL_MIN_MS + 8, "db"), &other, T0 + HOSTS_TTL_MIN_MS + 8);
-    assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 2);
-    hosts_leave(h, &u.f);
-    hosts_learn(h, "db", &known.addresses, T0); /* Also ignored when the name has no subscribers. */
-    follow(h, &nobody, "db", T0 + HOSTS_TTL_MIN_MS + 8);
-    assert_int_equal(hosts_addresses(&nobody.f)->v4[0][3], 2);
-    hosts_free(h);
+    struct host_cache *h = make_cache();
+    struct subscriber u = {0}, leaves = {.next_name = ""}, late = {0};
+    struct host_answer known = make_result(30, 1), other = make_result(30, 2);
+    subscribe(h, &u, "db", T0);
+    subscribe(h, &leaves, "gone", T0);
+    assert_null(host_cache_each(h, NULL)); /* No name has addresses yet. */
+    host_cache_restore(h, "DB", &known.addresses, T0);
+    host_cache_restore(h, "gone", &known.addresses, T0);
+    host_cache_restore(h, "never", &known.addresses, T0);
+    assert_int_equal(u.n_callbacks + leaves.n_callbacks, 2);
+    assert_int_equal(host_cache_addresses(&u.f)->v4[0][3], 1);
+    host_cache_restore(h, "db", &other.addresses, T0); /* Ignored, because the name already has addresses. */
+    assert_int_equal(host_cache_addresses(&u.f)->v4[0][3], 1);
+    host_cache_done(h, expect_due(h, T0, "db"), &no_response,
+                    T0); /* A name with imported addresses is still looked up. */
+    assert_int_equal(host_cache_addresses(&u.f)->n_v4, 1);
+    host_cache_done(h, expect_due(h, T0 + HOST_CACHE_TTL_MIN_MS + 8, "db"), &other, T0 + HOST_CACHE_TTL_MIN_MS + 8);
+    assert_int_equal(host_cache_addresses(&u.f)->v4[0][3], 2);
+    host_cache_unsubscribe(h, &u.f);
+    host_cache_restore(h, "db", &known.addresses, T0); /* Also ignored when the name has no subscribers. */
+    subscribe(h, &late, "db", T0 + HOST_CACHE_TTL_MIN_MS + 8);
+    assert_int_equal(host_cache_addresses(&late.f)->v4[0][3], 2);
+    host_cache_free(h);
 }
 
-static void test_names_left_are_bounded(void **state)
+static void test_idle_entries_are_bounded(void **state)
 {
-    struct hosts *h = make();
-    struct host_answer first = answer(30, 1);
+    struct host_cache *h = make_cache();
+    struct host_answer first = make_result(30, 1);
     size_t before = heap_live();
-    for (int i = 0; i < 4 * HOSTS_IDLE_MAX; i++) {
-        struct user u = {0};
+    for (int i = 0; i < 4 * HOST_CACHE_IDLE_MAX; i++) {
+        struct subscriber u = {0};
         char name[16];
         snprintf(name, sizeof(name), "db%d", i);
-        follow(h, &u, name, T0);
+        subscribe(h, &u, name, T0);
         if (i % 2 == 0)
-            hosts_done(h, one(h, T0, name), &first, T0);
-        hosts_leave(h, &u.f);
+            host_cache_done(h, expect_due(h, T0, name), &first, T0);
+        host_cache_unsubscribe(h, &u.f);
     }
-    assert_in_range(heap_live() - before, 1, HOSTS_IDLE_MAX);
-    hosts_free(h);
+    assert_in_range(heap_live() - before, 1, HOST_CACHE_IDLE_MAX);
+    host_cache_free(h);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_lookup_for_all),
-        cmocka_unit_test(test_follows_by_ttl),
-        cmocka_unit_test(test_failure_keeps_what_was_known),
-        cmocka_unit_test(test_nobody_knows_about_one_family),
-        cmocka_unit_test(test_many_in_line),
-        cmocka_unit_test(test_leave_while_told),
-        cmocka_unit_test(test_what_another_server_knew),
-        cmocka_unit_test(test_names_left_are_bounded),
-        cmocka_unit_test(test_what_is_known_ends),
+        cmocka_unit_test(test_subscribers_share_one_lookup),
+        cmocka_unit_test(test_refresh_follows_ttl),
+        cmocka_unit_test(test_failure_keeps_addresses_and_backs_off),
+        cmocka_unit_test(test_failed_family_keeps_its_addresses),
+        cmocka_unit_test(test_lookups_are_queued_by_urgency),
+        cmocka_unit_test(test_unsubscribe_in_callback),
+        cmocka_unit_test(test_imported_addresses_seed_the_cache),
+        cmocka_unit_test(test_idle_entries_are_bounded),
+        cmocka_unit_test(test_stale_addresses_expire),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,13 +7,13 @@
 #include <cmocka.h>
 
 #include "tests/lib/c/heap.h"
-#include "tests/lib/c/protocol_world.h"
+#include "tests/lib/c/protocol_fixture.h"
 
-#define A_MINUTE 60000
+#define MINUTE_MS 60000
 
-static const struct host_answer nothing = {.why = "host name not found"};
+static const struct host_answer nxdomain = {.reason = "host name not found"};
 
-static struct host_answer answer(uint8_t last)
+static struct host_answer make_result(uint8_t last)
 {
     struct host_answer a = {.ttl_s = 30};
     host_addresses_add(&a.addresses, false, (const uint8_t[]){10, 0, 0, last});
@@ -21,129 +21,130 @@ static struct host_answer answer(uint8_t last)
 }
 
 /* Asserts that the only lookup due is for `name`, completes it with `a`, and runs one event loop iteration. */
-static void resolve(struct protocol_world *w, const char *name, const struct host_answer *a)
+static void resolve(struct protocol_fixture *f, const char *name, const struct host_answer *a)
 {
     struct host *due[2];
-    assert_int_equal(hosts_due(w->hosts, w->time.mono_ms, due, 2), 1);
-    assert_string_equal(hosts_name(due[0]), name);
-    hosts_done(w->hosts, due[0], a, w->time.mono_ms);
-    assert_int_equal(core_next_ms(w->core), 0);
-    protocol_advance(w, 1);
+    assert_int_equal(host_cache_due(f->host_cache, f->time.mono_ms, due, 2), 1);
+    assert_string_equal(host_cache_name(due[0]), name);
+    host_cache_done(f->host_cache, due[0], a, f->time.mono_ms);
+    assert_int_equal(core_next_ms(f->core), 0);
+    protocol_advance(f, 1);
 }
 
-static const struct instance *find(const struct protocol_world *w, const char *id)
+static const struct instance *find(const struct protocol_fixture *f, const char *id)
 {
-    return registry_instance(registry_service(w->registry, "db"), id);
+    return registry_instance(registry_service(f->registry, "db"), id);
 }
 
 /* Returns the last octet of the instance's resolved address, or 0 if the instance is not served. */
-static int served_at(const struct protocol_world *w, const char *id)
+static int served_octet(const struct protocol_fixture *f, const char *id)
 {
-    const struct instance *i = find(w, id);
-    const struct host_addresses *a = registry_addresses(w->registry, i);
+    const struct instance *i = find(f, id);
+    const struct host_addresses *a = registry_addresses(f->registry, i);
     assert_int_equal(instance_is_served(i), a != NULL);
     return a != NULL ? a->v4[0][3] : 0;
 }
 
-static uint64_t n_served(const struct protocol_world *w)
+static uint64_t n_served(const struct protocol_fixture *f)
 {
     struct registry_counts n;
-    registry_counts(w->registry, &n);
-    assert_int_equal(n.served, registry_service(w->registry, "db")->n_served);
+    registry_counts(f->registry, &n);
+    assert_int_equal(n.served, registry_service(f->registry, "db")->n_served);
     return n.served;
 }
 
 static void test_served_while_resolved(void **state)
 {
-    struct protocol_world w;
-    struct host_answer one = answer(1), two = answer(2);
-    protocol_world_init(&w, NULL);
-    protocol_say(&w, "REGISTER db db.example 5432 ID a TTL 1h\r\nREGISTER db 10.0.0.9 5432 ID b TTL 1h\r\n");
-    uint64_t revision = registry_revision(w.registry);
-    assert_int_equal(served_at(&w, "a"), 0);
-    assert_int_equal(n_served(&w), 1);
-    resolve(&w, "db.example", &one);
-    assert_int_equal(served_at(&w, "a"), 1);
-    assert_int_equal(n_served(&w), 2);
-    protocol_advance(&w, A_MINUTE);
-    resolve(&w, "db.example", &two);
-    assert_int_equal(served_at(&w, "a"), 2);
-    protocol_advance(&w, A_MINUTE);
-    resolve(&w, "db.example", &nothing);
-    assert_int_equal(served_at(&w, "a"), 0);
-    assert_int_equal(n_served(&w), 1);
-    assert_string_equal(residents_why(w.residents, find(&w, "a")), nothing.why);
-    assert_int_equal(registry_revision(w.registry), revision); /* Address changes create no new revision. */
-    protocol_world_fini(&w);
+    struct protocol_fixture f;
+    struct host_answer one = make_result(1), two = make_result(2);
+    protocol_fixture_init(&f, NULL);
+    protocol_exchange(&f, "REGISTER db db.example 5432 ID a TTL 1h\r\nREGISTER db 10.0.0.9 5432 ID b TTL 1h\r\n");
+    uint64_t revision = registry_revision(f.registry);
+    assert_int_equal(served_octet(&f, "a"), 0);
+    assert_int_equal(n_served(&f), 1);
+    resolve(&f, "db.example", &one);
+    assert_int_equal(served_octet(&f, "a"), 1);
+    assert_int_equal(n_served(&f), 2);
+    protocol_advance(&f, MINUTE_MS);
+    resolve(&f, "db.example", &two);
+    assert_int_equal(served_octet(&f, "a"), 2);
+    protocol_advance(&f, MINUTE_MS);
+    resolve(&f, "db.example", &nxdomain);
+    assert_int_equal(served_octet(&f, "a"), 0);
+    assert_int_equal(n_served(&f), 1);
+    assert_string_equal(host_instances_error(f.host_instances, find(&f, "a")), nxdomain.reason);
+    assert_int_equal(registry_revision(f.registry), revision); /* Address changes create no new revision. */
+    protocol_fixture_fini(&f);
 }
 
-static void test_other_descriptions(void **state)
+static void test_reregistration_changes_host(void **state)
 {
-    struct protocol_world w;
-    struct host_answer one = answer(1), two = answer(2);
-    protocol_world_init(&w, NULL);
-    protocol_say(&w, "REGISTER db db.example 5432 ID a TTL 1h\r\n");
-    resolve(&w, "db.example", &one);
-    protocol_say(&w, "REGISTER db DB.example 5432 ID a TTL 1h WEIGHT 7\r\n");
-    protocol_advance(&w, 1);
-    assert_int_equal(served_at(&w, "a"), 1); /* The host name is cached, so no lookup is needed. */
-    protocol_say(&w, "REGISTER db other.example 5432 ID a TTL 1h\r\n");
-    assert_int_equal(served_at(&w, "a"), 0);
-    resolve(&w, "other.example", &two);
-    assert_int_equal(served_at(&w, "a"), 2);
-    protocol_say(&w, "REGISTER db 10.0.0.9 5432 ID a TTL 1h\r\n");
-    assert_true(instance_is_served(find(&w, "a")));
-    assert_null(registry_addresses(w.registry, find(&w, "a")));
-    protocol_say(&w, "REGISTER db other.example 5432 ID a TTL 1h\r\nDEREGISTER db a\r\n");
-    protocol_advance(&w, A_MINUTE);
+    struct protocol_fixture f;
+    struct host_answer one = make_result(1), two = make_result(2);
+    protocol_fixture_init(&f, NULL);
+    protocol_exchange(&f, "REGISTER db db.example 5432 ID a TTL 1h\r\n");
+    resolve(&f, "db.example", &one);
+    protocol_exchange(&f, "REGISTER db DB.example 5432 ID a TTL 1h WEIGHT 7\r\n");
+    protocol_advance(&f, 1);
+    assert_int_equal(served_octet(&f, "a"), 1); /* The host name is cached, so no lookup is needed. */
+    protocol_exchange(&f, "REGISTER db other.example 5432 ID a TTL 1h\r\n");
+    assert_int_equal(served_octet(&f, "a"), 0);
+    resolve(&f, "other.example", &two);
+    assert_int_equal(served_octet(&f, "a"), 2);
+    protocol_exchange(&f, "REGISTER db 10.0.0.9 5432 ID a TTL 1h\r\n");
+    assert_true(instance_is_served(find(&f, "a")));
+    assert_null(registry_addresses(f.registry, find(&f, "a")));
+    protocol_exchange(&f, "REGISTER db other.example 5432 ID a TTL 1h\r\nDEREGISTER db a\r\n");
+    protocol_advance(&f, MINUTE_MS);
     struct host *due[1];
-    assert_int_equal(hosts_due(w.hosts, w.time.mono_ms, due, 1), 0); /* No host name has a subscriber any more. */
-    protocol_world_fini(&w);
+    assert_int_equal(host_cache_due(f.host_cache, f.time.mono_ms, due, 1),
+                     0); /* No host name has a subscriber any more. */
+    protocol_fixture_fini(&f);
 }
 
-static void test_names_of_ours(void **state)
+static void test_hosts_in_own_zone_are_rejected(void **state)
 {
-    struct protocol_world w;
+    struct protocol_fixture f;
     struct dns_name domain;
-    protocol_world_init(&w, NULL);
+    protocol_fixture_init(&f, NULL);
     assert_int_equal(dns_name_parse("Service.local", &domain, NULL), 0);
-    w.options.domains = &domain;
-    w.options.n_domains = 1;
+    f.options.domains = &domain;
+    f.options.n_domains = 1;
     struct effects x;
     effects_init(&x);
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    assert_int_equal(registry_configure(w.registry, &w.options, &policy, NULL, 0, w.time.now_ms, &x), 0);
+    assert_int_equal(registry_configure(f.registry, &f.options, &policy, NULL, 0, f.time.now_ms, &x), 0);
     effects_fini(&x);
-    assert_non_null(
-        strstr(protocol_say(&w, "REGISTER db web.SERVICE.local 80\r\n"), "the name is in this server's own domain"));
-    assert_null(strstr(protocol_say(&w, "REGISTER db service.local.example 80\r\n"), "-BADARG"));
-    protocol_world_fini(&w);
+    assert_non_null(strstr(protocol_exchange(&f, "REGISTER db web.SERVICE.local 80\r\n"),
+                           "the name is in this server's own domain"));
+    assert_null(strstr(protocol_exchange(&f, "REGISTER db service.local.example 80\r\n"), "-BADARG"));
+    protocol_fixture_fini(&f);
 }
 
 /* Fails each allocation in turn. The instances must have the correct addresses shortly afterwards. */
-static void test_short_of_memory(void **state)
+static void test_recovery_from_allocation_failure(void **state)
 {
-    struct host_answer one = answer(1), two = answer(2);
+    struct host_answer one = make_result(1), two = make_result(2);
     for (unsigned n = 0, has_failed = 1; has_failed; n++) {
-        struct protocol_world w;
+        struct protocol_fixture f;
         struct host *due[1];
         heap_suspend();
-        protocol_world_init(&w, NULL);
-        protocol_say(&w, "REGISTER db 10.0.0.9 5432 ID b TTL 1h\r\nREGISTER db db.example 5432 ID a TTL 1h\r\n");
-        assert_int_equal(hosts_due(w.hosts, w.time.mono_ms, due, 1), 1);
-        hosts_done(w.hosts, due[0], &one, w.time.mono_ms);
+        protocol_fixture_init(&f, NULL);
+        protocol_exchange(&f, "REGISTER db 10.0.0.9 5432 ID b TTL 1h\r\nREGISTER db db.example 5432 ID a TTL 1h\r\n");
+        assert_int_equal(host_cache_due(f.host_cache, f.time.mono_ms, due, 1), 1);
+        host_cache_done(f.host_cache, due[0], &one, f.time.mono_ms);
         heap_resume();
         heap_fail_at(n);
-        protocol_advance(&w, 1);
-        protocol_say(&w, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
+        protocol_advance(&f, 1);
+        protocol_exchange(&f, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
         has_failed = heap_reset();
-        protocol_advance(&w, 100);
-        assert_int_equal(served_at(&w, "a"), 1);
+        protocol_advance(&f, 100);
+        assert_int_equal(served_octet(&f, "a"), 1);
         /* Retry, because the first attempt may have run out of memory. */
-        protocol_say(&w, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
-        resolve(&w, "other.example", &two);
-        assert_int_equal(served_at(&w, "b"), 2);
-        protocol_world_fini(&w);
+        protocol_exchange(&f, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
+        resolve(&f, "other.example", &two);
+        assert_int_equal(served_octet(&f, "b"), 2);
+        protocol_fixture_fini(&f);
     }
 }
 
@@ -151,9 +152,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_served_while_resolved),
-        cmocka_unit_test(test_other_descriptions),
-        cmocka_unit_test(test_names_of_ours),
-        cmocka_unit_test(test_short_of_memory),
+        cmocka_unit_test(test_reregistration_changes_host),
+        cmocka_unit_test(test_hosts_in_own_zone_are_rejected),
+        cmocka_unit_test(test_recovery_from_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,9 +11,9 @@
 
 #include "servicefile/file.h"
 
-static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
 
-static int parse(const char *text, size_t len, const char *address, bool takes_leases, struct service_file *f,
+static int parse(const char *text, size_t len, const char *address, bool allows_leases, struct service_file *f,
                  struct buf *warnings, struct err *e)
 {
     /* Copy the text to a buffer of the exact size, so that the sanitizer detects overreads. */
@@ -24,7 +24,7 @@ static int parse(const char *text, size_t len, const char *address, bool takes_l
                                            .limits = &limits,
                                            .address = address,
                                            .address_option = "[registry] services_address",
-                                           .takes_leases = takes_leases,
+                                           .allows_leases = allows_leases,
                                            .lease_default_ms = 7000};
     *e = (struct err){.code = 0};
     int rc = service_file_parse(copy, len, &o, f, warnings, e);
@@ -33,13 +33,13 @@ static int parse(const char *text, size_t len, const char *address, bool takes_l
 }
 
 /* Writes one line per instance, such as "2: web a 10.0.0.5 80 w1 p0 #tag key=value http:80 (check)". */
-static void show(const struct service_file *f, struct buf *out)
+static void summarize(const struct service_file *f, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
     for (size_t i = 0; i < f->n; i++) {
-        const struct description *d = f->items[i].desc;
+        const struct instance_spec *d = f->items[i].desc;
         buf_printf(out, "%u: %s %s %s %u w%u p%u", f->items[i].line, f->items[i].service, d->id,
-                   description_address(d, address), d->port, d->weight, d->priority);
+                   spec_address(d, address), d->port, d->weight, d->priority);
         if (d->lease_ms != 0)
             buf_printf(out, " lease=%u", d->lease_ms);
         for (size_t k = 0; k < d->n_tags; k++)
@@ -51,7 +51,7 @@ static void show(const struct service_file *f, struct buf *out)
                        d->more->ports[k].is_udp ? "/udp" : "");
         for (size_t k = 0; k < d->n_checks; k++)
             buf_printf(out, " (%s)", d->more->checks[k].text);
-        const struct description_extra *r = description_extra(d);
+        const struct spec_extra *r = spec_extra(d);
         if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
             buf_printf(out, " in %s", attribute_text(d, ATTRIBUTE_REGION));
         for (size_t k = 0; k < r->n_addresses; k++)
@@ -61,30 +61,30 @@ static void show(const struct service_file *f, struct buf *out)
     }
 }
 
-static void gives_with(const char *text, const char *address, bool takes_leases, const char *expected,
-                       const char *warned)
+static void accepts_with(const char *text, const char *address, bool allows_leases, const char *expected,
+                         const char *expected_warnings)
 {
     struct service_file f;
-    struct buf warnings, shown;
+    struct buf warnings, summary;
     struct err e;
     buf_init(&warnings, 0);
-    buf_init(&shown, 0);
-    if (parse(text, strlen(text), address, takes_leases, &f, &warnings, &e) != 0)
+    buf_init(&summary, 0);
+    if (parse(text, strlen(text), address, allows_leases, &f, &warnings, &e) != 0)
         fail_msg("refused: %s", e.text);
-    show(&f, &shown);
-    assert_string_equal(buf_cstr(&shown), expected);
-    assert_string_equal(buf_cstr(&warnings), warned);
+    summarize(&f, &summary);
+    assert_string_equal(buf_cstr(&summary), expected);
+    assert_string_equal(buf_cstr(&warnings), expected_warnings);
     service_file_fini(&f);
-    buf_fini(&shown);
+    buf_fini(&summary);
     buf_fini(&warnings);
 }
 
-static void gives(const char *text, const char *expected)
+static void accepts(const char *text, const char *expected)
 {
-    gives_with(text, NULL, false, expected, "");
+    accepts_with(text, NULL, false, expected, "");
 }
 
-static void refuses(const char *text, const char *expected)
+static void rejects(const char *text, const char *expected)
 {
     struct service_file f;
     struct err e;
@@ -112,79 +112,80 @@ static const char consul_file[] =
 
 static void consul_definitions_are_read(void **state)
 {
-    gives(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 "
-                       "(https://:5000/h interval=90s timeout=1500ms insecure=yes) "
-                       "(tcp://10.0.0.7:8000 rise=1 fall=4) (ttl 90s)\n");
-    gives("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
-          "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": \"2\"}]}",
-          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n2: b 1-1-1-1-2 1.1.1.1 2 w1 p0\n");
+    accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 "
+                         "(https://:5000/h interval=90s timeout=1500ms insecure=yes) "
+                         "(tcp://10.0.0.7:8000 rise=1 fall=4) (ttl 90s)\n");
+    accepts("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
+            "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": \"2\"}]}",
+            "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n2: b 1-1-1-1-2 1.1.1.1 2 w1 p0\n");
 }
 
 static void grpc_checks_are_read(void **state)
 {
-    gives(
+    accepts(
         "{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
         "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
         "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
         "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info) (grpcs://:8002 interval=5s insecure=yes)\n");
 }
 
-static void names_of_the_http_interface_are_the_same_keys(void **state)
+static void http_api_key_spellings_are_accepted(void **state)
 {
-    gives("{\"Service\": {\"Name\": \"a\", \"ID\": \"x\", \"Address\": \"1.1.1.1\", \"Port\": 1, \"Tags\": null,"
-          " \"Weights\": {\"Passing\": 3, \"Warning\": 0}, \"EnableTagOverride\": false, \"Meta\": {},"
-          " \"Check\": {\"HTTP\": \"http://:1/\", \"Header\": {}, \"TLSSkipVerify\": false,"
-          " \"FailuresBeforeCritical\": 2}}}",
-          "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2)\n");
+    accepts("{\"Service\": {\"Name\": \"a\", \"ID\": \"x\", \"Address\": \"1.1.1.1\", \"Port\": 1, \"Tags\": null,"
+            " \"Weights\": {\"Passing\": 3, \"Warning\": 0}, \"EnableTagOverride\": false, \"Meta\": {},"
+            " \"Check\": {\"HTTP\": \"http://:1/\", \"Header\": {}, \"TLSSkipVerify\": false,"
+            " \"FailuresBeforeCritical\": 2}}}",
+            "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2)\n");
 }
 
-static void our_own_keys_are_read(void **state)
+static void extension_keys_are_read(void **state)
 {
-    gives(
+    accepts(
         "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1,2001:db8::1\", \"port\": 1, \"weight\": 7,"
         " \"priority\": 2, \"ports\": {\"http\": 80, \"stats\": \"9/udp\"}, \"check\": \"tcp://:80 interval=1s\","
         " \"checks\": [\"ttl 5s\", {\"tcp\": \":9\"}]}]}",
         "1: a 1-1-1-1-1 1.1.1.1,2001:db8::1 1 w7 p2 http:80 stats:9/udp (tcp://:80 interval=1s) (ttl 5s) (tcp://:9)\n");
-    gives("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,"
-          " \"ports\": [{\"name\": \"http\", \"port\": 80}]}}",
-          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 http:80\n");
+    accepts("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,"
+            " \"ports\": [{\"name\": \"http\", \"port\": 80}]}}",
+            "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 http:80\n");
 }
 
 static void regions_are_read(void **state)
 {
-    gives("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"region\": \"EU-1\","
-          " \"region_addresses\": {\"office\": \"203.0.113.7\", \"us\": \"203.0.113.8\"}},\n"
-          "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"locality\": {\"region\": \"us\"}}]}",
-          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 in eu-1 office=203.0.113.7 us=203.0.113.8\n2: b 1-1-1-1-1 1.1.1.1 1 w1 p0 in "
-          "us\n");
+    accepts(
+        "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"region\": \"EU-1\","
+        " \"region_addresses\": {\"office\": \"203.0.113.7\", \"us\": \"203.0.113.8\"}},\n"
+        "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"locality\": {\"region\": \"us\"}}]}",
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 in eu-1 office=203.0.113.7 us=203.0.113.8\n2: b 1-1-1-1-1 1.1.1.1 1 w1 p0 in "
+        "us\n");
 }
 
 static void lists_by_name_are_read(void **state)
 {
-    gives("{\"services\": {\n\"web\": [\"10.0.0.5:80\", \"[2001:db8::1]:80\",\n"
-          "  {\"address\": \"10.0.0.6\", \"port\": 80, \"tags\": [\"blue\"]}],\n\"db\": []}}",
-          "2: web 10-0-0-5-80 10.0.0.5 80 w1 p0\n2: web 2001-db8-0-0-0-0-0-1-80 2001:db8::1 80 w1 p0\n"
-          "3: web 10-0-0-6-80 10.0.0.6 80 w1 p0 #blue\n");
-    gives("{\"services\": {\"w\\u0065b\": [\"1.1.1.1:1\"]}}", "1: web 1-1-1-1-1 1.1.1.1 1 w1 p0\n");
-    gives("{}", "");
+    accepts("{\"services\": {\n\"web\": [\"10.0.0.5:80\", \"[2001:db8::1]:80\",\n"
+            "  {\"address\": \"10.0.0.6\", \"port\": 80, \"tags\": [\"blue\"]}],\n\"db\": []}}",
+            "2: web 10-0-0-5-80 10.0.0.5 80 w1 p0\n2: web 2001-db8-0-0-0-0-0-1-80 2001:db8::1 80 w1 p0\n"
+            "3: web 10-0-0-6-80 10.0.0.6 80 w1 p0 #blue\n");
+    accepts("{\"services\": {\"w\\u0065b\": [\"1.1.1.1:1\"]}}", "1: web 1-1-1-1-1 1.1.1.1 1 w1 p0\n");
+    accepts("{}", "");
 }
 
-static void an_address_may_come_from_the_configuration(void **state)
+static void default_address_is_applied(void **state)
 {
-    gives_with("{\"service\": {\"name\": \"a\", \"port\": 1}}", "10.9.9.9", false, "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n",
-               "");
-    gives_with("{\"service\": {\"name\": \"a\", \"address\": \"\", \"port\": 1}}", "10.9.9.9", false,
-               "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n", "");
+    accepts_with("{\"service\": {\"name\": \"a\", \"port\": 1}}", "10.9.9.9", false,
+                 "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n", "");
+    accepts_with("{\"service\": {\"name\": \"a\", \"address\": \"\", \"port\": 1}}", "10.9.9.9", false,
+                 "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n", "");
 }
 
-static void what_a_backup_says(void **state)
+static void backup_fields_are_read(void **state)
 {
     struct service_file f;
     struct err e;
     static const char text[] = "{\"backup\": {\"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
                                "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
-    gives_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
-    gives_with(
+    accepts_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
+    accepts_with(
         text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
         "web.json:2: services.a[0].draining: ignored: use DRAIN to drain an instance defined in a service file\n");
     assert_int_equal(parse(text, strlen(text), NULL, true, &f, NULL, &e), 0);
@@ -197,22 +198,22 @@ static void what_a_backup_says(void **state)
     assert_string_equal(e.text, "web.json:1: backup.registry: more than 39 bytes");
 }
 
-static void leases_are_taken_where_they_mean_something(void **state)
+static void leases_are_read_only_when_allowed(void **state)
 {
     static const char text[] = "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"},"
                                "\"1.1.1.1:2\", {\"address\": \"1.1.1.1\", \"port\": 3, \"lease\": \"0\"}]}}";
-    gives_with(text, NULL, true,
-               "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0 lease=7000\n"
-               "1: a 1-1-1-1-3 1.1.1.1 3 w1 p0\n",
-               "");
-    gives_with("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
-               "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
-               "web.json:1: services.a[0].lease: ignored: instances in service files are permanent\n");
+    accepts_with(text, NULL, true,
+                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0 lease=7000\n"
+                 "1: a 1-1-1-1-3 1.1.1.1 3 w1 p0\n",
+                 "");
+    accepts_with("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
+                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
+                 "web.json:1: services.a[0].lease: ignored: instances in service files are permanent\n");
 }
 
-static void what_has_no_meaning_is_said_once(void **state)
+static void ignored_keys_warn_once(void **state)
 {
-    gives_with(
+    accepts_with(
         "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n\"connect\": {\"native\": true},"
         " \"check\": {\"name\": \"n\", \"tcp\": \":1\", \"deregister_critical_service_after\": \"90m\"}},\n"
         "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"connect\": {\"native\": true}, \"weights\": "
@@ -231,16 +232,16 @@ static void what_has_no_meaning_is_said_once(void **state)
 #define ONE(more)      "{\"services\": [\n{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n" more "}]}"
 #define CHECK(members) ONE("\"check\": {" members "}")
 
-static void text_that_is_no_json(void **state)
+static void invalid_json_is_rejected(void **state)
 {
-    refuses("", "web.json:1: invalid JSON: '[' or '{' expected near end of file");
-    refuses("{\n\"service\": {\n\"name\": }", "web.json:3: invalid JSON: unexpected token near '}'");
-    refuses("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}", "web.json:2: duplicate object key near '\"name\"'");
-    refuses("[1]", "web.json:1: expected {\"service\": {...}} or {\"services\": ...}");
-    refuses("{}\n{}", "web.json:2: invalid JSON: end of file expected near '{'");
+    rejects("", "web.json:1: invalid JSON: '[' or '{' expected near end of file");
+    rejects("{\n\"service\": {\n\"name\": }", "web.json:3: invalid JSON: unexpected token near '}'");
+    rejects("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}", "web.json:2: duplicate object key near '\"name\"'");
+    rejects("[1]", "web.json:1: expected {\"service\": {...}} or {\"services\": ...}");
+    rejects("{}\n{}", "web.json:2: invalid JSON: end of file expected near '{'");
 }
 
-static void a_zero_byte(void **state)
+static void nul_byte_is_rejected(void **state)
 {
     static const char text[] = "{\"service\":\nnull\0}";
     struct service_file f;
@@ -249,140 +250,140 @@ static void a_zero_byte(void **state)
     assert_string_equal(e.text, "web.json:2: invalid JSON: unexpected NUL byte");
 }
 
-static void forms_that_are_none(void **state)
+static void invalid_structure_is_rejected(void **state)
 {
-    refuses("{\"service\": []}", "web.json:1: service: expected an object; use \"services\" for a list");
-    refuses("{\"service\": \"\"}", "web.json:1: service: expected an object; use \"services\" for a list");
-    refuses("{\"services\": 1}", "web.json:1: services: expected a list of services, or {\"NAME\": [instances]}");
-    refuses("{\n\"servics\": []}", "web.json:2: servics: unknown key in a service file; did you mean \"service\"?");
-    refuses("{\"datacenter\": \"x\"}",
+    rejects("{\"service\": []}", "web.json:1: service: expected an object; use \"services\" for a list");
+    rejects("{\"service\": \"\"}", "web.json:1: service: expected an object; use \"services\" for a list");
+    rejects("{\"services\": 1}", "web.json:1: services: expected a list of services, or {\"NAME\": [instances]}");
+    rejects("{\n\"servics\": []}", "web.json:2: servics: unknown key in a service file; did you mean \"service\"?");
+    rejects("{\"datacenter\": \"x\"}",
             "web.json:1: datacenter: unknown key in a service file; see rollcall-services(5)");
-    refuses("{\"check\": {\"tcp\": \":1\"}}",
+    rejects("{\"check\": {\"tcp\": \":1\"}}",
             "web.json:1: check: top-level checks are not supported; move the check into its service definition");
-    refuses("{\"services\": {\"a.b\": []}}",
+    rejects("{\"services\": {\"a.b\": []}}",
             "web.json:1: services.a.b: invalid service \"a.b\": expected 1 to 62 letters, digits, '-' and '_', "
             "beginning and ending with a letter or digit");
-    refuses("{\"services\": {\"a\": {}}}",
+    rejects("{\"services\": {\"a\": {}}}",
             "web.json:1: services.a: expected a list of instances, such as [\"10.0.0.5:8080\"]");
-    refuses("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: expected \"ADDRESS:PORT\" or an object");
-    refuses("{\"services\": {\"a\": [\"2001:db8::1:80\"]}}",
+    rejects("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: expected \"ADDRESS:PORT\" or an object");
+    rejects("{\"services\": {\"a\": [\"2001:db8::1:80\"]}}",
             "web.json:1: services.a[0]: invalid instance \"2001:db8::1:80\": expected ADDRESS:PORT or [IPv6]:PORT");
-    refuses("{\"services\": {\"a\": [\"1.1.1.1:1\",\n\"1.1.1.1:99999\"]}}",
+    rejects("{\"services\": {\"a\": [\"1.1.1.1:1\",\n\"1.1.1.1:99999\"]}}",
             "web.json:2: services.a[1]: invalid port \"99999\": expected a number from 0 to 65535");
-    refuses("{\"services\": {\"a\": [{\"name\": \"a\"}]}}",
+    rejects("{\"services\": {\"a\": [{\"name\": \"a\"}]}}",
             "web.json:1: services.a[0].name: the enclosing key already sets the service name; remove this key");
 }
 
-static void instances_that_are_wrong(void **state)
+static void invalid_instances_are_rejected(void **state)
 {
-    refuses("{\"services\": [\n{\"address\": \"1.1.1.1\", \"port\": 1}]}",
+    rejects("{\"services\": [\n{\"address\": \"1.1.1.1\", \"port\": 1}]}",
             "web.json:2: services[0]: \"name\" is missing from the service definition");
-    refuses("{\"service\": {\"name\": \"a\", \"port\": 1}}",
+    rejects("{\"service\": {\"name\": \"a\", \"port\": 1}}",
             "web.json:1: service: \"address\" is missing; add it, or set a default with [registry] services_address");
-    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\"}}",
+    rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\"}}",
             "web.json:1: service: \"port\" is missing; expected a number from 0 to 65535");
-    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\",\n\"port\": \"80a\"}}",
+    rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\",\n\"port\": \"80a\"}}",
             "web.json:2: service.port: invalid port \"80a\": expected a number from 0 to 65535");
-    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
+    rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
             "web.json:1: service.port: expected a whole number");
-    refuses("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
+    rejects("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
             "web.json:2: service.address: invalid address \"10.0\": expected an IPv4 address, an IPv6 address, both as "
             "v4,v6, or a host name");
-    refuses(ONE("\"id\": \"a:1\""), "web.json:3: services[0].id: invalid id \"a:1\": expected 1 to 63 letters, digits "
+    rejects(ONE("\"id\": \"a:1\""), "web.json:3: services[0].id: invalid id \"a:1\": expected 1 to 63 letters, digits "
                                     "and hyphens, beginning and ending with a letter or digit");
-    refuses(ONE("\"tags\": [\"x\",\n\"tcp\"]"),
+    rejects(ONE("\"tags\": [\"x\",\n\"tcp\"]"),
             "web.json:4: services[0].tags[1]: tag \"tcp\" is reserved: _tcp and _udp are used in SRV names");
-    refuses(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: expected a list of strings");
-    refuses(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: expected a string");
-    refuses(ONE("\"tags\": [\"a\",\"b\",\"c\",\"d\",\n\"e\"]"),
+    rejects(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: expected a list of strings");
+    rejects(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: expected a string");
+    rejects(ONE("\"tags\": [\"a\",\"b\",\"c\",\"d\",\n\"e\"]"),
             "web.json:4: services[0].tags[4]: 5 tags exceed the limit of 4");
-    refuses(ONE("\"meta\": {\"a\": \"b\",\n\"c\": 1}"), "web.json:4: services[0].meta.c: expected a string");
-    refuses(ONE("\"meta\": {\"a=\": \"b\"}"),
+    rejects(ONE("\"meta\": {\"a\": \"b\",\n\"c\": 1}"), "web.json:4: services[0].meta.c: expected a string");
+    rejects(ONE("\"meta\": {\"a=\": \"b\"}"),
             "web.json:3: services[0].meta.a=: invalid metadata key \"a=\": expected printable ASCII without '='");
-    refuses(ONE("\"weight\": 0"),
+    rejects(ONE("\"weight\": 0"),
             "web.json:3: services[0].weight: invalid WEIGHT \"0\": expected a number from 1 to 65535");
-    refuses(ONE("\"weight\": 1, \"weights\": {\"passing\": 1}"),
+    rejects(ONE("\"weight\": 1, \"weights\": {\"passing\": 1}"),
             "web.json:3: services[0].weights.passing: the weight is already set by another key");
-    refuses(ONE("\"weights\": {\"passing\": 0}"),
+    rejects(ONE("\"weights\": {\"passing\": 0}"),
             "web.json:3: services[0].weights.passing: invalid WEIGHT \"0\": expected a number from 1 to 65535");
-    refuses(ONE("\"priority\": 70000"),
+    rejects(ONE("\"priority\": 70000"),
             "web.json:3: services[0].priority: invalid PRIORITY \"70000\": expected a number from 0 to 65535");
-    refuses(ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
+    rejects(ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
             "web.json:4: services[0].ports.x: invalid port \"1/sctp\" of \"x\": expected a number, number/tcp or "
             "number/udp");
-    refuses(ONE("\"ports\": [1]"),
+    rejects(ONE("\"ports\": [1]"),
             "web.json:3: services[0].ports[0]: expected an object such as {\"name\": \"http\", \"port\": 8080}");
-    refuses(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
+    rejects(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
             "web.json:4: services[0].locality.region: the region is already set by another key");
-    refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: expected {\"region\": \"NAME\"}");
-    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"),
+    rejects(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: expected {\"region\": \"NAME\"}");
+    rejects(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"),
             "web.json:3: services[0].region: invalid region \"a b\": expected 1 to 63 letters, digits, '-', '_' and "
             "'.', beginning and ending with a letter or digit");
-    refuses(ONE("\"region_addresses\": []"),
+    rejects(ONE("\"region_addresses\": []"),
             "web.json:3: services[0].region_addresses: expected {\"REGION\": \"ADDRESS\"}");
-    refuses(ONE("\"region_addresses\": {\"a\": \"1.1.1.2\",\n\"b\": \"db.example.com\"}"),
+    rejects(ONE("\"region_addresses\": {\"a\": \"1.1.1.2\",\n\"b\": \"db.example.com\"}"),
             "web.json:4: services[0].region_addresses.b: invalid address \"db.example.com\" for region \"b\": expected "
             "an IP address, not a host name");
-    refuses(ONE("\"lease\": \"soon\""),
+    rejects(ONE("\"lease\": \"soon\""),
             "web.json:3: services[0].lease: invalid duration \"soon\" (examples: 500ms, 10s, 1m30s)");
-    refuses(ONE("\"meta\": {\"k\": \"]}\\\"\\\\\", \"\\\"\": \"{\"},\n\"weight\": -1"),
+    rejects(ONE("\"meta\": {\"k\": \"]}\\\"\\\\\", \"\\\"\": \"{\"},\n\"weight\": -1"),
             "web.json:4: services[0].weight: invalid WEIGHT \"-1\": expected a number from 1 to 65535");
-    refuses(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key in a service; did you mean \"ports\"?");
-    refuses(ONE("\"Port\": 2"), "web.json:3: services[0].Port: duplicate key: equivalent to \"port\"");
-    refuses(ONE("\"socket_path\": \"/x\""),
+    rejects(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key in a service; did you mean \"ports\"?");
+    rejects(ONE("\"Port\": 2"), "web.json:3: services[0].Port: duplicate key: equivalent to \"port\"");
+    rejects(ONE("\"socket_path\": \"/x\""),
             "web.json:3: services[0].socket_path: Unix sockets are not supported; use an address and a port");
-    refuses("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
+    rejects("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
             "\"Web-A\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"id\": \"X\"}]}}",
             "web.json:2: instance \"X\" of service \"Web-A\" is already defined on line 1");
 }
 
-static void checks_that_are_wrong(void **state)
+static void invalid_checks_are_rejected(void **state)
 {
-    refuses(ONE("\"check\": 1"), "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"grpc\" "
+    rejects(ONE("\"check\": 1"), "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"grpc\" "
                                  "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
-    refuses(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"grpc\" or \"ttl\" is missing");
-    refuses(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
+    rejects(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"grpc\" or \"ttl\" is missing");
+    rejects(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
             "web.json:3: services[0].check.http: a check must have only one of \"http\", \"tcp\", \"grpc\" or \"ttl\"; "
             "use a \"checks\" list for several checks");
-    refuses(ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
+    rejects(ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
             "web.json:4: services[0].checks[1]: invalid check \"tcp://:0\": expected a port from 1 to 65535 after the "
             "colon");
-    refuses(CHECK("\"http\": \"http://:1/ interval=1s\""),
+    rejects(CHECK("\"http\": \"http://:1/ interval=1s\""),
             "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": spaces are not allowed");
-    refuses(CHECK("\"http\": \"ftp://x\""),
+    rejects(CHECK("\"http\": \"ftp://x\""),
             "web.json:3: services[0].check.http: invalid URL \"ftp://x\": expected http://... or https://...");
-    refuses(CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
+    rejects(CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
             "web.json:4: services[0].check.method: HTTP checks send a plain GET; configure a [script NAME] for other "
             "requests");
-    refuses(CHECK("\"http\": \"http://:1/\", \"header\": {\"a\": [\"b\"]}"),
+    rejects(CHECK("\"http\": \"http://:1/\", \"header\": {\"a\": [\"b\"]}"),
             "web.json:3: services[0].check.header: HTTP checks send a plain GET; configure a [script NAME] for other "
             "requests");
-    refuses(CHECK("\"args\": [\"/bin/x\"]"),
+    rejects(CHECK("\"args\": [\"/bin/x\"]"),
             "web.json:3: services[0].check.args: Scripts are disabled in definitions: configure [script NAME], and use "
             "the check \"script:NAME\" in a service file");
-    refuses(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
+    rejects(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
             "web.json:3: services[0].check.ScriptArgs: Scripts are disabled in definitions: configure [script NAME], "
             "and use the check \"script:NAME\" in a service file");
-    refuses(CHECK("\"udp\": \":1\""),
+    rejects(CHECK("\"udp\": \":1\""),
             "web.json:3: services[0].check.udp: unsupported check type; use \"http\", \"tcp\", \"grpc\" or \"ttl\"");
-    refuses(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
+    rejects(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
             "web.json:3: services[0].check.intervall: unknown key in a check; did you mean \"interval\"?");
-    refuses(CHECK("\"tcp\": \":1\", \"interval\": 10"), "web.json:3: services[0].check.interval: expected a string");
-    refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
+    rejects(CHECK("\"tcp\": \":1\", \"interval\": 10"), "web.json:3: services[0].check.interval: expected a string");
+    rejects(CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
             "web.json:3: services[0].check.interval: invalid duration \"1m30\" (examples: 500ms, 10s, 1m30s)");
-    refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
+    rejects(CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
             "web.json:3: services[0].check.interval: invalid duration \"1.0005s\" (examples: 500ms, 10s, 1m30s)");
-    refuses(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
+    rejects(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
             "web.json:3: services[0].check.success_before_passing: invalid value 2 remove=1m: expected a number from 0 "
             "to 100");
-    refuses(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
+    rejects(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
             "web.json:3: services[0].check: check: unknown option \"interval\" for ttl checks; valid options are "
             "remove, each as key=value");
 }
 
 /* ── truncated and oversized files ── */
 
-static void each_prefix_is_refused_with_a_line(void **state)
+static void truncated_file_error_has_line_number(void **state)
 {
     const size_t len = sizeof(consul_file) - 2; /* Exclude the final newline and the NUL. */
     for (size_t n = 0; n < len; n++) {
@@ -397,7 +398,7 @@ static void each_prefix_is_refused_with_a_line(void **state)
     }
 }
 
-static void deep_nesting_is_refused(void **state)
+static void deep_nesting_is_rejected(void **state)
 {
     struct service_file f;
     struct err e;
@@ -411,7 +412,7 @@ static void deep_nesting_is_refused(void **state)
     buf_fini(&text);
 }
 
-static void many_instances_are_read_and_too_many_bytes_refused(void **state)
+static void large_file_is_read_up_to_size_limit(void **state)
 {
     struct service_file f;
     struct err e;
@@ -436,22 +437,22 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(consul_definitions_are_read),
         cmocka_unit_test(grpc_checks_are_read),
-        cmocka_unit_test(names_of_the_http_interface_are_the_same_keys),
-        cmocka_unit_test(our_own_keys_are_read),
+        cmocka_unit_test(http_api_key_spellings_are_accepted),
+        cmocka_unit_test(extension_keys_are_read),
         cmocka_unit_test(regions_are_read),
         cmocka_unit_test(lists_by_name_are_read),
-        cmocka_unit_test(an_address_may_come_from_the_configuration),
-        cmocka_unit_test(what_a_backup_says),
-        cmocka_unit_test(leases_are_taken_where_they_mean_something),
-        cmocka_unit_test(what_has_no_meaning_is_said_once),
-        cmocka_unit_test(text_that_is_no_json),
-        cmocka_unit_test(a_zero_byte),
-        cmocka_unit_test(forms_that_are_none),
-        cmocka_unit_test(instances_that_are_wrong),
-        cmocka_unit_test(checks_that_are_wrong),
-        cmocka_unit_test(each_prefix_is_refused_with_a_line),
-        cmocka_unit_test(deep_nesting_is_refused),
-        cmocka_unit_test(many_instances_are_read_and_too_many_bytes_refused),
+        cmocka_unit_test(default_address_is_applied),
+        cmocka_unit_test(backup_fields_are_read),
+        cmocka_unit_test(leases_are_read_only_when_allowed),
+        cmocka_unit_test(ignored_keys_warn_once),
+        cmocka_unit_test(invalid_json_is_rejected),
+        cmocka_unit_test(nul_byte_is_rejected),
+        cmocka_unit_test(invalid_structure_is_rejected),
+        cmocka_unit_test(invalid_instances_are_rejected),
+        cmocka_unit_test(invalid_checks_are_rejected),
+        cmocka_unit_test(truncated_file_error_has_line_number),
+        cmocka_unit_test(deep_nesting_is_rejected),
+        cmocka_unit_test(large_file_is_read_up_to_size_limit),
     };
     return cmocka_run_group_tests_name("service_file", tests, NULL, NULL);
 }

@@ -13,7 +13,7 @@
 #include "servicefile/file.h"
 #include "tests/lib/c/heap.h"
 
-static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
 static const char good[] =
     "{\"services\": {\"a\": [\"1.1.1.1:1\", {\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\"],"
     " \"meta\": {\"k\": \"v\"}, \"ports\": {\"http\": 1}, \"check\": \"tcp://:1\","
@@ -21,17 +21,17 @@ static const char good[] =
 static const char bad[] =
     "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\", \"tcp\"]}]}}";
 
-static void *take(size_t size)
+static void *jansson_malloc(size_t size)
 {
     return malloc(size);
 }
 
-static void give(void *p)
+static void jansson_free(void *p)
 {
     free(p);
 }
 
-static void sweep(void (*refuse)(unsigned n), const char *text, size_t len, int at_last)
+static void sweep(void (*inject_failure)(unsigned n), const char *text, size_t len, int final_rc)
 {
     const struct service_file_options o = {.label = "f", .limits = &limits};
     unsigned n = 0;
@@ -39,28 +39,28 @@ static void sweep(void (*refuse)(unsigned n), const char *text, size_t len, int 
         struct service_file f;
         struct err e = {.code = 0};
         long live = heap_live();
-        refuse(n);
+        inject_failure(n);
         int rc = service_file_parse(text, len, &o, &f, NULL, &e);
-        bool is_through = !heap_reset();
+        bool is_complete = !heap_reset();
         /* jansson reports a failed string allocation as a syntax error. */
-        bool is_said_otherwise = !is_through && strstr(e.text, "invalid JSON") != NULL;
-        assert_int_equal(rc, is_through ? at_last : is_said_otherwise ? ERR_BADARG : ERR_NOMEM);
+        bool is_syntax_error = !is_complete && strstr(e.text, "invalid JSON") != NULL;
+        assert_int_equal(rc, is_complete ? final_rc : is_syntax_error ? ERR_BADARG : ERR_NOMEM);
         service_file_fini(&f);
         assert_int_equal(heap_live(), live);
-        if (is_through)
+        if (is_complete)
             break;
-        assert_true(is_said_otherwise || strcmp(e.text, "out of memory") == 0);
+        assert_true(is_syntax_error || strcmp(e.text, "out of memory") == 0);
     }
     assert_true(n >= 20);
 }
 
-static void each_allocation_refused_once(void **state)
+static void single_allocation_failure(void **state)
 {
     sweep(heap_fail_at, good, sizeof(good) - 1, 0);
     sweep(heap_fail_at, bad, sizeof(bad) - 1, ERR_BADARG);
 }
 
-static void all_allocations_refused_from_one_on(void **state)
+static void persistent_allocation_failure(void **state)
 {
     sweep(heap_fail_from, good, sizeof(good) - 1, 0);
     sweep(heap_fail_from, bad, sizeof(bad) - 1, ERR_BADARG);
@@ -69,9 +69,9 @@ static void all_allocations_refused_from_one_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_allocation_refused_once),
-        cmocka_unit_test(all_allocations_refused_from_one_on),
+        cmocka_unit_test(single_allocation_failure),
+        cmocka_unit_test(persistent_allocation_failure),
     };
-    json_set_alloc_funcs(take, give);
+    json_set_alloc_funcs(jansson_malloc, jansson_free);
     return cmocka_run_group_tests_name("service_file memory", tests, NULL, NULL);
 }

@@ -13,14 +13,14 @@
 #include "servicefile/reconcile.h"
 #include "tests/lib/c/heap.h"
 
-static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+static const struct spec_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
 
 struct fixture {
-    struct placed *p;
+    struct static_set *p;
     struct buf out;
-    char refused[64];     /* The sink rejects instances of this service. */
-    char frees[64];       /* Adding an instance of this service ends the rejection. */
-    const char *names[8]; /* Names of the files that still exist, for placed_drop(). */
+    char rejected[64];    /* The sink rejects instances of this service. */
+    char unblocker[64];   /* Adding an instance of this service ends the rejection. */
+    const char *names[8]; /* Names of the files that still exist, for static_set_prune(). */
     unsigned fail_at;     /* If nonzero, the n-th call of the sink fails with ERR_NOMEM. */
 };
 
@@ -29,20 +29,20 @@ static int no_memory(struct fixture *f)
     return f->fail_at > 0 && --f->fail_at == 0 ? ERR_NOMEM : 0;
 }
 
-static int on_place(void *arg, const struct service_file_item *item, const char *file, struct err *e)
+static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct fixture *f = arg;
     if (no_memory(f) != 0)
         return ERR_NOMEM;
-    if (strcmp(item->service, f->refused) == 0)
+    if (strcmp(item->service, f->rejected) == 0)
         return err_set(e, ERR_BADARG, "cannot be");
-    if (strcmp(item->service, f->frees) == 0)
-        f->refused[0] = '\0';
+    if (strcmp(item->service, f->unblocker) == 0)
+        f->rejected[0] = '\0';
     buf_printf(&f->out, "+%s/%s:%u(%s) ", item->service, item->desc->id, item->desc->port, file);
     return 0;
 }
 
-static int on_take(void *arg, const char *service, const char *id)
+static int on_remove(void *arg, const char *service, const char *id)
 {
     struct fixture *f = arg;
     if (no_memory(f) != 0)
@@ -51,12 +51,12 @@ static int on_take(void *arg, const char *service, const char *id)
     return 0;
 }
 
-static void on_tell(void *arg, const char *text)
+static void on_report(void *arg, const char *text)
 {
     buf_printf(&((struct fixture *)arg)->out, "!%s ", text);
 }
 
-static bool has(void *arg, const char *name)
+static bool file_exists(void *arg, const char *name)
 {
     struct fixture *f = arg;
     for (size_t i = 0; i < sizeof(f->names) / sizeof(f->names[0]) && f->names[i] != NULL; i++)
@@ -65,7 +65,7 @@ static bool has(void *arg, const char *name)
     return false;
 }
 
-static void gone(void *arg, const char *name)
+static void on_file_removed(void *arg, const char *name)
 {
     buf_printf(&((struct fixture *)arg)->out, "gone:%s ", name);
 }
@@ -92,26 +92,26 @@ static int put(struct fixture *f, const char *name, const char *items)
     assert_int_equal(rc, 0);
     buf_fini(&text);
     heap_resume();
-    return placed_put(f->p, name, 1, &content, &is_new);
+    return static_set_put(f->p, name, 1, &content, &is_new);
 }
 
 static int apply(struct fixture *f)
 {
-    const struct placed_sink sink = {.arg = f, .place = on_place, .take = on_take, .tell = on_tell};
-    return placed_apply(f->p, &sink);
+    const struct static_sink sink = {.arg = f, .add = on_add, .remove = on_remove, .report = on_report};
+    return static_set_apply(f->p, &sink);
 }
 
-static void expect(struct fixture *f, const char *what)
+static void expect(struct fixture *f, const char *expected)
 {
     assert_int_equal(apply(f), 0);
-    assert_string_equal(buf_cstr(&f->out), what);
+    assert_string_equal(buf_cstr(&f->out), expected);
     buf_reset(&f->out);
 }
 
 static void expect_counts(const struct fixture *f, unsigned files, unsigned bad, unsigned instances)
 {
-    struct placed_counts n;
-    placed_counts(f->p, &n);
+    struct static_counts n;
+    static_set_counts(f->p, &n);
     assert_int_equal(n.files, files);
     assert_int_equal(n.files_bad, bad);
     assert_int_equal(n.instances, instances);
@@ -119,7 +119,7 @@ static void expect_counts(const struct fixture *f, unsigned files, unsigned bad,
 
 static void drop(struct fixture *f)
 {
-    placed_drop(f->p, has, gone, f);
+    static_set_prune(f->p, file_exists, on_file_removed, f);
 }
 
 static int setup(void **state)
@@ -127,7 +127,7 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
     buf_init(&f->out, 0);
-    assert_int_equal(placed_new(&f->p), 0);
+    assert_int_equal(static_set_new(&f->p), 0);
     *state = f;
     return 0;
 }
@@ -135,7 +135,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *f = *state;
-    placed_free(f->p);
+    static_set_free(f->p);
     buf_fini(&f->out);
     free(f);
     return 0;
@@ -143,7 +143,7 @@ static int teardown(void **state)
 
 #define PUT(name, items) assert_int_equal(put(f, name, items), 0)
 
-static void only_differences_are_carried_out(void **state)
+static void only_differences_are_applied(void **state)
 {
     struct fixture *f = *state;
     PUT("w.json", "web/a:80 web/b:80");
@@ -159,7 +159,7 @@ static void only_differences_are_carried_out(void **state)
     expect_counts(f, 0, 0, 0);
 }
 
-static void a_file_that_is_renamed_changes_nothing_but_its_name(void **state)
+static void renamed_file_keeps_its_instances(void **state)
 {
     struct fixture *f = *state;
     PUT("b.json", "web/a:80");
@@ -171,7 +171,7 @@ static void a_file_that_is_renamed_changes_nothing_but_its_name(void **state)
     expect_counts(f, 1, 0, 1);
 }
 
-static void the_first_in_the_order_of_names_has_an_instance(void **state)
+static void first_file_by_name_wins_duplicate(void **state)
 {
     struct fixture *f = *state;
     PUT("b.json", "web/a:80 web/b:80");
@@ -186,40 +186,40 @@ static void the_first_in_the_order_of_names_has_an_instance(void **state)
     expect_counts(f, 1, 0, 2);
 }
 
-static void a_file_that_is_spoilt_keeps_what_it_said(void **state)
+static void invalid_file_keeps_last_good_contents(void **state)
 {
     struct fixture *f = *state;
     PUT("w.json", "web/a:80");
     expect(f, "+web/a:80(w.json) ");
-    assert_true(placed_is_read(f->p, "w.json", 1));
-    assert_int_equal(placed_spoil(f->p, "w.json", 2), 0);
-    assert_true(placed_is_read(f->p, "w.json", 2));
-    assert_int_equal(placed_says(f->p, "w.json"), 1);
+    assert_true(static_set_is_unchanged(f->p, "w.json", 1));
+    assert_int_equal(static_set_invalidate(f->p, "w.json", 2), 0);
+    assert_true(static_set_is_unchanged(f->p, "w.json", 2));
+    assert_int_equal(static_set_n_defined(f->p, "w.json"), 1);
     expect(f, "");
     expect_counts(f, 1, 1, 1);
     PUT("w.json", "");
     expect(f, "-web/a ");
     expect_counts(f, 1, 0, 0);
-    assert_int_equal(placed_spoil(f->p, "new.json", 3), 0);
-    assert_int_equal(placed_says(f->p, "new.json"), 0);
+    assert_int_equal(static_set_invalidate(f->p, "new.json", 3), 0);
+    assert_int_equal(static_set_n_defined(f->p, "new.json"), 0);
     expect_counts(f, 2, 1, 0);
     drop(f);
     expect(f, "gone:new.json gone:w.json ");
-    assert_false(placed_is_read(f->p, "w.json", 1));
+    assert_false(static_set_is_unchanged(f->p, "w.json", 1));
 }
 
-static void what_cannot_be_placed_is_asked_for_again(void **state)
+static void rejected_instance_is_retried(void **state)
 {
     struct fixture *f = *state;
     PUT("w.json", "api/a:80 web/a:80");
-    strcpy(f->refused, "web");
+    strcpy(f->rejected, "web");
     expect(f, "+api/a:80(w.json) !w.json:2: cannot be ");
     expect_counts(f, 1, 1, 1);
-    f->refused[0] = '\0';
+    f->rejected[0] = '\0';
     expect(f, "+web/a:80(w.json) ");
     expect_counts(f, 1, 0, 2);
     /* If an update is rejected, the instance keeps its previous definition. */
-    strcpy(f->refused, "web");
+    strcpy(f->rejected, "web");
     PUT("w.json", "api/a:80 web/a:81");
     expect(f, "!w.json:2: cannot be ");
     expect_counts(f, 1, 1, 2);
@@ -227,23 +227,23 @@ static void what_cannot_be_placed_is_asked_for_again(void **state)
     expect(f, "gone:w.json -api/a -web/a ");
 }
 
-static void what_is_in_the_way_may_move_in_the_same_apply(void **state)
+static void conflict_is_resolved_within_one_apply(void **state)
 {
     struct fixture *f = *state;
-    strcpy(f->refused, "api");
-    strcpy(f->frees, "web");
+    strcpy(f->rejected, "api");
+    strcpy(f->unblocker, "web");
     PUT("w.json", "api/a:80 web/a:80");
     expect(f, "+web/a:80(w.json) +api/a:80(w.json) ");
     expect_counts(f, 1, 0, 2);
 }
 
-static void nothing_holds_of_a_file_that_is_gone(void **state)
+static void deleted_file_is_not_a_fallback(void **state)
 {
     struct fixture *f = *state;
     PUT("a.json", "web/a:80");
     expect(f, "+web/a:80(a.json) ");
     PUT("b.json", "web/a:81");
-    strcpy(f->refused, "web");
+    strcpy(f->rejected, "web");
     f->names[0] = "b.json";
     drop(f);
     expect(f, "gone:a.json !b.json:1: cannot be -web/a ");
@@ -251,7 +251,7 @@ static void nothing_holds_of_a_file_that_is_gone(void **state)
 }
 
 /* After any allocation failure, a retry reaches the same result as a run without failures. */
-static void memory_that_is_short(void **state)
+static void apply_recovers_from_allocation_failure(void **state)
 {
     struct fixture *f = *state;
     for (unsigned n = 1; n < 8; n++) {
@@ -273,9 +273,9 @@ static void memory_that_is_short(void **state)
         int rc = put(f, "x.json", "db/a:1");
         if (rc == 0)
             rc = apply(f);
-        bool is_through = !heap_reset();
-        assert_int_equal(rc, is_through ? 0 : ERR_NOMEM);
-        if (is_through)
+        bool is_complete = !heap_reset();
+        assert_int_equal(rc, is_complete ? 0 : ERR_NOMEM);
+        if (is_complete)
             break;
     }
     expect_counts(f, 2, 0, 3);
@@ -284,14 +284,14 @@ static void memory_that_is_short(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(only_differences_are_carried_out, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_is_renamed_changes_nothing_but_its_name, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_first_in_the_order_of_names_has_an_instance, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_is_spoilt_keeps_what_it_said, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_cannot_be_placed_is_asked_for_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_is_in_the_way_may_move_in_the_same_apply, setup, teardown),
-        cmocka_unit_test_setup_teardown(nothing_holds_of_a_file_that_is_gone, setup, teardown),
-        cmocka_unit_test_setup_teardown(memory_that_is_short, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_differences_are_applied, setup, teardown),
+        cmocka_unit_test_setup_teardown(renamed_file_keeps_its_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(first_file_by_name_wins_duplicate, setup, teardown),
+        cmocka_unit_test_setup_teardown(invalid_file_keeps_last_good_contents, setup, teardown),
+        cmocka_unit_test_setup_teardown(rejected_instance_is_retried, setup, teardown),
+        cmocka_unit_test_setup_teardown(conflict_is_resolved_within_one_apply, setup, teardown),
+        cmocka_unit_test_setup_teardown(deleted_file_is_not_a_fallback, setup, teardown),
+        cmocka_unit_test_setup_teardown(apply_recovers_from_allocation_failure, setup, teardown),
     };
     return cmocka_run_group_tests_name("placed", tests, NULL, NULL);
 }

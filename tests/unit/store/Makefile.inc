@@ -3,4 +3,4 @@ unit_tests += \
 	tests/unit/store/test_sqlite
 
 tests_unit_store_test_sqlite_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_store_test_options_SOURCES = tests/unit/store/test_options.c $(config_try)
+tests_unit_store_test_options_SOURCES = tests/unit/store/test_options.c $(config_fixture)

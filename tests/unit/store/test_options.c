@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "store/options.h"
-#include "tests/unit/config/config_try.h"
+#include "tests/unit/config/config_fixture.h"
 
 static void store_options_match_the_specification(void **state)
 {
@@ -18,17 +18,17 @@ static void store_options_match_the_specification(void **state)
     config_check_section(&store_section, OPTIONS(specs), NULL);
 }
 
-static void other_stores_are_refused(void **state)
+static void unknown_store_type_is_rejected(void **state)
 {
-    config_bad("[store]\ntype = disk\n",
-               "t.conf:2: [store] type: invalid value \"disk\": expected one of memory|sqlite|etcd");
+    config_reject("[store]\ntype = disk\n",
+                  "t.conf:2: [store] type: invalid value \"disk\": expected one of memory|sqlite|etcd");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(store_options_match_the_specification),
-        cmocka_unit_test(other_stores_are_refused),
+        cmocka_unit_test(unknown_store_type_is_rejected),
     };
     return cmocka_run_group_tests_name("store options", tests, NULL, NULL);
 }

@@ -15,15 +15,15 @@
 #include <sqlite3.h>
 
 #include "base/io/clock.h"
-#include "registry/description.h"
 #include "registry/registry.h"
+#include "registry/spec.h"
 #include "store/io/sqlite.h"
 
 #define POLLS_MAX 100000 /* Polls are 1 ms apart; the limit allows for a busy disk. */
 
 struct fixture {
     struct store *store;
-    char folder[64], path[128], other[128];
+    char dir[64], path[128], other[128];
     uint64_t ticket;
 };
 
@@ -52,7 +52,7 @@ static void close_store(struct fixture *f)
 
 /* Asserts that opening fails with `code`, that the error contains the path and `word`, and that the file is
  * unchanged. */
-static void refuse_open(struct fixture *f, int code, const char *word)
+static void assert_open_fails(struct fixture *f, int code, const char *word)
 {
     struct err e;
     struct stat before = {0}, after = {0};
@@ -69,10 +69,10 @@ static int setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
-    strcpy(f->folder, "/tmp/rollcall-store-XXXXXX");
-    assert_non_null(mkdtemp(f->folder));
-    snprintf(f->path, sizeof(f->path), "%s/registry.db", f->folder);
-    snprintf(f->other, sizeof(f->other), "%s/elsewhere", f->folder);
+    strcpy(f->dir, "/tmp/rollcall-store-XXXXXX");
+    assert_non_null(mkdtemp(f->dir));
+    snprintf(f->path, sizeof(f->path), "%s/registry.db", f->dir);
+    snprintf(f->other, sizeof(f->other), "%s/elsewhere", f->dir);
     *state = f;
     return 0;
 }
@@ -80,16 +80,16 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *f = *state;
-    static const char *const ends[] = {"", ".lock", "-wal", "-shm", "-journal"};
+    static const char *const suffixes[] = {"", ".lock", "-wal", "-shm", "-journal"};
     store_sqlite.close(f->store);
-    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
         char path[160];
-        snprintf(path, sizeof(path), "%s%s", f->path, ends[i]);
+        snprintf(path, sizeof(path), "%s%s", f->path, suffixes[i]);
         unlink(path);
-        snprintf(path, sizeof(path), "%s%s", f->other, ends[i]);
+        snprintf(path, sizeof(path), "%s%s", f->other, suffixes[i]);
         unlink(path);
     }
-    assert_int_equal(rmdir(f->folder), 0);
+    assert_int_equal(rmdir(f->dir), 0);
     free(f);
     return 0;
 }
@@ -98,27 +98,27 @@ static int teardown(void **state)
 static void sql(struct fixture *f, const char *text)
 {
     sqlite3 *db;
-    char *why = NULL;
+    char *error = NULL;
     assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
-    if (sqlite3_exec(db, text, NULL, NULL, &why) != SQLITE_OK)
-        fail_msg("%s: %s", text, why);
+    if (sqlite3_exec(db, text, NULL, NULL, &error) != SQLITE_OK)
+        fail_msg("%s: %s", text, error);
     assert_int_equal(sqlite3_close(db), SQLITE_OK);
 }
 
-static struct description *describe(const char *id)
+static struct instance_spec *make_spec(const char *id)
 {
-    static const struct description_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 100};
+    static const struct spec_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 100};
     static const char *const checks[] = {"ttl 15s"};
-    struct description_input in = {
+    struct spec_input in = {
         .id = id, .address = "10.0.0.1", .port = "80", .lease_ms = 30000, .checks = checks, .n_checks = 1};
-    struct description *d;
-    assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
+    struct instance_spec *d;
+    assert_int_equal(spec_new(&in, &limits, &d, NULL), 0);
     return d;
 }
 
 static void submit_put(struct fixture *f, const char *service, const char *id)
 {
-    struct description *d = describe(id);
+    struct instance_spec *d = make_spec(id);
     struct store_op op = {.ticket = ++f->ticket,
                           .kind = STORE_PUT,
                           .service = service,
@@ -127,57 +127,57 @@ static void submit_put(struct fixture *f, const char *service, const char *id)
                           .state = STATE_PASSING,
                           .revision = UINT64_C(1) << 60};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);
-    description_unref(d);
+    spec_unref(d);
 }
 
 /* Waits for the oldest pending operation. Returns true if it was committed. */
-static bool outcome(struct fixture *f)
+static bool wait_commit(struct fixture *f)
 {
-    struct store_news done;
+    struct store_update done;
     for (unsigned polls = 0; store_sqlite.poll(f->store, &done, 1) == 0; polls++) {
         assert_true(polls < POLLS_MAX);
         usleep(1000);
     }
-    return done.kind == NEWS_DONE;
+    return done.kind == UPDATE_DONE;
 }
 
 static bool put(struct fixture *f, const char *service, const char *id)
 {
     submit_put(f, service, id);
-    return outcome(f);
+    return wait_commit(f);
 }
 
-struct seen {
+struct loaded {
     unsigned n;
-    uint64_t away_ms;
+    uint64_t downtime_ms;
     char ids[64], services[64];
 };
 
-static int see(const struct store_record *rec, void *arg)
+static int on_record(const struct store_record *rec, void *arg)
 {
-    struct seen *s = arg;
+    struct loaded *s = arg;
     s->n++;
-    s->away_ms = rec->away_ms;
+    s->downtime_ms = rec->downtime_ms;
     strcat(strcat(s->ids, rec->id), " ");
     strcat(strcat(s->services, rec->service), " ");
     return 0;
 }
 
-static struct seen load(struct fixture *f)
+static struct loaded load(struct fixture *f)
 {
-    struct seen s = {0};
+    struct loaded s = {0};
     struct err e = {.text = ""};
-    if (store_sqlite.load(f->store, see, &s, &e) != 0)
+    if (store_sqlite.load(f->store, on_record, &s, &e) != 0)
         fail_msg("%s", e.text);
     return s;
 }
 
-static void refuse_load(struct fixture *f, const char *word)
+static void assert_load_fails(struct fixture *f, const char *word)
 {
-    struct seen s = {0};
+    struct loaded s = {0};
     struct err e = {.text = ""};
     open_store(f);
-    int rc = store_sqlite.load(f->store, see, &s, &e);
+    int rc = store_sqlite.load(f->store, on_record, &s, &e);
     if (rc != ERR_FORMAT || strstr(e.text, word) == NULL)
         fail_msg("code %d, \"%s\"; expected \"%s\"", rc, e.text, word);
     close_store(f);
@@ -192,16 +192,16 @@ static void make_good_file(struct fixture *f)
 
 /* ── invalid files ── */
 
-static void test_no_folder(void **state)
+static void test_invalid_path_is_rejected(void **state)
 {
     struct fixture *f = *state;
-    snprintf(f->path, sizeof(f->path), "%s/nosuch/registry.db", f->folder);
-    refuse_open(f, ERR_IO, "the directory of");
-    snprintf(f->path, sizeof(f->path), "%s", f->folder);
-    refuse_open(f, ERR_IO, "cannot be opened; it must be a file");
-    strcat(f->folder, ".lock"); /* Remove the lock file that was created next to the directory. */
-    unlink(f->folder);
-    f->folder[strlen(f->folder) - 5] = '\0';
+    snprintf(f->path, sizeof(f->path), "%s/nosuch/registry.db", f->dir);
+    assert_open_fails(f, ERR_IO, "the directory of");
+    snprintf(f->path, sizeof(f->path), "%s", f->dir);
+    assert_open_fails(f, ERR_IO, "cannot be opened; it must be a file");
+    strcat(f->dir, ".lock"); /* Remove the lock file that was created next to the directory. */
+    unlink(f->dir);
+    f->dir[strlen(f->dir) - 5] = '\0';
 }
 
 static void write_file(struct fixture *f, const char *bytes, size_t len)
@@ -212,17 +212,17 @@ static void write_file(struct fixture *f, const char *bytes, size_t len)
     fclose(file);
 }
 
-static void test_no_database(void **state)
+static void test_non_database_is_rejected(void **state)
 {
     static const char text[] = "[server]\nworkers = 1\n# a configuration, and long enough to have a header of 100 "
                                "bytes if it were one ........\n";
     struct fixture *f = *state;
     write_file(f, text, sizeof(text) - 1);
-    refuse_open(f, ERR_FORMAT, "not an SQLite database");
+    assert_open_fails(f, ERR_FORMAT, "not an SQLite database");
 }
 
 /* Instance metadata may be confidential. */
-static void test_others_cannot_read_a_new_file(void **state)
+static void test_new_file_is_not_world_readable(void **state)
 {
     struct fixture *f = *state;
     struct stat st;
@@ -231,7 +231,7 @@ static void test_others_cannot_read_a_new_file(void **state)
     assert_int_equal(st.st_mode & 07, 0);
 }
 
-static void test_an_empty_file_is_a_new_one(void **state)
+static void test_empty_file_is_initialized(void **state)
 {
     struct fixture *f = *state;
     write_file(f, "", 0);
@@ -239,25 +239,25 @@ static void test_an_empty_file_is_a_new_one(void **state)
     assert_int_equal(load(f).n, 0);
 }
 
-static void test_another_programs_database(void **state)
+static void test_foreign_database_is_rejected(void **state)
 {
     struct fixture *f = *state;
     sql(f, "CREATE TABLE mail (subject TEXT); INSERT INTO mail VALUES ('hello')");
-    refuse_open(f, ERR_FORMAT, "another program");
+    assert_open_fails(f, ERR_FORMAT, "another program");
     sql(f, "PRAGMA application_id = 7; DROP TABLE mail");
-    refuse_open(f, ERR_FORMAT, "another program");
+    assert_open_fails(f, ERR_FORMAT, "another program");
 }
 
-static void test_a_newer_schema(void **state)
+static void test_newer_schema_is_rejected(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
     sql(f, "PRAGMA user_version = 99");
-    refuse_open(f, ERR_FORMAT, "newer rollcalld (schema 99");
+    assert_open_fails(f, ERR_FORMAT, "newer rollcalld (schema 99");
 }
 
 /* A database with schema version 1 is migrated when it is opened. */
-static void test_an_older_schema(void **state)
+static void test_older_schema_is_migrated(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
@@ -269,13 +269,14 @@ static void test_an_older_schema(void **state)
 }
 
 /* Each migration step is atomic. Here a conflicting table makes the migration from version 0 to 1 fail. */
-static void test_a_migration_that_fails(void **state)
+static void test_failed_migration_is_rolled_back(void **state)
 {
     struct fixture *f = *state;
     sql(f, "PRAGMA application_id = 1919904876; CREATE TABLE hold (x); INSERT INTO hold VALUES (5)");
-    refuse_open(f, ERR_IO, "already exists");
+    assert_open_fails(f, ERR_IO, "already exists");
     sql(f, "INSERT INTO hold VALUES (6)");
-    refuse_open(f, ERR_IO, "already exists"); /* The table `server` was rolled back, so only `hold` conflicts again. */
+    assert_open_fails(f, ERR_IO,
+                      "already exists"); /* The table `server` was rolled back, so only `hold` conflicts again. */
     sql(f, "DROP TABLE hold");
     make_good_file(f);
 }
@@ -290,7 +291,7 @@ static off_t page_with(int fd, const char *text)
     return 0;
 }
 
-static void test_damage(void **state)
+static void test_corruption_is_detected(void **state)
 {
     struct fixture *f = *state;
     open_store(f);
@@ -300,7 +301,7 @@ static void test_damage(void **state)
         submit_put(f, "web", id);
     }
     for (unsigned n = 0; n < 500; n++)
-        assert_true(outcome(f));
+        assert_true(wait_commit(f));
     close_store(f);
     int fd = open(f->path, O_RDWR);
     char junk[4096];
@@ -308,21 +309,21 @@ static void test_damage(void **state)
     memset(junk, 0xa5, sizeof(junk));
     /* Corrupt the cell pointers, but leave the page header valid. */
     assert_int_equal(pwrite(fd, junk, 100, page + 8), 100);
-    refuse_open(f, ERR_FORMAT, "damaged");
+    assert_open_fails(f, ERR_FORMAT, "damaged");
     assert_int_equal(pwrite(fd, junk, sizeof(junk), page), sizeof(junk)); /* Overwrite the whole page. */
-    refuse_open(f, ERR_FORMAT, "damaged");
+    assert_open_fails(f, ERR_FORMAT, "damaged");
     close(fd);
 }
 
-static void test_cut_short(void **state)
+static void test_truncation_is_detected(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
     assert_int_equal(truncate(f->path, 5000), 0);
-    refuse_open(f, ERR_FORMAT, "damaged");
+    assert_open_fails(f, ERR_FORMAT, "damaged");
 }
 
-static void test_two_servers(void **state)
+static void test_second_server_is_locked_out(void **state)
 {
     struct fixture *f = *state, second = {0};
     char holder[32];
@@ -338,7 +339,7 @@ static void test_two_servers(void **state)
 }
 
 /* The lock also applies when the database is opened through a symbolic link. */
-static void test_two_servers_by_a_link(void **state)
+static void test_lock_follows_symlinks(void **state)
 {
     struct fixture *f = *state, second = {0};
     struct err e;
@@ -352,7 +353,7 @@ static void test_two_servers_by_a_link(void **state)
     assert_non_null(strstr(e.text, "in use by another server"));
 }
 
-static void test_rows_that_are_wrong(void **state)
+static void test_invalid_rows_are_rejected(void **state)
 {
     static const struct {
         const char *sql, *word;
@@ -372,45 +373,45 @@ static void test_rows_that_are_wrong(void **state)
     make_good_file(f);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         sql(f, rows[i].sql);
-        refuse_load(f, rows[i].word);
+        assert_load_fails(f, rows[i].word);
     }
 }
 
-static int refuse_record(const struct store_record *rec, void *arg)
+static int reject_record(const struct store_record *rec, void *arg)
 {
     return ERR_BADARG;
 }
 
-static void test_who_loads_may_refuse(void **state)
+static void test_load_callback_can_reject_record(void **state)
 {
     struct fixture *f = *state;
     struct err e = {.text = "old"};
     make_good_file(f);
     open_store(f);
-    assert_int_equal(store_sqlite.load(f->store, refuse_record, NULL, &e), ERR_FORMAT);
+    assert_int_equal(store_sqlite.load(f->store, reject_record, NULL, &e), ERR_FORMAT);
     assert_non_null(strstr(e.text, "\"a\" of \"web\": duplicate entry"));
 }
 
 /* ── state after a restart ── */
 
-static void test_names_are_equal_as_ours_are(void **state)
+static void test_names_are_compared_normalized(void **state)
 {
     struct fixture *f = *state;
     open_store(f);
     assert_true(put(f, "User_Service", "A-1") && put(f, "other", "b") && put(f, "user-service", "a-1"));
-    struct seen s = load(f);
+    struct loaded s = load(f);
     assert_string_equal(s.services, "user-service other ");
     assert_string_equal(s.ids, "a-1 b "); /* Replacing an instance preserves the registration order. */
     struct store_op op = {
         .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "USER_SERVICE", .id = "A-1", .hold_ms = 60000};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);
-    assert_true(outcome(f));
+    assert_true(wait_commit(f));
     assert_string_equal(load(f).services, "other USER_SERVICE ");
     assert_true(put(f, "user_service", "a-1")); /* Registering the instance removes its hold. */
     assert_string_equal(load(f).services, "other user_service ");
 }
 
-static void test_holds_that_are_over(void **state)
+static void test_expired_holds_are_not_loaded(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
@@ -434,7 +435,7 @@ static int count_rows(struct fixture *f, const char *query)
 
 /* Expired holds must be purged, or every ID that never registers again would leave a row. The number that remain
  * depends on when the last purge ran. */
-static void test_holds_do_not_gather(void **state)
+static void test_expired_holds_are_purged(void **state)
 {
     struct fixture *f = *state;
     char id[16];
@@ -446,7 +447,7 @@ static void test_holds_do_not_gather(void **state)
         assert_int_equal(store_sqlite.submit(f->store, &op), 0);
     }
     for (unsigned n = 0; n < 3000; n++)
-        assert_true(outcome(f));
+        assert_true(wait_commit(f));
     for (uint64_t then_ms = clock_wall_us() / 1000; clock_wall_us() / 1000 < then_ms + 2;)
         usleep(1000);
     close_store(f);
@@ -454,51 +455,51 @@ static void test_holds_do_not_gather(void **state)
     assert_int_equal(count_rows(f, "SELECT count(*) FROM hold WHERE id = 'id-7'"), 1);
 }
 
-static void test_how_long_nobody_was_there(void **state)
+static void test_downtime_is_measured(void **state)
 {
     struct fixture *f = *state;
     char text[160];
     make_good_file(f);
     open_store(f);
-    assert_true(load(f).away_ms < 60000);
+    assert_true(load(f).downtime_ms < 60000);
     close_store(f);
     /* Within one boot, downtime is measured without the wall clock. */
     sql(f, "UPDATE server SET boot_ms = boot_ms - 100000");
     open_store(f);
-    assert_in_range(load(f).away_ms, 100000, 160000);
+    assert_in_range(load(f).downtime_ms, 100000, 160000);
     close_store(f);
     snprintf(text, sizeof(text), "UPDATE server SET boot_id = 'another', alive_ms = %llu",
              (unsigned long long)(clock_wall_us() / 1000 - 200000));
     sql(f, text);
     open_store(f);
-    assert_in_range(load(f).away_ms, 200000, 260000);
+    assert_in_range(load(f).downtime_ms, 200000, 260000);
     close_store(f);
     /* Simulate a reboot after which the wall clock was set back. */
     sql(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999");
     open_store(f);
-    assert_true(load(f).away_ms == UINT64_MAX);
+    assert_true(load(f).downtime_ms == UINT64_MAX);
     close_store(f);
     sql(f, "DELETE FROM server");
     open_store(f);
-    assert_true(load(f).away_ms == UINT64_MAX);
+    assert_true(load(f).downtime_ms == UINT64_MAX);
 }
 
 /* A start that fails to load the database does not reset the measured downtime. */
-static void test_a_start_that_fails_is_no_sign_of_life(void **state)
+static void test_failed_start_does_not_reset_downtime(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
     sql(f, "UPDATE server SET boot_ms = boot_ms - 100000; UPDATE instance SET port = 70000");
-    refuse_load(f, "port \"70000\"");
+    assert_load_fails(f, "port \"70000\"");
     sql(f, "UPDATE instance SET port = 80");
     open_store(f);
-    assert_in_range(load(f).away_ms, 100000, 160000);
+    assert_in_range(load(f).downtime_ms, 100000, 160000);
     close_store(f);
     open_store(f);
-    assert_true(load(f).away_ms < 60000);
+    assert_true(load(f).downtime_ms < 60000);
 }
 
-static void test_revisions_never_go_back(void **state)
+static void test_revisions_are_monotonic(void **state)
 {
     struct fixture *f = *state;
     open_store(f);
@@ -509,9 +510,9 @@ static void test_revisions_never_go_back(void **state)
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
     /* This operation carries no revision. */
-    struct store_op note = {.ticket = ++f->ticket, .kind = STORE_NOTE, .service = "web", .id = "b"};
+    struct store_op note = {.ticket = ++f->ticket, .kind = STORE_HEALTH, .service = "web", .id = "b"};
     assert_int_equal(store_sqlite.submit(f->store, &note), 0);
-    assert_true(outcome(f));
+    assert_true(wait_commit(f));
     close_store(f);
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
@@ -523,27 +524,27 @@ static void test_revisions_never_go_back(void **state)
 
 /* ── failures at run time ── */
 
-static void test_the_file_is_moved_away(void **state)
+static void test_writes_fail_while_file_is_moved(void **state)
 {
     struct fixture *f = *state;
-    struct store_status now;
+    struct store_status status;
     open_store(f);
     assert_true(put(f, "web", "a"));
     assert_int_equal(rename(f->path, f->other), 0);
     assert_false(put(f, "web", "b"));
-    store_sqlite.status(f->store, &now);
-    assert_true(strstr(now.failing, "moved or removed") != NULL && now.writes == 1 && now.waiting == 0);
+    store_sqlite.status(f->store, &status);
+    assert_true(strstr(status.error, "moved or removed") != NULL && status.writes == 1 && status.waiting == 0);
     assert_int_equal(rename(f->other, f->path), 0);
     assert_true(put(f, "web", "c"));
-    store_sqlite.status(f->store, &now);
-    assert_string_equal(now.failing, "");
+    store_sqlite.status(f->store, &status);
+    assert_string_equal(status.error, "");
     close_store(f);
     open_store(f);
     assert_string_equal(load(f).ids, "a c ");
 }
 
 /* A group commit is atomic, and its failure does not affect the next group. */
-static void test_a_write_that_fails_in_a_group(void **state)
+static void test_failed_write_aborts_its_group(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
@@ -553,7 +554,7 @@ static void test_a_write_that_fails_in_a_group(void **state)
     submit_put(f, "web", "b");
     submit_put(f, "web", "bad");
     submit_put(f, "web", "c");
-    assert_false(outcome(f) || outcome(f) || outcome(f));
+    assert_false(wait_commit(f) || wait_commit(f) || wait_commit(f));
     assert_true(put(f, "web", "d"));
     assert_string_equal(load(f).ids, "a d ");
 }
@@ -573,16 +574,16 @@ static int count_values(const struct fixture *f)
 }
 
 /* If its transaction fails, a key-value write is retried automatically with the next transaction. */
-static void test_a_value_in_a_group_that_fails(void **state)
+static void test_kv_write_is_retried_after_failure(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
     sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); "
            "END");
     open_store(f);
-    assert_int_equal(store_sqlite.keep(f->store, "mail", "x", 1), 0);
+    assert_int_equal(store_sqlite.kv_put(f->store, "mail", "x", 1), 0);
     submit_put(f, "web", "bad");
-    assert_false(outcome(f));
+    assert_false(wait_commit(f));
     assert_true(put(f, "web", "b"));
     assert_int_equal(count_values(f), 1);
 }
@@ -591,65 +592,65 @@ static void test_a_value_in_a_group_that_fails(void **state)
 static void test_locked_by_another_program(void **state)
 {
     struct fixture *f = *state;
-    struct store_status now;
+    struct store_status status;
     sqlite3 *db;
     open_store(f);
     assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
     assert_int_equal(sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL), SQLITE_OK);
     submit_put(f, "web", "a");
     submit_put(f, "web", "b");
-    assert_false(outcome(f) || outcome(f));
-    store_sqlite.status(f->store, &now);
-    assert_non_null(strstr(now.failing, "locked"));
+    assert_false(wait_commit(f) || wait_commit(f));
+    store_sqlite.status(f->store, &status);
+    assert_non_null(strstr(status.error, "locked"));
     assert_int_equal(sqlite3_exec(db, "COMMIT", NULL, NULL, NULL), SQLITE_OK);
     sqlite3_close(db);
     assert_true(put(f, "web", "c"));
     assert_string_equal(load(f).ids, "c ");
 }
 
-static void test_what_is_submitted_is_one_commit(void **state)
+static void test_pending_writes_share_one_commit(void **state)
 {
     struct fixture *f = *state;
-    struct store_status now;
+    struct store_status status;
     open_store(f);
     for (char id[] = "a"; id[0] < 'k'; id[0]++)
         submit_put(f, "web", id);
     for (unsigned n = 0; n < 10; n++)
-        assert_true(outcome(f));
-    store_sqlite.status(f->store, &now);
-    assert_int_equal(now.commits, 1);
-    assert_int_equal(now.writes, 10);
+        assert_true(wait_commit(f));
+    store_sqlite.status(f->store, &status);
+    assert_int_equal(status.commits, 1);
+    assert_int_equal(status.writes, 10);
 }
 
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(test_no_folder),
-        TEST(test_no_database),
-        TEST(test_others_cannot_read_a_new_file),
-        TEST(test_an_empty_file_is_a_new_one),
-        TEST(test_another_programs_database),
-        TEST(test_a_newer_schema),
-        TEST(test_an_older_schema),
-        TEST(test_a_migration_that_fails),
-        TEST(test_damage),
-        TEST(test_cut_short),
-        TEST(test_two_servers),
-        TEST(test_two_servers_by_a_link),
-        TEST(test_rows_that_are_wrong),
-        TEST(test_who_loads_may_refuse),
-        TEST(test_names_are_equal_as_ours_are),
-        TEST(test_holds_that_are_over),
-        TEST(test_holds_do_not_gather),
-        TEST(test_how_long_nobody_was_there),
-        TEST(test_a_start_that_fails_is_no_sign_of_life),
-        TEST(test_revisions_never_go_back),
-        TEST(test_the_file_is_moved_away),
-        TEST(test_a_write_that_fails_in_a_group),
-        TEST(test_a_value_in_a_group_that_fails),
+        TEST(test_invalid_path_is_rejected),
+        TEST(test_non_database_is_rejected),
+        TEST(test_new_file_is_not_world_readable),
+        TEST(test_empty_file_is_initialized),
+        TEST(test_foreign_database_is_rejected),
+        TEST(test_newer_schema_is_rejected),
+        TEST(test_older_schema_is_migrated),
+        TEST(test_failed_migration_is_rolled_back),
+        TEST(test_corruption_is_detected),
+        TEST(test_truncation_is_detected),
+        TEST(test_second_server_is_locked_out),
+        TEST(test_lock_follows_symlinks),
+        TEST(test_invalid_rows_are_rejected),
+        TEST(test_load_callback_can_reject_record),
+        TEST(test_names_are_compared_normalized),
+        TEST(test_expired_holds_are_not_loaded),
+        TEST(test_expired_holds_are_purged),
+        TEST(test_downtime_is_measured),
+        TEST(test_failed_start_does_not_reset_downtime),
+        TEST(test_revisions_are_monotonic),
+        TEST(test_writes_fail_while_file_is_moved),
+        TEST(test_failed_write_aborts_its_group),
+        TEST(test_kv_write_is_retried_after_failure),
         TEST(test_locked_by_another_program),
-        TEST(test_what_is_submitted_is_one_commit),
+        TEST(test_pending_writes_share_one_commit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

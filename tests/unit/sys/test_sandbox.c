@@ -21,18 +21,18 @@
 
 #include "sys/sandbox.h"
 
-enum { AS_WANTED, NOT_ENTERED, NOT_AS_WANTED };
+enum { CHILD_PASSED, CHILD_NO_SANDBOX, CHILD_FAILED };
 
-static bool is_refused(long result)
+static bool is_blocked(long result)
 {
     return result == -1 && errno == ENOSYS;
 }
 
-static bool are_hostile_calls_refused(void)
+static bool are_dangerous_calls_blocked(void)
 {
-    return is_refused(ptrace(PTRACE_TRACEME, 0, NULL, NULL)) && is_refused(unshare(CLONE_NEWUSER)) &&
-           is_refused(syscall(SYS_clone, CLONE_NEWUSER | SIGCHLD, NULL, NULL, NULL, NULL)) &&
-           is_refused(syscall(SYS_clone, CLONE_NEWNS | CLONE_NEWNET | SIGCHLD, NULL, NULL, NULL, NULL)) &&
+    return is_blocked(ptrace(PTRACE_TRACEME, 0, NULL, NULL)) && is_blocked(unshare(CLONE_NEWUSER)) &&
+           is_blocked(syscall(SYS_clone, CLONE_NEWUSER | SIGCHLD, NULL, NULL, NULL, NULL)) &&
+           is_blocked(syscall(SYS_clone, CLONE_NEWNS | CLONE_NEWNET | SIGCHLD, NULL, NULL, NULL, NULL)) &&
            prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1;
 }
 
@@ -47,64 +47,66 @@ static void *run_true(void *arg)
 static int without_programs(void)
 {
     pthread_t thread;
-    bool is_thread_bound = false;
-    bool is_bound = are_hostile_calls_refused() && is_refused(socket(AF_ALG, SOCK_SEQPACKET, 0)) &&
-                    pthread_create(&thread, NULL, run_true, &is_thread_bound) == 0 && pthread_join(thread, NULL) == 0;
-    return is_bound && is_thread_bound ? AS_WANTED : NOT_AS_WANTED;
+    bool is_thread_confined = false;
+    bool is_confined = are_dangerous_calls_blocked() && is_blocked(socket(AF_ALG, SOCK_SEQPACKET, 0)) &&
+                       pthread_create(&thread, NULL, run_true, &is_thread_confined) == 0 &&
+                       pthread_join(thread, NULL) == 0;
+    return is_confined && is_thread_confined ? CHILD_PASSED : CHILD_FAILED;
 }
 
 static int with_programs(void)
 {
-    bool is_run = false;
-    if (are_hostile_calls_refused())
-        run_true(&is_run); /* On success, /bin/true exits with 0, which equals CHILD_PASSED. */
-    return NOT_AS_WANTED;
+    bool is_exec_blocked = false;
+    if (are_dangerous_calls_blocked())
+        run_true(&is_exec_blocked); /* On success, /bin/true exits with 0, which equals CHILD_PASSED. */
+    return CHILD_FAILED;
 }
 
 static int call_ptrace(void)
 {
     ptrace(PTRACE_TRACEME, 0, NULL, NULL);
-    return NOT_AS_WANTED;
+    return CHILD_FAILED;
 }
 
 /* Runs `act` in a sandboxed child and returns its wait status. `log` receives the child's standard error. */
-static int status_of(struct sandbox_options o, int (*act)(void), char *log, size_t cap)
+static int run_sandboxed(struct sandbox_options o, int (*act)(void), char *log, size_t cap)
 {
-    int ends[2], status;
+    int fds[2], status;
     if (!HAVE_SECCOMP)
         skip();
-    assert_int_equal(pipe(ends), 0);
+    assert_int_equal(pipe(fds), 0);
     pid_t pid = fork();
     if (pid == 0) {
         struct err e;
-        dup2(ends[1], STDERR_FILENO);
-        _exit(sandbox_enter(&o, &e) == 0 ? act() : NOT_ENTERED);
+        dup2(fds[1], STDERR_FILENO);
+        _exit(sandbox_enter(&o, &e) == 0 ? act() : CHILD_NO_SANDBOX);
     }
-    close(ends[1]);
-    ssize_t n = read(ends[0], log, cap - 1);
+    close(fds[1]);
+    ssize_t n = read(fds[0], log, cap - 1);
     log[n > 0 ? n : 0] = '\0';
-    close(ends[0]);
+    close(fds[0]);
     assert_int_equal(waitpid(pid, &status, 0), pid);
     return status;
 }
 
-static void a_server_starts_no_program(void **state)
+static void exec_is_blocked_by_default(void **state)
 {
     char log[512];
-    assert_int_equal(status_of((struct sandbox_options){.runs_programs = false}, without_programs, log, sizeof(log)),
+    assert_int_equal(
+        run_sandboxed((struct sandbox_options){.runs_programs = false}, without_programs, log, sizeof(log)), 0);
+}
+
+static void exec_is_allowed_for_scripts(void **state)
+{
+    char log[512];
+    assert_int_equal(run_sandboxed((struct sandbox_options){.runs_programs = true}, with_programs, log, sizeof(log)),
                      0);
 }
 
-static void a_server_with_scripts_does(void **state)
+static void strict_mode_logs_blocked_call(void **state)
 {
     char log[512];
-    assert_int_equal(status_of((struct sandbox_options){.runs_programs = true}, with_programs, log, sizeof(log)), 0);
-}
-
-static void strict_names_the_call(void **state)
-{
-    char log[512];
-    int status = status_of((struct sandbox_options){.is_strict = true}, call_ptrace, log, sizeof(log));
+    int status = run_sandboxed((struct sandbox_options){.is_strict = true}, call_ptrace, log, sizeof(log));
     assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGSYS);
     assert_non_null(strstr(log, "event=system_call_refused call=ptrace"));
 }
@@ -112,9 +114,9 @@ static void strict_names_the_call(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_server_starts_no_program),
-        cmocka_unit_test(a_server_with_scripts_does),
-        cmocka_unit_test(strict_names_the_call),
+        cmocka_unit_test(exec_is_blocked_by_default),
+        cmocka_unit_test(exec_is_allowed_for_scripts),
+        cmocka_unit_test(strict_mode_logs_blocked_call),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 /* Tests the regional spillover plan on hand-computed cases, then checks its invariants on thousands of random ones:
- * each region's shares sum to SPILL_WHOLE, no traffic goes to a region without healthy instances, and no region's load
- * exceeds the documented bound. */
+ * each region's shares sum to SPILLOVER_SLOTS, no traffic goes to a region without healthy instances, and no region's
+ * load exceeds the documented bound. */
 #include "answer/db/spillover.h"
 
 #include <stdarg.h>
@@ -15,73 +15,74 @@
 #define COUNT(a)  (sizeof(a) / sizeof((a)[0]))
 #define THRESHOLD 70
 
-static void expect_plan(const struct spill_region *regions, size_t n, const uint8_t *wanted)
+static void expect_plan(const struct spillover_region *regions, size_t n, const uint8_t *expected_shares)
 {
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX];
-    spill_plan(regions, n, THRESHOLD, shares);
+    uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX];
+    spillover_plan(regions, n, THRESHOLD, shares);
     for (size_t i = 0; i < n * n; i++)
-        if (shares[i] != wanted[i])
-            fail_msg("from %zu to %zu: %u slots instead of %u", i / n, i % n, shares[i], wanted[i]);
+        if (shares[i] != expected_shares[i])
+            fail_msg("from %zu to %zu: %u slots instead of %u", i / n, i % n, shares[i], expected_shares[i]);
 }
 
-static void all_stay_at_home_down_to_the_threshold(void **state)
+static void traffic_stays_local_down_to_threshold(void **state)
 {
-    const struct spill_region regions[] = {{10, 10, NULL, 0}, {10, 7, NULL, 0}, {1000, 701, NULL, 0}};
+    const struct spillover_region regions[] = {{10, 10, NULL, 0}, {10, 7, NULL, 0}, {1000, 701, NULL, 0}};
     expect_plan(regions, 3, (const uint8_t[]){64, 0, 0, 0, 64, 0, 0, 0, 64});
 }
 
-static void the_home_share_falls_evenly(void **state)
+static void local_share_decreases_linearly(void **state)
 {
     /* Local share out of 64 slots, indexed by the number of healthy instances out of 10. */
-    static const uint8_t home[] = {0, 9, 18, 27, 36, 46, 55, 64, 64, 64, 64};
+    static const uint8_t local_share[] = {0, 9, 18, 27, 36, 46, 55, 64, 64, 64, 64};
     for (uint64_t healthy = 0; healthy <= 10; healthy++) {
-        uint8_t h = home[healthy];
-        const struct spill_region regions[] = {{10, healthy, NULL, 0}, {100, 100, NULL, 0}};
+        uint8_t h = local_share[healthy];
+        const struct spillover_region regions[] = {{10, healthy, NULL, 0}, {100, 100, NULL, 0}};
         expect_plan(regions, 2, (const uint8_t[]){h, (uint8_t)(64 - h), 0, 64});
     }
 }
 
-static void near_regions_are_filled_first_and_not_beyond_their_room(void **state)
+static void fallback_regions_fill_first_up_to_capacity(void **state)
 {
-    static const uint8_t near[] = {2, 1}, near_full[] = {3};
+    static const uint8_t fallback[] = {2, 1}, full_fallback[] = {3};
     /* Region 0 spills a load of 100. Its fallbacks, regions 2 and 1, have spare capacity for 42 each. The remainder
      * goes to the least loaded region. */
-    const struct spill_region regions[] = {
-        {100, 0, near, 2}, {100, 100, NULL, 0}, {100, 100, NULL, 0}, {100, 100, NULL, 0}};
+    const struct spillover_region regions[] = {
+        {100, 0, fallback, 2}, {100, 100, NULL, 0}, {100, 100, NULL, 0}, {100, 100, NULL, 0}};
     expect_plan(regions, 4, (const uint8_t[]){0, 28, 27, 9, 0, 64, 0, 0, 0, 0, 64, 0, 0, 0, 0, 64});
-    const struct spill_region full[] = {
-        {100, 0, near_full, 1}, {200, 200, NULL, 0}, {200, 200, NULL, 0}, {100, 70, NULL, 0}};
+    const struct spillover_region full[] = {
+        {100, 0, full_fallback, 1}, {200, 200, NULL, 0}, {200, 200, NULL, 0}, {100, 70, NULL, 0}};
     expect_plan(full, 4, (const uint8_t[]){0, 32, 32, 0, 0, 64, 0, 0, 0, 0, 64, 0, 0, 0, 0, 64});
 }
 
-static void two_that_want_the_same_near_region_share_its_room(void **state)
+static void regions_share_capacity_of_common_fallback(void **state)
 {
-    static const uint8_t near[] = {2};
-    const struct spill_region regions[] = {
-        {100, 0, near, 1}, {100, 0, near, 1}, {200, 200, NULL, 0}, {1000, 1000, NULL, 0}};
+    static const uint8_t fallback[] = {2};
+    const struct spillover_region regions[] = {
+        {100, 0, fallback, 1}, {100, 0, fallback, 1}, {200, 200, NULL, 0}, {1000, 1000, NULL, 0}};
     expect_plan(regions, 4, (const uint8_t[]){0, 0, 27, 37, 0, 0, 27, 37, 0, 0, 64, 0, 0, 0, 0, 64});
 }
 
 static void clients_of_a_region_without_instances_are_spread(void **state)
 {
-    static const uint8_t near[] = {1, 2}, near_dead[] = {3};
-    const struct spill_region regions[] = {{0, 0, near, 2}, {10, 10, NULL, 0}, {30, 30, NULL, 0}, {0, 0, near_dead, 1}};
+    static const uint8_t fallback[] = {1, 2}, dead_fallback[] = {3};
+    const struct spillover_region regions[] = {
+        {0, 0, fallback, 2}, {10, 10, NULL, 0}, {30, 30, NULL, 0}, {0, 0, dead_fallback, 1}};
     expect_plan(regions, 4, (const uint8_t[]){0, 16, 48, 0, 0, 64, 0, 0, 0, 0, 64, 0, 0, 16, 48, 0});
 }
 
-static void without_anybody_all_stay_at_home(void **state)
+static void traffic_stays_local_when_all_regions_are_down(void **state)
 {
-    const struct spill_region regions[] = {{10, 0, NULL, 0}, {0, 0, NULL, 0}};
+    const struct spillover_region regions[] = {{10, 0, NULL, 0}, {0, 0, NULL, 0}};
     expect_plan(regions, 2, (const uint8_t[]){64, 0, 0, 64});
 }
 
 /* ── Invariants on random topologies ── */
 
-struct world {
+struct topology {
     size_t n;
     unsigned threshold;
-    struct spill_region regions[SPILL_REGIONS_MAX];
-    uint8_t near[SPILL_REGIONS_MAX][4];
+    struct spillover_region regions[SPILLOVER_REGIONS_MAX];
+    uint8_t fallback[SPILLOVER_REGIONS_MAX][4];
 };
 
 static uint64_t random_weight(struct rng *rng)
@@ -90,46 +91,47 @@ static uint64_t random_weight(struct rng *rng)
     return rng_u64(rng) >> (64 - 1 - rng_below(rng, rng_below(rng, 8) == 0 ? 40 : 12));
 }
 
-static void make_world(struct world *w, struct rng *rng)
+static void random_topology(struct topology *w, struct rng *rng)
 {
-    *w = (struct world){.n = 1 + rng_below(rng, rng_below(rng, 16) == 0 ? SPILL_REGIONS_MAX : 6),
-                        .threshold = 1 + rng_below(rng, 100)};
+    *w = (struct topology){.n = 1 + rng_below(rng, rng_below(rng, 16) == 0 ? SPILLOVER_REGIONS_MAX : 6),
+                           .threshold = 1 + rng_below(rng, 100)};
     for (size_t i = 0; i < w->n; i++) {
-        struct spill_region *r = &w->regions[i];
+        struct spillover_region *r = &w->regions[i];
         r->expected = rng_below(rng, 8) == 0 ? 0 : random_weight(rng);
         r->healthy = rng_below(rng, 3) == 0   ? r->expected
                      : rng_below(rng, 4) == 0 ? 0
                                               : r->expected * rng_below(rng, 101) / 100;
-        r->near = w->near[i];
-        r->n_near = rng_below(rng, COUNT(w->near[i]) + 1);
-        for (size_t k = 0; k < r->n_near; k++)
+        r->fallback = w->fallback[i];
+        r->n_fallback = rng_below(rng, COUNT(w->fallback[i]) + 1);
+        for (size_t k = 0; k < r->n_fallback; k++)
             /* The fallback list may include duplicates and the region itself; both must be harmless. */
-            w->near[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n);
+            w->fallback[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n);
     }
 }
 
-static void check_row(const struct world *w, size_t from, const uint8_t *row, bool is_anything_served, unsigned round)
+static void check_row(const struct topology *w, size_t from, const uint8_t *row, bool is_anything_served,
+                      unsigned round)
 {
-    unsigned whole = 0;
+    unsigned total = 0;
     for (size_t to = 0; to < w->n; to++) {
-        whole += row[to];
+        total += row[to];
         if (is_anything_served && row[to] > 0 && w->regions[to].healthy == 0)
             fail_msg("world %u: clients of %zu are sent to %zu, where nothing is served", round, from, to);
     }
-    if (whole != SPILL_WHOLE)
-        fail_msg("world %u: %u slots in the row of %zu", round, whole, from);
+    if (total != SPILLOVER_SLOTS)
+        fail_msg("world %u: %u slots in the row of %zu", round, total, from);
 }
 
-static bool is_well(const struct spill_region *r, unsigned threshold)
+static bool is_healthy(const struct spillover_region *r, unsigned threshold)
 {
     return r->expected > 0 && r->healthy * 100 >= r->expected * threshold;
 }
 
-static void check_world(const struct world *w, unsigned round)
+static void check_topology(const struct topology *w, unsigned round)
 {
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX];
+    uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX];
     double expected = 0, healthy = 0, largest = 0;
-    spill_plan(w->regions, w->n, w->threshold, shares);
+    spillover_plan(w->regions, w->n, w->threshold, shares);
     for (size_t i = 0; i < w->n; i++) {
         expected += (double)w->regions[i].expected;
         healthy += (double)w->regions[i].healthy;
@@ -140,13 +142,13 @@ static void check_world(const struct world *w, unsigned round)
     double bound = 100.0 / w->threshold;
     if (healthy > 0 && expected / healthy > bound)
         bound = expected / healthy;
-    bound += healthy > 0 ? (double)(w->n - 1) * largest / SPILL_WHOLE / healthy : 0;
+    bound += healthy > 0 ? (double)(w->n - 1) * largest / SPILLOVER_SLOTS / healthy : 0;
     for (size_t to = 0; to < w->n && healthy > 0 && expected < 1 << 28; to++) {
-        if (is_well(&w->regions[to], w->threshold) && shares[to * w->n + to] != SPILL_WHOLE)
+        if (is_healthy(&w->regions[to], w->threshold) && shares[to * w->n + to] != SPILLOVER_SLOTS)
             fail_msg("world %u: %zu is well, and %u slots stay at home", round, to, shares[to * w->n + to]);
         double load = 0;
         for (size_t from = 0; from < w->n; from++)
-            load += (double)w->regions[from].expected * shares[from * w->n + to] / SPILL_WHOLE;
+            load += (double)w->regions[from].expected * shares[from * w->n + to] / SPILLOVER_SLOTS;
         if (load > bound * 1.0001 * (double)w->regions[to].healthy)
             fail_msg("world %u: %zu of %zu regions has %.3f of its normal load, more than %.3f", round, to, w->n,
                      load / (double)w->regions[to].healthy, bound);
@@ -156,83 +158,83 @@ static void check_world(const struct world *w, unsigned round)
 static void no_region_is_loaded_beyond_the_bound(void **state)
 {
     struct rng rng = {8};
-    struct world w;
+    struct topology w;
     for (unsigned round = 0; round < 20000; round++) {
-        make_world(&w, &rng);
-        check_world(&w, round);
+        random_topology(&w, &rng);
+        check_topology(&w, round);
     }
 }
 
 /* ── Tracking a region's baseline weight ── */
 
 #define MINUTE (60 * 1000)
-#define START  (100 * SPILL_MEMORY_MS)
+#define START  (100 * SPILLOVER_MEMORY_MS)
 
-static uint64_t expected(const struct spill_memory *m, uint64_t present)
+static uint64_t expected(const struct spillover_baseline *m, uint64_t present)
 {
-    return spill_expected(m, &(struct spill_region){.expected = present, .healthy = present});
+    return spillover_expected(m, &(struct spillover_region){.expected = present, .healthy = present});
 }
 
 /* Returns a history in which `weight` has been stable for long enough to become the baseline. */
-static struct spill_memory remembered(uint64_t weight)
+static struct spillover_baseline stable_baseline(uint64_t weight)
 {
-    struct spill_memory m = {0};
-    spill_saw(&m, weight, START - SPILL_STEADY_MS);
-    spill_saw(&m, weight, START);
+    struct spillover_baseline m = {0};
+    spillover_observe(&m, weight, START - SPILLOVER_STEADY_MS);
+    spillover_observe(&m, weight, START);
     assert_int_equal(m.normal, weight);
     return m;
 }
 
-static void what_is_lost_stays_expected_for_an_hour(void **state)
+static void lost_weight_stays_in_baseline_for_an_hour(void **state)
 {
-    struct spill_memory m = remembered(9);
+    struct spillover_baseline m = stable_baseline(9);
     for (unsigned t = 0; t < 60; t++) {
-        spill_saw(&m, 3, START + t * MINUTE);
+        spillover_observe(&m, 3, START + t * MINUTE);
         assert_int_equal(expected(&m, 3), 9);
     }
-    spill_saw(&m, 3, START + 60 * MINUTE);
+    spillover_observe(&m, 3, START + 60 * MINUTE);
     assert_int_equal(expected(&m, 3), 3);
 }
 
 /* The first instance to return after a long outage must not receive all of the region's traffic. */
-static void a_region_that_is_gone_is_not_forgotten(void **state)
+static void baseline_survives_region_outage(void **state)
 {
-    const uint64_t day = START + 24 * SPILL_MEMORY_MS;
-    struct spill_memory m = remembered(6);
-    spill_saw(&m, 0, START);
-    spill_saw(&m, 0, day - MINUTE);
+    const uint64_t day = START + 24 * SPILLOVER_MEMORY_MS;
+    struct spillover_baseline m = stable_baseline(6);
+    spillover_observe(&m, 0, START);
+    spillover_observe(&m, 0, day - MINUTE);
     for (unsigned t = 0; t < 60; t++) {
-        spill_saw(&m, 1, day + t * MINUTE);
+        spillover_observe(&m, 1, day + t * MINUTE);
         assert_int_equal(expected(&m, 1), 6);
     }
-    spill_saw(&m, 1, day + 65 * MINUTE);
+    spillover_observe(&m, 1, day + 65 * MINUTE);
     assert_int_equal(expected(&m, 1), 1);
 }
 
 /* All instances restart with new IDs, so the registered weight doubles until the old leases expire. */
-static void a_restart_is_no_loss(void **state)
+static void restart_does_not_inflate_baseline(void **state)
 {
-    struct spill_memory m = remembered(10);
-    spill_saw(&m, 20, START + MINUTE);
-    spill_saw(&m, 10, START + 2 * MINUTE);
+    struct spillover_baseline m = stable_baseline(10);
+    spillover_observe(&m, 20, START + MINUTE);
+    spillover_observe(&m, 10, START + 2 * MINUTE);
     assert_int_equal(expected(&m, 10), 10);
     for (unsigned t = 3; t < 20; t++) { /* Routine churn does not raise the baseline. */
-        spill_saw(&m, 10 + t % 3, START + t * MINUTE);
+        spillover_observe(&m, 10 + t % 3, START + t * MINUTE);
         assert_true(m.normal == 10);
     }
 }
 
-static void what_is_deregistered_is_not_missed(void **state)
+static void deregistration_lowers_baseline(void **state)
 {
-    struct spill_memory m = remembered(10);
+    struct spillover_baseline m = stable_baseline(10);
     for (unsigned i = 0; i < 5; i++)
-        spill_taken(&m, 1);
-    spill_saw(&m, 5, START + MINUTE);
+        spillover_remove(&m, 1);
+    spillover_observe(&m, 5, START + MINUTE);
     assert_int_equal(expected(&m, 5), 5);
     /* Rolling update: each instance is deregistered after its replacement has registered. */
     for (unsigned i = 0; i < 10; i++) {
-        spill_saw(&m, 6, START + 2 * MINUTE);
-        spill_taken(&m, 1);
+        spillover_observe(&m, 6, START + 2 * MINUTE);
+        spillover_remove(&m, 1);
     }
     assert_int_equal(expected(&m, 1), 5);
 }
@@ -240,17 +242,17 @@ static void what_is_deregistered_is_not_missed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(all_stay_at_home_down_to_the_threshold),
-        cmocka_unit_test(the_home_share_falls_evenly),
-        cmocka_unit_test(near_regions_are_filled_first_and_not_beyond_their_room),
-        cmocka_unit_test(two_that_want_the_same_near_region_share_its_room),
+        cmocka_unit_test(traffic_stays_local_down_to_threshold),
+        cmocka_unit_test(local_share_decreases_linearly),
+        cmocka_unit_test(fallback_regions_fill_first_up_to_capacity),
+        cmocka_unit_test(regions_share_capacity_of_common_fallback),
         cmocka_unit_test(clients_of_a_region_without_instances_are_spread),
-        cmocka_unit_test(without_anybody_all_stay_at_home),
+        cmocka_unit_test(traffic_stays_local_when_all_regions_are_down),
         cmocka_unit_test(no_region_is_loaded_beyond_the_bound),
-        cmocka_unit_test(what_is_lost_stays_expected_for_an_hour),
-        cmocka_unit_test(a_region_that_is_gone_is_not_forgotten),
-        cmocka_unit_test(a_restart_is_no_loss),
-        cmocka_unit_test(what_is_deregistered_is_not_missed),
+        cmocka_unit_test(lost_weight_stays_in_baseline_for_an_hour),
+        cmocka_unit_test(baseline_survives_region_outage),
+        cmocka_unit_test(restart_does_not_inflate_baseline),
+        cmocka_unit_test(deregistration_lowers_baseline),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -18,7 +18,7 @@ static struct table table;
 static struct retire_batch batch;
 static struct answer_node *nodes[NAMES];
 /* Placeholder pointer that is never dereferenced. */
-static struct answer_body *const some_body = (struct answer_body *)(uintptr_t)64;
+static struct response_template *const dummy_template = (struct response_template *)(uintptr_t)64;
 
 static struct dns_name name_of(unsigned i)
 {
@@ -30,7 +30,7 @@ static struct dns_name name_of(unsigned i)
 }
 
 /* A deliberately weak hash: many names map to the same slot, and some have identical hash values. */
-static uint64_t poor_hash(unsigned i)
+static uint64_t weak_hash(unsigned i)
 {
     return (uint64_t)(i % 7) << 58 | (uint64_t)(i % 3) << 40 | i / 2 % 500;
 }
@@ -43,7 +43,7 @@ static struct answer_node *node_new(const struct dns_name *name, uint64_t hash, 
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
-    atomic_init(&n->body, some_body);
+    atomic_init(&n->tmpl, dummy_template);
     return n;
 }
 
@@ -54,7 +54,7 @@ static const struct answer_node *find(const struct dns_name *name, uint64_t hash
     return table_find(&table, hash, loose.wire, name->wire, name->len);
 }
 
-static void flip(unsigned i)
+static void insert_or_remove(unsigned i)
 {
     struct dns_name name = name_of(i);
     if (nodes[i] != NULL) {
@@ -63,51 +63,51 @@ static void flip(unsigned i)
         nodes[i] = NULL;
         return;
     }
-    nodes[i] = node_new(&name, poor_hash(i), name.len - 15);
+    nodes[i] = node_new(&name, weak_hash(i), name.len - 15);
     assert_int_equal(table_insert(&table, nodes[i], &batch), 0);
 }
 
-static void keep(void *arg, struct answer_node *n)
+static void count_node(void *arg, struct answer_node *n)
 {
     size_t *count = arg;
     (*count)++;
 }
 
-static void test_against_an_array(void **state)
+static void table_matches_array_model(void **state)
 {
     struct rng rng = {.state = 1};
     table_init(&table);
     for (int round = 0; round < 40; round++) {
         for (int k = 0; k < 300; k++)
-            flip(rng_below(&rng, NAMES));
+            insert_or_remove(rng_below(&rng, NAMES));
         size_t n = 0, seen = 0;
         for (unsigned i = 0; i < NAMES; i++) {
             struct dns_name name = name_of(i);
-            assert_ptr_equal(find(&name, poor_hash(i)), nodes[i]);
+            assert_ptr_equal(find(&name, weak_hash(i)), nodes[i]);
             n += nodes[i] != NULL;
         }
-        table_each(&table, keep, &seen);
+        table_each(&table, count_node, &seen);
         assert_int_equal(table.n, n);
         assert_int_equal(seen, n);
-        retire_now(&batch);
+        retire_free_all(&batch);
     }
     size_t count = 0;
-    table_clear(&table, &batch, keep, &count);
-    retire_now(&batch);
+    table_clear(&table, &batch, count_node, &count);
+    retire_free_all(&batch);
 }
 
 /* Static names match exactly. Dynamic names treat '_' and '-' as equal in the labels below their domain. A name with
  * records takes precedence over an empty non-terminal. */
-static void test_two_kinds(void **state)
+static void static_and_dynamic_names_match_differently(void **state)
 {
     struct dns_name name, other;
     assert_int_equal(dns_name_parse("a-b.my_zone", &name, NULL), 0);
     assert_int_equal(dns_name_parse("a_b.my_zone", &other, NULL), 0);
     table_init(&table);
-    struct answer_node *is_static = node_new(&other, 9, 0);
-    atomic_store(&is_static->body, NULL); /* Make the node an empty non-terminal. */
-    assert_int_equal(table_insert(&table, is_static, &batch), 0);
-    assert_ptr_equal(find(&other, 9), is_static);
+    struct answer_node *static_node = node_new(&other, 9, 0);
+    atomic_store(&static_node->tmpl, NULL); /* Make the node an empty non-terminal. */
+    assert_int_equal(table_insert(&table, static_node, &batch), 0);
+    assert_ptr_equal(find(&other, 9), static_node);
     assert_null(find(&name, 9));
     struct answer_node *dynamic = node_new(&name, 9, 4);
     assert_int_equal(table_insert(&table, dynamic, &batch), 0);
@@ -118,36 +118,36 @@ static void test_two_kinds(void **state)
     assert_ptr_equal(table_get(&table, 9, &name, 4), dynamic);
     assert_null(table_get(&table, 9, &name, 0));
     size_t count = 0;
-    table_clear(&table, &batch, keep, &count);
+    table_clear(&table, &batch, count_node, &count);
     assert_int_equal(count, 2);
-    retire_now(&batch);
+    retire_free_all(&batch);
 }
 
 /* After table_reserve(), inserting as many names as the original table has must not trigger a resize. A resize would
  * put the old slot array in `batch`. */
-static void test_reserve(void **state)
+static void reserve_prevents_resize(void **state)
 {
     memset(nodes, 0, sizeof(nodes));
     table_init(&table);
     for (unsigned i = 0; i < NAMES; i++)
-        flip(i);
-    retire_now(&batch);
-    struct table like = table;
+        insert_or_remove(i);
+    retire_free_all(&batch);
+    struct table original = table;
     table_init(&table);
-    assert_int_equal(table_reserve(&table, &like), 0);
-    struct answer_node *others[NAMES];
-    memcpy(others, nodes, sizeof(others));
+    assert_int_equal(table_reserve(&table, &original), 0);
+    struct answer_node *original_nodes[NAMES];
+    memcpy(original_nodes, nodes, sizeof(original_nodes));
     memset(nodes, 0, sizeof(nodes));
     for (unsigned i = 0; i < NAMES; i++)
-        flip(i);
+        insert_or_remove(i);
     assert_null(batch.first);
     assert_int_equal(table.n, NAMES);
     for (unsigned i = 0; i < NAMES; i++) {
-        flip(i);
-        free(others[i]);
+        insert_or_remove(i);
+        free(original_nodes[i]);
     }
     for (unsigned k = 0; k < TABLE_SHARDS; k++) {
-        free(atomic_load(&like.shards[k].slots));
+        free(atomic_load(&original.shards[k].slots));
         free(atomic_load(&table.shards[k].slots));
     }
 }
@@ -155,9 +155,9 @@ static void test_reserve(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_against_an_array),
-        cmocka_unit_test(test_two_kinds),
-        cmocka_unit_test(test_reserve),
+        cmocka_unit_test(table_matches_array_model),
+        cmocka_unit_test(static_and_dynamic_names_match_differently),
+        cmocka_unit_test(reserve_prevents_resize),
     };
     return cmocka_run_group_tests_name("table", tests, NULL, NULL);
 }

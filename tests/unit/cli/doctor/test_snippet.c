@@ -22,7 +22,7 @@ static const char *fill(const char *text, const char *address, const char *port)
     return filled;
 }
 
-static void the_port_is_written_as_each_program_wants_it(void **state)
+static void port_syntax_of_each_resolver_is_preserved(void **state)
 {
     static const char text[] =
         "~service.local 127.0.0.1 127.0.0.1:53 127.0.0.1@5300 127.0.0.1#5300 127.0.0.1 port 5300;";
@@ -33,7 +33,7 @@ static void the_port_is_written_as_each_program_wants_it(void **state)
 }
 
 /* No sample value remains after substitution, and every snippet names the path where it should be installed. */
-static void every_file_can_be_filled(void **state)
+static void every_snippet_is_fully_substituted(void **state)
 {
     struct buf names, text;
     char *rest = NULL;
@@ -66,8 +66,8 @@ static void every_file_can_be_filled(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_port_is_written_as_each_program_wants_it),
-        cmocka_unit_test(every_file_can_be_filled),
+        cmocka_unit_test(port_syntax_of_each_resolver_is_preserved),
+        cmocka_unit_test(every_snippet_is_fully_substituted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

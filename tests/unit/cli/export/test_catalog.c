@@ -37,7 +37,7 @@ static int parse(const char *resp, struct catalog_instance *out, struct err *e)
 
 #define HEAD "+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n+state\r\n+warning\r\n"
 
-static void the_least_that_an_instance_has(void **state)
+static void minimal_instance_is_parsed(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(parse("*8\r\n" HEAD, &i, NULL), 0);
@@ -45,10 +45,10 @@ static void the_least_that_an_instance_has(void **state)
     assert_int_equal(i.state, STATE_WARNING);
     assert_int_equal(i.desc->weight, 1);
     assert_int_equal(i.desc->lease_ms, 0);
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
-static void all_that_an_instance_may_have(void **state)
+static void all_attributes_are_parsed(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(parse("*26\r\n" HEAD "+weight\r\n:7\r\n+priority\r\n:3\r\n+lease\r\n:2\r\n+lease_ms\r\n:1500\r\n"
@@ -57,66 +57,64 @@ static void all_that_an_instance_may_have(void **state)
                            "+region\r\n+eu\r\n+region_addresses\r\n*2\r\n+office\r\n+203.0.113.7\r\n",
                            &i, NULL),
                      0);
-    const struct description *d = i.desc;
+    const struct instance_spec *d = i.desc;
     assert_true(d->weight == 7 && d->priority == 3 && d->lease_ms == 1500 && d->n_tags == 2 && d->n_meta == 1);
     assert_string_equal(d->more->tags[1], "y");
     assert_string_equal(d->more->meta[0].value, "v");
     assert_int_equal(d->n_ports, 2);
     assert_string_equal(attribute_text(d, ATTRIBUTE_REGION), "eu");
-    assert_int_equal(description_extra(d)->n_addresses, 1);
-    assert_string_equal(description_extra(d)->addresses[0].region, "office");
+    assert_int_equal(spec_extra(d)->n_addresses, 1);
+    assert_string_equal(spec_extra(d)->addresses[0].region, "office");
     assert_true(d->more->ports[0].is_udp && d->more->ports[0].number == 9 && !d->more->ports[1].is_udp);
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
 /* A check inherited from the service is not exported, because importing it would turn it into an instance-level
  * check. */
-static void a_check_of_the_service_is_not_the_instances(void **state)
+static void service_level_check_is_omitted(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+service\r\n", &i, NULL), 0);
     assert_int_equal(i.desc->n_checks, 0);
-    description_unref(i.desc);
+    spec_unref(i.desc);
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+instance\r\n", &i, NULL), 0);
     assert_int_equal(i.desc->n_checks, 1);
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
-static void a_lease_without_fractions_is_enough(void **state)
+static void lease_in_seconds_is_accepted(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(parse("*10\r\n" HEAD "+lease\r\n:2\r\n", &i, NULL), 0);
     assert_int_equal(i.desc->lease_ms, 2000);
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
-static void assert_refused(const char *resp, const char *why)
+static void assert_rejected(const char *resp, const char *reason)
 {
     struct catalog_instance i;
     struct err e = {.code = 0};
     assert_int_equal(parse(resp, &i, &e), ERR_FORMAT);
-    if (strstr(e.text, why) == NULL)
-        fail_msg("\"%s\" lacks \"%s\"", e.text, why);
+    if (strstr(e.text, reason) == NULL)
+        fail_msg("\"%s\" lacks \"%s\"", e.text, reason);
 }
 
-static void nothing_that_could_break_out_of_a_file_is_taken(void **state)
+static void injection_attempts_are_rejected(void **state)
 {
-    assert_refused("*0\r\n", "address");
-    assert_refused("*6\r\n+id\r\n$9\r\na;\nb {};x\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n", "id");
-    assert_refused("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5; x\r\n+port\r\n:80\r\n", "address");
-    assert_refused("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80000\r\n", "port");
+    assert_rejected("*0\r\n", "address");
+    assert_rejected("*6\r\n+id\r\n$9\r\na;\nb {};x\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n", "id");
+    assert_rejected("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5; x\r\n+port\r\n:80\r\n", "address");
+    assert_rejected("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80000\r\n", "port");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_least_that_an_instance_has),
-        cmocka_unit_test(all_that_an_instance_may_have),
-        cmocka_unit_test(a_check_of_the_service_is_not_the_instances),
-        cmocka_unit_test(a_lease_without_fractions_is_enough),
-        cmocka_unit_test(nothing_that_could_break_out_of_a_file_is_taken),
+        cmocka_unit_test(minimal_instance_is_parsed),      cmocka_unit_test(all_attributes_are_parsed),
+        cmocka_unit_test(service_level_check_is_omitted),  cmocka_unit_test(lease_in_seconds_is_accepted),
+        cmocka_unit_test(injection_attempts_are_rejected),
     };
     return cmocka_run_group_tests_name("cli catalog", tests, NULL, NULL);
 }

@@ -12,9 +12,9 @@
 
 #define INSTANCES_MAX 8
 
-static const struct description_limits limits = {8, 8, 8, 8, 4096};
+static const struct spec_limits limits = {8, 8, 8, 8, 4096};
 
-struct bed {
+struct format_fixture {
     struct format_options options;
     struct buf out, warnings;
     struct format_run run;
@@ -24,7 +24,7 @@ struct bed {
     struct catalog_service service;
 };
 
-static void begin(struct bed *b, const struct format *format)
+static void setup(struct format_fixture *b, const struct format *format)
 {
     memset(b, 0, sizeof(*b));
     b->options = (struct format_options){.domain = "service.local", .ns = "localhost", .ttl_s = 5};
@@ -36,33 +36,33 @@ static void begin(struct bed *b, const struct format *format)
         format->begin(&b->run);
 }
 
-static void add(struct bed *b, enum instance_state state, const struct description_input *in)
+static void add(struct format_fixture *b, enum instance_state state, const struct spec_input *in)
 {
     struct err e = {.code = 0};
     struct catalog_instance *i = &b->instances[b->service.n++];
     i->state = state;
     i->is_served = instance_state_is_served(state);
-    if (description_new(in, &limits, &i->desc, &e) != 0)
+    if (spec_new(in, &limits, &i->desc, &e) != 0)
         fail_msg("%s", e.text);
 }
 
 /* Exports the instances added so far as the service `name`, then releases them. */
-static void service(struct bed *b, const char *name)
+static void service(struct format_fixture *b, const char *name)
 {
     b->service.name = name;
     b->service.folded = label_fold(name, b->folded);
     b->service.instances = b->instances;
     b->format->service(&b->run, &b->service);
     while (b->service.n > 0)
-        description_unref(b->instances[--b->service.n].desc);
+        spec_unref(b->instances[--b->service.n].desc);
 }
 
-static void finish(struct bed *b, const char *wanted, const char *warnings)
+static void expect_output(struct format_fixture *b, const char *expected, const char *warnings)
 {
     if (b->format->end != NULL)
         b->format->end(&b->run);
     assert_false(b->out.failed);
-    assert_string_equal(buf_cstr(&b->out), wanted);
+    assert_string_equal(buf_cstr(&b->out), expected);
     assert_string_equal(buf_cstr(&b->warnings), warnings);
     buf_fini(&b->out);
     buf_fini(&b->warnings);
@@ -70,128 +70,130 @@ static void finish(struct bed *b, const char *wanted, const char *warnings)
 
 /* ── Sample instances ── */
 
-static const struct description_input plain = {.id = "a", .address = "10.0.0.5", .port = "80"};
-static const struct description_input dual = {
+static const struct spec_input plain = {.id = "a", .address = "10.0.0.5", .port = "80"};
+static const struct spec_input dual = {
     .id = "b", .address = "10.0.0.6,2001:db8::6", .port = "81", .weight = "3", .priority = "2"};
-static const struct description_input v6 = {.id = "c", .address = "2001:db8::7", .port = "82"};
+static const struct spec_input v6 = {.id = "c", .address = "2001:db8::7", .port = "82"};
 
-#define NASTY "\"};\n$(x) \\ {{"
+#define HOSTILE "\"};\n$(x) \\ {{"
 
-static const char *const nasty_tags[] = {"v_2", "}\" ; {"};
-static const struct meta nasty_meta[] = {{"a b\"", NASTY}, {"a.b_", "\xff"}};
-static const struct port_input nasty_ports[] = {{"dns", "53/udp"}, {"dns", "54"}, {"m", "9"}};
-static const char *const nasty_checks[] = {"http://:8080/\"}; interval=5s"};
-static const struct description_input nasty = {.id = "N-1",
-                                               .address = "10.0.0.8",
-                                               .port = "83",
-                                               .weight = "65535",
-                                               .lease_ms = 1500,
-                                               .tags = nasty_tags,
-                                               .n_tags = 2,
-                                               .meta = nasty_meta,
-                                               .n_meta = 2,
-                                               .ports = nasty_ports,
-                                               .n_ports = 3,
-                                               .checks = nasty_checks,
-                                               .n_checks = 1};
+static const char *const hostile_tags[] = {"v_2", "}\" ; {"};
+static const struct meta hostile_meta[] = {{"a b\"", HOSTILE}, {"a.b_", "\xff"}};
+static const struct port_input hostile_ports[] = {{"dns", "53/udp"}, {"dns", "54"}, {"m", "9"}};
+static const char *const hostile_checks[] = {"http://:8080/\"}; interval=5s"};
+static const struct spec_input hostile = {.id = "N-1",
+                                          .address = "10.0.0.8",
+                                          .port = "83",
+                                          .weight = "65535",
+                                          .lease_ms = 1500,
+                                          .tags = hostile_tags,
+                                          .n_tags = 2,
+                                          .meta = hostile_meta,
+                                          .n_meta = 2,
+                                          .ports = hostile_ports,
+                                          .n_ports = 3,
+                                          .checks = hostile_checks,
+                                          .n_checks = 1};
 
 /* ── Service file format ── */
 
-static void a_service_file_has_all_that_was_said(void **state)
+static void service_file_has_all_attributes(void **state)
 {
-    struct bed b;
-    begin(&b, &format_services);
+    struct format_fixture b;
+    setup(&b, &format_services);
     add(&b, STATE_CRITICAL, &plain);
     add(&b, STATE_DRAINING, &dual);
     service(&b, "web");
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "My_App");
-    finish(&b,
-           "{\"services\": [\n"
-           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80},\n"
-           "  {\"name\": \"web\", \"id\": \"b\", \"address\": \"10.0.0.6,2001:db8::6\", \"port\": 81, \"weight\": 3, "
-           "\"priority\": 2, \"draining\": true},\n"
-           "  {\"name\": \"My_App\", \"id\": \"N-1\", \"address\": \"10.0.0.8\", \"port\": 83, "
-           "\"tags\": [\"v_2\", \"}\\\" ; {\"], "
-           "\"meta\": {\"a b\\\"\": \"\\\"};\\n$(x) \\\\ {{\", \"a.b_\": \"\xef\xbf\xbd\"}, \"weight\": 65535, "
-           "\"ports\": [{\"name\": \"dns\", \"port\": \"53/udp\"}, {\"name\": \"dns\", \"port\": 54}, "
-           "{\"name\": \"m\", \"port\": 9}], \"lease\": \"1500ms\", "
-           "\"checks\": [\"http://:8080/\\\"}; interval=5s\"]}\n"
-           "]}\n",
-           "My_App N-1: the metadata value is not valid UTF-8; invalid bytes are exported as U+FFFD\n");
+    expect_output(
+        &b,
+        "{\"services\": [\n"
+        "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80},\n"
+        "  {\"name\": \"web\", \"id\": \"b\", \"address\": \"10.0.0.6,2001:db8::6\", \"port\": 81, \"weight\": 3, "
+        "\"priority\": 2, \"draining\": true},\n"
+        "  {\"name\": \"My_App\", \"id\": \"N-1\", \"address\": \"10.0.0.8\", \"port\": 83, "
+        "\"tags\": [\"v_2\", \"}\\\" ; {\"], "
+        "\"meta\": {\"a b\\\"\": \"\\\"};\\n$(x) \\\\ {{\", \"a.b_\": \"\xef\xbf\xbd\"}, \"weight\": 65535, "
+        "\"ports\": [{\"name\": \"dns\", \"port\": \"53/udp\"}, {\"name\": \"dns\", \"port\": 54}, "
+        "{\"name\": \"m\", \"port\": 9}], \"lease\": \"1500ms\", "
+        "\"checks\": [\"http://:8080/\\\"}; interval=5s\"]}\n"
+        "]}\n",
+        "My_App N-1: the metadata value is not valid UTF-8; invalid bytes are exported as U+FFFD\n");
 }
 
-static void ports_with_names_of_their_own_are_an_object(void **state)
+static void uniquely_named_ports_form_an_object(void **state)
 {
-    struct bed b;
-    static const struct description_input in = {
-        .id = "a", .address = "10.0.0.5", .port = "80", .ports = nasty_ports + 1, .n_ports = 2};
-    begin(&b, &format_services);
+    struct format_fixture b;
+    static const struct spec_input in = {
+        .id = "a", .address = "10.0.0.5", .port = "80", .ports = hostile_ports + 1, .n_ports = 2};
+    setup(&b, &format_services);
     add(&b, STATE_PASSING, &in);
     service(&b, "web");
-    finish(&b,
-           "{\"services\": [\n"
-           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, "
-           "\"ports\": {\"dns\": 54, \"m\": 9}}\n"
-           "]}\n",
-           "");
+    expect_output(&b,
+                  "{\"services\": [\n"
+                  "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, "
+                  "\"ports\": {\"dns\": 54, \"m\": 9}}\n"
+                  "]}\n",
+                  "");
 }
 
 static void regions_are_written(void **state)
 {
-    struct bed b;
+    struct format_fixture b;
     static const struct region_input addresses[] = {{"office", "203.0.113.7,2001:db8::7"}, {"us", "203.0.113.8"}};
-    static const struct description_input in = {.id = "a",
-                                                .address = "10.0.0.5",
-                                                .port = "80",
-                                                .region = "eu-1",
-                                                .region_addresses = addresses,
-                                                .n_region_addresses = 2};
-    begin(&b, &format_services);
+    static const struct spec_input in = {.id = "a",
+                                         .address = "10.0.0.5",
+                                         .port = "80",
+                                         .region = "eu-1",
+                                         .region_addresses = addresses,
+                                         .n_region_addresses = 2};
+    setup(&b, &format_services);
     add(&b, STATE_PASSING, &in);
     service(&b, "web");
-    finish(&b,
-           "{\"services\": [\n"
-           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, \"region\": \"eu-1\", "
-           "\"region_addresses\": {\"office\": \"203.0.113.7,2001:db8::7\", \"us\": \"203.0.113.8\"}}\n"
-           "]}\n",
-           "");
-    begin(&b, &format_prometheus);
+    expect_output(&b,
+                  "{\"services\": [\n"
+                  "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, \"region\": \"eu-1\", "
+                  "\"region_addresses\": {\"office\": \"203.0.113.7,2001:db8::7\", \"us\": \"203.0.113.8\"}}\n"
+                  "]}\n",
+                  "");
+    setup(&b, &format_prometheus);
     add(&b, STATE_PASSING, &in);
     service(&b, "web");
-    finish(&b,
-           "[\n"
-           "  {\"targets\": [\"10.0.0.5:80\"], \"labels\": {\"service\": \"web\", \"__meta_rollcall_id\": \"a\", "
-           "\"__meta_rollcall_region\": \"eu-1\"}}\n"
-           "]\n",
-           "");
+    expect_output(
+        &b,
+        "[\n"
+        "  {\"targets\": [\"10.0.0.5:80\"], \"labels\": {\"service\": \"web\", \"__meta_rollcall_id\": \"a\", "
+        "\"__meta_rollcall_region\": \"eu-1\"}}\n"
+        "]\n",
+        "");
 }
 
-static void an_empty_registry_is_a_good_file(void **state)
+static void empty_registry_yields_valid_file(void **state)
 {
-    struct bed b;
-    begin(&b, &format_services);
-    finish(&b, "{\"services\": []}\n", "");
-    begin(&b, &format_prometheus);
+    struct format_fixture b;
+    setup(&b, &format_services);
+    expect_output(&b, "{\"services\": []}\n", "");
+    setup(&b, &format_prometheus);
     service(&b, "web");
-    finish(&b, "[]\n", "");
+    expect_output(&b, "[]\n", "");
 }
 
 /* ── Hosts file format ── */
 
 static void hosts_has_each_address_with_its_names(void **state)
 {
-    struct bed b;
-    begin(&b, &format_hosts);
+    struct format_fixture b;
+    setup(&b, &format_hosts);
     add(&b, STATE_PASSING, &dual);
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "My_App");
-    finish(&b,
-           "# Generated by rollcall export. Do not edit.\n"
-           "10.0.0.6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
-           "2001:db8::6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
-           "10.0.0.8\tn-1.my-app.service.local my-app.service.local my_app.service.local\n",
-           "");
+    expect_output(&b,
+                  "# Generated by rollcall export. Do not edit.\n"
+                  "10.0.0.6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
+                  "2001:db8::6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
+                  "10.0.0.8\tn-1.my-app.service.local my-app.service.local my_app.service.local\n",
+                  "");
 }
 
 /* ── Zone file format ── */
@@ -205,112 +207,118 @@ static void hosts_has_each_address_with_its_names(void **state)
     "\t60 10 86400 5 )\n"                                                                                              \
     "@\tIN\tNS\tlocalhost.\n"
 
-static void a_zone_has_the_names_of_dns(void **state)
+static void zone_has_all_served_names(void **state)
 {
-    struct bed b;
+    struct format_fixture b;
     static const char *const tags[] = {"blue", "c"}; /* The tag "c" collides with an instance ID. */
-    static const struct description_input tagged = {
-        .id = "a", .address = "10.0.0.5", .port = "80", .tags = tags, .n_tags = 2, .ports = nasty_ports, .n_ports = 1};
-    static const struct description_input twin = {.id = "b", .address = "10.0.0.5", .port = "81", .weight = "7"};
-    begin(&b, &format_zone);
-    assert_true(b.run.has_stamp);
-    assert_memory_equal(buf_cstr(&b.out) + b.run.stamp_at, "           ; serial", 19);
+    static const struct spec_input tagged = {.id = "a",
+                                             .address = "10.0.0.5",
+                                             .port = "80",
+                                             .tags = tags,
+                                             .n_tags = 2,
+                                             .ports = hostile_ports,
+                                             .n_ports = 1};
+    static const struct spec_input same_address = {.id = "b", .address = "10.0.0.5", .port = "81", .weight = "7"};
+    setup(&b, &format_zone);
+    assert_true(b.run.has_serial);
+    assert_memory_equal(buf_cstr(&b.out) + b.run.serial_offset, "           ; serial", 19);
     add(&b, STATE_PASSING, &tagged);
-    add(&b, STATE_PASSING, &twin);
+    add(&b, STATE_PASSING, &same_address);
     add(&b, STATE_WARNING, &v6);
     service(&b, "web");
-    finish(&b,
-           ZONE_HEAD "web\tIN\tA\t10.0.0.5\n"
-                     "web\tIN\tAAAA\t2001:db8::7\n"
-                     "web\tIN\tSRV\t0 1 80 a.web\n"
-                     "web\tIN\tSRV\t0 7 81 b.web\n"
-                     "web\tIN\tSRV\t0 1 82 c.web\n"
-                     "_web._tcp\tIN\tSRV\t0 1 80 a.web\n"
-                     "_web._tcp\tIN\tSRV\t0 7 81 b.web\n"
-                     "_web._tcp\tIN\tSRV\t0 1 82 c.web\n"
-                     "_web._udp\tIN\tSRV\t0 1 80 a.web\n"
-                     "_web._udp\tIN\tSRV\t0 7 81 b.web\n"
-                     "_web._udp\tIN\tSRV\t0 1 82 c.web\n"
-                     "blue.web\tIN\tA\t10.0.0.5\n"
-                     "blue.web\tIN\tSRV\t0 1 80 a.web\n"
-                     "_dns._udp.web\tIN\tSRV\t0 1 53 a.web\n"
-                     "a.web\tIN\tA\t10.0.0.5\n"
-                     "a.web\tIN\tSRV\t0 1 80 a.web\n"
-                     "a.web\tIN\tTXT\t\"\"\n"
-                     "b.web\tIN\tA\t10.0.0.5\n"
-                     "b.web\tIN\tSRV\t0 7 81 b.web\n"
-                     "b.web\tIN\tTXT\t\"\"\n"
-                     "c.web\tIN\tAAAA\t2001:db8::7\n"
-                     "c.web\tIN\tSRV\t0 1 82 c.web\n"
-                     "c.web\tIN\tTXT\t\"\"\n",
-           "");
+    expect_output(&b,
+                  ZONE_HEAD "web\tIN\tA\t10.0.0.5\n"
+                            "web\tIN\tAAAA\t2001:db8::7\n"
+                            "web\tIN\tSRV\t0 1 80 a.web\n"
+                            "web\tIN\tSRV\t0 7 81 b.web\n"
+                            "web\tIN\tSRV\t0 1 82 c.web\n"
+                            "_web._tcp\tIN\tSRV\t0 1 80 a.web\n"
+                            "_web._tcp\tIN\tSRV\t0 7 81 b.web\n"
+                            "_web._tcp\tIN\tSRV\t0 1 82 c.web\n"
+                            "_web._udp\tIN\tSRV\t0 1 80 a.web\n"
+                            "_web._udp\tIN\tSRV\t0 7 81 b.web\n"
+                            "_web._udp\tIN\tSRV\t0 1 82 c.web\n"
+                            "blue.web\tIN\tA\t10.0.0.5\n"
+                            "blue.web\tIN\tSRV\t0 1 80 a.web\n"
+                            "_dns._udp.web\tIN\tSRV\t0 1 53 a.web\n"
+                            "a.web\tIN\tA\t10.0.0.5\n"
+                            "a.web\tIN\tSRV\t0 1 80 a.web\n"
+                            "a.web\tIN\tTXT\t\"\"\n"
+                            "b.web\tIN\tA\t10.0.0.5\n"
+                            "b.web\tIN\tSRV\t0 7 81 b.web\n"
+                            "b.web\tIN\tTXT\t\"\"\n"
+                            "c.web\tIN\tAAAA\t2001:db8::7\n"
+                            "c.web\tIN\tSRV\t0 1 82 c.web\n"
+                            "c.web\tIN\tTXT\t\"\"\n",
+                  "");
 }
 
-static void a_name_with_an_underscore_is_there_in_both_forms(void **state)
+static void underscore_name_is_exported_in_both_spellings(void **state)
 {
-    struct bed b;
-    begin(&b, &format_zone);
-    add(&b, STATE_PASSING, &nasty);
+    struct format_fixture b;
+    setup(&b, &format_zone);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "My_App");
-    finish(&b,
-           ZONE_HEAD "my-app\tIN\tA\t10.0.0.8\n"
-                     "my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "_my-app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "_my-app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "my_app\tIN\tA\t10.0.0.8\n"
-                     "my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "_my_app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "_my_app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "v-2.my-app\tIN\tA\t10.0.0.8\n"
-                     "v-2.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "v_2.my_app\tIN\tA\t10.0.0.8\n"
-                     "v_2.my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "_dns._tcp.my-app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
-                     "_dns._tcp.my_app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
-                     "_dns._udp.my-app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
-                     "_dns._udp.my_app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
-                     "_m._tcp.my-app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
-                     "_m._tcp.my_app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
-                     "n-1.my-app\tIN\tA\t10.0.0.8\n"
-                     "n-1.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
-                     "n-1.my-app\tIN\tTXT\t\"a b\\\"=\\\"};\\010$(x) \\\\ {{\"\t\"a.b_=\\255\"\n",
-           "the zone has address records whose names contain '_'; BIND loads it only with \"check-names primary "
-           "ignore\"\n");
+    expect_output(&b,
+                  ZONE_HEAD "my-app\tIN\tA\t10.0.0.8\n"
+                            "my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_my-app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_my-app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "my_app\tIN\tA\t10.0.0.8\n"
+                            "my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_my_app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_my_app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "v-2.my-app\tIN\tA\t10.0.0.8\n"
+                            "v-2.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "v_2.my_app\tIN\tA\t10.0.0.8\n"
+                            "v_2.my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_dns._tcp.my-app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
+                            "_dns._tcp.my_app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
+                            "_dns._udp.my-app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
+                            "_dns._udp.my_app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
+                            "_m._tcp.my-app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
+                            "_m._tcp.my_app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
+                            "n-1.my-app\tIN\tA\t10.0.0.8\n"
+                            "n-1.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "n-1.my-app\tIN\tTXT\t\"a b\\\"=\\\"};\\010$(x) \\\\ {{\"\t\"a.b_=\\255\"\n",
+                  "the zone has address records whose names contain '_'; BIND loads it only with \"check-names primary "
+                  "ignore\"\n");
 }
 
 /* ── Prometheus format ── */
 
 static void targets_have_labels(void **state)
 {
-    struct bed b;
+    struct format_fixture b;
     static const struct meta meta[] = {{"a-b", "1"}, {"a_b", "2"}};
-    static const struct description_input two_keys = {
+    static const struct spec_input two_keys = {
         .id = "k", .address = "10.0.0.9", .port = "84", .meta = meta, .n_meta = 2};
-    begin(&b, &format_prometheus);
+    setup(&b, &format_prometheus);
     add(&b, STATE_PASSING, &v6);
     add(&b, STATE_CRITICAL, &two_keys);
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "My_App");
-    finish(&b,
-           "[\n"
-           "  {\"targets\": [\"[2001:db8::7]:82\"], \"labels\": {\"service\": \"My_App\", "
-           "\"__meta_rollcall_id\": \"c\"}},\n"
-           "  {\"targets\": [\"10.0.0.9:84\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"k\", "
-           "\"__meta_rollcall_state\": \"critical\", \"__meta_rollcall_metadata_a_b\": \"1\"}},\n"
-           "  {\"targets\": [\"10.0.0.8:83\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"N-1\", "
-           "\"__meta_rollcall_tags\": \",v_2,}\\\" ; {,\", "
-           "\"__meta_rollcall_metadata_a_b_\": \"\\\"};\\n$(x) \\\\ {{\"}}\n"
-           "]\n",
-           "My_App k: metadata key \"a_b\" is omitted because another key maps to the same Prometheus label\n"
-           "My_App N-1: metadata key \"a.b_\" is omitted because another key maps to the same Prometheus label\n");
+    expect_output(
+        &b,
+        "[\n"
+        "  {\"targets\": [\"[2001:db8::7]:82\"], \"labels\": {\"service\": \"My_App\", "
+        "\"__meta_rollcall_id\": \"c\"}},\n"
+        "  {\"targets\": [\"10.0.0.9:84\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"k\", "
+        "\"__meta_rollcall_state\": \"critical\", \"__meta_rollcall_metadata_a_b\": \"1\"}},\n"
+        "  {\"targets\": [\"10.0.0.8:83\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"N-1\", "
+        "\"__meta_rollcall_tags\": \",v_2,}\\\" ; {,\", "
+        "\"__meta_rollcall_metadata_a_b_\": \"\\\"};\\n$(x) \\\\ {{\"}}\n"
+        "]\n",
+        "My_App k: metadata key \"a_b\" is omitted because another key maps to the same Prometheus label\n"
+        "My_App N-1: metadata key \"a.b_\" is omitted because another key maps to the same Prometheus label\n");
 }
 
-static void a_named_port_takes_the_place_of_the_own(void **state)
+static void named_port_replaces_default_port(void **state)
 {
-    struct bed b;
-    begin(&b, &format_prometheus);
+    struct format_fixture b;
+    setup(&b, &format_prometheus);
     b.options.port = "DNS";
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     assert_int_equal(format_port(b.instances[0].desc, "m"), 9);
     assert_int_equal(format_port(b.instances[0].desc, "none"), 0);
     assert_int_equal(format_port(b.instances[0].desc, NULL), 83);
@@ -327,32 +335,32 @@ static void a_named_port_takes_the_place_of_the_own(void **state)
 
 static void haproxy_has_a_backend_for_each_service(void **state)
 {
-    struct bed b;
-    begin(&b, &format_haproxy);
+    struct format_fixture b;
+    setup(&b, &format_haproxy);
     add(&b, STATE_PASSING, &plain);
     add(&b, STATE_WARNING, &dual);
     add(&b, STATE_DRAINING, &v6);
     service(&b, "web");
     service(&b, "none");
-    finish(&b,
-           BALANCER_HEAD "\nbackend web\n"
-                         "    server a 10.0.0.5:80 weight 1 check\n"
-                         "    server b 10.0.0.6:81 weight 3 check backup\n"
-                         "    server c [2001:db8::7]:82 weight 1 check disabled\n"
-                         "\nbackend none\n",
-           "");
+    expect_output(&b,
+                  BALANCER_HEAD "\nbackend web\n"
+                                "    server a 10.0.0.5:80 weight 1 check\n"
+                                "    server b 10.0.0.6:81 weight 3 check backup\n"
+                                "    server c [2001:db8::7]:82 weight 1 check disabled\n"
+                                "\nbackend none\n",
+                  "");
 }
 
-static void haproxy_weights_end_at_256(void **state)
+static void haproxy_weights_are_scaled_to_256(void **state)
 {
-    struct bed b;
-    static const struct description_input heavy = {.id = "h", .address = "10.0.0.1", .port = "80", .weight = "1024"};
-    static const struct description_input half = {.id = "i", .address = "10.0.0.2", .port = "80", .weight = "512"};
-    static const struct description_input light = {.id = "j", .address = "10.0.0.3", .port = "80", .weight = "1"};
-    static const struct description_input full = {.id = "k", .address = "10.0.0.4", .port = "80", .weight = "256"};
-    static const struct description_input backup = {
+    struct format_fixture b;
+    static const struct spec_input heavy = {.id = "h", .address = "10.0.0.1", .port = "80", .weight = "1024"};
+    static const struct spec_input half = {.id = "i", .address = "10.0.0.2", .port = "80", .weight = "512"};
+    static const struct spec_input light = {.id = "j", .address = "10.0.0.3", .port = "80", .weight = "1"};
+    static const struct spec_input full = {.id = "k", .address = "10.0.0.4", .port = "80", .weight = "256"};
+    static const struct spec_input backup = {
         .id = "s", .address = "10.0.0.5", .port = "80", .weight = "2048", .priority = "1"};
-    begin(&b, &format_haproxy);
+    setup(&b, &format_haproxy);
     add(&b, STATE_PASSING, &heavy);
     add(&b, STATE_PASSING, &half);
     add(&b, STATE_PASSING, &backup);
@@ -361,60 +369,60 @@ static void haproxy_weights_end_at_256(void **state)
     add(&b, STATE_PASSING, &light);
     add(&b, STATE_PASSING, &full);
     service(&b, "api");
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "alone");
-    finish(&b,
-           BALANCER_HEAD "\nbackend web\n"
-                         "    server h 10.0.0.1:80 weight 256 check\n"
-                         "    server i 10.0.0.2:80 weight 128 check\n"
-                         "    server s 10.0.0.5:80 weight 256 check backup\n"
-                         "    server j 10.0.0.3:80 weight 1 check\n"
-                         "\nbackend api\n"
-                         "    server j 10.0.0.3:80 weight 1 check\n"
-                         "    server k 10.0.0.4:80 weight 256 check\n"
-                         "\nbackend alone\n"
-                         "    server N-1 10.0.0.8:83 weight 256 check\n",
-           "");
+    expect_output(&b,
+                  BALANCER_HEAD "\nbackend web\n"
+                                "    server h 10.0.0.1:80 weight 256 check\n"
+                                "    server i 10.0.0.2:80 weight 128 check\n"
+                                "    server s 10.0.0.5:80 weight 256 check backup\n"
+                                "    server j 10.0.0.3:80 weight 1 check\n"
+                                "\nbackend api\n"
+                                "    server j 10.0.0.3:80 weight 1 check\n"
+                                "    server k 10.0.0.4:80 weight 256 check\n"
+                                "\nbackend alone\n"
+                                "    server N-1 10.0.0.8:83 weight 256 check\n",
+                  "");
 }
 
 static void nginx_has_an_upstream_for_each_service(void **state)
 {
-    struct bed b;
-    begin(&b, &format_nginx);
+    struct format_fixture b;
+    setup(&b, &format_nginx);
     add(&b, STATE_PASSING, &plain);
     add(&b, STATE_WARNING, &dual);
     add(&b, STATE_DRAINING, &v6);
-    add(&b, STATE_PASSING, &nasty);
+    add(&b, STATE_PASSING, &hostile);
     service(&b, "My_App");
     service(&b, "none");
-    finish(&b,
-           BALANCER_HEAD "\nupstream My_App {\n"
-                         "    server 10.0.0.5:80 weight=1;\n"
-                         "    server 10.0.0.6:81 weight=3 backup;\n"
-                         "    server [2001:db8::7]:82 weight=1 down;\n"
-                         "    server 10.0.0.8:83 weight=65535;\n"
-                         "}\n"
-                         "\nupstream none {\n"
-                         "    server 127.0.0.1:1 down; # placeholder: no instances available\n"
-                         "}\n",
-           "");
+    expect_output(&b,
+                  BALANCER_HEAD "\nupstream My_App {\n"
+                                "    server 10.0.0.5:80 weight=1;\n"
+                                "    server 10.0.0.6:81 weight=3 backup;\n"
+                                "    server [2001:db8::7]:82 weight=1 down;\n"
+                                "    server 10.0.0.8:83 weight=65535;\n"
+                                "}\n"
+                                "\nupstream none {\n"
+                                "    server 127.0.0.1:1 down; # placeholder: no instances available\n"
+                                "}\n",
+                  "");
 }
 
 /* Only served instances determine the primary priority. If all primaries are down, the next priority is not marked as
  * backup. */
-static void who_is_not_served_makes_nobody_a_backup(void **state)
+static void backup_is_promoted_when_primary_is_down(void **state)
 {
-    struct bed b;
-    begin(&b, &format_nginx);
+    struct format_fixture b;
+    setup(&b, &format_nginx);
     add(&b, STATE_CRITICAL, &plain);
     add(&b, STATE_PASSING, &dual);
     service(&b, "web");
-    finish(&b,
-           BALANCER_HEAD "\nupstream web {\n"
-                         "    server 10.0.0.5:80 weight=1 down;\n"
-                         "    server 10.0.0.6:81 weight=3;\n"
-                         "}\n",
-           "");
+    expect_output(&b,
+                  BALANCER_HEAD "\nupstream web {\n"
+                                "    server 10.0.0.5:80 weight=1 down;\n"
+                                "    server 10.0.0.6:81 weight=3;\n"
+                                "}\n",
+                  "");
 }
 
 static void formats_are_found_by_name(void **state)
@@ -429,19 +437,19 @@ static void formats_are_found_by_name(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_service_file_has_all_that_was_said),
-        cmocka_unit_test(ports_with_names_of_their_own_are_an_object),
+        cmocka_unit_test(service_file_has_all_attributes),
+        cmocka_unit_test(uniquely_named_ports_form_an_object),
         cmocka_unit_test(regions_are_written),
-        cmocka_unit_test(an_empty_registry_is_a_good_file),
+        cmocka_unit_test(empty_registry_yields_valid_file),
         cmocka_unit_test(hosts_has_each_address_with_its_names),
-        cmocka_unit_test(a_zone_has_the_names_of_dns),
-        cmocka_unit_test(a_name_with_an_underscore_is_there_in_both_forms),
+        cmocka_unit_test(zone_has_all_served_names),
+        cmocka_unit_test(underscore_name_is_exported_in_both_spellings),
         cmocka_unit_test(targets_have_labels),
-        cmocka_unit_test(a_named_port_takes_the_place_of_the_own),
+        cmocka_unit_test(named_port_replaces_default_port),
         cmocka_unit_test(haproxy_has_a_backend_for_each_service),
-        cmocka_unit_test(haproxy_weights_end_at_256),
+        cmocka_unit_test(haproxy_weights_are_scaled_to_256),
         cmocka_unit_test(nginx_has_an_upstream_for_each_service),
-        cmocka_unit_test(who_is_not_served_makes_nobody_a_backup),
+        cmocka_unit_test(backup_is_promoted_when_primary_is_down),
         cmocka_unit_test(formats_are_found_by_name),
     };
     return cmocka_run_group_tests_name("cli format", tests, NULL, NULL);

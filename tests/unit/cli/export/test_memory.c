@@ -13,16 +13,16 @@
 static const char *const tags[] = {"v_2", "blue"};
 static const struct meta meta[] = {{"k", "v"}};
 static const struct port_input ports[] = {{"dns", "53/udp"}};
-static const struct description_input in = {.id = "a",
-                                            .address = "10.0.0.5,2001:db8::5",
-                                            .port = "80",
-                                            .tags = tags,
-                                            .n_tags = 2,
-                                            .meta = meta,
-                                            .n_meta = 1,
-                                            .ports = ports,
-                                            .n_ports = 1};
-static const struct description_limits limits = {8, 8, 8, 8, 4096};
+static const struct spec_input in = {.id = "a",
+                                     .address = "10.0.0.5,2001:db8::5",
+                                     .port = "80",
+                                     .tags = tags,
+                                     .n_tags = 2,
+                                     .meta = meta,
+                                     .n_meta = 1,
+                                     .ports = ports,
+                                     .n_ports = 1};
+static const struct spec_limits limits = {8, 8, 8, 8, 4096};
 
 /* Renders the service into `out`. Returns true if the output is complete. */
 static bool write(const struct format *format, const struct catalog_service *s, struct buf *out)
@@ -36,37 +36,37 @@ static bool write(const struct format *format, const struct catalog_service *s, 
     format->service(&run, s);
     if (format->end != NULL)
         format->end(&run);
-    bool is_whole = !out->failed && !warnings.failed;
+    bool is_complete = !out->failed && !warnings.failed;
     buf_fini(&warnings);
-    return is_whole;
+    return is_complete;
 }
 
-static void a_format_fails_or_is_whole(void **state)
+static void output_is_complete_or_fails(void **state)
 {
     struct catalog_instance i = {.state = STATE_PASSING};
     const struct catalog_service s = {"My_App", "my-app", &i, 1};
-    assert_int_equal(description_new(&in, &limits, &i.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &limits, &i.desc, NULL), 0);
     for (size_t f = 0; format_table[f] != NULL; f++) {
-        struct buf whole, out;
-        buf_init(&whole, 0);
-        assert_true(write(format_table[f], &s, &whole));
+        struct buf expected, out;
+        buf_init(&expected, 0);
+        assert_true(write(format_table[f], &s, &expected));
         long live = heap_live();
         for (unsigned n = 0;; n++) {
             buf_init(&out, 0);
             heap_fail_at(n);
-            bool is_whole = write(format_table[f], &s, &out);
-            bool was_reached = heap_reset();
-            assert_int_equal(is_whole, !was_reached);
-            if (is_whole)
-                assert_string_equal(buf_cstr(&out), buf_cstr(&whole));
+            bool is_complete = write(format_table[f], &s, &out);
+            bool was_injected = heap_reset();
+            assert_int_equal(is_complete, !was_injected);
+            if (is_complete)
+                assert_string_equal(buf_cstr(&out), buf_cstr(&expected));
             buf_fini(&out);
             assert_int_equal(heap_live(), live);
-            if (!was_reached)
+            if (!was_injected)
                 break;
         }
-        buf_fini(&whole);
+        buf_fini(&expected);
     }
-    description_unref(i.desc);
+    spec_unref(i.desc);
 }
 
 static int text_read(void *arg, void *to, size_t cap, struct err *e)
@@ -76,7 +76,7 @@ static int text_read(void *arg, void *to, size_t cap, struct err *e)
     return (int)sizeof(text) - 1;
 }
 
-static void an_instance_is_read_or_not(void **state)
+static void parse_failure_does_not_leak(void **state)
 {
     struct reply_source s;
     struct reply r;
@@ -89,7 +89,7 @@ static void an_instance_is_read_or_not(void **state)
         int rc = catalog_parse(&r, false, &i, NULL);
         if (!heap_reset()) {
             assert_int_equal(rc, 0);
-            description_unref(i.desc);
+            spec_unref(i.desc);
             break;
         }
         assert_int_equal(rc, ERR_NOMEM);
@@ -101,8 +101,8 @@ static void an_instance_is_read_or_not(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_format_fails_or_is_whole),
-        cmocka_unit_test(an_instance_is_read_or_not),
+        cmocka_unit_test(output_is_complete_or_fails),
+        cmocka_unit_test(parse_failure_does_not_leak),
     };
     return cmocka_run_group_tests_name("cli export memory", tests, NULL, NULL);
 }

@@ -14,14 +14,14 @@
 
 #include "cli/export/output.h"
 
-static char folder[64], path[96], other[96];
+static char directory[64], path[96], other[96];
 
 static int setup(void **state)
 {
-    strcpy(folder, "/tmp/rollcall-output-XXXXXX");
-    assert_non_null(mkdtemp(folder));
-    snprintf(path, sizeof(path), "%s/file.conf", folder);
-    snprintf(other, sizeof(other), "%s/other", folder);
+    strcpy(directory, "/tmp/rollcall-output-XXXXXX");
+    assert_non_null(mkdtemp(directory));
+    snprintf(path, sizeof(path), "%s/file.conf", directory);
+    snprintf(other, sizeof(other), "%s/other", directory);
     return 0;
 }
 
@@ -29,11 +29,11 @@ static int teardown(void **state)
 {
     (void)unlink(path);
     (void)unlink(other);
-    assert_int_equal(rmdir(folder), 0); /* Fails if a temporary file was left behind. */
+    assert_int_equal(rmdir(directory), 0); /* Fails if a temporary file was left behind. */
     return 0;
 }
 
-static bool put(const char *name, const char *text, const struct output_stamp *stamp)
+static bool put(const char *name, const char *text, const struct output_serial *stamp)
 {
     struct output o;
     struct err e = {.code = 0};
@@ -46,17 +46,17 @@ static bool put(const char *name, const char *text, const struct output_stamp *s
     return is_changed;
 }
 
-static void assert_file(const char *name, const char *wanted)
+static void assert_file(const char *name, const char *expected)
 {
     char text[256] = "";
     FILE *f = fopen(name, "r");
     assert_non_null(f);
     text[fread(text, 1, sizeof(text) - 1, f)] = '\0';
     fclose(f);
-    assert_string_equal(text, wanted);
+    assert_string_equal(text, expected);
 }
 
-static void another_text_replaces_the_file(void **state)
+static void new_contents_replace_file(void **state)
 {
     assert_true(put(path, "one\n", NULL));
     assert_file(path, "one\n");
@@ -66,7 +66,7 @@ static void another_text_replaces_the_file(void **state)
     assert_file(path, "");
 }
 
-static void the_same_text_does_not_touch_it(void **state)
+static void unchanged_file_is_not_touched(void **state)
 {
     struct stat before, after;
     assert_true(put(path, "one\n", NULL));
@@ -77,7 +77,7 @@ static void the_same_text_does_not_touch_it(void **state)
                 before.st_ctim.tv_nsec == after.st_ctim.tv_nsec);
 }
 
-static void the_mode_stays(void **state)
+static void mode_is_preserved(void **state)
 {
     struct stat st;
     assert_true(put(path, "one\n", NULL));
@@ -87,7 +87,7 @@ static void the_mode_stays(void **state)
     assert_int_equal(st.st_mode & 07777, 0604);
 }
 
-static void the_owner_stays(void **state)
+static void owner_is_preserved(void **state)
 {
     struct stat st;
     if (geteuid() != 0)
@@ -99,7 +99,7 @@ static void the_owner_stays(void **state)
     assert_true(st.st_uid == 12 && st.st_gid == 34);
 }
 
-static void a_link_stays_one(void **state)
+static void symlink_is_preserved(void **state)
 {
     struct stat st;
     assert_true(put(other, "one\n", NULL));
@@ -110,28 +110,28 @@ static void a_link_stays_one(void **state)
     assert_true(S_ISLNK(st.st_mode));
 }
 
-static void what_is_dropped_leaves_nothing(void **state)
+static void aborted_write_leaves_no_trace(void **state)
 {
     struct output o;
     assert_true(put(path, "one\n", NULL));
     assert_int_equal(output_begin(&o, path, NULL), 0);
     output_write(&o, "two\n", 4);
-    output_drop(&o);
+    output_abort(&o);
     assert_file(path, "one\n");
 }
 
-static void what_cannot_be_written_says_so(void **state)
+static void unwritable_path_is_reported(void **state)
 {
     struct output o;
     struct err e = {.code = 0};
-    assert_int_equal(output_begin(&o, folder, &e), ERR_BADARG);
+    assert_int_equal(output_begin(&o, directory, &e), ERR_BADARG);
     assert_non_null(strstr(e.text, "not a regular file"));
     assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-folder/x", &e), ERR_UNAVAILABLE);
     assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-folder/x: "));
     assert_int_equal(output_begin(&o, "/dev/null", &e), ERR_BADARG);
 }
 
-static void a_full_disk_leaves_the_old_text(void **state)
+static void full_disk_preserves_old_contents(void **state)
 {
     struct output o;
     struct err e = {.code = 0};
@@ -145,9 +145,9 @@ static void a_full_disk_leaves_the_old_text(void **state)
     assert_file(path, "one\n");
 }
 
-static void a_stamp_grows_and_is_no_reason_to_write(void **state)
+static void serial_increases_only_when_contents_change(void **state)
 {
-    struct output_stamp stamp = {.at = 2, .width = 10, .value = 1000};
+    struct output_serial stamp = {.offset = 2, .width = 10, .value = 1000};
     assert_true(put(path, "a            b 1\n", &stamp));
     assert_file(path, "a       1000 b 1\n");
     stamp.value = 2000;
@@ -165,15 +165,15 @@ static void a_stamp_grows_and_is_no_reason_to_write(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(another_text_replaces_the_file),
-        TEST(the_same_text_does_not_touch_it),
-        TEST(the_mode_stays),
-        TEST(the_owner_stays),
-        TEST(a_link_stays_one),
-        TEST(what_is_dropped_leaves_nothing),
-        TEST(what_cannot_be_written_says_so),
-        TEST(a_full_disk_leaves_the_old_text),
-        TEST(a_stamp_grows_and_is_no_reason_to_write),
+        TEST(new_contents_replace_file),
+        TEST(unchanged_file_is_not_touched),
+        TEST(mode_is_preserved),
+        TEST(owner_is_preserved),
+        TEST(symlink_is_preserved),
+        TEST(aborted_write_leaves_no_trace),
+        TEST(unwritable_path_is_reported),
+        TEST(full_disk_preserves_old_contents),
+        TEST(serial_increases_only_when_contents_change),
     };
     return cmocka_run_group_tests_name("cli output", tests, NULL, NULL);
 }

@@ -1,0 +1,115 @@
+/* Formats exported keys and values.
+ *
+ *     skydns     /skydns/local/service/web/rollcall-a   {"host":"10.0.0.5","port":8080,
+ *                                                        "priority":10,"weight":100,"ttl":30}
+ *     endpoints  /services/web/rollcall-a               {"Op":0,"Addr":"10.0.0.5:8080","Metadata":null}
+ *     plain      /svc/web/rollcall-a                    10.0.0.5:8080
+ *
+ * Each instance has one key with one address, preferably IPv4. Two keys would double its share of the traffic. */
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/json.h"
+#include "etcdsync/export.h"
+
+#define LABEL_MAX  63 /* DNS label limit (RFC 1035 section 2.3.4), since CoreDNS derives a name from the key. */
+#define ID_CUT_LEN 37 /* An ID that is too long for a label is cut to this length and followed by a hash. */
+
+/* The SkyDNS defaults. rollcall's defaults (priority 0, weight 1) are mapped to these, so that exported instances get
+ * the same share of traffic as those that other programs write. */
+#define SKYDNS_PRIORITY 10
+#define SKYDNS_WEIGHT   100
+
+/* ── keys ── */
+
+static size_t write_label(const char *id, char *out)
+{
+    char folded[INSTANCE_ID_MAX + 1];
+    size_t len = strlen(label_fold(id, folded)), marker_len = strlen(EXPORT_MARKER);
+    memcpy(out, EXPORT_MARKER, marker_len);
+    if (marker_len + len <= LABEL_MAX) {
+        memcpy(out + marker_len, folded, len);
+        return marker_len + len;
+    }
+    char suffix[18];
+    (void)snprintf(suffix, sizeof(suffix), "-%016" PRIx64, hash_bytes(folded, len, 0));
+    memcpy(out + marker_len, folded, ID_CUT_LEN);
+    memcpy(out + marker_len + ID_CUT_LEN, suffix, sizeof(suffix) - 1);
+    return marker_len + ID_CUT_LEN + sizeof(suffix) - 1;
+}
+
+static bool covers_service(const struct import_source *s, const struct service *service)
+{
+    char name[IMPORT_KEY_MAX], folded[IMPORT_KEY_MAX];
+    if (!s->is_name)
+        return true;
+    memcpy(name, s->prefix, s->prefix_len);
+    name[s->prefix_len] = '\0';
+    return strcmp(label_fold(name, folded), service->folded) == 0;
+}
+
+size_t export_key(const struct import_source *s, const struct service *service, const char *id,
+                  char out[EXPORT_KEY_MAX])
+{
+    if (!covers_service(s, service))
+        return 0;
+    size_t at = s->prefix_len;
+    memcpy(out, s->prefix, at);
+    for (const char *c = service->name; !s->is_name && *c != '\0'; c++)
+        out[at++] = s->form == IMPORT_SKYDNS ? (char)tolower((unsigned char)*c) : *c; /* CoreDNS needs lower case. */
+    out[at++] = '/';
+    return at + write_label(id, out + at);
+}
+
+/* ── values ── */
+
+/* Appends "10.0.0.5:8080", "[2001:db8::5]:8080" or "db1.example.com:5432", or only the address if the port is 0. */
+static void add_host_port(const struct instance_spec *d, struct buf *out)
+{
+    char address[ADDRESS_TEXT_MAX];
+    spec_target(d, NULL, address);
+    if (d->port == 0)
+        buf_puts(out, address);
+    else
+        buf_printf(out, strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, d->port);
+}
+
+/* Metadata is always null, because Go decodes an object as a map, and gRPC clients panic when they compare maps. */
+static void add_endpoint(const struct instance_spec *d, struct buf *out)
+{
+    buf_puts(out, "{\"Op\":0,\"Addr\":\"");
+    add_host_port(d, out);
+    buf_puts(out, "\",\"Metadata\":null}");
+}
+
+/* "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
+static void add_skydns(const struct instance_spec *d, uint32_t ttl_s, struct buf *out)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const char *text = spec_meta(d, "text");
+    unsigned priority = d->priority + SKYDNS_PRIORITY; /* Clamped below, because CoreDNS truncates it to 16 bits. */
+    struct json j = json_begin(out, false);
+    json_open(&j, NULL, '{');
+    json_text(&j, "host", spec_target(d, NULL, address));
+    if (d->port != 0)
+        json_uint(&j, "port", d->port);
+    json_uint(&j, "priority", priority < UINT16_MAX ? priority : UINT16_MAX);
+    json_uint(&j, "weight", d->weight * SKYDNS_WEIGHT);
+    json_uint(&j, "ttl", ttl_s);
+    if (text != NULL)
+        json_text(&j, "text", text);
+    json_close(&j, '}');
+}
+
+void export_value(const struct import_source *s, const struct instance_spec *d, uint32_t ttl_s, struct buf *out)
+{
+    if (s->form == IMPORT_SKYDNS)
+        add_skydns(d, ttl_s, out);
+    else if (s->form == IMPORT_ENDPOINTS)
+        add_endpoint(d, out);
+    else
+        add_host_port(d, out);
+}

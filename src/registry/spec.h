@@ -1,0 +1,154 @@
+/* An instance spec holds the data that an instance registered with. It is one immutable, reference-counted block,
+ * shared by the registry, health checks, the publisher and watchers. Control thread only. */
+#ifndef REGISTRY_SPEC_H
+#define REGISTRY_SPEC_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "registry/address.h"
+#include "registry/attribute.h"
+#include "registry/check_spec.h"
+
+#define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
+#define INSTANCE_ID_MAX  63
+/* Only tags that are valid DNS labels (tag_is_label) can be queried in DNS. Other tags appear only in the APIs. */
+#define TAG_MAX       255
+#define META_PAIR_MAX 255 /* "key=value" must fit in one DNS character-string. */
+/* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
+ * long as that key does (etcdsync/import.h). */
+#define META_ETCD_KEY        "etcd-key"
+#define PORT_NAME_MAX        15 /* RFC 6335 section 5.1 */
+#define REGION_NAME_MAX      63
+#define REGION_ADDRESSES_MAX 16 /* Maximum number of region-specific (NAT) addresses per instance. */
+
+struct meta {
+    const char *key, *value;
+};
+
+struct named_port {
+    const char *name; /* lower case */
+    uint16_t number;
+    bool is_udp;
+};
+
+/* The address that clients in one region use for an instance behind NAT, whose own address they cannot reach. */
+struct region_address {
+    const char *region; /* Normalized by label_fold. */
+    bool has_v4, has_v6;
+    uint8_t v4[4], v6[16];
+};
+
+/* The optional part of a spec. It is separate to save memory, because most instances have only an IPv4 address, a port
+ * and an ID. */
+struct spec_more {
+    union {
+        uint8_t v6[16];
+        const char *host; /* Host name, if has_host is set. registry_addresses returns its addresses. */
+    };
+    const char *const *tags; /* In their original spelling, and unique after label_fold. */
+    const struct meta *meta;
+    const struct named_port *ports;
+    const struct check_spec *checks;
+};
+
+/* The rarest attributes. This follows `more` in the block, and only if the instance sets one of them. */
+struct spec_extra {
+    const char *values; /* consecutive strings, one for each bit of `present`; see attribute_text */
+    const struct region_address *addresses;
+    uint32_t n_addresses;
+    uint32_t present; /* a bit for each enum attribute_id that is in `values` */
+};
+
+struct instance_spec {
+    uint32_t refs;
+    uint32_t lease_ms;                         /* Lease duration, or 0 for a permanent instance. */
+    const struct spec_more *more;              /* Optional attributes in the same block, or NULL if there are none. */
+    uint16_t port, weight, priority;           /* A port of 0 means that the instance has none. */
+    bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
+    bool has_extra : 1;
+    uint8_t v4[4];
+    uint16_t n_tags, n_meta, n_ports, n_checks;
+    char id[]; /* Instance ID in its original case: letters, digits and hyphens. */
+};
+
+/* Unvalidated input from any protocol parser. The caller owns the strings, which are not modified. */
+struct port_input {
+    const char *name, *number;
+};
+
+struct region_input {
+    const char *region, *address; /* An IPv4 address, an IPv6 address or both, but not a host name. */
+};
+
+#define SPEC_INPUT_MEMBER(keyword, name, ...) const char *name;
+
+struct spec_input {
+    /* The single values as text (id, weight, region, ...), or NULL for the default. The default ID is derived from the
+     * address and the port. spec_new ignores `ttl` and `session`. */
+    REGISTER_OPTIONS(SPEC_INPUT_MEMBER, ATTRIBUTE_SKIP)
+    const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
+    const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
+    uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
+    const char *const *tags;
+    size_t n_tags;
+    const struct meta *meta;
+    size_t n_meta;
+    const struct port_input *ports; /* number may end in "/udp" or "/tcp" */
+    size_t n_ports;
+    const char *const *checks; /* Unparsed health check specs. */
+    size_t n_checks;
+    const struct region_input *region_addresses;
+    size_t n_region_addresses; /* at most REGION_ADDRESSES_MAX */
+};
+
+/* Configured size limits for an instance spec. A limit of 0 allows no items; it does not mean unlimited. */
+struct spec_limits {
+    uint16_t tags, meta, ports, checks; /* Maximum number of items of each kind. */
+    uint32_t meta_bytes;                /* Maximum total size of all metadata pairs. */
+};
+
+/* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG, ERR_LIMIT or
+ * ERR_NOMEM. */
+int spec_new(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out,
+             struct err *e) MUST_CHECK;
+/* Adds a reference and returns `d`. */
+struct instance_spec *spec_ref(struct instance_spec *d);
+void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
+/* Compare all fields, with or without the lease duration. The order of tags, metadata and ports is significant. */
+bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
+bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
+bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
+/* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
+const char *spec_meta(const struct instance_spec *d, const char *key);
+/* Compares only the addresses or host name, and the port. */
+bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
+/* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
+const struct spec_extra *spec_extra(const struct instance_spec *d);
+/* These format an address as "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com", and return
+ * `out`. */
+#define ADDRESS_TEXT_MAX (HOST_NAME_LEN_MAX + 1)
+char *spec_address(const struct instance_spec *d, char out[ADDRESS_TEXT_MAX]);
+char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX]);
+/* Formats a single address to connect to, preferring IPv4. `resolved` holds the addresses of the instance's host name;
+ * if it is NULL, the spec's own address or host name is used. Returns `out`. */
+char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX]);
+
+/* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */
+char *decimal_put(char *out, uint16_t n);
+
+/* Normalizes (folds) a label to lower case, with '_' as '-'. `out` needs strlen(in) + 1 bytes. Returns `out`. */
+char *label_fold(const char *in, char *out);
+/* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-' and '_' allowed inside. */
+int service_name_check(const char *name, struct err *e) MUST_CHECK;
+/* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
+int instance_id_check(const char *id, struct err *e) MUST_CHECK;
+/* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud
+ * region names. Region names are compared after label_fold. */
+int region_name_check(const char *name, struct err *e) MUST_CHECK;
+/* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
+bool tag_is_label(const char *tag);
+
+#endif

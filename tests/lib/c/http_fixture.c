@@ -1,0 +1,222 @@
+/* Stands in for http/io/server: strings replace the sockets, and the test advances the clock. */
+#include "tests/lib/c/http_fixture.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+#include "http/cache.h"
+#include "http/consul/ids.h"
+#include "http/tokens.h"
+
+#define REQUEST_ID 1
+
+#define STEP_MS        100
+#define START_REVISION 1000
+#define STREAM_BUDGET  100 /* Bytes per chunk; small, so that streamed responses need many chunks. */
+#define RUNS_MAX       10000
+
+/* ── stub publisher ── */
+
+void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+{
+}
+
+int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    return 0;
+}
+
+uint64_t publish_next_ms(const struct publisher *p)
+{
+    return UINT64_MAX;
+}
+
+/* ── core callbacks ── */
+
+static void on_reply(void *arg, const struct effect *reply)
+{
+    struct http_fixture *w = arg;
+    struct http_call *call = w->pending_call;
+    if (call != NULL && reply->u.reply.request == REQUEST_ID) {
+        w->pending_call = NULL;
+        w->outcome = http_call_run(call, reply, false);
+    }
+}
+
+static void on_probe(void *arg, const struct probe_job *job)
+{
+}
+
+static void on_changed(void *arg)
+{
+}
+
+static void on_change(void *arg, const struct effect *x)
+{
+    struct http_fixture *w = arg;
+    alert_tracker_change(w->alert_events, x, w->time.wall_us);
+    (void)http_server_changed(&w->server, x);
+}
+
+/* ── setup and teardown ── */
+
+void http_fixture_init(struct http_fixture *w, const char *tokens)
+{
+    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
+    struct core_callbacks callbacks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
+    struct err e;
+    memset(w, 0, sizeof(*w));
+    w->options =
+        (struct registry_options){.lease_default_ms = 30000,
+                                  .lease_min_ms = 1000,
+                                  .lease_max_ms = 86400000,
+                                  .session_grace_ms = 5000,
+                                  .allow_permanent = true,
+                                  .max_services = 100,
+                                  .max_instances = 20000,
+                                  .expiry_slice = 1000,
+                                  .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
+    w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
+    must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
+    must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
+    must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
+    must(changelog_new(8, registry_revision(w->registry), &w->changelog) == 0);
+    must(alert_tracker_new(8, 1, w->registry, &w->alert_events) == 0);
+    struct core_deps deps = {.registry = w->registry,
+                             .publisher = (struct publisher *)w,
+                             .health = w->health,
+                             .changelog = w->changelog,
+                             .store_vtable = &store_memory,
+                             .store = w->store};
+    must(core_new(&deps, &callbacks, &w->core) == 0);
+    core_add_reply_handler(w->core, on_reply, w);
+    must(tokens == NULL || http_tokens_parse(tokens, strlen(tokens), "tokens", &w->tokens, &e) == 0);
+    w->server = (struct http_server){.deps = core_deps(w->core),
+                                     .alert_events = w->alert_events,
+                                     .options = &w->options,
+                                     .time = &w->time,
+                                     .tokens = w->tokens,
+                                     .version = "0.1.0",
+                                     .node = "n1",
+                                     .node_address = "10.1.1.1",
+                                     .catalog_revision = START_REVISION,
+                                     .removal_revision = START_REVISION};
+    must(http_ids_new(w->registry, 1, &w->server.ids) == 0);
+    w->server.cache = http_cache_new(1);
+    must(w->server.cache != NULL);
+    buf_init(&w->body, 0);
+}
+
+void http_fixture_fini(struct http_fixture *w)
+{
+    core_tick(w->core, &w->time);
+    http_response_unref(w->reply);
+    buf_fini(&w->body);
+    http_cache_free(w->server.cache);
+    http_ids_free(w->server.ids);
+    http_tokens_free(w->tokens);
+    core_free(w->core);
+    changelog_free(w->changelog);
+    alert_tracker_free(w->alert_events);
+    health_free(w->health);
+    store_memory.close(w->store);
+    registry_free(w->registry);
+}
+
+void http_advance(struct http_fixture *w, uint64_t ms)
+{
+    while (ms > 0) {
+        uint64_t step = ms < STEP_MS ? ms : STEP_MS;
+        w->time.now_ms += step;
+        w->time.mono_ms += step;
+        w->time.wall_us += 1000 * step;
+        core_tick(w->core, &w->time);
+        ms -= step;
+    }
+}
+
+/* ── requests ── */
+
+static void read_stream(struct http_fixture *w, struct http_call *call)
+{
+    enum http_pump progress = HTTP_PUMP_MORE;
+    for (w->n_chunks = 0; progress != HTTP_PUMP_END && !w->body.failed; w->n_chunks++) {
+        must(w->n_chunks < RUNS_MAX);
+        progress = call->stream->pump(call->stream, &w->server, progress == HTTP_PUMP_IDLE, &w->body, STREAM_BUDGET);
+    }
+}
+
+/* Runs the request handler until it has produced a response. */
+static void run_handler(struct http_fixture *w, struct http_call *call)
+{
+    w->outcome = http_call_run(call, NULL, false);
+    for (unsigned runs = 0; w->outcome == HTTP_EVENT || w->outcome == HTTP_WAIT; runs++) {
+        must(runs < RUNS_MAX);
+        if (w->outcome == HTTP_WAIT) {
+            must(call->wait.until_ms > w->time.now_ms);
+            http_advance(w, call->wait.until_ms - w->time.now_ms);
+            w->outcome = http_call_run(call, NULL, true);
+            continue;
+        }
+        struct event ev = call->event;
+        ev.request = REQUEST_ID;
+        w->pending_call = call;
+        core_event(w->core, &ev, &w->time);
+        http_event_release(&ev);
+        for (unsigned iterations = 0; w->pending_call != NULL; iterations++) {
+            must(iterations < RUNS_MAX);
+            http_advance(w, 1);
+        }
+    }
+    if (w->outcome == HTTP_STREAM)
+        read_stream(w, call);
+}
+
+static enum http_method method_of(const char *line)
+{
+    return strncmp(line, "GET ", 4) == 0    ? HTTP_GET
+           : strncmp(line, "PUT ", 4) == 0  ? HTTP_PUT
+           : strncmp(line, "POST ", 5) == 0 ? HTTP_POST
+                                            : HTTP_OTHER;
+}
+
+int http_fetch_as(struct http_fixture *w, const char *token, const char *line, const char *body)
+{
+    struct http_request request = {
+        .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
+    struct http_call call = {.server = &w->server, .request = &request};
+    const char *space = strchr(line, ' ');
+    char *target = malloc(strlen(line) + 1);
+    http_response_unref(w->reply);
+    w->reply = NULL;
+    w->text = "";
+    buf_reset(&w->body);
+    if (target == NULL)
+        return 0;
+    strcpy(target, space != NULL ? space + 1 : "");
+    if (http_target_parse(target, &request.target) != 0)
+        (void)http_fail(&call, 400, "target");
+    else if (http_call_begin(&call, &w->server, &request))
+        run_handler(w, &call);
+    if (call.response != NULL && !call.response->body.failed && !w->body.failed) {
+        w->reply = http_response_ref(call.response);
+        w->text = call.stream != NULL ? buf_cstr(&w->body) : buf_cstr(&w->reply->body);
+    }
+    http_call_fini(&call);
+    free(target);
+    return w->reply != NULL ? w->reply->status : 0;
+}
+
+int http_fetch(struct http_fixture *w, const char *line, const char *body)
+{
+    return http_fetch_as(w, NULL, line, body);
+}
+
+const char *http_header(const struct http_fixture *w, const char *name)
+{
+    for (size_t i = 0; w->reply != NULL && i < w->reply->n_headers; i++)
+        if (strcmp(w->reply->headers[i].name, name) == 0)
+            return w->reply->headers[i].value;
+    return NULL;
+}

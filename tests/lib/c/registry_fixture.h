@@ -1,0 +1,82 @@
+/* A scriptable registry on virtual time, with a fake store that can delay or fail writes. It takes text commands and
+ * prints the resulting effects. The transcript tests and some unit tests use it.
+ *
+ *     > register web a 10.0.0.1 80 ttl=30s     0.000  registered web/a none -> passing, revision 101
+ *     > at 31s                                 0.000  reply 1: ok, id a, lease 30s, revision 101
+ *                                             30.000  expired web/a passing -> none, ...
+ *
+ * Commands (quote a value that contains spaces, as in key="two words"):
+ *     at T                       advances the clock to T
+ *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
+ *                                         session= imported=yes]
+ *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
+ *     report SERVICE ID STATUS [note] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
+ *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations
+ *     commit N | refuse N        commits or fails the next N queued operations
+ *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
+ *                                loads a stored record, as at startup after a downtime of `away`
+ *     place SERVICE ID ADDRESS PORT file=NAME [register options] | unplace SERVICE ID
+ *                                adds or removes a static (file-defined) instance
+ *     presume SERVICE ID state=STATE away=T [draining=]
+ *                                restores a saved health state
+ *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME...
+ *     options key=value...
+ *     shared [slack=T]           starts over with an empty, paused registry in cluster mode
+ *     pause | resume | sync | orphan SERVICE ID
+ *     undecided N                completes the next N queued operations with an unknown outcome
+ *     copy SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
+ *     copy SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
+ *                                replicates another node's write or delete; the owner defaults to this node
+ *     owners ok|away|moved       sets how other nodes reply to proxied requests
+ *     renew ... passed | report ... passed   a request that another node has proxied to this one
+ *     show | counts              prints the registry's contents or counters
+ *     quiet | loud               hides or shows changes of lease deadlines */
+#ifndef TESTS_LIB_C_REGISTRY_FIXTURE_H
+#define TESTS_LIB_C_REGISTRY_FIXTURE_H
+
+#include "base/buf.h"
+#include "registry/registry.h"
+
+#define REGISTRY_FIXTURE_SECTIONS 8
+#define REGISTRY_FIXTURE_OWNERS   4
+#define FOLDED_TEXT_MAX           64
+
+struct fake_store_op {
+    uint64_t ticket, base;
+    enum store_op_kind kind;
+    char name[2 * FOLDED_TEXT_MAX];
+};
+
+struct registry_fixture {
+    struct registry *registry;
+    struct registry_options options;
+    struct service_policy policy;
+    struct service_section sections[REGISTRY_FIXTURE_SECTIONS];
+    struct check_spec section_checks[REGISTRY_FIXTURE_SECTIONS];
+    char section_strings[REGISTRY_FIXTURE_SECTIONS][CHECK_STRINGS_MAX];
+    char section_names[REGISTRY_FIXTURE_SECTIONS][SERVICE_NAME_MAX + 1];
+    size_t n_sections;
+    uint64_t now_ms, next_request;
+    enum { FAKE_STORE_OK, FAKE_STORE_FAILING, FAKE_STORE_QUEUEING } store;
+    struct fake_store_op *ops; /* Pending store operations, oldest first; owned by the fixture. */
+    size_t n_ops;
+    struct owner owners[REGISTRY_FIXTURE_OWNERS]; /* The other nodes, in cluster mode. */
+    int owner_code; /* Result that other nodes return for proxied requests; ERR_UNAVAILABLE makes them unreachable. */
+    struct effects effects;
+    void (*change)(const struct effect *change); /* Optional callback for each registry change, as in core/core.h. */
+    struct buf out;
+    bool is_quiet;
+    /* If set, each registry step is repeated with successive allocations failing until it succeeds. Requires
+     * tests/lib/c/heap. */
+    bool injects_oom;
+    unsigned long n_failures; /* Number of registry steps that returned ERR_NOMEM. */
+};
+
+void registry_fixture_init(struct registry_fixture *w);
+void registry_fixture_fini(struct registry_fixture *w);
+/* Runs one script command and appends its output to w->out. */
+void registry_fixture_command(struct registry_fixture *w, const char *line);
+/* Appends the registry's externally visible state to `out` as text. */
+void registry_fixture_dump(const struct registry_fixture *w, struct buf *out);
+
+#endif

@@ -1,0 +1,112 @@
+#include "config.h" /* _GNU_SOURCE */
+#include "tests/unit/health/probe_fixture.h"
+
+#include <dirent.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#define WAIT_TIMEOUT_S 30.0
+
+static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
+{
+    struct probe_fixture *f = arg;
+    assert_false(f->is_starting);
+    assert_true(f->n < FIXTURE_RESULTS_MAX);
+    struct fixture_result *r = &f->results[f->n++];
+    r->probe = probe;
+    r->status = status;
+    snprintf(r->output, sizeof(r->output), "%s", output);
+    if (f->n == f->n_expected)
+        ev_break(f->loop, EVBREAK_ALL);
+}
+
+void fixture_init(struct probe_fixture *f, struct prober_options o)
+{
+    *f = (struct probe_fixture){.loop = ev_loop_new(0)};
+    f->desc = calloc(1, sizeof(*f->desc) + sizeof("w1"));
+    assert_non_null(f->desc);
+    *f->desc = (struct instance_spec){.refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}};
+    strcpy(f->desc->id, "w1");
+    o.loop = f->loop;
+    o.done = on_done;
+    o.arg = f;
+    struct err e;
+    if (prober_new(&o, &f->prober, &e) != 0)
+        fail_msg("%s", e.text);
+}
+
+void fixture_fini(struct probe_fixture *f)
+{
+    prober_free(f->prober);
+    ev_loop_destroy(f->loop);
+    free(f->desc);
+}
+
+uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
+{
+    uint64_t probe = ++f->last_probe;
+    assert_true(probe < FIXTURE_RESULTS_MAX);
+    if (spec.timeout_ms == 0 && spec.type != CHECK_SCRIPT)
+        spec.timeout_ms = 20000;
+    f->specs[probe] = spec;
+    struct probe_job job = {.probe = probe,
+                            .spec = &f->specs[probe],
+                            .desc = f->desc,
+                            .service = "web",
+                            .id = f->desc->id,
+                            .resolved = f->resolved};
+    struct err e;
+    f->is_starting = true;
+    if (prober_start(f->prober, &job, &e) != 0)
+        fail_msg("%s", e.text);
+    f->is_starting = false;
+    return probe;
+}
+
+static void on_timeout(struct ev_loop *loop, ev_timer *t, int revents)
+{
+    ev_break(loop, EVBREAK_ALL);
+}
+
+void fixture_wait(struct probe_fixture *f, unsigned n)
+{
+    ev_timer timeout;
+    ev_timer_init(&timeout, on_timeout, WAIT_TIMEOUT_S, 0.);
+    ev_now_update(f->loop);
+    ev_timer_start(f->loop, &timeout);
+    f->n_expected = f->n + n;
+    ev_run(f->loop, 0);
+    ev_timer_stop(f->loop, &timeout);
+    assert_int_equal(f->n, f->n_expected);
+}
+
+const struct fixture_result *fixture_probe(struct probe_fixture *f, struct check_spec spec)
+{
+    uint64_t probe = fixture_start(f, spec);
+    fixture_wait(f, 1);
+    const struct fixture_result *r = &f->results[f->n - 1];
+    assert_int_equal(r->probe, probe);
+    return r;
+}
+
+void fixture_expect(struct probe_fixture *f, struct check_spec spec, enum check_status status, const char *output)
+{
+    const struct fixture_result *r = fixture_probe(f, spec);
+    assert_string_equal(r->output, output);
+    assert_int_equal(r->status, status);
+}
+
+unsigned fixture_open_fds(void)
+{
+    unsigned n = 0;
+    DIR *d = opendir("/proc/self/fd");
+    assert_non_null(d);
+    while (readdir(d) != NULL)
+        n++;
+    closedir(d);
+    return n - 3; /* Exclude ".", ".." and the descriptor opened by opendir(). */
+}
