@@ -86,7 +86,7 @@ class Bench:
         what, kind, which = PLAIN[key]
         path = os.path.join(self.folder, key)
         names.write_services(path, 1 if which == "one" else self.args.services, [kind])
-        self.progress.step(f"{key}: every name is asked once", 1)
+        self.progress.step(f"{key}: warming up", 1)
         generator = self.generators[key] = self.keep(servers.Generator(self.args.build, path))
         self.sizes[key] = {name: generator.warm(server) for name, server in self.servers.items()}
         self.echoes[key] = self.keep(self.echo(self.sizes[key]["rollcalld"]))
@@ -112,7 +112,7 @@ class Bench:
         for key, count in (("few", 1), ("many", self.args.large)):
             path = os.path.join(self.folder, key)
             names.write_everything(path, count)
-            self.progress.step(f"{count * 11:,} names are asked once", count / 5000)
+            self.progress.step(f"warming up {count * 11:,} names", count / 5000)
             self.generators[key] = self.keep(servers.Generator(self.args.build, path))
             sizes = self.generators[key].warm(server, 120)
         self.echoes["many"] = self.keep(self.echo(sizes))
@@ -126,7 +126,7 @@ class Bench:
         counts = begin()
         after = machine.cpu_by_thread(server.pid)
         if counts["all_answers"] == 0:
-            raise machine.Failure(f"{server.name} answered nothing")
+            raise machine.Failure(f"{server.name} sent no responses")
         total = sum(after.values()) - sum(before.get(t, 0.0) for t in after)
         answers = counts["all_answers"]
         return {**counts, "us": total * 1e6 / answers, "qps": counts["answers"] / counts["seconds"],

@@ -27,8 +27,8 @@ def size_of(bench, key, name):
 
 
 def plain_table(bench, key, row_names):
-    head = ("server", "CPU per query, µs", "of that the worker", "queries/s", "busy", "answer, bytes",
-            "ratio to the echo", "unanswered or wrong")
+    head = ("server", "CPU per query, µs", "worker thread only", "queries/s", "utilisation", "response, bytes",
+            "ratio to echo", "lost or incorrect")
     rows = []
     for name in row_names:
         slices = bench.results.get((key, name))
@@ -53,8 +53,8 @@ def changing_table(bench):
                          report.spread([s["worker"] for s in slices]),
                          report.spread(ratios(bench, (key, "rollcalld"), (quiet, "rollcalld"), "worker"), "{:.3f}"),
                          f"{median(s['us'] for s in slices):.2f}", faults(slices)))
-    return report.table(("scenario", "requests/s", "worker's CPU per query, µs, quiet", "with changes", "ratio",
-                         "with the control thread", "unanswered or wrong"), rows) if rows else None
+    return report.table(("scenario", "requests/s", "worker CPU per query, µs, no changes", "with changes", "ratio",
+                         "including the control thread", "lost or incorrect"), rows) if rows else None
 
 
 def paced_table(bench):
@@ -67,8 +67,8 @@ def paced_table(bench):
                 to_echo = ratios(bench, (f"paced {load}", name), (f"paced {load}", "echo"))
                 rows.append((f"{load}: {bench.rates[load]:,}/s", name, report.spread([s["us"] for s in slices]),
                              report.spread(to_echo, "{:.3f}"), *times, faults(slices)))
-    return report.table(("load", "server", "CPU per query, µs", "ratio to the echo", "p50, µs", "p99", "p99.9",
-                         "unanswered or wrong"), rows) if rows else None
+    return report.table(("load", "server", "CPU per query, µs", "ratio to echo", "p50, µs", "p99", "p99.9",
+                         "lost or incorrect"), rows) if rows else None
 
 
 def goals(bench):
@@ -79,17 +79,19 @@ def goals(bench):
         if seen:
             found.at_most(what, median(seen), limit)
 
-    add("CPU per query, A x 10, to the echo", ("a1", "rollcalld"), ("a1", "echo"), 1.05)
-    add("CPU per query, SRV x 10 with additional, to the echo", ("srv1", "rollcalld"), ("srv1", "echo"), 1.05)
-    add("CPU per query, A x 10, to gdnsd", ("a1", "rollcalld"), ("a1", "gdnsd"), 1.00)
-    services = f"{bench.args.services:,} names to one name"
+    add("CPU per query, A x 10, relative to echo", ("a1", "rollcalld"), ("a1", "echo"), 1.05)
+    add("CPU per query, SRV x 10 with additional, relative to echo", ("srv1", "rollcalld"), ("srv1", "echo"), 1.05)
+    add("CPU per query, A x 10, relative to gdnsd", ("a1", "rollcalld"), ("a1", "gdnsd"), 1.00)
+    services = f"{bench.args.services:,} names relative to one name"
     add(f"A x 10, {services}", ("a10k", "rollcalld"), ("a1", "rollcalld"), 1.15)
     add(f"SRV x 10, {services}", ("srv10k", "rollcalld"), ("srv1", "rollcalld"), 1.15)
     for key, (_, quiet) in CHANGING.items():
-        add(f"worker's CPU, {quiet}, changes to quiet", (key, "rollcalld"), (quiet, "rollcalld"), 1.10, "worker")
-    add("A x 10 of the client's region, to those of a server without regions", ("regions", "rollcalld"),
+        add(f"worker CPU, {quiet}, with registry changes relative to without", (key, "rollcalld"), (quiet, "rollcalld"),
+            1.10, "worker")
+    add("A x 10, with regions relative to without", ("regions", "rollcalld"),
         ("a1", "rollcalld"), 1.10)
-    add(f"{bench.args.large * 11:,} names to those of one service", ("many", "million"), ("few", "million"), 1.5)
+    add(f"{bench.args.large * 11:,} names relative to the names of one service", ("many", "million"),
+        ("few", "million"), 1.5)
     return found.text()
 
 
@@ -100,25 +102,26 @@ def versions():
 
 def text(bench):
     args, parts = bench.args, []
-    parts.append(f"Peers: {versions()}. {args.pairs} rounds of {args.seconds} s a slice, {args.window} questions on "
-                 "their way from 8 ports, EDNS; medians with quartiles. Server and its helpers on one core, "
-                 "generator on another. Busy: CPU time of the server over time passed. Ratios are of two slices of one "
-                 "round."
-                 + (f" {Gdnsd.name} {Gdnsd.note}: its SRV answers are smaller." if "gdnsd" in bench.servers else ""))
+    parts.append(f"Peers: {versions()}. {args.pairs} rounds of {args.seconds} s per measurement, {args.window} queries "
+                 "in flight from 8 source ports, EDNS; medians with quartiles. The server runs on one core and the "
+                 "load generator on another. Utilisation is server CPU time divided by elapsed time. Ratios compare "
+                 "measurements from the same round."
+                 + (f" {Gdnsd.name} {Gdnsd.note}, which shrinks SRV responses." if "gdnsd" in bench.servers else ""))
     parts += bench.skipped
     for key, (what, _, _) in PLAIN.items():
         if (key, "rollcalld") in bench.results:
             parts.append("### " + what.format(services=args.services) + f" (`{key}`)")
             parts.append(plain_table(bench, key, ("echo", *bench.servers)))
     if (changing := changing_table(bench)) is not None:
-        parts += [f"### {MIX_PER_S:,} requests a second of the protocol beside: half renewals, half changes", changing]
+        parts += [f"### With {MIX_PER_S:,} registry requests per second: half renewals, half changes", changing]
     if (paced := paced_table(bench)) is not None:
-        parts += ["### At a fixed rate, one name; latency from the moment a question was due", paced]
+        parts += ["### At a fixed rate, one name; latency measured from the scheduled send time", paced]
     if ("many", "million") in bench.results:
-        parts.append(f"### A of {args.large:,} services and their {args.large * 10:,} instances, at random (`million`)")
+        parts.append(f"### A queries for {args.large:,} services and their {args.large * 10:,} instances, at random "
+                     "(`million`)")
         parts.append(plain_table(bench, "many", ("echo", "million")))
         few = bench.results["few", "million"]
-        parts.append(f"The eleven names of one service on the same server: {report.spread([s['us'] for s in few])} µs, "
-                     f"{median(s['qps'] for s in few):,.0f} queries/s.")
-    parts += ["### Bars of the answers", goals(bench)]
+        parts.append("Querying only the eleven names of one service on the same server: "
+                     f"{report.spread([s['us'] for s in few])} µs, {median(s['qps'] for s in few):,.0f} queries/s.")
+    parts += ["### Query goals", goals(bench)]
     return "\n\n".join(parts)

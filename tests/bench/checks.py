@@ -41,8 +41,8 @@ def late_steps(info):
 
 def settle(server, count, interval_s, progress):
     """Waits until all instances pass, plus one interval, to exclude the initial burst of probes."""
-    progress.step("the first check of each", 2 * interval_s)
-    servers.wait_for("the first check of each", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
+    progress.step("the initial health checks", 2 * interval_s)
+    servers.wait_for("the initial health checks", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
     time.sleep(interval_s)
 
 
@@ -83,20 +83,21 @@ def text(seen):
     each = seen["count"] * seen["seconds"] / seen["interval"]
     goals = report.Goals()
     goals.at_most(f"checks that start more than {LATE_MS} ms late, in percent (p99)", share, 1.0)
-    goals.at_most("checks left out", grown["probes_skipped"], 0, "{:.0f}")
+    goals.at_most("checks skipped", grown["probes_skipped"], 0, "{:.0f}")
     goals.at_most("CPU, in cores", seen["cpu"], 0.5)
     return "\n\n".join([
-        f"{seen['count']:,} instances with an http check every {seen['interval']} s, each at an address of its own "
-        f"that keeps connections open; {seen['seconds']:.0f} s, after the first check of each. The server has one "
-        "core, the targets another.",
-        report.table(("started", "of a nominal", *(f"later than {ms} ms" for ms in seen["steps"]), "latest since start",
-                      "left out", "server's CPU", "CPU per check"),
+        f"{seen['count']:,} instances with an HTTP check every {seen['interval']} s, each at its own address with "
+        f"keep-alive. Measured for {seen['seconds']:.0f} s after the initial probes. The server has one core, the "
+        "targets another.",
+        report.table(("probes started", "expected", *(f"later than {ms} ms" for ms in seen["steps"]),
+                      "maximum delay since startup",
+                      "skipped", "server CPU", "CPU per check"),
                      [(f"{started:,}", f"{each:,.0f}", *late, f"{seen['state']['probes_late_max_ms']} ms",
                        grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core",
                        f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")]),
         f"Passing at the end: {seen['state']['state_passing']:,}, critical: {seen['state']['state_critical']}. The "
-        f"targets saw {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} "
-        "connections.", "### Bars of the checks", goals.text()])
+        f"targets received {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} "
+        "connections.", "### Health check goals", goals.text()])
 
 
 def run(args, folder, progress):

@@ -59,8 +59,8 @@ class Bench:
         self.delays, self.starts = [], []
         if tools.find("etcd") is None:
             raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; "
-                                  "ROLLCALL_TEST_TOOLS may name a folder where they are unpacked, because to install "
-                                  "them starts a member)")
+                                  "ROLLCALL_TEST_TOOLS may name a directory with the unpacked packages, which avoids "
+                                  "starting the etcd service)")
         self.etcd = Etcd(NODES, syncs=True)
 
     def close(self):
@@ -96,7 +96,7 @@ class Bench:
     def visible(self):
         a, b = random.sample(range(NODES), 2)
         count = max(5, int(self.args.seconds * SAMPLES_PER_S))
-        self.progress.step("cluster: from one node to another", 2 * self.args.seconds)
+        self.progress.step("cluster: replication latency", 2 * self.args.seconds)
         self.delays.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint,
                                      self.etcd.members[b].endpoint, self.nodes[a].registry, self.nodes[b].registry))
 
@@ -135,7 +135,7 @@ class Bench:
         """Kills a node that owns a third of the instances and measures how long the others take to adopt them. Its most
         recent instances are continuously renewed and queried at the surviving nodes."""
         dying, others = self.nodes[-1], self.nodes[:-1]
-        self.progress.step("cluster: a node dies", 20)
+        self.progress.step("cluster: failover", 20)
         self.adopted = dying.owned()[f"node-{dying.number}"]
         first, path = self.first(self.args.pairs - 1, NODES - 1), os.path.join(self.folder, "adopted")
         with open(path, "w", encoding="ascii") as f:
@@ -176,12 +176,12 @@ class Bench:
         """Measures the CPU time from exec until a new node resolves the last registered service."""
         name = f"{names.service(self.registered() // names.PER_SERVICE - 1)}.{names.DOMAIN}"
         for n in range(STARTS if not self.args.quick else 1):
-            self.progress.step("cluster: start of a node", 3)
+            self.progress.step("cluster: node startup", 3)
             node = self.node(NODES + n)
             answers = dns_question.ask(node.port, name)
             self.starts.append(machine.process_seconds(node.pid))
             if answers != names.PER_SERVICE:
-                raise machine.Failure(f"{name} has {answers} answers after a start")
+                raise machine.Failure(f"{name}: unexpected number of answer records after startup: {answers}")
             node.stop()
             self.nodes.remove(node)
 
@@ -205,27 +205,29 @@ def text(bench):
     goals = report.Goals()
     goals.at_most("REGISTER until visible at another node, p50, ms", median(delays["registry", "p50"]),
                   median(delays["etcd", "p50"]) + VISIBLE_MS, "{:.2f}")
-    goals.at_most("the same, p99, ms", median(delays["registry", "p99"]), 2 * median(delays["etcd", "p99"]), "{:.2f}")
-    goals.at_least("registrations to puts of a bare batching client", median(ratios), 0.5)
-    goals.at_most("writes of etcd a second while all is renewed", bench.writes_per_s, 0, "{:.2f}")
+    goals.at_most("REGISTER until visible at another node, p99, ms", median(delays["registry", "p99"]),
+                  2 * median(delays["etcd", "p99"]), "{:.2f}")
+    goals.at_least("registration throughput relative to batched etcd puts", median(ratios), 0.5)
+    goals.at_most("etcd writes per second caused by renewals", bench.writes_per_s, 0, "{:.2f}")
     goals.at_most(f"seconds until {bench.adopted:,} instances of a dead node have another owner", bench.adoption_s,
                   SESSION_S + ADOPTION_S, "{:.1f}")
-    goals.at_most("answers meanwhile without one of them, or missing", bench.wrong, 0, "{:.0f}")
-    goals.at_most(f"CPU seconds from exec to the first answer, {bench.registered():,} instances", median(bench.starts),
+    goals.at_most("lost or incomplete DNS responses during failover", bench.wrong, 0, "{:.0f}")
+    goals.at_most(f"CPU seconds from exec to the first response, {bench.registered():,} instances",
+                  median(bench.starts),
                   START_CPU_S)
     return "\n\n".join([
         f"etcd {etcd_version()}, {NODES} members and {NODES} nodes on loopback, {bench.args.pairs} rounds; medians, "
         "with quartiles.",
-        report.table(("from a write until another one has it, ms", "p50", "p99"),
+        report.table(("replication latency, ms", "p50", "p99"),
                      [(what, *(report.spread(delays[source, p]) for p in ("p50", "p99")))
-                      for source, what in (("etcd", "etcd: put until watched"),
-                                           ("registry", "REGISTER until WATCH tells"))]),
+                      for source, what in (("etcd", "etcd: put until the watch event"),
+                                           ("registry", "REGISTER until the WATCH event"))]),
         report.table(("writes", "per second"),
                      [("registrations at three nodes", report.spread(rates["nodes"], "{:,.0f}")),
                       ("puts, 100 in a transaction, at three members", report.spread(rates["etcd"], "{:,.0f}"))]),
-        f"{bench.renewed_per_s:,.0f} renewals a second at random nodes, {bench.passed:,} passed on to the owner.  "
-        f"{bench.asked:,} questions while a node was dead and its instances were adopted.",
-        "### Bars of the cluster", goals.text()])
+        f"{bench.renewed_per_s:,.0f} renewals per second were sent to random nodes, and a total of {bench.passed:,} "
+        f"were proxied to the lease owner. {bench.asked:,} DNS queries were sent during the failover of a killed node.",
+        "### Cluster goals", goals.text()])
 
 
 def etcd_version():

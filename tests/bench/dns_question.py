@@ -18,5 +18,5 @@ def ask(port, name):
         s.send(question)
         answer = s.recv(65536)
     if answer[:2] != id:
-        raise ValueError("an answer to another question")
+        raise ValueError("response ID does not match the query")
     return struct.unpack("!H", answer[6:8])[0]

@@ -22,8 +22,8 @@ SAMPLES_PER_S = 60   # approximate, for each of etcd and DNS
 FOUND_MS = 5
 LOAD_S = 1        # CPU time goal for importing 50,000 instances at startup
 IMPORT = "plain:/bench"
-KINDS = {"a server that is alone": {"store.type": "memory"},
-         "a node of a cluster": {"store.type": "etcd", "etcd.node": "bench"}}
+KINDS = {"a standalone server": {"store.type": "memory"},
+         "a cluster node": {"store.type": "etcd", "etcd.node": "bench"}}
 
 
 class Bench:
@@ -48,7 +48,7 @@ class Bench:
         return server
 
     def found(self, kind):
-        self.progress.step("exchange: from a key to DNS", self.args.seconds)
+        self.progress.step("exchange: import latency", self.args.seconds)
         count = max(5, int(self.args.seconds * SAMPLES_PER_S))
         self.delays[kind].append(machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "found",
                                                    str(count), str(PAUSE_US), self.etcd.endpoints,
@@ -57,14 +57,14 @@ class Bench:
     def load(self):
         """Measures the CPU time of startup, which includes the complete initial import."""
         count = self.args.services * names.PER_SERVICE
-        self.progress.step("exchange: import at a start", 5)
+        self.progress.step("exchange: initial import", 5)
         machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "fill", str(count),
                           self.etcd.endpoints])
         for _ in range(self.args.pairs):
             server = self.start("load", **{"etcd.import": IMPORT, "store.type": "memory"})
             self.loads.append(machine.process_seconds(server.pid))
             if server.info()["import_instances"] != str(count):
-                raise machine.Failure("not all was imported")
+                raise machine.Failure("the initial import is incomplete")
             server.stop()
 
     def export(self):
@@ -99,18 +99,19 @@ def text(bench):
         ms = {(source, what): [w[source][what] / 1000 for w in delays] for source in ("etcd", "dns")
               for what in ("p50", "p99")}
         rows += [(f"{what}{kind}", *(report.spread(ms[source, p]) for p in ("p50", "p99")))
-                 for source, what in (("etcd", "until watched, beside "), ("dns", "until answered by "))]
+                 for source, what in (("etcd", "until the etcd watch event, with "), ("dns", "until answered by "))]
         goals.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]),
                       median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
     count = bench.args.services * names.PER_SERVICE
-    goals.at_most(f"a start that imports {count:,} instances, s of CPU", median(bench.loads), LOAD_S, "{:.2f}")
+    goals.at_most(f"CPU seconds to import {count:,} instances at startup", median(bench.loads), LOAD_S, "{:.2f}")
     return "\n\n".join([
-        f"One member of etcd, {bench.args.pairs} rounds; medians, with quartiles. Each key is a service of its own, "
-        "asked for since before it was written.",
-        report.table(("from a put, ms", "p50", "p99"), rows),
-        f"{count:,} instances are in etcd {bench.export_s:.1f} s after the first one began to register, which took "
-        f"them {bench.register_s:.1f} s; {bench.export_cpu_s:.2f} s of CPU after that.",
-        "### Bars of import and export", goals.text()])
+        f"One etcd member, {bench.args.pairs} rounds; medians, with quartiles. Each key is a new service, which is "
+        "queried repeatedly until it resolves.",
+        report.table(("latency from an etcd put, ms", "p50", "p99"), rows),
+        f"{count:,} instances were exported to etcd within {bench.export_s:.1f} s of the first registration. "
+        f"Registering took {bench.register_s:.1f} s, and the rest of the export used {bench.export_cpu_s:.2f} s of "
+        "CPU.",
+        "### Import and export goals", goals.text()])
 
 
 def run(args, _, progress):

@@ -20,8 +20,8 @@ TITLE = "Forwarding"
 DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 100}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 5}
 OUTSIDE = "outer.example"  # the same length as names.DOMAIN
-KINDS = {"new": "asked for the first time", "known": "from the cache", "ours": "a name of ours"}
-DEAD = {"closed": "nobody listens at the upstream's port", "silent": "the upstream is silent"}
+KINDS = {"new": "cache miss", "known": "cache hit", "ours": "local name"}
+DEAD = {"closed": "upstream port closed", "silent": "upstream times out"}
 OURS_PER_S, OTHERS_PER_S = 20000, 20000
 TIMEOUT_MS = 400  # the value of [forward] timeout
 
@@ -97,8 +97,8 @@ def costs(bench):
                 rows.append((what, name, report.spread([s["us"] for s in slices]),
                              f"{1e6 / median(s['us'] for s in slices):,.0f}",
                              f"{median(s['busy'] for s in slices) * 100:.0f} %", faults(slices)))
-    return report.table(("question", "server", "CPU per answer, µs", "answers for each second on a core", "busy",
-                         "unanswered or wrong"), rows)
+    return report.table(("query", "server", "CPU per query, µs", "queries per CPU second", "utilisation",
+                         "lost or incorrect"), rows)
 
 
 def flood(bench):
@@ -110,21 +110,21 @@ def flood(bench):
                      report.spread(ratios(bench, ("flood", name), ("alone", name), "p99")), faults(alone + slices),
                      f"{sum(s['wrong'] for s in others):,} of {sum(s['sent'] for s in others):,}",
                      f"{max(s['max'] for s in others) / 1000:,.0f}"))
-    return report.table(("", "p99 of names of ours alone, µs", "beside the flood", "ratio", "unanswered or wrong",
-                         "others that failed", "the slowest of them, ms"), rows)
+    return report.table(("", "p99 for local names, µs, no flood", "during the flood", "ratio", "lost or incorrect",
+                         "failed forwarded queries", "slowest failure, ms"), rows)
 
 
 def goals(bench):
     found = report.Goals()
     for key, name in (("new", "dnsmasq"), ("known", "unbound")):
         if seen := ratios(bench, (key, name), (key, "rollcalld")):
-            found.at_least(f"answers for each second on a core, {KINDS[key]}, to {name}", median(seen), 1)
-    found.at_most("CPU of an answer from the cache, to a name of ours", median(ratios(bench, ("known", "rollcalld"),
+            found.at_least(f"queries per CPU second, {KINDS[key]}, relative to {name}", median(seen), 1)
+    found.at_most("CPU per cache hit, relative to a local name", median(ratios(bench, ("known", "rollcalld"),
                                                                                       ("ours", "rollcalld"))), 1.3)
     for name, what in DEAD.items():
-        found.at_most(f"p99 of names of ours beside a flood of others, {what}, to alone",
+        found.at_most(f"p99 for local names during a forwarding flood, {what}, relative to no flood",
                       median(ratios(bench, ("flood", name), ("alone", name), "p99")), 1.5)
-        found.at_most("the slowest failure of those others, ms",
+        found.at_most("slowest failure of a forwarded query, ms",
                       max(s["others"]["max"] for s in bench.results["flood", name]) / 1000, TIMEOUT_MS, "{:.0f}")
     return found.text()
 
@@ -133,12 +133,12 @@ def text(bench):
     args = bench.args
     peers = [machine.version("dnsmasq", "--version"), machine.version("unbound", "-V")]
     return "\n\n".join([
-        f"Peers: {', '.join(filter(None, peers)) or 'none'}. {args.pairs} rounds of {args.seconds} s a slice, "
-        f"{args.window} questions on their way from 8 ports, EDNS, {args.services * names.PER_SERVICE:,} names with "
-        "one address each; medians with quartiles. The upstream is on the generator's core and answers at once.",
+        f"Peers: {', '.join(filter(None, peers)) or 'none'}. {args.pairs} rounds of {args.seconds} s per measurement, "
+        f"{args.window} queries in flight from 8 source ports, EDNS, {args.services * names.PER_SERVICE:,} names with "
+        "one address each; medians with quartiles. The upstream runs on the generator's core and responds immediately.",
         *bench.skipped, costs(bench),
-        f"### {OURS_PER_S:,} questions a second for names of ours, and {OTHERS_PER_S:,} for others, whose upstreams "
-        "are dead", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Bars of forwarding", goals(bench)])
+        f"### {OURS_PER_S:,} local queries per second, with a flood of {OTHERS_PER_S:,} per second for unreachable "
+        "upstreams", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Forwarding goals", goals(bench)])
 
 
 def run(args, folder, progress):

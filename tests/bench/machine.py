@@ -132,7 +132,7 @@ class Neighbours:
     def text(self):
         others, at = self._others(), time.monotonic()
         share = max(0.0, (others - self.begin[0]) / (at - self.begin[1]) / os.cpu_count())
-        return f"Other processes had {share * 100:.0f} % of the machine meanwhile."
+        return f"Other processes used {share * 100:.0f} % of the CPU during the run."
 
 
 children = []
@@ -169,7 +169,7 @@ def run_json(command, core=None, timeout=180, **kw):
     try:
         return json.loads(out)
     except json.JSONDecodeError:
-        raise Failure(f"{' '.join(command)} ended with {process.returncode}") from None
+        raise Failure(f"{' '.join(command)} exited with status {process.returncode}") from None
 
 
 class Progress:

@@ -96,7 +96,7 @@ class Bench:
         if name == "rollcalld":
             seen = int(self.servers[name].info()["renews_total"])
             if not requests <= seen - self.renewed < requests + CONNECTIONS * max(PIPELINES):
-                raise machine.Failure(f"{seen - self.renewed} renewals, not {requests}")
+                raise machine.Failure(f"the server counted {seen - self.renewed} renewals, expected {requests}")
             self.renewed = seen
 
     def run(self):
@@ -126,8 +126,8 @@ def text(bench):
     args = bench.args
     parts = [f"Peer: {machine.version('redis-server', '--version') or 'none'}. redis-benchmark with {CONNECTIONS} "
              f"connections; {bench.count:,} instances and as many keys, at random; {args.pairs} rounds of about "
-             f"{args.seconds} s a slice, medians with quartiles; server on one core, client on another. Where the "
-             "server's CPU per request times the rate is well below one second, the client was the limit.",
+             f"{args.seconds} s per measurement, medians with quartiles; server on one core, client on another. If the "
+             "CPU time per request multiplied by the rate is well below one second, the client was the bottleneck.",
              *bench.skipped]
     rows, goals = [], report.Goals()
     for pipeline in PIPELINES:
@@ -139,10 +139,10 @@ def text(bench):
                              report.spread([s["us"] for s in slices]), f"{median(s['p99'] for s in slices):.2f}"))
         if ("redis", pipeline) in bench.results:
             ratio = median(a["rate"] / b["rate"] for a, b in zip(ours, bench.results["redis", pipeline]))
-            goals.at_least(f"RENEW per second to SET, -P {pipeline}", ratio, 1.0)
-    parts.append(report.table(("pipeline", "request", "requests/s", "server's CPU per request, µs", "p99, ms"), rows))
+            goals.at_least(f"RENEW throughput relative to SET, -P {pipeline}", ratio, 1.0)
+    parts.append(report.table(("pipeline", "request", "requests/s", "server CPU per request, µs", "p99, ms"), rows))
     if goals.rows:
-        parts += ["### Bars of the renewals", goals.text()]
+        parts += ["### Renewal goals", goals.text()]
     return "\n\n".join(parts)
 
 

@@ -4,11 +4,15 @@ import os
 import re
 import statistics
 
-HEAD = """# What an answer, a renewal, a check, a million leases and a durable registration cost
+HEAD = """# Benchmark results
 
 Written by `make bench` (answers, forwarding, renewals), `make bench-checks`, `make bench-scale`, `make bench-store`,
 `make bench-cluster` and `make bench-http`; each replaces its own sections.
 The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
+
+"4.95 (4.45 to 5.39)" is a median with its quartiles. "A x 10" is a response with ten A records. "echo" is a UDP echo
+server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
+project's own load generators have a resolution of 3 to 6 %.
 """
 ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Import and export", "HTTP")
 
@@ -50,7 +54,7 @@ class Goals:
         return all(row[-1] == "met" for row in self.rows)
 
     def text(self):
-        return table(("bar", "seen", "wanted", ""), self.rows) if self.rows else ""
+        return table(("goal", "measured", "required", ""), self.rows) if self.rows else ""
 
 
 def write_section(path, title, text, head=HEAD, order=ORDER):

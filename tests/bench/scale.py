@@ -42,7 +42,7 @@ class Bench:
         begin = time.monotonic()
         self.server = servers.Rollcalld(self.args.build, {"dns.answer": "subset",
                                                           "registry.session_grace": f"{self.grace_s * 1000:.0f}ms"})
-        self.facts.append(("start, empty", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
+        self.facts.append(("startup with an empty registry", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
         stable = STABLE * names.PER_SERVICE
         finish(self.load("register", self.count, stable, 0, 0, "TTL", "24h"))
         self.generator("staying", range(self.args.services, self.args.services + STABLE))
@@ -73,7 +73,7 @@ class Bench:
             self.progress.step(f"scale: {what}", 1)
             slices.append(self.ask(key))
             if time.monotonic() - begin > TIMEOUT_SECONDS:
-                raise machine.Failure(f"{what}: not over after {TIMEOUT_SECONDS} s")
+                raise machine.Failure(f"{what}: timed out after {TIMEOUT_SECONDS} s")
         took, after = time.monotonic() - begin, machine.cpu_by_thread(self.server.pid)
         cpu = {tid: (t - before.get(tid, 0)) / took for tid, t in after.items()}
         self.rows.append({"what": what, "seconds": took, "slices": slices, "worker": cpu.pop(self.worker),
@@ -83,7 +83,7 @@ class Bench:
     def quiet(self):
         """Adds two idle measurements, so that the baseline is sampled throughout the run."""
         for _ in range(2):
-            self.progress.step("scale: nothing else", 1)
+            self.progress.step("scale: idle", 1)
             self.rows[0]["slices"].append(self.ask("staying"))
 
     def during_load(self, what, process, **kw):
@@ -107,14 +107,14 @@ class Bench:
         rate = self.count * RENEW_SHARE
         counts = self.during_load("renewals", self.load("renew", 0, self.count // 2, rate, self.args.seconds))
         self.facts.append(("renewals",
-                           f"{counts['requests'] / counts['seconds']:,.0f}/s of {rate:,.0f}/s asked for; the slowest "
-                           f"waited {counts['longest_ms']:.0f} ms"))
+                           f"{counts['requests'] / counts['seconds']:,.0f}/s of {rate:,.0f}/s requested; maximum "
+                           f"latency {counts['longest_ms']:.0f} ms"))
 
     def first_queries(self):
         """Measures queries for names whose responses are not yet cached."""
         self.generator("first", range(self.args.services), warm=False)
         process = self.load("renew", self.count // 2, self.count // 2, self.count * RENEW_SHARE, self.args.seconds)
-        self.during_load("names asked for the first time, and renewals", process, key="first")
+        self.during_load("first queries for uncached names, and renewals", process, key="first")
 
     def flapping(self):
         first = self.count + STABLE * names.PER_SERVICE
@@ -124,9 +124,10 @@ class Bench:
         stay = range(self.args.services, self.args.services + STABLE)
         self.generator("big", stay, [f"big.{names.DOMAIN} A {ADDRESSES}"] * (STABLE // 9))
         process = self.load("flap", first, self.big, FLAPS_PER_S, self.args.seconds)
-        counts = self.during_load(f"one service of {self.big:,} flaps, {FLAPS_PER_S}/s; each tenth question is for it",
+        counts = self.during_load(f"one service of {self.big:,} flaps, {FLAPS_PER_S}/s; it gets 10 % of the queries",
                                   process, key="big")
-        self.facts.append(("flaps", f"{counts['requests'] / counts['seconds']:,.0f}/s; the slowest waited "
+        self.facts.append(("flaps",
+                           f"{counts['requests'] / counts['seconds']:,.0f}/s; maximum latency "
                            f"{counts['longest_ms']:.0f} ms"))
 
     def expiry(self):
@@ -134,31 +135,32 @@ class Bench:
         stay = STABLE * names.PER_SERVICE + self.big
         self.fill(f"{self.count:,} register again, as one session", "SESSION")
         begin = time.monotonic()
-        self.during(f"the session ends: {self.count:,} expire at one moment", lambda: self.instances() == stay)
+        self.during(f"the session ends: {self.count:,} expire simultaneously", lambda: self.instances() == stay)
         took = time.monotonic() - begin
-        self.facts.append(("expired after the session's end", f"{took:.1f} s, {self.grace_s} of them grace"))
-        self.facts.append(("memory after it", f"{machine.rss_bytes(self.server.pid) / 1e6:,.0f} MB"))
+        self.facts.append(("time from session close until all have expired",
+                           f"{took:.1f} s, including a grace period of {self.grace_s} s"))
+        self.facts.append(("memory after expiry", f"{machine.rss_bytes(self.server.pid) / 1e6:,.0f} MB"))
 
     def run(self):
         self.progress.plan(self.args.seconds * 3 + 24 + self.count / 16000)
         self.progress.step("scale: start", 2)
         self.start()
-        self.during("nothing else", lambda: True, at_least=6)
+        self.during("idle", lambda: True, at_least=6)
         empty = machine.rss_bytes(self.server.pid)
         self.fill(f"{self.count:,} instances of {self.args.services:,} services register")
         full = machine.rss_bytes(self.server.pid)
         self.weight = (full - empty) / self.count
-        self.facts.append(("memory before and after, while nobody asks for them",
+        self.facts.append(("memory before and after registration, without queries",
                            f"{empty / 1e6:,.0f} MB, {full / 1e6:,.0f} MB: {self.weight:.0f} bytes each"))
         for phase in (self.renewals, self.first_queries, self.flapping, self.expiry):
             self.quiet()
             phase()
         self.quiet()
         self.fill(f"{self.count:,} register once more")
-        self.facts.append(("memory then", f"{machine.rss_bytes(self.server.pid) / 1e6:,.0f} MB"))
+        self.facts.append(("memory after registering again", f"{machine.rss_bytes(self.server.pid) / 1e6:,.0f} MB"))
         begin = time.monotonic()
         self.server.stop()
-        self.facts.append((f"stop, with {self.count:,} instances", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
+        self.facts.append((f"shutdown with {self.count:,} instances", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
 
     def close(self):
         for generator in self.generators.values():
@@ -179,15 +181,15 @@ def text(bench):
                      f"{bad} of {sum(s['sent'] for s in slices):,}" if bad else "none",
                      f"{row['rest'] * 100:.0f} %", f"{row['worker'] * 100:.0f} %"))
     goals = report.Goals()
-    goals.at_most("memory of a leased instance, bytes", bench.weight, BYTES_PER_INSTANCE, "{:.0f}")
+    goals.at_most("memory per leased instance, bytes", bench.weight, BYTES_PER_INSTANCE, "{:.0f}")
     return "\n\n".join([
-        f"{QUERIES_PER_S:,} questions a second on schedule, for {STABLE:,} services that stay, while something happens "
-        "to "
-        "the others. Control thread and load on one core, worker and generator on the other. Times in µs, of "
-        "one-second slices.",
-        report.table(("meanwhile", "seconds", "p50, median", "p99, median", "to the first row", "p99, worst second",
-                      "longest", "unanswered or wrong", "control's CPU", "worker's CPU"), rows),
-        report.table(("what", "seen"), bench.facts), "### Bars of the scale", goals.text()])
+        f"DNS latency at {QUERIES_PER_S:,} queries per second for {STABLE:,} unchanging services while other services "
+        "change. The control thread and the write load share one core, and the DNS worker and the query generator "
+        "share the other. Latencies are in µs, measured over one-second intervals.",
+        report.table(("registry activity", "seconds", "p50, median", "p99, median", "p99 relative to idle",
+                      "p99, worst second",
+                      "maximum", "lost or incorrect", "control thread CPU", "worker CPU"), rows),
+        report.table(("metric", "measured"), bench.facts), "### Scale goals", goals.text()])
 
 
 def run(args, folder, progress):

@@ -28,7 +28,7 @@ def wait_for(what, condition, seconds=READY_SECONDS):
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
-            raise machine.Failure(f"{what} does not answer within {seconds} s")
+            raise machine.Failure(f"timed out waiting for {what} after {seconds} s")
         time.sleep(0.05)
 
 
@@ -101,13 +101,13 @@ class Echo(Server):
 
 class Gdnsd(Server):
     name = "gdnsd"
-    note = "gives no additional records"
+    note = "sends no additional records"
 
     @staticmethod
     def missing():
         if shutil.which("gdnsd") is None:
             return "not installed (Debian package gdnsd)"
-        return None if os.geteuid() == 0 else "has to be started by root"
+        return None if os.geteuid() == 0 else "requires root"
 
     def __init__(self, folder, zone):
         folder = os.path.join(folder, "gdnsd")
@@ -230,7 +230,7 @@ class Generator:
         except BrokenPipeError:
             line = ""
         if not line:
-            raise machine.Failure(f"the generator ended with {self.process.wait()}")
+            raise machine.Failure(f"the generator exited with status {self.process.wait()}")
         return json.loads(line)
 
     def warm(self, server, timeout=READY_SECONDS):
@@ -241,8 +241,8 @@ class Generator:
             if result["unanswered"] == 0:
                 return {int(k): v for k, v in result["sizes"].items()}
             if time.monotonic() > end:
-                raise machine.Failure(f"{server.name}: {result['unanswered']} of {result['names']} names are not "
-                                      "answered as they should")
+                raise machine.Failure(f"{server.name}: {result['unanswered']} of {result['names']} names did not "
+                                      "resolve correctly")
 
     def stop(self):
         if self.process.poll() is None:

@@ -85,7 +85,7 @@ class Bench:
         seen = machine.run_json([os.path.join(self.args.build, "tests/bench/sqlite_rate"), source, target, str(GROUP)],
                                 machine.SERVER_CORE, env={**os.environ, **servers.ENVIRONMENT})
         if seen["rows"] != self.count:
-            raise machine.Failure(f"{source} has {seen['rows']} rows, not {self.count}")
+            raise machine.Failure(f"{source} has {seen['rows']} rows, expected {self.count}")
         self.rates["sqlite"].append(seen["rows"] / seen["seconds"])
 
     def round(self, where):
@@ -93,7 +93,7 @@ class Bench:
         source = self.rate_of_server("plain", 1)
         self.progress.step(f"{where}: {CONNECTIONS} connections, two requests each", 2)
         self.rate_of_server("two", 2)
-        self.progress.step(f"{where}: SQLite alone", 1)
+        self.progress.step(f"{where}: plain SQLite", 1)
         self.rate_of_sqlite(source)
         self.progress.step(f"{where}: {CONNECTIONS} connections, {GROUP} requests each", 1)
         self.rate_of_server("pipelined", GROUP)
@@ -113,12 +113,13 @@ class Bench:
         seen = self.generator.do("saturate", self.asked.port, self.args.seconds, self.args.window, 1)
         spent = machine.thread_seconds(self.asked.pid, "worker") - before
         if seen["wrong"] or not seen["answers"]:
-            raise machine.Failure(f"{seen['wrong']} answers are wrong, {seen['answers']} right")
+            raise machine.Failure(f"DNS measurement failed: {seen['wrong']} incorrect responses, {seen['answers']} "
+                                  "responses counted")
         self.worker_us[key].append(spent * 1e6 / seen["all_answers"])
 
     def queries(self, where):
         for n in range(SLICES):
-            self.progress.step(f"{where}: questions", 3 * self.args.seconds)
+            self.progress.step(f"{where}: DNS queries", 3 * self.args.seconds)
             self.slice("quiet")
             first = 10000 * (1 + len(self.worker_us["beside"]))
             writes = load(self.args.build, self.asked.registry, "replace", first, 10000, 0,
@@ -154,7 +155,7 @@ class Bench:
         self.starts[key].append(machine.process_seconds(server.pid))
         self.ready[key].append(time.monotonic() - begin)
         if answers != names.PER_SERVICE:
-            raise machine.Failure(f"{name} has {answers} answers after a start")
+            raise machine.Failure(f"{name}: unexpected number of answer records after startup: {answers}")
         finish(load(self.args.build, server.registry, "replace", 0, min(1000, self.large_count), 0, 0, "TTL", "24h"))
         return server
 
@@ -162,7 +163,7 @@ class Bench:
         path = self.fill()
         for _ in range(STARTS if not self.args.quick else 1):
             for key, number in (("clean", signal.SIGKILL), ("killed", signal.SIGTERM)):
-                self.progress.step(f"{self.large_count:,} instances: start after {key} end", 5)
+                self.progress.step(f"{self.large_count:,} instances: restart ({key})", 5)
                 server = self.start(path, key)
                 server.process.send_signal(number)
                 server.process.wait(60)
@@ -206,37 +207,39 @@ def text(bench):
     rates, us = bench.rates, bench.worker_us
     ratios = {key: [a / b for a, b in zip(rates[key], rates["sqlite"])] for key in rates}
     cost = [b / q for q, b in zip(us["quiet"], us["beside"])]
-    rows = [(f"{CONNECTIONS} connections, {window} on the way", report.spread(rates[key], "{:,.0f}"),
+    rows = [(f"{CONNECTIONS} connections, {window} in flight", report.spread(rates[key], "{:,.0f}"),
              report.spread(ratios[key]))
             for key, window in (("plain", "one request each"), ("two", "two each"), ("pipelined", f"{GROUP} each"))]
-    rows += [(f"SQLite alone, groups of {GROUP}", report.spread(rates["sqlite"], "{:,.0f}"), "1"),
-             ("for comparison, renewals, without any disk: one each on the way",
+    rows += [(f"plain SQLite, transactions of {GROUP}", report.spread(rates["sqlite"], "{:,.0f}"), "1"),
+             ("for comparison: renewals (no disk access), one request each in flight",
               report.spread(rates["renewals"], "{:,.0f}"), report.spread(ratios["renewals"]))]
     control, store, clients = (median(cost) * 1e6 for cost in zip(*bench.costs))
     starts = [(f"after {word}", report.spread(bench.starts[key]), report.spread(bench.ready[key]))
-              for key, word in (("clean", "a clean end"), ("killed", "kill -9, with 1,000 changes since the start"))]
+              for key, word in (("clean", "a clean shutdown"),
+                                ("killed", "kill -9, with 1,000 changes since the start"))]
     goals = report.Goals()
-    what = f"durable registrations per second from {CONNECTIONS} connections, to SQLite alone"
+    what = f"durable registrations per second from {CONNECTIONS} connections, relative to plain SQLite"
     goals.at_least(f"{what}: one request each", median(ratios["plain"]), 0.5)
     goals.at_least(f"{what}: two requests each", median(ratios["two"]), 0.5)
     goals.at_least(f"{what}: {GROUP} requests each", median(ratios["pipelined"]), 0.5)
-    goals.at_most("worker's CPU of an answer beside them, to quiet", median(cost), 1.1)
-    goals.at_most(f"CPU seconds from exec to the first answer, {bench.large_count:,} instances",
+    goals.at_most("worker CPU per DNS query, with writes relative to without", median(cost), 1.1)
+    goals.at_most(f"CPU seconds from exec to the first response, {bench.large_count:,} instances",
                   max(median(s) for s in bench.starts.values()), START_CPU_S)
-    goals.at_most("bytes of the file for an instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
+    goals.at_most("database bytes per instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([
         f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.folder)}; medians, "
         "with quartiles. A registration counts when it is acknowledged, that is, on disk.",
-        report.table(("registrations", "per second", "to SQLite alone"), rows),
-        f"CPU time of a registration of the first row: {control:.1f} µs of the control thread, {store:.1f} of the "
-        f"store's, {clients:.1f} of the clients. Two cores that never wait would take "
-        f"{2e6 / (control + store + clients):,.0f} a second.",
-        f"Questions meanwhile: {report.spread(us['quiet'])} µs of the worker for an answer when it is quiet, "
-        f"{report.spread(us['beside'])} µs beside {median(bench.write_rates):,.0f} durable changes per second from "
-        f"{CONNECTIONS} connections; {report.spread(cost, '{:.3f}')} to one.", f"{bench.large_count:,} instances of "
-        f"{bench.args.large:,} services came by one connection, {bench.fill_rate:,.0f} a second. The file has "
-        f"{bench.file_bytes:.0f} bytes for each; its log had {bench.wal_bytes / 1e6:.0f} MB.",
-        report.table(("start", "CPU until the first answer, s", "time until then, s"), starts), "### Bars of the store",
+        report.table(("registrations", "per second", "relative to plain SQLite"), rows),
+        f"CPU time per registration in the first row: {control:.1f} µs in the control thread, {store:.1f} µs in the "
+        f"store thread and {clients:.1f} µs in the clients. This limits two cores to "
+        f"{2e6 / (control + store + clients):,.0f} registrations per second.",
+        f"Worker CPU time per DNS query: {report.spread(us['quiet'])} µs without writes, and "
+        f"{report.spread(us['beside'])} µs with {median(bench.write_rates):,.0f} durable changes per second from "
+        f"{CONNECTIONS} connections, a ratio of {report.spread(cost, '{:.3f}')}.",
+        f"{bench.large_count:,} instances of {bench.args.large:,} services were registered over one connection at "
+        f"{bench.fill_rate:,.0f} per second. The database uses {bench.file_bytes:.0f} bytes per instance, and its "
+        f"write-ahead log reached {bench.wal_bytes / 1e6:.0f} MB.",
+        report.table(("start", "CPU until the first response, s", "elapsed time, s"), starts), "### Store goals",
         goals.text()])
 
 

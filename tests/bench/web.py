@@ -105,7 +105,7 @@ class Bench:
         before = machine.cpu_by_thread(server.pid)
         seen = generator.do("saturate", server.port, self.args.seconds / 4, self.args.window, 1)
         if seen["all_answers"] == 0 or seen["wrong"] > 0:
-            raise machine.Failure(f"queries beside watchers: {seen}")
+            raise machine.Failure(f"missing or incorrect DNS responses with watchers: {seen}")
         return machine.worker_seconds(before, machine.cpu_by_thread(server.pid), server.pid) * 1e6 / seen["all_answers"]
 
     def change(self):
@@ -126,7 +126,7 @@ class Bench:
         self.stop()
         self.alone, self.server = self.start(), self.start()  # identical, except that only one gets watchers
         self.watch()
-        self.progress.say("HTTP: DNS queries beside them")
+        self.progress.say("HTTP: DNS queries with watchers")
         self.ask(folder)
         self.change()
 
@@ -158,19 +158,19 @@ def text(bench):
             for key in ("registrations", "reads")]
     goals = report.Goals()
     for key in ("registrations", "reads"):
-        goals.at_least(f"{key}, to those of Consul", median(bench.rates[key]) / CONSUL[key], 10, "{:.1f}")
-    goals.at_most("memory of a watcher, KiB", bench.bytes / 1024, 20, "{:.1f}")
-    goals.at_most(f"CPU until {2 * n:,} of them know of a change, s", bench.wake, 1, "{:.2f}")
-    goals.at_most("CPU of the worker for a DNS query beside them, to that without them", median(bench.queries), 1.1)
+        goals.at_least(f"{key}, relative to Consul", median(bench.rates[key]) / CONSUL[key], 10, "{:.1f}")
+    goals.at_most("memory per watcher, KiB", bench.bytes / 1024, 20, "{:.1f}")
+    goals.at_most(f"CPU to notify {2 * n:,} watchers of a change, s", bench.wake, 1, "{:.2f}")
+    goals.at_most("worker CPU per DNS query, with watchers relative to without", median(bench.queries), 1.1)
     return "\n\n".join([
         f"Registrations in memory, and reads of a service with {INSTANCES} instances, over {CONNECTIONS} connections.",
-        report.table(("", "for each second on a core", "per second, as it was", "Consul 1.10"), rows),
-        f"{n:,} blocking queries and {n:,} event streams on one service: {bench.bytes / 1024:.1f} KiB each; while "
-        f"nothing changes {bench.idle * 1000:.1f} ms of CPU a second; {bench.wake:.2f} s of CPU until each has heard "
-        "of a change.",
-        f"A DNS query (A x {INSTANCES}) beside them takes {report.spread(bench.query_us)} µs of the worker, "
-        f"{report.spread(bench.queries, '{:.3f}')} times what it takes in a server without them; {len(bench.queries)} "
-        "pairs of slices.", "### Bars of HTTP", goals.text()])
+        report.table(("", "per CPU second", "per elapsed second", "Consul 1.10"), rows),
+        f"{n:,} blocking queries and {n:,} event streams on one service: {bench.bytes / 1024:.1f} KiB per watcher, "
+        f"{bench.idle * 1000:.1f} ms of CPU per second when idle, and {bench.wake:.2f} s of CPU to deliver a change to "
+        "all of them.",
+        f"A DNS query (A x {INSTANCES}) takes {report.spread(bench.query_us)} µs of worker CPU with these watchers, "
+        f"{report.spread(bench.queries, '{:.3f}')} times as much as without them ({len(bench.queries)} pairs of "
+        "measurements).", "### HTTP goals", goals.text()])
 
 
 def run(args, folder, progress):

@@ -99,7 +99,7 @@ class Churn:
         seen = sorted(self.server.ask(f"{name}.service.local", "A"))
         self.watch.dns_ms.append((time.monotonic() - begin) * 1000)
         if seen != expected:
-            self.wrong(f"{name}: {seen}, not {expected}")
+            self.wrong(f"{name}: {seen}, expected {expected}")
 
     def ask_stable(self, service):
         first = service * PER_STABLE
@@ -139,10 +139,10 @@ class Churn:
         if self.next_toggle > self.begin:
             expected = {"passing" if self.target.status == 200 else "critical"}
             if (seen := self.checked_states()) != expected:
-                self.wrong(f"http checks: {seen}, not {expected}")
+                self.wrong(f"HTTP checks: {seen}, expected {expected}")
             self.target.status = 500 if self.target.status == 200 else 200
         else:
-            wait_until(lambda: self.checked_states() == {"passing"}, CHECK_DEADLINE_S, "the first checks are through")
+            wait_until(lambda: self.checked_states() == {"passing"}, CHECK_DEADLINE_S, "the initial checks pass")
         self.next_toggle = time.monotonic() + TOGGLE_S
 
     def phase(self, seconds, load):
@@ -151,10 +151,10 @@ class Churn:
         found = store_load.read_back(self.client, only="kill-")
         for key, e in self.kills.ledger.entries.items():
             if found.get(key) != e.acked:
-                self.wrong(f"{key}: {found.get(key)} is listed, acknowledged was {e.acked}")
+                self.wrong(f"{key}: {found.get(key)} is listed, but the acknowledged state is {e.acked}")
         short = sum(s["registered"] for s in listed(self.client) if s["name"].startswith("short-"))
         if short > SHORT_MAX:
-            self.wrong(f"{short} short leases are there")
+            self.wrong(f"too many short leases are still registered: {short}")
         self.server.signal(signal.SIGHUP)
         self.log.write(f"churn: {self.watch.samples[-1]}, wrong: {len(self.watch.wrong)}")
 
@@ -196,25 +196,25 @@ def text(churn):
     rss, fds, size = w.quarters(1), w.quarters(2), w.quarters(3)
     wal = max(s[4] for s in w.samples)
     goals = report.Goals()
-    goals.at_most("answers and lists that were wrong, writes that were lost", len(violations), 0, "{:.0f}")
+    goals.at_most("incorrect responses and lost writes", len(violations), 0, "{:.0f}")
     goals.at_most("memory, last quarter, kB", rss[1], rss[0] * GROWTH + GROWTH_KB, "{:,.0f}")
     goals.at_most("descriptors, last quarter", fds[1], fds[0] + FILES_MORE, "{:.0f}")
-    goals.at_most("the file, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
-    goals.at_most("the log (WAL), most, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
+    goals.at_most("database size, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
+    goals.at_most("write-ahead log, maximum, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
     passed = goals.all_met() and not churn.kills.errors
     # Latency depends on machine load, so it is reported but does not fail the run.
-    goals.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
+    goals.at_most("slowest DNS response, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
     lines = [
-        f"{churn.args.minutes:g} minutes, {churn.writes:,} writes by 16 connections, {next(churn.n_short):,} leases "
-        f"of a second, {sum(churn.target.counts.values()):,} http checks, {len(w.dns_ms):,} questions whose answers "
-        f"were compared. Seed {churn.args.seed}.",
-        report.table(("what, ms", "p50", "p99", "p99.9", "longest"),
-                     [("DNS, by the test's own clock", *percentiles(w.dns_ms)),
-                      ("durable write, likewise", *percentiles(w.write_ms))]),
-        report.table(("what", "first quarter", "last quarter"),
+        f"{churn.args.minutes:g} minutes, {churn.writes:,} writes on 16 connections, {next(churn.n_short):,} "
+        f"one-second leases, {sum(churn.target.counts.values()):,} HTTP checks, {len(w.dns_ms):,} verified DNS "
+        f"responses. Seed {churn.args.seed}.",
+        report.table(("latency at the client, ms", "p50", "p99", "p99.9", "maximum"),
+                     [("DNS query", *percentiles(w.dns_ms)),
+                      ("durable write", *percentiles(w.write_ms))]),
+        report.table(("metric", "first quarter", "last quarter"),
                      [("memory, kB", f"{rss[0]:,.0f}", f"{rss[1]:,.0f}"),
                       ("descriptors", f"{fds[0]:.0f}", f"{fds[1]:.0f}"),
-                      ("file, kB", f"{size[0] / 1024:,.0f}", f"{size[1] / 1024:,.0f}")]),
+                      ("database size, kB", f"{size[0] / 1024:,.0f}", f"{size[1] / 1024:,.0f}")]),
         goals.text()]
     if violations:
         lines.append("\n".join(f"- {c}" for c in violations[:20]))

@@ -23,11 +23,12 @@ def inject_sync_faults(disk, rng):
 
 
 WHAT = {
-    "kills": "kill -9 at a random moment under writes by 16 connections, 4 of them with 32 requests on their way; in "
-             "one round of ten the server is killed once more while it starts",
-    "faults": "the same, while writes, syncs and truncations of the file fail now and then: EIO, ENOSPC, short writes",
-    "power": "power failures in place of kills: of what was written and not synced, each sector is there or not; some "
-             "syncs fail, and a sync that fails loses its data for good",
+    "kills": "kill -9 at a random moment during writes on 16 connections, 4 of which pipeline 32 requests. In one "
+             "round out of ten, the server is also killed during startup",
+    "faults": "the server is killed under write load while disk writes, syncs and truncations fail intermittently "
+             "(EIO, ENOSPC, short writes)",
+    "power": "power failures are simulated by discarding unsynced sectors at random. Some syncs also fail and "
+             "permanently lose their data",
 }
 
 
@@ -54,7 +55,7 @@ def run(name, args, log):
             rounds += 1
             logged = log_violations(name, kills, logged, log)
             left_s = (time.monotonic() - begin) / kills.kills * (wanted - kills.kills)
-            log.step(f"{name}: {kills.kills} of {wanted}, {len(kills.ledger.violations)} complaints", left_s)
+            log.step(f"{name}: {kills.kills} of {wanted}, {len(kills.ledger.violations)} violations", left_s)
             if rounds % NOTE_EVERY == 0:
                 log.write(f"{name}: {kills.summary()}")
         kills.final_check()
@@ -72,15 +73,14 @@ def text(name, kills, args):
     seen = kills.summary()
     violations = kills.ledger.violations
     goals = report.Goals()
-    goals.at_most("acknowledged registrations lost, deregistrations back, descriptions old or mixed, revisions "
-                  "repeated",
+    goals.at_most("lost acknowledged writes, stale or torn instances, and reused revisions",
                   len(violations), 0, "{:.0f}")
-    goals.at_least("writes answered a second", seen["writes answered per second"], 2000, "{:,.0f}")
+    goals.at_least("write replies per second", seen["write replies per second"], 2000, "{:,.0f}")
     rows = [(what, value or "none" if isinstance(value, dict) else f"{value:,}") for what, value in seen.items()]
     if kills.disk is not None:
-        rows.append(("calls that were made to fail", f"{kills.disk.all_faults():,}"))
+        rows.append(("injected disk faults", f"{kills.disk.all_faults():,}"))
     what = WHAT[name][0].upper() + WHAT[name][1:]
-    parts = [f"{what}. Seed {args.seed}.", report.table(("what", "seen"), rows), goals.text()]
+    parts = [f"{what}. Seed {args.seed}.", report.table(("metric", "measured"), rows), goals.text()]
     if violations:
         parts.append("\n".join(f"- {c}" for c in violations[:VIOLATIONS_MAX]))
     return "\n\n".join(parts), not violations and not kills.errors

@@ -44,7 +44,7 @@ def run(args, log):
             seen.append(done.result())
             log.write(f"cluster: {seen[-1]}")
             failed = sum(bool(s["violations"]) for s in seen)
-            log.step(f"cluster: {len(seen)} of {args.schedules}, {failed} with complaints",
+            log.step(f"cluster: {len(seen)} of {args.schedules}, {failed} with violations",
                      (args.schedules - len(seen)) * RUN_S / args.at_once)
             if failed >= FAILED_MAX:
                 for later in waiting:
@@ -59,15 +59,15 @@ def text(seen, args):
         faults.update(step[2] for step in one.get("plan", ()))
     failed = [s for s in seen if s["violations"]]
     goals = report.Goals()
-    goals.at_most("schedules with an answer that was wrong, early, late, missing or empty", len(failed), 0,
+    goals.at_most("schedules with a consistency, expiry or availability violation", len(failed), 0,
                   "{:.0f}")
     goals.at_least("schedules", len(seen), args.schedules, "{:.0f}")
-    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no answer")
+    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no reply")
     parts = [
-        f"Three hosts in network namespaces, each with a member of etcd and a node; {FAULTS_S} s of random faults in "
+        f"Three hosts in network namespaces, each with an etcd member and a node; {FAULTS_S} s of random faults in "
         f"each schedule, {args.at_once} at a time. Seed {args.seed}.",
         report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in cluster_faults.FAULTS]),
-        report.table(("answers", "number"), [(name, f"{counts[name]:,}") for name in answered]), goals.text()]
+        report.table(("replies", "number"), [(name, f"{counts[name]:,}") for name in answered]), goals.text()]
     if failed:
         parts.append("\n".join(f"- seed {s['seed']}: {c}" for s in failed for c in s["violations"][:3]))
     return "\n\n".join(parts), not failed and len(seen) == args.schedules

@@ -27,7 +27,7 @@ def histories(history):
         for op in ops:
             shown = history.shown.get((*key, op.value), math.inf) if op.kind == linearizable.PUT else math.inf
             if shown < op.begin:
-                violations.append(f"{key}: {op} was seen at {shown:.3f} already")
+                violations.append(f"{key}: {op} was visible at {shown:.3f}, before it was sent")
             op.end = min(op.end, shown)  # The write took effect no later than when a client first saw it.
         violation = linearizable.verify(ops)
         if violation is not None:
@@ -46,8 +46,8 @@ def revisions(history):
             highest = max(highest, revision)
             at, revision = next(ended, (math.inf, 0))
         if mine >> history.revision_bits <= highest:
-            violations.append(f"a registration begun at {begin:.3f} has revision {mine}, no more than one that was "
-                              "answered before")
+            violations.append(f"a registration begun at {begin:.3f} has revision {mine}, which does not exceed a "
+                              "previously acknowledged revision")
     return violations
 
 
@@ -73,6 +73,6 @@ def ends(history, faults, timing):
     for renewed, gone, name in history.abandoned:
         limit = latest_end(renewed, faults, timing)
         if gone != math.inf and gone > limit:
-            violations.append(f"{name}: last renewed at {renewed:.3f}, still there {gone - limit:.3f} s after the "
-                              "latest end")
+            violations.append(f"{name}: last renewed at {renewed:.3f}, still registered {gone - limit:.3f} s after the "
+                              "latest permitted expiry")
     return violations

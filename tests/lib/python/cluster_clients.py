@@ -87,7 +87,7 @@ class Link:
             reply = self.client.call(*words)
         except (OSError, Closed):
             self.close()
-            self.history.count("no answer" if begin is not None else "nobody there")
+            self.history.count("no reply" if begin is not None else "connection failed")
             return begin, math.inf, None
         if isinstance(reply, Error) and reply.startswith("UNAVAILABLE"):
             self.history.count("unavailable")
@@ -107,7 +107,7 @@ class Client(threading.Thread):
             while not self.stopping.is_set():
                 self.step()
         except Exception as error:  # A crashed client must fail the run, because it can no longer detect violations.
-            self.history.violated("a client ended", f"{self.name}: {type(error).__name__}: {error}")
+            self.history.violated("client crashed", f"{self.name}: {type(error).__name__}: {error}")
             raise
         finally:
             for link in self.links:
@@ -118,7 +118,7 @@ class Client(threading.Thread):
 
     def unexpected(self, words, reply):
         self.history.violated("unexpected reply",
-                              f"{self.name}: {' '.join(map(str, words))} was answered with {reply!r}")
+                              f"{self.name}: {' '.join(map(str, words))} returned {reply!r}")
 
 
 def instances(reply):
@@ -210,7 +210,7 @@ class Writer(Client):
             return
         version, now = found[0], found[1] >> self.history.revision_bits
         if now < revision or (was_gone and now == revision):
-            self.history.violated("a node went back",
+            self.history.violated("non-monotonic read",
                                   f"{self.name}: {key} from {revision}{', gone,' if was_gone else ''} to {now}")
         self.latest[key] = (now, False)
         self.history.note_shown(key, version, at)
@@ -265,8 +265,9 @@ class Renewer(Client):
     def gone(self, what, at):
         """Records that the instance was removed, which is a violation if its lease had not yet expired."""
         if at < self.promised:
-            self.history.violated("a lease ended early",
-                                  f"{self.name}: {what} {self.promised - at:.3f} s before its end, at {at:.3f}")
+            self.history.violated("lease expired early",
+                                  f"{self.name}: {what} {self.promised - at:.3f} s before the lease deadline, at "
+                                  f"{at:.3f}")
         self.is_registered = False
 
     def register(self):
@@ -310,7 +311,7 @@ class Renewer(Client):
         if self.address in addresses:
             self.seen_by.add(stamp)
         elif not addresses and stamp in self.seen_by and now < self.promised:
-            self.history.violated("left DNS early",
+            self.history.violated("removed from DNS early",
                                   f"{self.name}: at {node.name} {self.promised - now:.3f} s before the end of the "
                                   "lease")
 
@@ -348,7 +349,7 @@ def query(node, service, history):
         history.count("DNS")
         return answer
     if stamp is not None and node.stamp is stamp:
-        history.violated("no answer of DNS",
+        history.violated("no DNS response",
                          f"{node.name}: {service}, {DNS_TRIES} tries of {DNS_TRY_S:g} s, at {time.monotonic():.3f}")
     return None
 
@@ -375,10 +376,10 @@ def register_steady(nodes, history):
     for service, n in itertools.product(range(STEADY), range(PER_STEADY)):
         words = ("REGISTER", f"steady-{service}", f"10.9.{service}.{n}", 80, "TTL", LONG_LEASE)
         # Retry, because etcd may still be starting.
-        reply = wait_until(lambda w=words: link.call(*w)[2], what=f"{words} is answered")
+        reply = wait_until(lambda w=words: link.call(*w)[2], what=f"{words} gets a reply")
         if not isinstance(reply, list):
             raise AssertionError(f"{words}: {reply}")
     link.close()
     for node in nodes:  # Replication is ordered, so it is enough to check the last service.
         wait_until(lambda n=node: (answer := query(n, f"steady-{STEADY - 1}", history)) is not None
-                   and records(answer, "A"), what=f"{node.name} answers what was registered")
+                   and records(answer, "A"), what=f"{node.name} serves the registered services")

@@ -78,7 +78,7 @@ class Node:
     def wait(self, seconds):
         self.starting.join(seconds)
         if self.stamp is None:
-            raise AssertionError(f"{self.name} is not ready, after {seconds} s at most:\n{self.server.log()[-2000:]}")
+            raise AssertionError(f"{self.name} did not become ready within {seconds} s:\n{self.server.log()[-2000:]}")
 
     def _end(self, number):
         """Signals the process, which may still be starting, and waits for the startup thread."""
@@ -220,17 +220,17 @@ def move_leader(c, n):
 # name: (function, affected resource, relative frequency, maximum duration in seconds or 0 if instantaneous)
 FAULTS = {
     "kill a node": (kill_node, "node", 4, 3),
-    "end a node": (end_node, "node", 1, 1),
-    "stop a node": (pause_node, "node", 3, 8),
-    "kill a member of etcd": (kill_member, "member", 2, 4),
-    "stop a member of etcd": (pause_member, "member", 2, 4),
-    "cut a host off": (cut_host, "host", 4, 9),
-    "part two hosts": (partition_hosts, "parted", 3, 6),
+    "shut down a node": (end_node, "node", 1, 1),
+    "pause a node": (pause_node, "node", 3, 8),
+    "kill an etcd member": (kill_member, "member", 2, 4),
+    "pause an etcd member": (pause_member, "member", 2, 4),
+    "disconnect a host": (cut_host, "host", 4, 9),
+    "partition two hosts": (partition_hosts, "parted", 3, 6),
     "lose and delay packets": (disturb_host, "qdisc", 1, 5),
     "compact": (in_the_background(compact), None, 2, 0),
     "move etcd's leader": (in_the_background(move_leader), None, 1, 0),
 }
-LOCAL = ("kill a node", "end a node", "stop a node")  # faults that apply without etcd
+LOCAL = ("kill a node", "shut down a node", "pause a node")  # faults that apply without etcd
 
 
 def make_plan(rng, seconds, count, names):
@@ -278,8 +278,8 @@ def make_clients(nodes, history, rng):
         seeded = lambda: random.Random(rng.random())  # noqa: E731
         clients += [Writer(node, history, seeded(), f"writer {n} of {node.name}", keys)
                     for n in range(WRITERS_PER_NODE)]
-        clients += [Renewer(nodes, history, seeded(), f"keeper-{node.name}-{n}") for n in range(RENEWERS_PER_NODE)]
-        clients.append(Querier(node, history, seeded(), f"asker of {node.name}"))
+        clients += [Renewer(nodes, history, seeded(), f"renewer-{node.name}-{n}") for n in range(RENEWERS_PER_NODE)]
+        clients.append(Querier(node, history, seeded(), f"querier of {node.name}"))
     return clients
 
 
@@ -319,7 +319,7 @@ def heal(cluster, history, faults):
             node.wait(HEALING_S)
             wait_until(lambda node=node: accepts_writes(node, history), HEALING_S)
     except AssertionError as error:
-        history.violated("not healed", f"not everybody takes writes {HEALING_S} s after all is well again: {error}")
+        history.violated("no recovery", f"a node still rejects writes {HEALING_S} s after the last fault: {error}")
     faults.append([begin, time.monotonic()])
 
 
@@ -327,7 +327,7 @@ def end(cluster, history):
     for node in cluster.nodes:
         node.end()
         for error in node.errors:
-            history.violated("not a clean end", f"{node.name}: {error}")
+            history.violated("unclean shutdown", f"{node.name}: {error}")
 
 
 def run_schedule(args):
@@ -353,7 +353,7 @@ def run_schedule(args):
         try:
             wait_until(lambda: agree(cluster.nodes, history), AGREEING_S)
         except AssertionError:
-            history.violated("not the same", f"the nodes do not agree {AGREEING_S} s after the end: "
+            history.violated("replicas diverged", f"the nodes do not agree {AGREEING_S} s after the end: "
                              f"{[versions_at(node, history) for node in cluster.nodes]}")
         end(cluster, history)
     finally:
@@ -361,8 +361,8 @@ def run_schedule(args):
     begin = time.monotonic()
     violations = cluster_checker.verify(history, faults, TIMING)
     return {"seed": args.seed, "violations": violations, "counts": dict(history.counts),
-            "leases given up": len(history.abandoned),
-            "seconds judged": round(time.monotonic() - begin, 1), "plan": plan}
+            "leases abandoned": len(history.abandoned),
+            "verification seconds": round(time.monotonic() - begin, 1), "plan": plan}
 
 
 def run(seed, seconds, *more, timeout=300):
@@ -372,9 +372,9 @@ def run(seed, seconds, *more, timeout=300):
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
     except subprocess.TimeoutExpired:
-        return {"seed": seed, "violations": [f"the run was not over after {timeout} s"], "counts": {}}
+        return {"seed": seed, "violations": [f"the run timed out after {timeout} s"], "counts": {}}
     if done.returncode != 0:
-        return {"seed": seed, "violations": [f"the run ended with {done.returncode}: {done.stderr[-2000:]}"],
+        return {"seed": seed, "violations": [f"the run exited with status {done.returncode}: {done.stderr[-2000:]}"],
                 "counts": {}}
     return json.loads(done.stdout)
 
@@ -393,11 +393,11 @@ def main():
     rollcall_server.START_DEADLINE = TIMEOUT_S
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, required=True)
-    parser.add_argument("--seconds", type=float, default=15, help="of trouble")
-    parser.add_argument("--calm", type=float, default=3, help="seconds after it")
-    parser.add_argument("--only", action="append", choices=list(FAULTS), help="this kind of trouble; may be repeated")
-    parser.add_argument("--keep", metavar="FOLDER", help="for the logs of the nodes")
-    parser.add_argument("--store", default="etcd", help="another one is tried on one host")
+    parser.add_argument("--seconds", type=float, default=15, help="duration of fault injection")
+    parser.add_argument("--calm", type=float, default=3, help="seconds to keep running after recovery")
+    parser.add_argument("--only", action="append", choices=list(FAULTS), help="inject only this fault; may be repeated")
+    parser.add_argument("--keep", metavar="FOLDER", help="save the node logs in this directory")
+    parser.add_argument("--store", default="etcd", help="store type; any other than etcd runs on a single host")
     print(json.dumps(run_schedule(parser.parse_args())))
 
 

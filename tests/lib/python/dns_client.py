@@ -63,7 +63,7 @@ class DnsClient:
         done = subprocess.run([*command, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                               timeout=TIMEOUT_S)
         if check and done.returncode != 0:
-            raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
+            raise AssertionError(f"{' '.join(done.args)} exited with status {done.returncode}:\n{done.stdout}")
         return done.stdout
 
     # ── raw packets ──

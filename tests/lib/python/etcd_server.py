@@ -121,7 +121,7 @@ class Etcd:
     @staticmethod
     def _is_healthy(member):
         if member.process.poll() is not None:
-            raise AssertionError(f"etcd {member.name} ended:\n{member.log()}")
+            raise AssertionError(f"etcd {member.name} exited:\n{member.log()}")
         try:
             with member.host, urllib.request.urlopen(member.health_url + "/health", timeout=5) as answer:
                 return json.load(answer)["health"] == "true"

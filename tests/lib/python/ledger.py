@@ -46,8 +46,8 @@ class Ledger:
         self.floor = 0        # highest revision seen before the last restart
         self.revisions = set()  # revisions assigned since the last restart
         self.violations = []
-        self.counts = {"acknowledged": 0, "refused": 0, "not answered": 0, "not answered, but done": 0,
-                       "refused, but done": 0}
+        self.counts = {"acknowledged": 0, "refused": 0, "unacknowledged": 0, "unacknowledged but applied": 0,
+                       "refused but applied": 0}
 
     def entry(self, key):
         found = self.entries.get(key)
@@ -75,7 +75,8 @@ class Ledger:
         instance does not exist."""
         e, s = self._oldest(key)
         if s.op[0] != PUT and found_one != (e.acked is not None):
-            self.violated(f"{key}: {s.op} was answered as if the instance was {'' if found_one else 'not '}there")
+            self.violated(f"{key}: the reply to {s.op} incorrectly implies that the instance was "
+                          f"{'' if found_one else 'not '}registered")
         state = apply(e.acked, s.op)
         if state == e.acked:
             e.open.remove(s)  # Nothing was committed, so earlier rejected operations may still be in the file.
@@ -100,7 +101,7 @@ class Ledger:
         if number <= self.floor:
             self.violated(f"revision {number} after the restart, though {self.floor} was seen before it")
         if number in self.revisions:
-            self.violated(f"revision {number} was handed out twice")
+            self.violated(f"revision {number} was assigned twice")
         self.revisions.add(number)
         self.highest = max(self.highest, number)
 
@@ -126,14 +127,13 @@ class Ledger:
         """Checks the registry contents after a restart and adopts them as the new baseline. `found` is {key: state},
         with an error string as the state of a corrupt instance."""
         for key in found.keys() - self.entries.keys():
-            self.violated(f"{key}: {found[key]} is there and was never sent")
+            self.violated(f"{key}: {found[key]} exists but was never written")
             self.entry(key)
         for key, e in self.entries.items():
             state = found.get(key)
             if state not in self.allowed(e):
-                self.violated(f"{key}: acknowledged was {e.acked}, then "
-                              f"{[(s.op, s.refused_at is not None) for s in e.open]} without answer or refused (True); "
-                              f"found {state}")
+                self.violated(f"{key}: last acknowledged state {e.acked}, followed by the unacknowledged (operation, "
+                              f"was refused) pairs {[(s.op, s.refused_at is not None) for s in e.open]}; found {state}")
             self._count(e, state)
             e.acked = e.predicted = state
             e.open.clear()
@@ -142,6 +142,6 @@ class Ledger:
 
     def _count(self, e, state):
         refused = sum(s.refused_at is not None for s in e.open)
-        self.counts["not answered"] += len(e.open) - refused
+        self.counts["unacknowledged"] += len(e.open) - refused
         if state != e.acked and e.open:
-            self.counts["not answered, but done" if refused < len(e.open) else "refused, but done"] += 1
+            self.counts["unacknowledged but applied" if refused < len(e.open) else "refused but applied"] += 1

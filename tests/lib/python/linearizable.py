@@ -34,7 +34,7 @@ class Op:
         self.begin, self.end, self.kind, self.value, self.note = begin, end, kind, value, note
 
     def __repr__(self):
-        end = "no answer" if self.end == math.inf else f"{self.end:.3f}"
+        end = "no reply" if self.end == math.inf else f"{self.end:.3f}"
         value = "" if self.value is None and self.kind != READ else self.value
         return f"{self.begin:.3f} to {end}: {self.kind} {value} {self.note}".rstrip()
 
@@ -53,7 +53,7 @@ def step(state, op):
     return None if op.value is None or op.value == (state is not None) else WRONG
 
 
-UNSEEN = "a version that nobody saw"
+UNSEEN = "unread version"
 
 
 def prepare(history):
@@ -121,7 +121,7 @@ def verify(history, initial=None):
                 seen.add(following)
                 stack.append(following)
         if len(seen) > CONFIGURATIONS_MAX:
-            return f"no order was found within {CONFIGURATIONS_MAX} attempts; {explain(ops, by_end, best)}"
+            return f"no linearization found within {CONFIGURATIONS_MAX} attempts; {explain(ops, by_end, best)}"
     return explain(ops, by_end, best)
 
 
@@ -131,4 +131,4 @@ def explain(ops, by_end, best):
     stuck = ops[next(i for i in by_end if not done >> i & 1)]
     around = [op for op in ops if op.begin <= stuck.end and op.end >= stuck.begin - 1]
     shown = "".join(f"\n    {op}" for op in around[-SHOWN_MAX:])
-    return f"no order explains [{stuck}], where the state was {state}. Around it:{shown}"
+    return f"cannot linearize [{stuck}], where the state was {state}. Nearby operations:{shown}"

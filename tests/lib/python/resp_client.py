@@ -115,7 +115,7 @@ class RespClient:
             return Push(self.read() for _ in range(int(rest)))
         if kind == b"%":
             return {self.read(): self.read() for _ in range(int(rest))}
-        raise AssertionError(f"not RESP: {line!r}")
+        raise AssertionError(f"invalid RESP: {line!r}")
 
     def is_closed(self, deadline=TIMEOUT_S):
         """Returns whether the server closes the connection within `deadline` seconds. Discards any data received."""

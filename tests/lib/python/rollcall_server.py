@@ -153,14 +153,14 @@ class Server:
             status = self.process.wait(TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._end()
-            raise ServerError(f"rollcalld did not end within {TIMEOUT_S} s of SIGTERM:\n{self.log()}") from None
+            raise ServerError(f"rollcalld did not exit within {TIMEOUT_S} s of SIGTERM:\n{self.log()}") from None
         log = self.log()
         self.process = None
         reports = [line for line in log.splitlines() if any(mark in line for mark in SANITIZER_MARKS)]
         if reports:
             raise ServerError("sanitizer report:\n" + log)
         if status != self.expected_status:
-            raise ServerError(f"rollcalld ended with status {status}, not {self.expected_status}:\n{log}")
+            raise ServerError(f"rollcalld exited with status {status}, expected {self.expected_status}:\n{log}")
 
     def restart(self):
         self.stop()
@@ -179,7 +179,7 @@ class Server:
             raise
         status = old.wait(TIMEOUT_S)
         if status != 0:
-            raise ServerError(f"the replaced server ended with status {status}:\n{self.log()}")
+            raise ServerError(f"the replaced server exited with status {status}:\n{self.log()}")
 
     def _end(self):
         if self.process.poll() is None:
@@ -252,8 +252,8 @@ class Server:
                               input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S,
                               env={**os.environ, **(env or {})})
         if check and done.returncode != 0:
-            raise AssertionError(f"rollcall {' '.join(map(str, args))} ended with {done.returncode}:\n"
-                                 f"{done.stdout}{done.stderr}")
+            raise AssertionError(f"rollcall {' '.join(map(str, args))} exited with status "
+                                 f"{done.returncode}:\n{done.stdout}{done.stderr}")
         return done
 
     @staticmethod
@@ -261,5 +261,5 @@ class Server:
         done = subprocess.run([*command, *map(str, args)], input=stdin, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_S)
         if check and done.returncode != 0:
-            raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
+            raise AssertionError(f"{' '.join(done.args)} exited with status {done.returncode}:\n{done.stdout}")
         return done.stdout

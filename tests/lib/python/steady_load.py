@@ -79,7 +79,7 @@ class TcpQueries(threading.Thread):
             size = answers.read(2)
             answer = answers.read(struct.unpack("!H", size)[0]) if len(size) == 2 else b""
         if len(answer) < 12 or answer[3] & 15 != 0 or answer[7] == 0:
-            raise ConnectionError(f"answered with {answer!r}")
+            raise ConnectionError(f"unexpected response {answer!r}")
 
     def run(self):
         while not self.stop.is_set():
@@ -167,7 +167,7 @@ class SteadyLoad:
     def more(self, n):
         """Waits for `n` more UDP responses."""
         until = self.answered.value + n
-        wait_until(lambda: self.answered.value >= until, what=f"{n} more answers")
+        wait_until(lambda: self.answered.value >= until, what=f"{n} more responses")
 
     def __exit__(self, kind, *_):
         self.stop.set()

@@ -155,9 +155,9 @@ class Kills:
     def summary(self):
         """Returns the statistics of the run as {label: value}."""
         return {"kills": self.kills, **self.ledger.counts,
-                "writes answered per second": round(self.answered / max(self.busy_s, 1e-9)),
-                "start until ready, median, ms": round(statistics.median(self.starts) * 1000, 1),
-                "start until ready, longest, ms": round(max(self.starts) * 1000, 1),
+                "write replies per second": round(self.answered / max(self.busy_s, 1e-9)),
+                "startup time, median, ms": round(statistics.median(self.starts) * 1000, 1),
+                "startup time, maximum, ms": round(max(self.starts) * 1000, 1),
                 "integrity checks": self.checks, "sectors lost": self.sectors, "other errors": dict(self.errors)}
 
 

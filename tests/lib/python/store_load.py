@@ -49,7 +49,7 @@ def state_of(item):
     shown = description(version)[1]
     wrong = {k: item.get(k) for k, v in shown.items() if item.get(k) != v}
     if wrong or item["state"] not in ("passing", "draining"):
-        return f"half of version {version}: {wrong or item['state']}"
+        return f"torn write of version {version}: {wrong or item['state']}"
     return (version, item["state"] == "draining")
 
 

@@ -18,7 +18,7 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
             return value
         if time.monotonic() > end:
             name = what or getattr(condition, "__doc__", None) or getattr(condition, "__name__", "the condition")
-            raise AssertionError(f"still not true after {deadline} s: {name} (last value {value!r})")
+            raise AssertionError(f"timed out after {deadline} s waiting for: {name} (last value {value!r})")
         time.sleep(0.01)
 
 
@@ -28,7 +28,7 @@ def sometimes(attempt, attempts=10, what=None):
     for _ in range(attempts):
         if value := attempt():
             return value
-    raise AssertionError(f"true in none of {attempts} attempts: {what or attempt.__doc__ or attempt.__name__}")
+    raise AssertionError(f"all {attempts} attempts failed: {what or attempt.__doc__ or attempt.__name__}")
 
 
 def lasts(condition, seconds):

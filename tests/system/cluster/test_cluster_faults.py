@@ -50,5 +50,5 @@ def test_checker_detects_data_loss():
     if hosts.skip_reason() is not None:
         pytest.skip(hosts.skip_reason())
     seen = cluster_faults.run(1, 3, "--store", "memory", "--calm", "2")
-    for wrong in ("an empty answer", "no order explains"):
+    for wrong in ("an empty answer", "cannot linearize"):
         assert any(wrong in violation for violation in seen["violations"]), seen

@@ -54,7 +54,7 @@ def test_valid_history_is_accepted(name):
 
 @pytest.mark.parametrize("name", INVALID)
 def test_invalid_history_is_rejected(name):
-    assert "no order explains" in verify(history(*INVALID[name]))
+    assert "cannot linearize" in verify(history(*INVALID[name]))
 
 
 def random_history(rng, n, clients):
@@ -92,7 +92,7 @@ def test_late_lease_expiry_is_detected():
     """Periods in which no node had a current view do not count."""
     record = History(1, 0)
     record.abandoned = [(10.0, 14.5, "keeper")]
-    assert "still there 0." in ends(record, [], Timing(2, 1))[0]
+    assert "still registered 0." in ends(record, [], Timing(2, 1))[0]
     record.outages = [[11.0, 13.0]]
     assert ends(record, [], Timing(2, 1)) == []
     record.outages = [[20.0, 23.0]]

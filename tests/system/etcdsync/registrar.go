@@ -36,7 +36,7 @@ func register(client *clientv3.Client, key, value, seconds string) {
 	go func() {
 		for range alive {
 		}
-		log.Fatal("the lease is over")
+		log.Fatal("the lease expired")
 	}()
 	fmt.Println("registered")
 	_, err = io.Copy(io.Discard, os.Stdin)

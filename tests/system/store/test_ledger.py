@@ -45,7 +45,7 @@ def violations(ledger, found):
     ([(PUT, 1), (PUT, 2)], 1, {}, False),
     ([(PUT, 1), (DELETE,), (PUT, 2)], 1, {}, True),
     ([(PUT, 1), (DRAIN, True), (PUT, 2)], 1, {KEY: (2, False)}, False),  # the update without the earlier drain
-    ([(PUT, 1)], 1, {KEY: "half of version 1"}, False),
+    ([(PUT, 1)], 1, {KEY: "torn write of version 1"}, False),
     ([(PUT, 1)], 1, {KEY: (1, False), ("web", "b"): (7, False)}, False),  # an instance that was never registered
 ])
 def test_allowed_states_after_a_crash(ops, answered, found, is_valid):
@@ -108,7 +108,7 @@ def test_mixture_of_two_versions_is_detected():
     item = {"id": "a", "state": "passing", **store_load.description(7)[1]}
     item["meta"] = [x for pair in item["meta"].items() for x in pair]
     assert store_load.state_of(item) == (7, False)
-    assert "half of version 7" in store_load.state_of({**item, "port": store_load.description(8)[1]["port"]})
+    assert "torn write of version 7" in store_load.state_of({**item, "port": store_load.description(8)[1]["port"]})
 
 
 def test_fragmented_replies():

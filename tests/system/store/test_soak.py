@@ -39,10 +39,10 @@ def test_all_parts(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     text = results.read_text()
     for part in ("kills", "faults", "power", "churn"):
-        assert f"\n## {part}\n" in text and f"{part}: all is well" in done.stderr
-    slow = ("| writes answered a second |", "| slowest answer of DNS, ms |")  # these depend on machine load
+        assert f"\n## {part}\n" in text and f"{part}: passed" in done.stderr
+    slow = ("| write replies per second |", "| slowest DNS response, ms |")  # these depend on machine load
     assert [line for line in text.splitlines() if "not met" in line and not line.startswith(slow)] == []
-    assert "begins: " in (tmp_path / "build/soak.log").read_text()
+    assert "started: " in (tmp_path / "build/soak.log").read_text()
 
 
 @pytest.mark.seconds(300)
