@@ -61,6 +61,10 @@ bench-cluster: rollcalld $(bench_tools)
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
 
+.PHONY: bench-peers
+bench-peers: rollcalld $(bench_tools)
+	$(bench_run) peers
+
 bench-notify: tests/bench/notify
 	tests/bench/notify
 

@@ -7,14 +7,15 @@ import statistics
 HEAD = """# Benchmark results
 
 Written by `make bench` (answers, forwarding, renewals), `make bench-checks`, `make bench-scale`, `make bench-store`,
-`make bench-cluster` and `make bench-http`; each replaces its own sections.
+`make bench-cluster`, `make bench-http` and `make bench-peers`; each replaces its own sections.
 The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
 
 "4.95 (4.45 to 5.39)" is a median with its quartiles. "A x 10" is a response with ten A records. "echo" is a UDP echo
 server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
 project's own load generators have a resolution of 3 to 6 %.
 """
-ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Import and export", "HTTP")
+ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Import and export", "HTTP",
+         "Consul and CoreDNS")
 
 
 def quartiles(values):
