@@ -63,7 +63,4 @@ dist_servicesexamples_DATA = \
 EXTRA_DIST += \
 	CHANGELOG.md \
 	CONTRIBUTING.md \
-	docs/architecture.md \
-	docs/decisions \
-	docs/design \
-	docs/notify.md docs/operations.md docs/page.png docs/renamed.md docs/scale.md
+	docs
