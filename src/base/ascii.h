@@ -4,17 +4,17 @@
 
 #include <stdbool.h>
 
-static inline bool ascii_is_digit(int c)
+static inline bool ascii_is_digit(int c) /* 0-9 */
 {
     return c >= '0' && c <= '9';
 }
 
-static inline bool ascii_is_letter(int c)
+static inline bool ascii_is_letter(int c) /* a-z or A-Z */
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
 }
 
-static inline bool ascii_is_alnum(int c)
+static inline bool ascii_is_alnum(int c) /* 0-9, a-z or A-Z */
 {
     return ascii_is_digit(c) || ascii_is_letter(c);
 }

@@ -11,7 +11,7 @@ struct loop_time {
     uint64_t wall_us; /* Unix time in microseconds. */
 };
 
-static inline uint64_t clock_earlier(uint64_t a, uint64_t b)
+static inline uint64_t clock_earlier(uint64_t a, uint64_t b) /* Both times must use the same clock and unit. */
 {
     return a < b ? a : b;
 }

@@ -6,13 +6,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
-static inline void counter_add(_Atomic uint64_t *c, uint64_t n)
+static inline void counter_add(_Atomic uint64_t *c, uint64_t n) /* Only one thread may write the counter. */
 {
     if (n != 0)
         atomic_store_explicit(c, atomic_load_explicit(c, memory_order_relaxed) + n, memory_order_relaxed);
 }
 
-static inline uint64_t counter_get(const _Atomic uint64_t *c)
+static inline uint64_t counter_get(const _Atomic uint64_t *c) /* Safe to call from any thread. */
 {
     return atomic_load_explicit(c, memory_order_relaxed);
 }

@@ -26,7 +26,7 @@ struct json {
     bool has_name;   /* json_name has written a key, and its value comes next. */
 };
 
-static inline struct json json_begin(struct buf *out, bool is_pretty)
+static inline struct json json_begin(struct buf *out, bool is_pretty) /* The writer borrows and appends to `out`. */
 {
     return (struct json){.out = out, .is_pretty = is_pretty};
 }

@@ -20,17 +20,17 @@ struct list {
     struct list *next, *prev;
 };
 
-static inline void list_init(struct list *l)
+static inline void list_init(struct list *l) /* Initializes an empty list or an unlinked node. */
 {
     l->next = l->prev = l;
 }
 
-static inline bool list_is_empty(const struct list *l)
+static inline bool list_is_empty(const struct list *l) /* True for an empty list or an unlinked node. */
 {
     return l->next == l;
 }
 
-static inline void list_push(struct list *head, struct list *node)
+static inline void list_push(struct list *head, struct list *node) /* Appends `node` at the tail. */
 {
     node->prev = head->prev;
     node->next = head;

@@ -11,7 +11,7 @@ struct rng {
     uint64_t state;
 };
 
-static inline uint64_t rng_u64(struct rng *r)
+static inline uint64_t rng_u64(struct rng *r) /* Returns the next 64 pseudorandom bits. */
 {
     r->state += UINT64_C(0x9e3779b97f4a7c15);
     return hash_mix(r->state, r->state ^ UINT64_C(0xe7037ed1a0b428db));

@@ -17,7 +17,7 @@ struct backoff {
     uint32_t ms; /* current delay before jitter; the caller resets it to 0 after a success */
 };
 
-static inline struct backoff backoff_new(void)
+static inline struct backoff backoff_new(void) /* Seeds the jitter from the time and the process ID. */
 {
     return (struct backoff){.rng.state = clock_wall_us() ^ ((uint64_t)getpid() << 40)};
 }

@@ -43,7 +43,7 @@ struct wire_reader {
     bool failed;
 };
 
-static inline struct wire_reader wire_reader(const void *data, size_t len)
+static inline struct wire_reader wire_reader(const void *data, size_t len) /* The reader borrows `data`. */
 {
     return (struct wire_reader){.at = data, .end = (const uint8_t *)data + len};
 }
@@ -59,7 +59,7 @@ static inline const uint8_t *wire_take(struct wire_reader *r, size_t n)
     return r->at - n;
 }
 
-static inline uint8_t wire_u8(struct wire_reader *r)
+static inline uint8_t wire_u8(struct wire_reader *r) /* wire_u8, wire_u16 and wire_u32 consume one integer. */
 {
     const uint8_t *p = wire_take(r, 1);
     return p != NULL ? *p : 0;
@@ -109,7 +109,7 @@ struct wire_writer {
     bool failed;
 };
 
-static inline struct wire_writer wire_writer(void *data, size_t cap)
+static inline struct wire_writer wire_writer(void *data, size_t cap) /* The wire_write functions fill `data`. */
 {
     return (struct wire_writer){.at = data, .end = (uint8_t *)data + cap};
 }

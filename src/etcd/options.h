@@ -31,7 +31,7 @@ struct config_etcd {
 
 extern const struct config_section etcd_section;
 
-static inline const struct config_etcd *etcd_config(const struct config *c)
+static inline const struct config_etcd *etcd_config(const struct config *c) /* Returns [etcd], owned by `c`. */
 {
     return config_values(c, &etcd_section)->items;
 }

@@ -30,7 +30,7 @@ struct config_forward {
 
 extern const struct config_section forward_section;
 
-static inline const struct config_forward *forward_config(const struct config *c)
+static inline const struct config_forward *forward_config(const struct config *c) /* `c` owns the result. */
 {
     return config_values(c, &forward_section)->items;
 }

@@ -12,7 +12,7 @@ struct config_health {
 
 extern const struct config_section health_section;
 
-static inline const struct config_health *health_config(const struct config *c)
+static inline const struct config_health *health_config(const struct config *c) /* `c` owns the result. */
 {
     return config_values(c, &health_section)->items;
 }

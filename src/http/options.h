@@ -19,7 +19,7 @@ struct config_http {
 
 extern const struct config_section http_section;
 
-static inline const struct config_http *http_config(const struct config *c)
+static inline const struct config_http *http_config(const struct config *c) /* Returns [http], owned by `c`. */
 {
     return config_values(c, &http_section)->items;
 }

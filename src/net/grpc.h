@@ -1,6 +1,6 @@
 /* A non-blocking gRPC client on libev. It uses one HTTP/2 connection to one server, with or without TLS.
  *
- *     grpc_new ──► opened() ──► concurrent grpc_calls ──► ended() for each call ──► closed() ──► grpc_free
+ *     grpc_new ──► opened() ──► concurrent gRPC calls ──► ended() for each call ──► closed() ──► grpc_free
  *
  * Guarantees:
  * - Every call ends exactly once: with the server's response, at its deadline, or when the connection closes.

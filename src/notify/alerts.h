@@ -51,7 +51,7 @@ struct alert_table {
     uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
 };
 
-static inline bool alert_is_active(const struct alert *p)
+static inline bool alert_is_active(const struct alert *p) /* True if the alert's latest event is a failure. */
 {
     return alert_kind_is_failure(p->newest->event.kind);
 }

@@ -94,6 +94,6 @@ struct notify_totals {
 void notify_totals(const struct notify *n, struct notify_totals *out);
 
 extern const struct metric_table notify_metrics;
-void notify_collect(const struct notify *n, bool is_leader, struct metric_sink *sink);
+void notify_collect(const struct notify *n, bool is_leader, struct metric_sink *sink); /* Emits the metrics. */
 
 #endif

@@ -46,7 +46,7 @@ static inline const struct config_notify *notify_config(const struct config *c)
     return config_values(c, &notify_section)->items;
 }
 
-static inline size_t notify_config_count(const struct config *c)
+static inline size_t notify_config_count(const struct config *c) /* Counts the [notify] sections. */
 {
     return config_values(c, &notify_section)->n;
 }

@@ -76,8 +76,8 @@ struct command_client {
     char name[CLIENT_NAME_MAX];
 };
 
-void command_client_init(struct command_client *c, uint64_t id);
-void command_client_fini(struct command_client *c);
+void command_client_init(struct command_client *c, uint64_t id); /* Initializes the state of one connection. */
+void command_client_fini(struct command_client *c);              /* Releases that state, but does not free `c`. */
 
 enum command_flag {
     COMMAND_READS = 1 << 0,      /* runs only after the connection's earlier writes have been answered */

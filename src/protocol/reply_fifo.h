@@ -27,15 +27,15 @@ struct reply_fifo {
     size_t buffered;     /* total bytes of completed replies waiting behind earlier requests */
 };
 
-void reply_fifo_init(struct reply_fifo *f);
-void reply_fifo_fini(struct reply_fifo *f);
+void reply_fifo_init(struct reply_fifo *f); /* Initializes an empty queue. */
+void reply_fifo_fini(struct reply_fifo *f); /* Frees the queue's storage, but not `f` itself. */
 
-static inline bool reply_fifo_is_empty(const struct reply_fifo *f)
+static inline bool reply_fifo_is_empty(const struct reply_fifo *f) /* True if no reply is queued. */
 {
     return f->head == f->tail;
 }
 
-static inline uint32_t reply_fifo_len(const struct reply_fifo *f)
+static inline uint32_t reply_fifo_len(const struct reply_fifo *f) /* Counts the queued replies. */
 {
     return f->tail - f->head;
 }

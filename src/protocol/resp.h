@@ -38,8 +38,8 @@ struct resp_progress {
     size_t scanned; /* bytes of an inline request already searched for a newline */
 };
 
-void resp_request_init(struct resp_request *rq);
-void resp_request_fini(struct resp_request *rq);
+void resp_request_init(struct resp_request *rq); /* Prepares `rq` for parsing. */
+void resp_request_fini(struct resp_request *rq); /* Frees the request's storage, but not `rq` itself. */
 
 /* Parses one request of at most `max` bytes. Does not modify `data`, so the request can be parsed again. Returns:
  * - 0 if it is complete. The arguments point into `data` or rq->unquoted.

@@ -37,7 +37,7 @@ void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *add
 /* Formats the i-th address, counting IPv4 addresses first. Returns `out`, or NULL if `i` is out of range. */
 char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[IP_ADDRESS_TEXT_MAX]);
 
-static inline bool host_addresses_has_any(const struct host_addresses *a)
+static inline bool host_addresses_has_any(const struct host_addresses *a) /* True if there is an IP address. */
 {
     return a->n_v4 + a->n_v6 > 0;
 }

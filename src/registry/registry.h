@@ -143,7 +143,7 @@ struct instance {
     bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
 };
 
-static inline uint16_t instance_n_checks(const struct instance *i)
+static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
 {
     return i->checks != NULL ? i->checks->n : 0;
 }

@@ -100,6 +100,6 @@ struct host_cache_counts {
 void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out);
 
 extern const struct metric_table resolver_metrics;
-void host_cache_collect(const struct host_cache *h, struct metric_sink *sink);
+void host_cache_collect(const struct host_cache *h, struct metric_sink *sink); /* Emits the metrics. */
 
 #endif

@@ -28,7 +28,7 @@ static int receive_reply(struct incoming_upgrade *p, struct handover_message *m,
     return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
 }
 
-/* Checks the old process's greeting, "rollcalld PROTOCOL_VERSION PACKAGE_VERSION". */
+/* Checks the old process's greeting, "rollcalld HANDOVER_VERSION PACKAGE_VERSION". */
 static int check_version(const char *text, struct err *e)
 {
     int version = 0, at = 0;

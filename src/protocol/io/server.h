@@ -63,6 +63,6 @@ struct protocol_counts {
 void protocol_server_counts(const struct protocol_server *c, struct protocol_counts *out);
 
 extern const struct metric_table protocol_metrics;
-void protocol_server_collect(const struct protocol_server *c, struct metric_sink *sink);
+void protocol_server_collect(const struct protocol_server *c, struct metric_sink *sink); /* Emits the metrics. */
 
 #endif
