@@ -77,8 +77,8 @@ static const struct option server_options[] = {
     {"server", "user", &option_text, AT(server.user), .value = "", .max = 31, .sample = "rollcall", .is_fixed = true,
      .help = "User account to which the server switches after opening its sockets. If empty, a server started as root "
              "switches to the user rollcall. It remains root and logs a warning if that user does not exist or a "
-             "[script] section sets its own user. It also remains root with --dev. Set this option to root to run as "
-             "root deliberately."},
+             "[script] section sets its own user. It also remains root with --dev. "
+             "Set this option to root to run as root deliberately."},
     {"server", "sandbox", &option_choice, AT(server.sandbox), .value = "yes", .words = sandbox_words, .is_fixed = true,
      .help = "Whether the server drops its capabilities and restricts its system calls with seccomp after opening its "
              "sockets. With yes, a forbidden system call fails and the kernel logs it. With strict, the server logs "
@@ -91,8 +91,8 @@ static const struct option server_options[] = {
     {"server", "log_level", &option_choice, AT(server.log_level), .value = "info", .dev_value = "debug",
      .words = log_level_words, .help = "Minimum severity of the messages that are logged."},
     {"server", "id", &option_text, AT(server.id), .value = "", .max = 255, .sample = "resolver-1", .is_fixed = true,
-     .help = "Server name returned for the CHAOS class queries id.server and hostname.bind. If empty, the host name is "
-             "used."},
+     .help = "Server name returned for the CHAOS class queries id.server and hostname.bind. If empty, "
+             "the host name is used."},
 };
 
 const struct config_section server_section = {
@@ -160,8 +160,8 @@ static const struct option registry_options[] = {
     {"registry", "lease_max", &option_duration, AT(registry.options.lease_max_ms), .value = "24h", .min = SECOND,
      .max = DAY, .help = "Maximum lease duration that a registration may request."},
     {"registry", "allow_permanent", &option_yesno, AT(registry.options.allow_permanent), .value = "yes",
-     .help = "Whether clients may register permanent instances (TTL 0), which never expire and must be deregistered "
-             "explicitly."},
+     .help = "Whether clients may register permanent instances (TTL 0), "
+             "which never expire and must be deregistered explicitly."},
     {"registry", "session_grace", &option_duration, AT(registry.options.session_grace_ms), .value = "5s", .max = HOUR,
      .help = "Grace period after which an instance registered with the SESSION option expires once its client's "
              "connection has closed."},

@@ -99,13 +99,13 @@ static const struct option dns_options[] = {
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
              "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},
     {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "5s", .min = SECOND, .max = DAY,
-     .help = "TTL of the DNS records of services. The server lowers the TTL in a response if an instance's lease could "
-             "expire sooner."},
+     .help = "TTL of the DNS records of services. "
+             "The server lowers the TTL in a response if an instance's lease could expire sooner."},
     {"dns", "ttl_min", &option_seconds, AT(dns.ttl_min_s), .value = "1s", .min = SECOND, .max = HOUR,
      .help = "Minimum TTL of the DNS records of services. It applies even if an instance's lease is about to expire."},
     {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "5s", .max = DAY,
-     .help = "Time for which clients may cache NXDOMAIN and NODATA responses. It is capped at the TTL of the zone's "
-             "SOA record."},
+     .help = "Time for which clients may cache NXDOMAIN and NODATA responses. "
+             "It is capped at the TTL of the zone's SOA record."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
      .help = "Maximum number of addresses in a response when answer = subset."},
     {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "subset", .words = answer_words,
@@ -116,8 +116,8 @@ static const struct option dns_options[] = {
              "(weighted random), or fixed (the same order every time)."},
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .help = "Response for a service that has no healthy instance: nodata (NOERROR without records), nxdomain, or all "
-             "(every registered instance, regardless of its state). Clusters listed in the failover option are tried "
-             "first."},
+             "(every registered instance, regardless of its state). "
+             "Clusters listed in the failover option are tried first."},
     {"dns", "failover", &option_clusters, AT(dns.failover), .value = "",
      .help = "Domains of other clusters to query, in order, when a service has no healthy instance in any region of "
              "this cluster, for example dc2.service.local, dc3.service.local. Each domain needs a [forward DOMAIN] "
@@ -137,12 +137,12 @@ static const struct option dns_options[] = {
              "service has been above protect_threshold for this long."},
     {"dns", "ra", &option_switch, AT(dns.ra_always), .value = "auto", .words = ra_words,
      .help = "When to set the RA (recursion available) flag in responses. With auto, it is set for clients that may "
-             "use forwarding. With always, it is set for all clients, which helps stub resolvers that reject responses "
-             "without it."},
+             "use forwarding. With always, it is set for all clients, "
+             "which helps stub resolvers that reject responses without it."},
     {"dns", "allow", &option_networks, LIST_AT(dns.allow, dns.n_allow), .value = "",
      .sample = "127.0.0.0/8, 10.0.0.0/8",
-     .help = "Client networks that may send DNS queries. Other clients receive REFUSED. If empty, all clients are "
-             "allowed."},
+     .help = "Client networks that may send DNS queries. Other clients receive REFUSED. If empty, "
+             "all clients are allowed."},
     {"dns", "chaos", &option_yesno, AT(dns.chaos), .value = "yes",
      .help = "Whether the server answers the CHAOS class queries version.bind, hostname.bind and id.server."},
     {"dns", "tcp_idle", &option_duration, AT(dns.tcp_idle_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
@@ -219,8 +219,8 @@ static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .sample = "10s", .min = SECOND, .max = DAY,
      .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .min = 1, .max = 4096,
-     .help = "Maximum number of addresses in a response for this service when answer = subset. Overrides [dns] "
-             "max_answers."},
+     .help = "Maximum number of addresses in a response for this service when answer = subset. "
+             "Overrides [dns] max_answers."},
     {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "subset", .words = answer_words,
      .help = "How many of this service's addresses a response contains: subset (up to max_answers), all, or one. "
              "Overrides [dns] answer."},
@@ -236,8 +236,8 @@ static const struct option service_options[] = {
              "mode). 0 disables protection mode. Overrides [dns] protect_threshold."},
     {"service", "protect_time", &option_duration, SERVICE_AT(policy.protect_time_ms), .sample = "10m", .min = SECOND,
      .max = DAY,
-     .help = "Maximum time for which this service's failed instances are served in protection mode. Overrides [dns] "
-             "protect_time."},
+     .help = "Maximum time for which this service's failed instances are served in protection mode. "
+             "Overrides [dns] protect_time."},
     {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz interval=10s",
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
              "the REGISTER command in rollcall-protocol(7)."},

@@ -41,8 +41,8 @@ static const struct row rows[ROWS] = {
                     "read this configuration file (default: " ROLLCALL_CONFIG ", if it exists)"},
     [ROW_TEST] = {"test", 't', NULL, NULL, "validate the configuration and the files it refers to, then exit"},
     [ROW_DEV] = {"dev", 0, NULL, NULL,
-                 "development mode: in-memory store, verbose log, DNS 127.0.0.1:5300, protocol 127.0.0.1:5380, HTTP "
-                 "127.0.0.1:8500"},
+                 "development mode: in-memory store, verbose log, DNS 127.0.0.1:5300, "
+                 "protocol 127.0.0.1:5380, HTTP 127.0.0.1:8500"},
     [ROW_DNS] = {"dns", 0, "ADDRESS:PORT", "dns.listen", "listen for DNS queries on these comma-separated addresses"},
     [ROW_REGISTRY] = {"registry", 0, "ADDRESS:PORT", "registry.listen",
                       "listen for the rollcall protocol on these addresses"},
@@ -62,8 +62,8 @@ static const struct row rows[ROWS] = {
 
 void options_help(FILE *to)
 {
-    fprintf(to, "usage: rollcalld [OPTION]...\n\nA service discovery server: services register, and clients find them "
-                "through DNS.\n\n");
+    fprintf(to, "usage: rollcalld [OPTION]...\n\nA service discovery server: services register, "
+                "and clients find them through DNS.\n\n");
     for (size_t i = 0; i < ROWS; i++) {
         char left[48], letter[5] = "    ";
         if (rows[i].letter != 0)

@@ -24,15 +24,15 @@ static int import_parse(const char *text, struct config_import *out, struct err 
         form++;
     if (form == sizeof(forms) / sizeof(forms[0]) || text[len] == '\0')
         return err_set(e, ERR_BADARG,
-                       "invalid value \"%.60s\": expected skydns:, endpoints: or plain: followed by a key prefix, such "
-                       "as skydns:/skydns",
+                       "invalid value \"%.60s\": expected skydns:, endpoints: or plain: "
+                       "followed by a key prefix, such as skydns:/skydns",
                        text);
     const char *keys = text + len + 1;
     *out = (struct config_import){.form = (enum config_import_form)form, .is_names = keys[0] == '='};
     if (out->is_names && out->form == IMPORT_SKYDNS)
         return err_set(e, ERR_BADARG,
-                       "invalid value \"%.60s\": the skydns format does not support =NAME; use a key prefix, such as "
-                       "skydns:/skydns",
+                       "invalid value \"%.60s\": the skydns format does not support =NAME; "
+                       "use a key prefix, such as skydns:/skydns",
                        text);
     keys += out->is_names;
     if (keys[0] == '\0' || keys[0] == '|' || strlen(keys) >= KEYS_MAX || strstr(keys, "||") != NULL)
@@ -75,8 +75,8 @@ static int host_each(const struct option *row, const char *element, size_t i, vo
             element);
     if (option_host(element, &len, &port) != 0)
         return err_set(e, ERR_BADARG,
-                       "invalid endpoint \"%.60s\": expected host:port, such as 10.0.0.5:%u, [2001:db8::5]:%u or "
-                       "etcd-1.example:%u",
+                       "invalid endpoint \"%.60s\": expected host:port, such as 10.0.0.5:%u, "
+                       "[2001:db8::5]:%u or etcd-1.example:%u",
                        element, (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
     hosts[i] = malloc(CONFIG_HOST_MAX + sizeof(":65535"));
     if (hosts[i] == NULL)
@@ -127,8 +127,8 @@ static const struct option options[] = {
      .help = "Storage quota of etcd, in bytes. Set it to etcd's --quota-backend-bytes. It is used only to warn when "
              "the database is nearly full."},
     {"etcd", "tls", &option_yesno, AT(has_tls), .value = "no", .is_fixed = true,
-     .help = "Whether to connect to etcd over TLS. The certificates of the etcd members must match the hosts in "
-             "endpoints."},
+     .help = "Whether to connect to etcd over TLS. "
+             "The certificates of the etcd members must match the hosts in endpoints."},
     {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/etcd-ca.pem", .is_fixed = true,
      .help =

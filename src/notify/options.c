@@ -219,8 +219,8 @@ static const struct option options[] = {
              "compatible services), matrix (a Matrix room message), or alertmanager (Alertmanager API v2)."},
     {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sample = "smtp.example.com:587",
      .help = "For type = mail, the SMTP server as host:port, or smtps://host for implicit TLS (usually port 465). If "
-             "empty, the mail server on this host is used. For type = syslog, the path of the syslog socket, by "
-             "default /dev/log."},
+             "empty, the mail server on this host is used. For type = syslog, "
+             "the path of the syslog socket, by default /dev/log."},
     {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes",
      .help = "Whether mail delivery requires STARTTLS and a valid server certificate. A mail server on this host is "
              "exempt. With no, the mail and any password are sent unencrypted."},
@@ -232,8 +232,8 @@ static const struct option options[] = {
      .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
              "the password is sent as a bearer token."},
     {"notify", "password", &option_text, AT(password), .value = "", .max = 1000,
-     .help = "Password for the mail server or webhook. Prefer password_file, which keeps the password out of the "
-             "configuration file."},
+     .help = "Password for the mail server or webhook. Prefer password_file, "
+             "which keeps the password out of the configuration file."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/mail-password",
      .help = "File whose first line is the password for the mail server or webhook."},

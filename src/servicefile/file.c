@@ -83,10 +83,9 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
     for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
         r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
-            json_pos_warn(
-                text, &check->pos,
-                "automatic removal (deregister_critical_service_after) is ignored: instances in service files "
-                "are permanent");
+            json_pos_warn(text, &check->pos,
+                          "automatic removal (deregister_critical_service_after) is ignored: "
+                          "instances in service files are permanent");
     }
 }
 

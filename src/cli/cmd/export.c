@@ -39,8 +39,8 @@ const struct arg_row export_options[] = {
     {KEY_NS, 0, "ns", "NAME", "name server for the zone format; must be outside the domain (default: " DEFAULT_NS ")"},
     {KEY_ZONE_TTL, 0, "zone-ttl", "DURATION", "record TTL for the zone format (default: 5s)"},
     {KEY_MINIMUM, 0, "min-instances", "[SERVICE=]N",
-     "write nothing if fewer than N instances are served, in total or for SERVICE; repeatable (default: 0, or 1 with "
-     "--watch)"},
+     "write nothing if fewer than N instances are served, in total or for SERVICE; repeatable (default: "
+     "0, or 1 with --watch)"},
     {KEY_WATCH, 'w', "watch", NULL, "keep running and update the file when the registry changes"},
     {KEY_INTERVAL, 0, "interval", "DURATION", "minimum time between file updates with --watch (default: 1s)"},
     {0, 0, NULL, NULL, NULL},

@@ -136,8 +136,8 @@ static const char *refusal_reason(pid_t pid)
     if (getpid() == 1 || pid == 0)
         return "cannot replace PID 1 of a container, because the container would stop; replace the container";
     if (sd_notify_socket() != NULL && !is_in_same_cgroup(pid))
-        return "the server is managed by systemd; use `systemctl reload rollcalld`, which also upgrades to a new "
-               "binary";
+        return "the server is managed by systemd; use `systemctl reload rollcalld`, "
+               "which also upgrades to a new binary";
     return NULL;
 }
 

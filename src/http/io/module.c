@@ -137,8 +137,8 @@ static void reloaded(void *self, const void *tokens)
     uint64_t digest = s->certificate_digest != 0 ? netconf_file_digest(s->certificate_path) : 0;
     if (digest != 0 && digest != s->certificate_digest) {
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "reason",
-                  "the certificate file changed, but a reload does not read it; restart the server or run rollcalld "
-                  "--replace",
+                  "the certificate file changed, but a reload does not read it; "
+                  "restart the server or run rollcalld --replace",
                   NULL);
     }
 }

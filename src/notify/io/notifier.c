@@ -95,8 +95,8 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
     else
         delivery_end(d, is_mail && is_rejected(end) ? ERR_BADARG : ERR_IO,
                      is_mail && strstr(end->output, "Permission denied") != NULL
-                         ? "setuid and setgid programs do not work in the sandbox; remove the command option to use "
-                           "the local mail server"
+                         ? "setuid and setgid programs do not work in the sandbox; "
+                           "remove the command option to use the local mail server"
                          : "",
                      "%s", program_describe(end, text, sizeof(text)));
 }

@@ -49,8 +49,8 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         return "the server does not offer STARTTLS; use server = smtps://..., or tls = no on a trusted network";
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_CACERT_BADFILE:
-        return "set ca_file to the CA that signed the server's certificate, and check that the certificate matches the "
-               "host name";
+        return "set ca_file to the CA that signed the server's certificate, "
+               "and check that the certificate matches the host name";
     case CURLE_LOGIN_DENIED:
         return "the login was rejected; check user and password, or password_file";
     case CURLE_COULDNT_RESOLVE_HOST:

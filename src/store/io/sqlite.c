@@ -434,8 +434,8 @@ static bool check_hung(struct sqlite_store *s)
     if (is_hung && s->status.error[0] == '\0') {
         (void)snprintf(s->status.error, sizeof(s->status.error), "%s: disk I/O is stalled", s->path);
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.error, "impact",
-                  "registrations and other changes are delayed until the store responds; lease expiry and health "
-                  "checks continue",
+                  "registrations and other changes are delayed until the store responds; "
+                  "lease expiry and health checks continue",
                   NULL);
     }
     return is_hung;

@@ -23,8 +23,8 @@ static const char *const migrations[] = {
     "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");",
     /* IF NOT EXISTS is needed because the first migration used to create this table. */
-    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, draining INTEGER "
-    "NOT NULL) STRICT;"
+    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, "
+    "draining INTEGER NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
     "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
     "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
