@@ -60,8 +60,6 @@ libcli_a_SOURCES = \
 	src/cli/json.h \
 	src/cli/keepalive.c \
 	src/cli/keepalive.h \
-	src/cli/server_info.c \
-	src/cli/server_info.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/registrar.c \
@@ -72,6 +70,8 @@ libcli_a_SOURCES = \
 	src/cli/reply.h \
 	src/cli/screen.c \
 	src/cli/screen.h \
+	src/cli/server_info.c \
+	src/cli/server_info.h \
 	src/cli/signals.c \
 	src/cli/signals.h \
 	src/cli/stream.c \

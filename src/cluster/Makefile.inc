@@ -13,11 +13,11 @@ libcluster_a_SOURCES = \
 	src/cluster/kv.c \
 	src/cluster/leader.c \
 	src/cluster/members.c \
-	src/cluster/replica.c \
 	src/cluster/nodes.c \
 	src/cluster/private.h \
 	src/cluster/record.c \
 	src/cluster/record.h \
+	src/cluster/replica.c \
 	src/cluster/session.c \
 	src/cluster/updates.c \
 	src/cluster/writes.c

@@ -7,9 +7,9 @@ libetcdsync_a_SOURCES = \
 	src/etcdsync/export_write.c \
 	src/etcdsync/import.c \
 	src/etcdsync/import.h \
-	src/etcdsync/import_sync.c \
 	src/etcdsync/import_private.h \
-	src/etcdsync/import_read.c
+	src/etcdsync/import_read.c \
+	src/etcdsync/import_sync.c
 
 noinst_LIBRARIES += libetcdsync_io.a
 libetcdsync_io_a_SOURCES = \

@@ -12,13 +12,8 @@ libregistry_a_SOURCES = \
 	src/registry/check_spec.h \
 	src/registry/checks.c \
 	src/registry/cursor.c \
-	src/registry/spec.c \
-	src/registry/spec.h \
-	src/registry/spec_text.c \
-	src/registry/spec_text.h \
 	src/registry/effects.c \
 	src/registry/flap.c \
-	src/registry/protection.c \
 	src/registry/kv.c \
 	src/registry/kv.h \
 	src/registry/label.c \
@@ -27,6 +22,7 @@ libregistry_a_SOURCES = \
 	src/registry/op.c \
 	src/registry/policy.c \
 	src/registry/private.h \
+	src/registry/protection.c \
 	src/registry/proxy.c \
 	src/registry/register.c \
 	src/registry/registry.c \
@@ -37,6 +33,10 @@ libregistry_a_SOURCES = \
 	src/registry/save.c \
 	src/registry/services.c \
 	src/registry/session.c \
+	src/registry/spec.c \
+	src/registry/spec.h \
+	src/registry/spec_text.c \
+	src/registry/spec_text.h \
 	src/registry/state.c \
 	src/registry/static.c \
 	src/registry/store.h
