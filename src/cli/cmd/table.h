@@ -5,7 +5,6 @@
 
 #include "cli/cli.h"
 
-/* Each function runs one subcommand with the arguments in `a`, and returns the exit status of the process. */
 int cli_cmd_register(struct cli *cli, struct args *a);
 int cli_cmd_renew(struct cli *cli, struct args *a);
 int cli_cmd_deregister(struct cli *cli, struct args *a);
