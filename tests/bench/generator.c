@@ -379,7 +379,7 @@ static void warm_up(uint16_t port)
     senders_open(port, SLOTS_MAX, SOCKETS);
     warm = calloc(queries.n, 1);
     if (warm == NULL) {
-        fprintf(stderr, "generator: no memory\n");
+        fprintf(stderr, "generator: out of memory\n");
         exit(EXIT_FAILURE);
     }
     check = true;
@@ -429,7 +429,7 @@ static void run_command(const char *line)
     } else if (strcmp(line, "upstream\n") == 0) {
         printf("{\"port\": %u}\n", upstream_open(&upstream));
     } else {
-        fprintf(stderr, "generator: what is %s", line);
+        fprintf(stderr, "generator: invalid command: %s", line);
         exit(2);
     }
     fflush(stdout);

@@ -281,6 +281,6 @@ int main(int argc, char **argv)
     for (size_t i = 0; i < n_rows; i++)
         if (strcmp(rows[i].name, argv[1]) == 0)
             return run(&rows[i], (unsigned)strtoul(argv[2], NULL, 10));
-    fprintf(stderr, "hotbench: no row %s\n", argv[1]);
+    fprintf(stderr, "hotbench: unknown benchmark %s\n", argv[1]);
     return 2;
 }

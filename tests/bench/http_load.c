@@ -82,7 +82,7 @@ static void parse_header(struct load *l, struct connection *c)
     const char *length = strcasestr(c->head, "\r\nContent-Length:");
     c->is_stream = length == NULL && l->is_once;
     if (length == NULL && !c->is_stream) {
-        fprintf(stderr, "http_load: a reply without a length\n");
+        fprintf(stderr, "http_load: the response has no Content-Length\n");
         exit(1);
     }
     c->body_left = c->is_stream ? 0 : strtoul(length + 17, NULL, 10);

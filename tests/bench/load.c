@@ -355,7 +355,7 @@ static const char *join(char **words, int n)
     for (int i = 0; i < n && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, " %s", words[i]);
     if (len >= sizeof(all)) {
-        fprintf(stderr, "load: too many words\n");
+        fprintf(stderr, "load: too many arguments\n");
         exit(2);
     }
     return all;

@@ -77,7 +77,7 @@ void queries_read(struct queries *q, const char *path)
         if (q->first == NULL || fgets(line, sizeof(line), f) == NULL ||
             sscanf(line, "%253s %7s %u", name, type, &n_expected) != 3 || type_number(type) == 0 ||
             (to->len = query_write(to->bytes, name, type_number(type))) == 0) {
-            fprintf(stderr, "generator: %s:%zu: not \"NAME TYPE COUNT\", or no memory\n", path, i + 1);
+            fprintf(stderr, "generator: %s:%zu: not \"NAME TYPE COUNT\", or out of memory\n", path, i + 1);
             exit(EXIT_FAILURE);
         }
         to->n_expected = (uint16_t)n_expected;

@@ -9,9 +9,9 @@
  *     at SECONDS                                    advances the clock to that time
  *     register NODE INSTANCE PORT | renew, deregister, drain, undrain NODE INSTANCE | list NODE
  *     keep NODE INSTANCE | forget INSTANCE          starts or stops a client that renews at NODE every second
- *     kill, start, leave, stop, go-on NODE          SIGKILL, restart, SIGTERM, SIGSTOP, SIGCONT
+ *     kill, start, leave, stop, resume NODE         SIGKILL, restart, SIGTERM, SIGSTOP, SIGCONT
  *     alone, join NODE                              isolates the node from etcd and its peers, or reconnects it
- *     deaf, hear NODE                               blocks or unblocks etcd's responses to the node
+ *     drop-responses, pass-responses NODE           blocks or unblocks etcd's responses to the node
  *     majority lost | majority back | leader        etcd loses or regains its quorum, or elects a new leader
  *     restore SECONDS                               restores etcd from a backup of that age
  *     show                                          prints each node's view of the instances */
@@ -124,11 +124,11 @@ static bool set_fault(struct scenario *s, char *const word[4])
                     {"start", FAULT_KILL, false},
                     {"leave", FAULT_LEAVE, true},
                     {"stop", FAULT_STOP, true},
-                    {"go-on", FAULT_STOP, false},
+                    {"resume", FAULT_STOP, false},
                     {"alone", FAULT_ISOLATE, true},
                     {"join", FAULT_ISOLATE, false},
-                    {"deaf", FAULT_ETCD_NO_RESPONSES, true},
-                    {"hear", FAULT_ETCD_NO_RESPONSES, false},
+                    {"drop-responses", FAULT_ETCD_NO_RESPONSES, true},
+                    {"pass-responses", FAULT_ETCD_NO_RESPONSES, false},
                     {"leader", FAULT_ELECTION, true}};
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++)
         if (strcmp(commands[i].name, word[0]) == 0) {

@@ -197,7 +197,7 @@ int main(void)
         clients[i].next_query_ms = fixture.now_ms + rng_below(&rng, 5000);
     }
     printf("                  load of an instance         eu's clients\n");
-    printf("   s  eu alive      eu    us    ap    most   at home\n");
+    printf("   s  eu alive      eu    us    ap    most     local\n");
     fast_forward(&s, 10); /* Let the server learn each region's normal capacity. */
     simulate_until(&s, s + PHASE_S);
     for (; alive > 0; simulate_until(&s, s + PHASE_S))
@@ -211,7 +211,7 @@ int main(void)
         add(EU, alive++);
     struct loads end = measure();
     if (end.local < 1 || end.max > 1.05)
-        report_failure("not everybody is at home again", s);
+        report_failure("traffic has not returned to its local region", s);
     dns_fixture_fini(&fixture);
     return status;
 }

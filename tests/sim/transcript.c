@@ -48,7 +48,7 @@ void transcript_print_diff(const char *path, const char *expected, const char *a
             line++;
             begin = i + 1;
         }
-    fprintf(stderr, "%s:%zu: expected: %.*s\n%s:%zu: happened: %.*s\n", path, line,
+    fprintf(stderr, "%s:%zu: expected: %.*s\n%s:%zu: actual:   %.*s\n", path, line,
             (int)strcspn(expected + begin, "\n"), expected + begin, path, line, (int)strcspn(actual + begin, "\n"),
             actual + begin);
 }

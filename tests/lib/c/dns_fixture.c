@@ -12,7 +12,7 @@
 
 static void dns_fixture_fail(const char *message, int line)
 {
-    fprintf(stderr, "scene.c:%d: %s\n", line, message);
+    fprintf(stderr, "dns_fixture.c:%d: %s\n", line, message);
     abort();
 }
 

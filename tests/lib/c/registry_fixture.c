@@ -193,7 +193,7 @@ static int step_with_oom(struct registry_fixture *w, const struct event *ev)
         buf_reset(&after);
         registry_fixture_dump(w, &after);
         if (strcmp(buf_cstr(&before), buf_cstr(&after)) != 0)
-            fprintf(stderr, "a step of type %d that found no memory has changed\n%sto\n%s", (int)ev->type,
+            fprintf(stderr, "a step of type %d that ran out of memory changed\n%sto\n%s", (int)ev->type,
                     buf_cstr(&before), buf_cstr(&after));
         must(strcmp(buf_cstr(&before), buf_cstr(&after)) == 0);
     }
@@ -580,7 +580,7 @@ static const struct {
                 {"commit", 2, do_commit},
                 {"refuse", 2, do_commit},
                 {"restore", 4, do_restore},
-                {"presume", 5, do_restore_health},
+                {"restore-health", 5, do_restore_health},
                 {"section", 2, do_section},
                 {"reserve", 1, do_reserve},
                 {"unsection", 2, do_unsection},
@@ -589,8 +589,8 @@ static const struct {
                 {"counts", 1, do_counts},
                 {"quiet", 1, do_quiet},
                 {"loud", 1, do_quiet},
-                {"place", 6, do_add_static},
-                {"unplace", 3, do_remove_static},
+                {"add-static", 6, do_add_static},
+                {"remove-static", 3, do_remove_static},
                 {"undecided", 2, do_commit},
                 {"sync", 1, do_sync}};
 

@@ -15,17 +15,17 @@
  *     commit N | refuse N        commits or fails the next N queued operations
  *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
  *                                loads a stored record, as at startup after a downtime of `away`
- *     place SERVICE ID ADDRESS PORT file=NAME [register options] | unplace SERVICE ID
+ *     add-static SERVICE ID ADDRESS PORT file=NAME [register options] | remove-static SERVICE ID
  *                                adds or removes a static (file-defined) instance
- *     presume SERVICE ID state=STATE away=T [draining=]
+ *     restore-health SERVICE ID state=STATE away=T [draining=]
  *                                restores a saved health state
  *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME...
  *     options key=value...
  *     shared [slack=T]           starts over with an empty, paused registry in cluster mode
  *     pause | resume | sync | orphan SERVICE ID
  *     undecided N                completes the next N queued operations with an unknown outcome
- *     copy SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
- *     copy SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
+ *     replicate SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
+ *     replicate SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
  *                                replicates another node's write or delete; the owner defaults to this node
  *     owners ok|away|moved       sets how other nodes reply to proxied requests
  *     renew ... passed | report ... passed   a request that another node has proxied to this one

@@ -139,8 +139,8 @@ static const struct {
     const char *name;
     size_t words;
     void (*run)(struct registry_fixture *w, const struct words *a);
-} commands[] = {{"copy", 4, do_replicate}, {"orphan", 3, do_orphan}, {"pause", 1, do_pause},
-                {"resume", 1, do_pause},   {"owners", 2, do_owners}, {"shared", 1, do_shared}};
+} commands[] = {{"replicate", 4, do_replicate}, {"orphan", 3, do_orphan}, {"pause", 1, do_pause},
+                {"resume", 1, do_pause},        {"owners", 2, do_owners}, {"shared", 1, do_shared}};
 
 void script_shared_command(struct registry_fixture *w, const struct words *a)
 {

@@ -1,5 +1,4 @@
-/* fetch NAME: the least that a program does with a name. Built with musl, whose resolver is another one than
- * glibc's. */
+/* Usage: fetch NAME. This minimal client is built with musl, whose resolver differs from that of glibc. */
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>

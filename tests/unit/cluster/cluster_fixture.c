@@ -228,7 +228,7 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
     struct host *h = arg;
     (void)level;
     h->n_logged++;
-    if (getenv("STORY") != NULL)
+    if (getenv("ROLLCALL_TEST_TRACE") != NULL)
         fprintf(stderr, "%9.3f %s %s %s: %s\n", (double)h->fixture->time.now_us / 1e6, h->name, event, subject, reason);
 }
 
@@ -396,6 +396,6 @@ void host_expect(struct host *h, const char *expected, int line)
     const char *trace = host_trace(h);
     if (strcmp(trace, expected) == 0)
         return;
-    fprintf(stderr, "line %d: %s was told\n  %s\nand should have been\n  %s\n", line, h->name, trace, expected);
+    fprintf(stderr, "line %d: %s received\n  %s\nbut expected\n  %s\n", line, h->name, trace, expected);
     exit(1); /* Later tests cannot run after a simulation is abandoned midway. */
 }

@@ -34,7 +34,7 @@ static void put_with_retries(struct host *h, const char *id)
         if (h->n_done > done)
             return;
     }
-    fail_msg("%s writes nothing any more", h->name);
+    fail_msg("%s has stopped writing", h->name);
 }
 
 static void run(void (*inject_failure)(unsigned), unsigned n, uint64_t duration_ms)

@@ -201,7 +201,7 @@ static void invalid_values_are_rejected(void **state)
         struct err e = {.text = ""};
         assert_int_not_equal(decode("web/x", rows[i].value, &r, &e), 0);
         if (strncmp(e.text, rows[i].text, strlen(rows[i].text)) != 0)
-            fail_msg("\"%s\" is refused with \"%s\"", rows[i].value, e.text);
+            fail_msg("\"%s\" was rejected with \"%s\"", rows[i].value, e.text);
         assert_null(r.desc);
     }
     struct record r;

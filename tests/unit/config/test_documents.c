@@ -23,7 +23,7 @@ static void the_sample_is_current(void **state)
     source_file_read("contrib/rollcalld.conf", &committed);
     config_write_sample(&daemon_schema, &expected);
     if (strcmp(buf_cstr(&committed), buf_cstr(&expected)) != 0)
-        fail_msg("contrib/rollcalld.conf is not what the table says: run `make documents`");
+        fail_msg("contrib/rollcalld.conf is out of date: run `make documents`");
     buf_fini(&committed);
     buf_fini(&expected);
 }
@@ -38,7 +38,7 @@ static void the_manual_is_current(void **state)
     config_write_man(&daemon_schema, &expected);
     buf_puts(&expected, ".\\\" options end\n");
     if (strstr(buf_cstr(&page), buf_cstr(&expected)) == NULL)
-        fail_msg("man/rollcalld.conf.5 is not what the table says: run `make documents`");
+        fail_msg("man/rollcalld.conf.5 is out of date: run `make documents`");
     buf_fini(&page);
     buf_fini(&expected);
 }

@@ -341,8 +341,8 @@ static void test_protection_keeps_keys(void **state)
 static void test_imported_instances_are_not_exported(void **state)
 {
     (void)state;
-    command("place web a 10.0.0.1 80 file=etcd:/other/web/a");
-    command("place web b 10.0.0.2 80 file=web.conf");
+    command("add-static web a 10.0.0.1 80 file=etcd:/other/web/a");
+    command("add-static web b 10.0.0.2 80 file=web.conf");
     command("register web c 10.0.0.3 80 meta=etcd-key=/other/web/c imported=yes");
     assert_string_equal(etcd_contents(), "/svc/web/rollcall-b=10.0.0.2:80");
 }

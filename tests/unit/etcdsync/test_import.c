@@ -50,7 +50,7 @@ static const char *parse_key(const char *form, const char *where, const char *ke
     int rc = import_read(&sources[0], &limits, &kv, &i, &e);
     free(sources);
     if (rc != 0) {
-        (void)snprintf(out, sizeof(out), "%s%s", rc == ERR_NOTFOUND ? "nobody: " : "", e.text);
+        (void)snprintf(out, sizeof(out), "%s%s", rc == ERR_NOTFOUND ? "no instance: " : "", e.text);
         return out;
     }
     char address[ADDRESS_TEXT_MAX];
@@ -92,8 +92,9 @@ static void test_keys_outside_prefix_are_ignored(void **state)
     static const char *const keys[] = {"", "/", "/svc", "/svd/web/a"};
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++)
         assert_string_equal(parse_key("plain", "/svc", keys[i], "10.0.0.5:1"),
-                            "nobody: the key is outside the import source");
-    assert_string_equal(parse_key("plain", "=web", "we", "10.0.0.5:1"), "nobody: the key is outside the import source");
+                            "no instance: the key is outside the import source");
+    assert_string_equal(parse_key("plain", "=web", "we", "10.0.0.5:1"),
+                        "no instance: the key is outside the import source");
 }
 
 static void test_names_as_keys(void **state)
@@ -104,7 +105,7 @@ static void test_names_as_keys(void **state)
                         "user_service/10-0-0-5-1 10.0.0.5 1 w1 p0");
     assert_string_equal(parse_key("plain", names, "user_service/a", "10.0.0.5:1"), "user_service/a 10.0.0.5 1 w1 p0");
     assert_string_equal(parse_key("plain", names, "user_service-2", "10.0.0.5:1"),
-                        "nobody: the key is outside the import source");
+                        "no instance: the key is outside the import source");
 }
 
 static void test_skydns_keys(void **state)
@@ -118,7 +119,7 @@ static void test_skydns_keys(void **state)
         parse_key("skydns", "/skydns/", "/skydns/local/service/web", "{\"host\":\"10.0.0.5\",\"text\":\"hi\"}"),
         "web/10-0-0-5-0 10.0.0.5 0 w1 p0 text=hi");
     assert_string_equal(parse_key("skydns", "/skydns", key, "{\"text\":\"heritage=external-dns\"}"),
-                        "nobody: the SkyDNS record has no \"host\"");
+                        "no instance: the SkyDNS record has no \"host\"");
     assert_string_equal(parse_key("skydns", "/skydns", key, "10.0.0.5"),
                         "invalid value \"10.0.0.5\": expected a JSON object");
     assert_string_equal(parse_key("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":\"http\"}"),

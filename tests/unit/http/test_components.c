@@ -260,7 +260,7 @@ static void man_page_lists_every_route(void **state)
     http_write_man(&expected);
     buf_puts(&expected, ".\\\" paths end\n");
     if (strstr(buf_cstr(&page), buf_cstr(&expected)) == NULL)
-        fail_msg("man/rollcall-http.7 is not what the tables say: run `make documents`");
+        fail_msg("man/rollcall-http.7 is out of date: run `make documents`");
     buf_fini(&page);
     buf_fini(&expected);
 }

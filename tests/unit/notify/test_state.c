@@ -31,7 +31,7 @@ static void assert_once_or_twice(const char *log, const char *needle, unsigned *
 {
     unsigned n = count(log, needle);
     if (n < 1 || n > 2)
-        fail_msg("killed at %u: %s is there %u times in\n%s", f.kill_at, needle, n, log);
+        fail_msg("killed at %u: %s occurs %u times in\n%s", f.kill_at, needle, n, log);
     *twice += n == 2;
 }
 

@@ -43,7 +43,7 @@ static void expect_has(const char *text, const char *part)
     const char *reply = protocol_exchange(&f, text);
 
     if (strstr(reply, part) == NULL)
-        fail_msg("%s replied %s, which should hold %s", text, reply, part);
+        fail_msg("%s replied %s, which should contain %s", text, reply, part);
 }
 
 static void register_renew_expire_and_deregister(void **state)

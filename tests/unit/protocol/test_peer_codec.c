@@ -187,7 +187,7 @@ static void malformed_replies_are_rejected(void **state)
     struct proxy_reply a;
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++)
         if (read_text(texts[i], &a) != ERR_FORMAT)
-            fail_msg("%s is taken for an answer", texts[i]);
+            fail_msg("%s was not rejected as an invalid response", texts[i]);
     char endless[2000];
     memset(endless, 'x', sizeof(endless) - 1);
     endless[0] = '-';

@@ -19,10 +19,10 @@ static char reported[256];
 static void on_spillover(void *arg, const struct service *s, size_t region, const struct publish_shares *now)
 {
     size_t len = strlen(reported);
-    snprintf(reported + len, sizeof(reported) - len, "%s of %s %s, %u of %u are served, %u%% at home\n",
-             publish_region_name(f.publisher, region), s->name, publish_has_spillover(s, region) ? "spills" : "is well",
-             (unsigned)now->served[region], (unsigned)now->expected[region],
-             spillover_percent(now->shares[region * now->n + region]));
+    snprintf(reported + len, sizeof(reported) - len, "%s of %s %s, %u of %u are served, %u%% local\n",
+             publish_region_name(f.publisher, region), s->name,
+             publish_has_spillover(s, region) ? "spills" : "is healthy", (unsigned)now->served[region],
+             (unsigned)now->expected[region], spillover_percent(now->shares[region * now->n + region]));
 }
 
 static void report(unsigned from, unsigned to, enum check_status status)
@@ -80,10 +80,10 @@ static void burst_of_failures_is_reported_once(void **state)
     assert_string_equal(reported, "");
     assert_true(publish_next_ms(f.publisher) <= f.now_ms + 1);
     advance(1);
-    assert_string_equal(reported, "eu of web spills, 3 of 10 are served, 45% at home\n");
+    assert_string_equal(reported, "eu of web spills, 3 of 10 are served, 45% local\n");
     report(0, 6, CHECK_PASSING);
     advance(SPILLOVER_REPORT_MS);
-    assert_string_equal(strchr(reported, '\n'), "\neu of web is well, 10 of 10 are served, 100% at home\n");
+    assert_string_equal(strchr(reported, '\n'), "\neu of web is healthy, 10 of 10 are served, 100% local\n");
     assert_int_equal(publish_spillover_count(f.publisher, EU), 0);
     dns_fixture_fini(&f);
 }
@@ -110,7 +110,7 @@ static void end_of_spillover_is_reported(void **state)
         advance(60000);
     report(0, 6, CHECK_PASSING);
     advance(SPILLOVER_REPORT_MS);
-    assert_non_null(strstr(reported, "is well"));
+    assert_non_null(strstr(reported, "is healthy"));
     for (int i = 0; i < 3; i++)
         advance(60000);
     struct publish_counts names;

@@ -423,7 +423,7 @@ static void test_equality(void **state)
     for (size_t i = 0; i < COUNT(others); i++) {
         struct instance_spec *other = make(&others[i]);
         if (spec_equal(d, other))
-            fail_msg("difference %zu is not seen", i);
+            fail_msg("difference %zu was not detected", i);
         spec_unref(other);
     }
     spec_unref(d);

@@ -107,7 +107,7 @@ static void test_malformed_lines_are_rejected(void **state)
         struct err e = {.text = ""};
         char *text = strdup(bad[i]);
         if (spec_text_read(&storage, text, &in, &e) != ERR_FORMAT || strstr(e.text, "a space and a value") == NULL)
-            fail_msg("\"%s\" was taken: %s", bad[i], e.text);
+            fail_msg("\"%s\" was not rejected as expected: %s", bad[i], e.text);
         free(text);
     }
     spec_text_fini(&storage);

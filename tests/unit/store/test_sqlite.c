@@ -287,7 +287,7 @@ static off_t page_with(int fd, const char *text)
     for (off_t at = 0; pread(fd, page, sizeof(page), at) == sizeof(page); at += (off_t)sizeof(page))
         if (memmem(page, sizeof(page), text, strlen(text)) != NULL)
             return at;
-    fail_msg("nothing has %s", text);
+    fail_msg("no page contains %s", text);
     return 0;
 }
 

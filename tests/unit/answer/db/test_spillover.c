@@ -145,7 +145,7 @@ static void check_topology(const struct topology *w, unsigned round)
     bound += healthy > 0 ? (double)(w->n - 1) * largest / SPILLOVER_SLOTS / healthy : 0;
     for (size_t to = 0; to < w->n && healthy > 0 && expected < 1 << 28; to++) {
         if (is_healthy(&w->regions[to], w->threshold) && shares[to * w->n + to] != SPILLOVER_SLOTS)
-            fail_msg("world %u: %zu is well, and %u slots stay at home", round, to, shares[to * w->n + to]);
+            fail_msg("world %u: region %zu is healthy, but %u slots stay local", round, to, shares[to * w->n + to]);
         double load = 0;
         for (size_t from = 0; from < w->n; from++)
             load += (double)w->regions[from].expected * shares[from * w->n + to] / SPILLOVER_SLOTS;
