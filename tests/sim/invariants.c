@@ -134,7 +134,7 @@ static void record_lease(struct invariants *t, struct tracked_instance *instance
     if (etcd_log_is_instance(c))
         instance->lease_end_us = lease_end_us > instance->lease_end_us ? lease_end_us : instance->lease_end_us;
     else if (c == NULL || (etcd_log_reason(etcd(t), c) == CHANGE_EXPIRED && c->at_us < lease_end_us))
-        invariants_fail(t, "%s: a lease until %" PRIu64 " ms was acknowledged, and had ended", instance->name,
+        invariants_fail(t, "%s: a lease until %" PRIu64 " ms was acknowledged after it had ended", instance->name,
                         lease_end_us / 1000);
 }
 
@@ -144,7 +144,7 @@ static void check_delete(struct invariants *t, struct tracked_instance *instance
     invariants_trace(t, "etcd", "%s gone: %s", instance->name, change_kind_name(reason));
     t->counts.expired += reason == CHANGE_EXPIRED;
     if (reason != CHANGE_DEREGISTERED && instance->lease_end_us > c->at_us)
-        invariants_fail(t, "%s: ended (%s), and was promised until %" PRIu64 " ms", instance->name,
+        invariants_fail(t, "%s: ended (%s), but was guaranteed until %" PRIu64 " ms", instance->name,
                         change_kind_name(reason), instance->lease_end_us / 1000);
     instance->lease_end_us = 0;
 }
@@ -210,7 +210,7 @@ static void check_reads(struct invariants *t, const struct tracked_request *r)
         if (n == TRACKED_INSTANCES)
             return;
     }
-    invariants_fail(t, "node %s: a consistent read is what etcd never had since revision %" PRId64, r->node->name,
+    invariants_fail(t, "node %s: a consistent read matches no etcd state since revision %" PRId64, r->node->name,
                     r->sent_revision);
 }
 
@@ -267,7 +267,7 @@ static void check_success(struct invariants *t, const struct tracked_request *r,
         break;
     }
     if (!is_valid)
-        invariants_fail(t, "request %td was acknowledged, and is not what etcd has had since revision %" PRId64,
+        invariants_fail(t, "request %td was acknowledged, but matches no etcd state since revision %" PRId64,
                         r - t->requests + 1, r->sent_revision);
 }
 
@@ -325,7 +325,7 @@ static void check_node_view(struct invariants *t, const struct node *n, const st
                   etcd_log_number(kv, "port") == x->u.change.new_desc->port &&
                   strcmp(etcd_log_field(kv, "state", text), instance_state_name(x->u.change.new_state)) == 0;
     if (at > etcd(t)->revision || (!is_same && !t->has_lossy_watches))
-        invariants_fail(t, "node %s: %s is not what etcd had at revision %" PRId64, n->name, c->name, at);
+        invariants_fail(t, "node %s: %s differs from etcd at revision %" PRId64, n->name, c->name, at);
 }
 
 static void on_change(void *arg, struct node *n, const struct effect *x)
@@ -400,9 +400,9 @@ static void check_expiry_and_adoption(struct invariants *t, struct tracked_insta
     if (c->orphan_us > t->counts.max_orphan_us)
         t->counts.max_orphan_us = c->orphan_us;
     if (c->idle_us > lifetime + COMMIT_MAX_US)
-        invariants_fail(t, "%s: nobody has renewed it for %" PRIu64 " ms", c->name, c->idle_us / 1000);
+        invariants_fail(t, "%s: not renewed for %" PRIu64 " ms", c->name, c->idle_us / 1000);
     if (c->orphan_us > ADOPTION_MAX_US + t->nodes->n * UINT64_C(1000000))
-        invariants_fail(t, "%s: nobody keeps it, since %" PRIu64 " ms", c->name, c->orphan_us / 1000);
+        invariants_fail(t, "%s: has had no owner since %" PRIu64 " ms", c->name, c->orphan_us / 1000);
 }
 
 static void check_pending_requests(struct invariants *t, uint64_t elapsed_us)
@@ -526,14 +526,14 @@ void invariants_check_converged(struct invariants *t)
     for (unsigned i = 0; i < t->nodes->n; i++) {
         const struct node *n = t->nodes->node[i];
         if (!is_fresh(n))
-            invariants_fail(t, "node %s: it should be well", n->name);
+            invariants_fail(t, "node %s: expected to be healthy", n->name);
         for (const struct node *former = n->previous; former != NULL; former = former->previous)
             if (former->is_up)
                 invariants_fail(t, "node %s: an earlier process of that name still runs", n->name);
         for (size_t at = 0; n->is_up && at < TRACKED_INSTANCES; at++) {
             const struct tracked_instance *c = &t->instances[at];
             if (!is_same(c, n, etcd_store_get(etcd(t), c->key, c->key_len, INT64_MAX)))
-                invariants_fail(t, "node %s: %s is not what etcd has", n->name, c->name);
+                invariants_fail(t, "node %s: %s differs from etcd", n->name, c->name);
         }
     }
 }

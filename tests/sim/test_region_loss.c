@@ -107,7 +107,7 @@ static void resolve(struct client *c, unsigned s)
     size_t len =
         dns_fixture_query(&fixture, &(struct test_query){.name = "web.service.local", .type = DNS_A, .from = from});
     if (!read_first(len, c, &ttl_s))
-        report_failure("a question is not answered", s);
+        report_failure("a query was not answered", s);
     c->next_query_ms += ttl_s * 1000;
 }
 
@@ -160,7 +160,7 @@ static void simulate_until(unsigned *s, unsigned end)
             report_failure("an instance has too much load", *s);
     }
     if (l.local < (double)alive / INSTANCES - 0.03)
-        report_failure("clients leave home though it has room", *s);
+        report_failure("traffic spills over from a region with spare capacity", *s);
     print_row(*s, &l);
 }
 
