@@ -9,6 +9,7 @@
  * (net/tls.h), because libcurl would spend 14 ms loading them for each multi handle. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include <arpa/inet.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <stdio.h>
@@ -242,8 +243,12 @@ static bool set_common(struct transfer *t)
 /* Loopback servers skip certificate checks: traffic stays on the host, and certificates rarely name "localhost". */
 static bool is_loopback(const char *host)
 {
-    return strncmp(host, "127.", 4) == 0 || strncmp(host, "[::1]", 5) == 0 ||
-           (strncmp(host, "localhost", 9) == 0 && (host[9] == '\0' || host[9] == ':'));
+    char name[CONFIG_HOST_MAX + 1];
+    uint8_t address[4];
+    (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
+    if (inet_pton(AF_INET, name, address) == 1)
+        return address[0] == IN_LOOPBACKNET;
+    return strcmp(name, "localhost") == 0 || strncmp(host, "[::1]", 5) == 0;
 }
 
 static bool set_mail(struct transfer *t)

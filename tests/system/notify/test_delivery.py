@@ -79,6 +79,10 @@ to = nobody@example.com
 type = mail
 server = mail.localhost:{plain}
 to = ops@example.com
+[notify lookalike]
+type = mail
+server = 127.mail.localhost:{plain}
+to = ops@example.com
 [notify trusting]
 type = mail
 server = mail.localhost:{plain}
@@ -207,6 +211,11 @@ def test_remote_mail_requires_tls_by_default(site):
     assert site.plain.mails == []
     assert_arrives(site.server, "trusting", "ops@example.com")
     site.plain.mails.clear()
+
+
+def test_host_name_that_starts_with_127_requires_tls(site):
+    assert_fails(site.server, "lookalike", "STARTTLS", "the server does not offer STARTTLS; use")
+    assert site.plain.mails == []
 
 
 def test_mail_with_a_certificate_and_a_login(site):
