@@ -183,7 +183,7 @@ static void put_test_alert(const struct notify_message *m, struct json *j)
 
 static void put_alerts(const struct notify_message *m, const struct config_notify *to, struct json *j)
 {
-    uint64_t lifetime_us = to->repeat_ms > 0 ? REPEATS * to->repeat_ms * US_PER_MS : LIFETIME_US;
+    uint64_t lifetime_us = to->repeat_ms > 0 ? REPEATS * (uint64_t)to->repeat_ms * US_PER_MS : LIFETIME_US;
     json_open(j, NULL, '[');
     if (m->is_test)
         put_test_alert(m, j);

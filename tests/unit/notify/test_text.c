@@ -320,6 +320,9 @@ static void alertmanager_alerts_fire_and_resolve(void **state)
         "{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
         "\"instance\":\"web-2\"},\"annotations\":{\"summary\":\"web: web-2 passing again\",\"sender\":\"node-a\"},"
         "\"startsAt\":\"2026-12-19T02:59:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\"}]");
+    c.repeat_ms = 4 * 3600000; /* With the default interval, the lifetime in microseconds exceeds 32 bits. */
+    notify_body(&m, &c, &out);
+    assert_non_null(strstr(buf_cstr(&out), "\"endsAt\":\"2026-12-19T19:00:30Z\""));
     c.repeat_ms = 0;
     n[1].since_us = n[1].wall_us + 60 * SECOND; /* The wall clock was set back during the outage. */
     notify_body(&m, &c, &out);
