@@ -369,8 +369,10 @@ static int build(struct publisher *p, struct pub_name *n, const struct dns_name 
     int rc = template_new(&p->source, out);
     if (rc == 0 && p->members.is_regional)
         rc = pub_regions_build(p, n, apex, before, *out);
-    if (rc == 0 && before != NULL)
-        pub_template_set_used(*out, pub_template_is_used(before, &regions), regions);
+    if (rc == 0 && before != NULL) {
+        bool is_used = pub_template_is_used(before, &regions);
+        pub_template_set_used(*out, is_used, regions);
+    }
     return rc;
 }
 

@@ -307,6 +307,18 @@ static void test_regional_responses_are_built_on_demand(void **state)
     dns_fixture_fini(&f);
 }
 
+/* A region that queried a name keeps its response at the next eviction sweep, even if the name was rebuilt since. */
+static void test_rebuild_keeps_regional_usage(void **state)
+{
+    setup();
+    query_from(clients[1]);
+    add("new", "192.168.1.9", "eu");
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    dns_fixture_advance(&f, 61000);
+    assert_true(is_built("web.service.local", clients[1]));
+    dns_fixture_fini(&f);
+}
+
 /* Sends 6,400 queries from region `from` and counts how many are directed to each region. */
 static void count_regions(int from, unsigned counts[3])
 {
@@ -724,6 +736,7 @@ int main(void)
         cmocka_unit_test(test_clients_get_local_instances),
         cmocka_unit_test(test_rotation_by_region),
         cmocka_unit_test(test_regional_responses_are_built_on_demand),
+        cmocka_unit_test(test_rebuild_keeps_regional_usage),
         cmocka_unit_test(test_spillover),
         cmocka_unit_test(test_expired_instances_cause_spillover),
         cmocka_unit_test(test_routine_restarts_cause_no_spillover),
