@@ -75,7 +75,8 @@ static void on_registered(struct keepalive *k, struct reply *r)
 {
     bool is_new = !k->is_registered;
     snprintf(k->id, sizeof(k->id), "%s", r->items[0].text);
-    k->renew_ms = r->items[1].number > 0 ? (uint64_t)r->items[1].number * 1000 / 3 : PERMANENT_RENEW_MS;
+    k->has_lease = r->items[1].number > 0;
+    k->renew_ms = k->has_lease ? (uint64_t)r->items[1].number * 1000 / 3 : PERMANENT_RENEW_MS;
     k->is_registered = true;
     k->backoff.ms = 0;
     k->next_ms = clock_mono_ms() + k->renew_ms;
@@ -127,8 +128,7 @@ int keepalive_step(struct keepalive *k)
 {
     if (clock_mono_ms() < k->next_ms)
         return CLI_OK;
-    bool is_permanent = k->renew_ms == PERMANENT_RENEW_MS;
-    return k->is_registered && k->client.fd >= 0 && !is_permanent ? call_renew(k) : call_register(k);
+    return k->is_registered && k->client.fd >= 0 && k->has_lease ? call_renew(k) : call_register(k);
 }
 
 void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)

@@ -28,6 +28,7 @@ struct keepalive {
     struct backoff backoff;
     uint64_t next_ms;    /* clock_mono_ms at which keepalive_step is next due */
     uint64_t renew_ms;   /* renewal interval, or 0 before the first registration */
+    bool has_lease;      /* false for a permanent instance, which is registered again instead of renewed */
     bool is_registered;  /* the last REGISTER or RENEW succeeded */
     bool was_registered; /* a registration has succeeded at least once */
     char id[KEEPALIVE_ID_MAX];

@@ -7,6 +7,7 @@ unit_tests += \
 	tests/unit/cli/export/test_output \
 	tests/unit/cli/test_cluster_status \
 	tests/unit/cli/test_documents \
+	tests/unit/cli/test_keepalive \
 	tests/unit/cli/test_reply \
 	tests/unit/cli/test_text
 
@@ -21,5 +22,6 @@ tests_unit_cli_export_test_output_LDADD = libcli.a libbase_io.a $(LDADD)
 tests_unit_cli_test_cluster_status_LDADD = libcli.a libbase_io.a $(LDADD)
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)
 tests_unit_cli_test_documents_LDADD = libcli.a libbase_io.a $(LDADD)
+tests_unit_cli_test_keepalive_LDADD = libcli.a libbase_io.a $(LDADD)
 tests_unit_cli_test_reply_LDADD = libcli.a libbase_io.a $(LDADD)
 tests_unit_cli_test_text_LDADD = libcli.a libbase_io.a $(LDADD)
