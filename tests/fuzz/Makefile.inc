@@ -17,7 +17,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_grpc \
 	tests/fuzz/fuzz_http \
 	tests/fuzz/fuzz_name \
-	tests/fuzz/fuzz_passed \
+	tests/fuzz/fuzz_peer_codec \
 	tests/fuzz/fuzz_protocol \
 	tests/fuzz/fuzz_query \
 	tests/fuzz/fuzz_record \
@@ -46,8 +46,8 @@ tests_fuzz_fuzz_http_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(fuzz_main)
 tests_fuzz_fuzz_name_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
-tests_fuzz_fuzz_passed_SOURCES = tests/fuzz/fuzz_passed.c $(fuzz_main)
-tests_fuzz_fuzz_passed_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
+tests_fuzz_fuzz_peer_codec_SOURCES = tests/fuzz/fuzz_peer_codec.c $(fuzz_main)
+tests_fuzz_fuzz_peer_codec_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_protocol_SOURCES = tests/fuzz/fuzz_protocol.c $(protocol_fixture) $(fuzz_main)
 tests_fuzz_fuzz_protocol_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)

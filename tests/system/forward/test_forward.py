@@ -199,7 +199,7 @@ def test_another_upstream_takes_over(server):
             if i == 10:
                 a.close()
             if i == 30:
-                b.behave = failed("SERVFAIL") if a.is_over else found
+                b.behave = failed("SERVFAIL") if a.is_closed else found
             answer = s.query(f"n{i}.example")
             assert answer.rcode() == (dns.rcode.NOERROR if i < 30 else dns.rcode.SERVFAIL)
 
