@@ -170,7 +170,7 @@ static int handle_reply(struct registrar *r, const struct service_file_item *ite
     return CLI_OK;
 }
 
-/* Reads the REGISTER reply and any DRAIN reply. The latter is ignored, because DRAIN fails only if REGISTER did. */
+/* Reads the REGISTER reply and any DRAIN reply. Only a REGISTER error is reported. */
 static int read_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
 {
     struct reply reply;

@@ -120,7 +120,8 @@ static void size_resources(struct server *s)
                       (uint64_t)s->env.n_workers * c->dns.tcp_clients +
                       FDS_PER_PROBE * (uint64_t)health_config(c)->max_probes;
     uint64_t limit = privileges_raise_files(needed + IDLE_PROBES_MAX);
-    /* If descriptors are scarce, idle probe connections may use half, because few servers reach their client limits. */
+    /* If the open file limit is low, idle probe connections may use half of it. This overcommits descriptors, but
+     * client connections rarely reach their limits. */
     s->env.max_probe_connections =
         limit >= needed + IDLE_PROBES_MAX || limit / 2 > IDLE_PROBES_MAX ? IDLE_PROBES_MAX : limit / 2;
     if (limit < needed) {

@@ -322,7 +322,7 @@ void pub_expiry_update_id(struct publisher *p, const struct instance *i);
 void pub_expiry_effect(struct publisher *p, const struct instance *i, uint64_t old_deadline_ms);
 /* Schedules the recomputation of a cached name's expiry bound. Call after expiry_ms has changed. */
 void pub_expiry_arm(struct publisher *p, struct pub_name *n);
-/* Recomputes the expiry bounds whose timers are due. */
+/* For each cached name whose timer is due, recomputes the lease expiry time that caps its TTL. */
 void pub_expiry_run(struct publisher *p);
 
 /* Returns the current snapshot, or NULL before the first publish_configure. */
