@@ -187,13 +187,15 @@ int cli_check_operands(struct cli *cli, struct args *a, int min, int max)
 
 /* ── requests ── */
 
-static int check_reply(struct reply *r)
+static int check_reply(const char *request, struct reply *r)
 {
     if (r->type != REPLY_ERROR)
         return CLI_OK;
-    int status = cli_fail(CLI_REFUSED, "%s", r->text);
+    int status = cli_fail(CLI_REFUSED, "%s failed: %s", request, r->text);
     if (strncmp(r->text, "NOAUTH", 6) == 0)
         fputs("rollcall: specify a password file with --password-file or ROLLCALL_PASSWORD_FILE\n", stderr);
+    else if (strncmp(r->text, "NOLEASE", 7) == 0)
+        fputs("rollcall: run `rollcall ls SERVICE` to list the registered instance IDs\n", stderr);
     reply_fini(r);
     return status;
 }
@@ -201,7 +203,7 @@ static int check_reply(struct reply *r)
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out)
 {
     struct err e = {.code = 0};
-    return client_call(c, argv, n, out, &e) != 0 ? cli_fail_err(&e) : check_reply(out);
+    return client_call(c, argv, n, out, &e) != 0 ? cli_fail_err(&e) : check_reply(argv[0], out);
 }
 
 int cli_expect(struct reply *r, enum reply_type type, size_t n)
@@ -232,7 +234,7 @@ int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_t
         }
     }
     client_close(&c);
-    int status = check_reply(out);
+    int status = check_reply(argv[0], out);
     return status == CLI_OK ? cli_expect(out, type, 0) : status;
 }
 

@@ -94,7 +94,9 @@ static const struct config_section *section_find(const struct config_schema *sch
         nearest_offer(&near, schema->sections[i]->name);
     }
     const char *best = nearest_best(&near);
-    err_set(e, ERR_BADARG, best != NULL ? "unknown section [%.40s]; did you mean [%s]?" : "unknown section [%.40s]",
+    err_set(e, ERR_BADARG,
+            best != NULL ? "unknown section [%.40s]; did you mean [%s]?"
+                         : "unknown section [%.40s]; see rollcalld.conf(5)",
             word, best);
     return NULL;
 }
@@ -165,7 +167,7 @@ static int unknown_key(const struct ini_section *s, const char *key, struct err 
             return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs in [%s]", key, s->section->name,
                            other->name);
     }
-    return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]", key, s->section->name);
+    return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; see rollcalld.conf(5)", key, s->section->name);
 }
 
 /* Stores a value. A duplicate key is an error, except for a command-line override (`line` 0), which replaces it. */

@@ -30,7 +30,8 @@ static void emit_timeouts(const void *values, struct metric_sink *sink)
 
 #define AT(member) METRIC_MEMBER(struct forward_values, member)
 static const struct metric rows[] = {
-    {NULL, "rollcall_forward_events_total", "Forwarding activity by event.", METRIC_FAMILY},
+    {NULL, "rollcall_forward_events_total", "Forwarding counters by event; one query can count for several events.",
+     METRIC_FAMILY},
     {"forward_queries", "event=forward_queries", "Queries for out-of-zone names or for other clusters.",
      AT(sum.queries)},
     {"answered_locally", "event=answered_locally", "Queries answered locally: localhost and private reverse zones.",

@@ -245,7 +245,7 @@ static const struct option options[] = {
     {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
      .help = "PEM file with the CA certificates used to verify the mail server or webhook. If no file is set, the "
              "system trust store is used."},
-    {"notify", "command", &option_path, AT(command), .value = "", .max = 4000, .sample = "/usr/local/bin/page-somebody",
+    {"notify", "command", &option_path, AT(command), .value = "", .max = 4000, .sample = "/usr/local/bin/page-on-call",
      .help = "Absolute path of the notification program, followed by its arguments, separated by spaces. No shell is "
              "used. For type = exec, the program receives the notification as JSON on standard input and its main "
              "fields in environment variables. For type = mail, it is a sendmail-compatible program, such as "

@@ -10,7 +10,8 @@ struct publish_values {
 
 #define AT(member) METRIC_MEMBER(struct publish_values, member)
 static const struct metric rows[] = {
-    {NULL, "rollcall_names", "Published names, excluding instance names that are not queried.", AT(counts.names)},
+    {NULL, "rollcall_names", "Published DNS names; the name of an instance counts only while it is cached.",
+     AT(counts.names)},
     {"names_cached", "rollcall_names_cached", "Names with cached responses.", AT(counts.cached)},
     {"names_uncached", NULL, "Names without cached responses.", AT(uncached)},
     {"build_requests", NULL, "Build requests received from the workers.", AT(counts.build_requests)},

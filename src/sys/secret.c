@@ -77,19 +77,19 @@ void secret_free(void *text)
     }
 }
 
-int password_load(const char *path, char **out, struct err *e)
+int password_load(const char *path, const char *option, char **out, struct err *e)
 {
     char *text;
     size_t len;
     if (path == NULL)
         return 0;
-    int rc = secret_load(path, "password_file", PASSWORD_FILE_MAX, true, &text, &len, e);
+    int rc = secret_load(path, option, PASSWORD_FILE_MAX, true, &text, &len, e);
     if (rc != 0)
         return rc;
     len = strcspn(text, "\r\n");
     if (len == 0 || len > PASSWORD_MAX) {
         secret_free(text);
-        return err_set(e, ERR_BADARG, "password_file %s: its first line must be the password, 1 to %d bytes", path,
+        return err_set(e, ERR_BADARG, "%s %s: its first line must be the password, 1 to %d bytes", option, path,
                        PASSWORD_MAX);
     }
     explicit_bzero(text + len, strlen(text + len));

@@ -14,7 +14,7 @@ int secret_load(const char *path, const char *option, size_t max, bool is_privat
                 struct err *e) MUST_CHECK;
 /* Reads a password, which is the first line of a private file; free it with secret_free. Does nothing if `path` is
  * NULL. Returns the errors of secret_load, or ERR_BADARG if the line is empty or too long. */
-int password_load(const char *path, char **out, struct err *e) MUST_CHECK;
+int password_load(const char *path, const char *option, char **out, struct err *e) MUST_CHECK;
 /* Zeroes and frees a string. Accepts NULL. */
 void secret_free(void *text);
 

@@ -25,8 +25,10 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
         return status;
     if (cli->is_json)
         printf("{\"removed\":%s}\n", r.number != 0 ? "true" : "false");
+    else if (r.number != 0)
+        printf("deregistered\n");
     else
-        printf(r.number != 0 ? "deregistered\n" : "was not registered\n");
+        printf("instance %s of service %s was not registered\n", a->operands[1], a->operands[0]);
     reply_fini(&r);
     return CLI_OK;
 }

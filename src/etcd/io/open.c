@@ -12,7 +12,7 @@ int etcd_load_credentials(const struct config_etcd *c, void **password, struct e
 {
     char *text = NULL;
     struct tls *t = NULL;
-    int rc = password_load(c->password_file, &text, e);
+    int rc = password_load(c->password_file, "password_file", &text, e);
     *password = text;
     if (rc == 0 && c->has_tls)
         rc = tls_new(&(struct tls_files){.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file}, &t, e);

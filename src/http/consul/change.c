@@ -51,7 +51,7 @@ enum http_outcome consul_maintenance(struct http_call *call)
     if (call->step > 0)
         return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
     if (enable == NULL)
-        return http_fail(call, 400, "Missing value for enable");
+        return http_fail(call, 400, "Missing value for enable: expected enable=true or enable=false");
     if (!read_bool(enable, &is_on))
         return http_fail(call, 400, "Invalid value for enable: \"%.32s\"", enable);
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);

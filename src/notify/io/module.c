@@ -168,9 +168,9 @@ static int load(struct config *c, void **files, struct err *e)
     struct config_notify *to = config_values(c, &notify_section)->items;
     for (size_t i = 0; i < notify_config_count(c); i++) {
         struct err reason;
-        int rc = password_load(to[i].password_file, &to[i].password, &reason);
+        int rc = password_load(to[i].password_file, "password_file", &to[i].password, &reason);
         if (rc == 0)
-            rc = password_load(to[i].secret_file, &to[i].secret, &reason);
+            rc = password_load(to[i].secret_file, "secret_file", &to[i].secret, &reason);
         if (rc != 0)
             return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
     }

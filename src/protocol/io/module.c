@@ -68,7 +68,7 @@ static void start_test(void *self, const char *name, uint64_t request)
 static int load(struct config *c, void **files, struct err *e)
 {
     char *password = NULL;
-    int rc = password_load(c->registry.password_file, &password, e);
+    int rc = password_load(c->registry.password_file, "password_file", &password, e);
     *files = password;
     return rc;
 }

@@ -47,9 +47,11 @@ def test_renew_and_deregister_of_known_and_unknown_instances(server):
     assert s.cli("renew", "web", "10-0-0-1-80").stdout == "renewed, lease 30s\n"
     assert json.loads(s.cli("renew", "web", "10-0-0-1-80", "--json").stdout) == {"lease": 30}
     assert s.cli("deregister", "web", "10-0-0-1-80").stdout == "deregistered\n"
-    assert s.cli("deregister", "web", "10-0-0-1-80").stdout == "was not registered\n"
+    done = s.cli("deregister", "web", "10-0-0-1-80")
+    assert done.stdout == "instance 10-0-0-1-80 of service web was not registered\n"
     done = s.cli("renew", "web", "10-0-0-1-80", check=False)
-    assert done.returncode == REFUSED and done.stderr.startswith("rollcall: NOLEASE ")
+    assert done.returncode == REFUSED and done.stderr.startswith("rollcall: RENEW failed: NOLEASE ")
+    assert "`rollcall ls SERVICE`" in done.stderr
 
 
 def test_hold_blocks_reregistration(server):

@@ -84,6 +84,12 @@ def test_config_check_validates_the_password_file(tmp_path):
     assert "secret" not in done.stderr
 
 
+def test_unreadable_secret_file_error_names_its_option():
+    done = rollcalld("--dev", "-t", "-o", "notify ops.type=webhook", "-o", "notify ops.url=http://127.0.0.1:1/",
+                     "-o", "notify ops.secret_file=/nonexistent")
+    assert done.returncode == 1 and "secret_file /nonexistent" in done.stderr
+
+
 def test_config_check_looks_up_script_users():
     script = ["-o", "script disk.command=/bin/true", "-o", "script disk.user=no-such-user"]
     done = rollcalld("--dev", *script, "-t")

@@ -74,11 +74,11 @@ static void unknown_names_are_rejected_with_suggestion(void **state)
     config_reject("[dns]\nTTL = 5\n", "t.conf:2: unknown key \"TTL\" in [dns]; did you mean \"ttl\"?");
     config_reject("[dns]\nlease_default = 5\n",
                   "t.conf:2: unknown key \"lease_default\" in [dns]; it belongs in [registry]");
-    config_reject("[dns]\nxyzzy = 5\n", "t.conf:2: unknown key \"xyzzy\" in [dns]");
+    config_reject("[dns]\nxyzzy = 5\n", "t.conf:2: unknown key \"xyzzy\" in [dns]; see rollcalld.conf(5)");
     config_reject("[dsn]\n", "t.conf:1: unknown section [dsn]; did you mean [dns]?");
     config_reject("[services web]\n", "t.conf:1: unknown section [services]; did you mean [service]?");
-    config_reject("[xyzzy]\n", "t.conf:1: unknown section [xyzzy]");
-    config_reject("[]\n", "t.conf:1: unknown section []");
+    config_reject("[xyzzy]\n", "t.conf:1: unknown section [xyzzy]; see rollcalld.conf(5)");
+    config_reject("[]\n", "t.conf:1: unknown section []; see rollcalld.conf(5)");
     config_reject("[http]\nlitsen = x\n", "t.conf:2: unknown key \"litsen\" in [http]; did you mean \"listen\"?");
 }
 
