@@ -1,11 +1,14 @@
 # Long-running store and cluster tests. Example: `make soak SOAK="--only kills --kills 100"`. See tests/soak/run --help
-# for options.
+# for options. Without SOAK, the system tests that are marked `soak` run first; `make soak-system` runs only those.
 EXTRA_DIST += \
 	tests/soak/RESULTS.md \
 	tests/soak/run
 
-.PHONY: soak
+.PHONY: soak soak-system
+soak-system: rollcalld rollcall $(check_DATA)
+	$(srcdir)/tests/system/run -m soak
 soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
+	test -n "$(SOAK)" || $(MAKE) $(AM_MAKEFLAGS) soak-system
 	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(srcdir)/tests/soak/RESULTS.md $(SOAK)
 
 # LD_PRELOAD library that injects disk faults. It is built without sanitizers because it loads before their runtime.

@@ -31,6 +31,11 @@ import rollcall_server  # noqa: E402
 
 TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
 
+# A test with one of these markers runs only if the -m expression names the marker.
+OPT_IN_MARKERS = {
+    "soak": "takes too long for `make check`; run by `make soak`",
+    "interop": "needs programs from conda-forge; run by `make check-interop`",
+}
 
 internal_errors = []
 
@@ -41,8 +46,9 @@ def pytest_configure(config):
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
     config.addinivalue_line("markers", "third_party: tests a browser, a third-party client or a test tool; "
-                            "other tests cover the same server code, "
-                                       "so sanitizer builds skip it")
+                            "other tests cover the same server code, so sanitizer builds skip it")
+    for name, description in OPT_IN_MARKERS.items():
+        config.addinivalue_line("markers", f"{name}: {description}")
     if not os.access(os.environ.get("ROLLCALLD", ""), os.X_OK):
         raise pytest.UsageError("ROLLCALLD must name the built server; run tests/system/run, or make check")
 
@@ -68,9 +74,16 @@ def shares_a_fixture(item):
     return any(f.scope == "module" for fs in item._fixtureinfo.name2fixturedefs.values() for f in fs)
 
 
+def is_selected(config, item):
+    return all(name in config.option.markexpr for name in OPT_IN_MARKERS if item.get_closest_marker(name))
+
+
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
-    """In a parallel run, starts the longest tests first and keeps tests that share a fixture on one worker."""
+def pytest_collection_modifyitems(config, items):
+    """Deselects the opt-in tests. In a parallel run, starts the longest tests first and keeps tests that share a
+    fixture on one worker."""
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(config, item)])
+    items[:] = [item for item in items if is_selected(config, item)]
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     items.sort(key=lambda item: (-time_limit_s(item), not shares_a_fixture(item)))
