@@ -124,7 +124,7 @@ static int take_line(struct zone_text *t)
     return rc;
 }
 
-/* Rejects control characters anywhere in the input. They could truncate strings or be invisible in names. */
+/* Rejects control characters other than whitespace. They could truncate strings or be invisible in names. */
 static int check_bytes(struct zone_text *t)
 {
     size_t line = t->line;

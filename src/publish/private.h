@@ -55,7 +55,7 @@ struct pub_name {
     uint8_t kind;                         /* An enum pub_kind. */
     bool is_udp;                          /* For PUB_PORT: the named port is UDP rather than TCP. */
     bool is_installed;                    /* The name's table nodes, if it needs any, have been created. */
-    bool is_urgent;                       /* A client is waiting for the rebuild, so it must not be postponed. */
+    bool is_urgent;                       /* The rebuild must not be postponed, as when a client is waiting. */
     bool is_unordered;                    /* `links` is out of registration order; pub_next sorts it. */
     uint32_t pick;                        /* Round-robin counter of the PICK command. */
     struct list links;                    /* One pub_link per instance. PUB_SERVICE uses service->ordered instead. */

@@ -64,7 +64,7 @@ struct template_set {
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
     uint32_t wrap;         /* The rotation position wraps at this multiple of the first group's cycle length. */
     uint32_t ttl_s;
-    uint32_t groups; /* Offset of the group array in the template. */
+    uint32_t groups; /* Offset of the array of priority groups in the template. */
 };
 
 /* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed

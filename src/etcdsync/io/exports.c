@@ -10,7 +10,7 @@
 #include "etcd/options.h"
 #include "sys/random.h"
 
-#define TTL_MIN_S 60 /* Minimum lease TTL, long enough that readers do not notice a restart or a leader election. */
+#define TTL_MIN_S 60 /* Minimum etcd lease TTL, so that exported keys survive a restart or a leader election. */
 
 struct exports {
     struct module_env *env;

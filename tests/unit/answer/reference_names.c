@@ -346,7 +346,7 @@ void ref_find(const struct ref_model *w, const char *domain, const char *name, u
     ref_fold(name, false, exact);
     size_t labels = strlen(exact) - strlen(domain);
     ref_fold(name, true, loose);
-    memcpy(loose + labels, domain, strlen(domain)); /* Undo the '_' mapping in the domain part. */
+    memcpy(loose + labels, domain, strlen(domain)); /* In the domain suffix, '_' and '-' are not equivalent. */
     if (has_static(w, exact, false)) {
         find_static(w, exact, type, set);
         return;
