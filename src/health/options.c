@@ -24,9 +24,9 @@ static const struct option options[] = {
     {"health", "max_probes", &option_count, AT(max_probes), .value = "2048", .min = 1, .max = 10000,
      .help = "Maximum number of health check probes that run concurrently. Further probes are queued."},
     {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100,
-     .help = "Number of changes between healthy and unhealthy that an instance may make within flap_window. After one "
-             "more change, the instance is considered flapping: it enters the state held and is excluded from DNS "
-             "responses for flap_hold. 0 disables flap suppression."},
+     .help = "Threshold for flap suppression. Each change between healthy and unhealthy increments a counter, which "
+             "decays by flap_changes per flap_window. If the counter exceeds the threshold, the instance enters the "
+             "state held and is excluded from DNS responses, initially for flap_hold. 0 disables flap suppression."},
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
      .help =
          "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "

@@ -109,7 +109,7 @@ static void on_request(struct vtimer *t)
         return;
     }
     if (!authenticate(call)) {
-        send_reply(call, ERR_UNAVAILABLE, 0, "it is somebody else");
+        send_reply(call, ERR_UNAVAILABLE, 0, "wrong node identity");
         return;
     }
     struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,

@@ -251,10 +251,10 @@ static bool is_detected(enum disabled_rule disabled)
 {
     for (uint64_t seed = 1; seed <= DISABLED_RULE_SEEDS; seed++)
         if (!run(seed, disabled, TRACE_NEVER)) {
-            printf("as it must, without %s\n", rules[disabled]);
+            printf("expected violation found with rule %s disabled\n", rules[disabled]);
             return true;
         }
-    printf("without %s: nobody notices\n", rules[disabled]);
+    printf("no violation found with rule %s disabled\n", rules[disabled]);
     return false;
 }
 

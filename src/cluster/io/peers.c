@@ -247,7 +247,7 @@ static int handle_reply(struct peer *peer, const struct proxy_reply *a, struct e
     if (!peer->is_verified)
         return handle_handshake(peer, a, reason);
     if (a->is_token)
-        return err_set(reason, ERR_FORMAT, "the peer sent an unsolicited reply");
+        return err_set(reason, ERR_FORMAT, "the peer sent a second handshake reply");
     q = find_request(peer, a->number);
     if (q != NULL)
         complete(peer->peers, q, a->error.code, a->lease_ms, a->error.code != 0 ? a->error.text : NULL);

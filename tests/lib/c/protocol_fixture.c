@@ -62,7 +62,7 @@ int publish_pick(struct publisher *p, const struct pick_request *wanted, struct 
     const struct service *s = registry_service(rq->registry, wanted->service);
 
     if (s == NULL)
-        return err_set(e, ERR_NOTFOUND, "nobody has registered \"%s\"", wanted->service);
+        return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", wanted->service);
     for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
         if (!instance_state_is_served(i->state) ||

@@ -163,7 +163,7 @@ void script_flush_effects(struct registry_fixture *w)
         else if (x->type == EFFECT_CHANGE)
             print_change(w, x);
         else if (x->type == EFFECT_GAP)
-            buf_printf(&w->out, "whoever follows starts over at revision %" PRIu64 "\n", x->u.gap.revision);
+            buf_printf(&w->out, "watchers resynchronize at revision %" PRIu64 "\n", x->u.gap.revision);
         else
             print_lease(w, x->u.lease.instance);
     }

@@ -204,7 +204,7 @@ static void hold_blocks_reregistration(void **state)
 
 static void pick_returns_a_served_instance(void **state)
 {
-    expect("PICK web\n", "-UNAVAILABLE nobody has registered \"web\"\r\n");
+    expect("PICK web\n", "-UNAVAILABLE unknown service \"web\"\r\n");
     expect_start("REGISTER web 10.0.0.5,2001:db8::1 80 ID a TAG v1 PORT m 9\n", "*3");
     expect("PICK web\n", "*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n");
     expect("PICK web TAG v1 PORT m\n", "*3\r\n$8\r\n10.0.0.5\r\n:9\r\n$1\r\na\r\n");
@@ -226,7 +226,7 @@ static void replies_keep_the_order_of_requests(void **state)
            "a\nPICK web\n",
            "*3\r\n$1\r\na\r\n:30\r\n:1001\r\n+PONG\r\n:30\r\n-NOLEASE no instance \"b\" of service \"web\"; register "
            "again\r\n-BADARG unknown command \"NOSUCH\"; HELP lists the "
-           "commands\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n-UNAVAILABLE nobody has registered "
+           "commands\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n-UNAVAILABLE unknown service "
            "\"web\"\r\n");
 }
 
