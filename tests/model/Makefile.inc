@@ -1,5 +1,6 @@
 # tests/model: exhaustive check of the lease protocol (docs/design/lease-protocol.md)
-TESTS += tests/model/run
+model_tests = tests/model/run
+TESTS += $(model_tests)
 dist_check_SCRIPTS += tests/model/run
 EXTRA_DIST += \
 	tests/model/check.py \

@@ -22,8 +22,8 @@
 #define AUDIT_RECOVERY_US (150 * SECOND)
 #define STEADY_US         (10 * SECOND)
 
-/* Sanitizer builds are slow, and fewer seeds are enough to find memory errors. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+/* Sanitizer and unoptimized builds are slow, and fewer seeds are enough to find memory errors. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || !defined(__OPTIMIZE__)
 #define SEEDS    100
 #define IS_SHORT true
 #else

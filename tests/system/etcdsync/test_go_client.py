@@ -24,7 +24,9 @@ def program(tmp_path_factory):
     env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
            "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
     source = os.path.join(os.path.dirname(__file__), "registrar.go")
-    subprocess.run(["go", "build", "-o", folder / "registrar", source], env=env, check=True)
+    # Optimization and debug information only lengthen the build.
+    flags = ["-gcflags=go.etcd.io/...=-N -l", "-gcflags=github.com/...=-N -l", "-gcflags=google.golang.org/...=-N -l"]
+    subprocess.run(["go", "build", *flags, "-ldflags=-w", "-o", folder / "registrar", source], env=env, check=True)
     return folder / "registrar"
 
 
