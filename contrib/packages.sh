@@ -30,7 +30,7 @@ packages_resolvers="bind9 dnsmasq-base libnetfilter-conntrack3 libnfnetlink0 lib
     network-manager libcurl3-gnutls libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3 libnewt0.52"
 # Third-party programs used by the tests, and their libraries. They are unpacked because installing starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx prometheus unbound
-    libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"
+    libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot nsd libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"
 
 # Downloads the packages of the list $2 and unpacks them into the directory $1. Does not need root.
 packages_unpack() {
