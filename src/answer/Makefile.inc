@@ -1,8 +1,11 @@
 noinst_LIBRARIES += libanswer.a
 libanswer_a_SOURCES = \
+	src/answer/additional.c \
 	src/answer/answer.c \
 	src/answer/answer.h \
 	src/answer/chaos.c \
+	src/answer/compress.c \
+	src/answer/compress.h \
 	src/answer/db/addr_index.c \
 	src/answer/db/addr_index.h \
 	src/answer/db/build_queue.c \
@@ -26,6 +29,8 @@ libanswer_a_SOURCES = \
 	src/answer/db/wrr.c \
 	src/answer/db/wrr.h \
 	src/answer/failover.c \
+	src/answer/match.c \
+	src/answer/match.h \
 	src/answer/metrics.c \
 	src/answer/node.c \
 	src/answer/response.h \

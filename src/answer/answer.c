@@ -16,6 +16,7 @@
 
 #include <string.h>
 
+#include "answer/match.h"
 #include "answer/response_regions.h"
 #include "base/counter.h"
 #include "base/hash.h"
@@ -76,7 +77,7 @@ static inline void response_begin(struct response *resp, size_t cap)
     resp->flags = 0;
     resp->rcode = DNS_NOERROR;
     resp->ede = NULL;
-    resp->ede_len = 0;
+    resp->ede_len = resp->n_suffixes = 0;
 }
 
 static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
@@ -222,8 +223,7 @@ __attribute__((noinline, cold)) static size_t defer_query(struct response *resp,
         set_servfail(resp, NULL, 0);
         return response_finish(resp);
     }
-    uint8_t region = resp->snapshot->regions != NULL ? response_region(resp->snapshot->regions, item, resp->q) : 0;
-    item->is_build_queued = build_queue_post(&resp->reader->build_queue, q->exact, q->name_len, region);
+    item->is_build_queued = response_request_build(resp);
     item->deferred_len = query_rebuild(q, resp->packet, item->cap);
     return 0;
 }
@@ -247,18 +247,22 @@ __attribute__((noinline)) static size_t answer_reverse(struct response *resp, st
     return response_needs_build(resp, NULL) ? defer_query(resp, item) : answer_out_of_zone(resp, item);
 }
 
-/* Handles a query whose name is not in the name table. */
+/* Handles a query whose name is not in the name table, or is occluded. */
 static size_t answer_missing(struct response *resp, struct answer_item *item)
 {
     const struct parsed_query *q = resp->q;
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
     if (d == NULL)
         return reverse_is_arpa(q->exact, q->name_len) ? answer_reverse(resp, item) : answer_out_of_zone(resp, item);
+    resp->flags = DNS_AA;
+    if (d->has_cuts || d->has_wildcards) {
+        answer_search(resp, d);
+        return resp->is_deferred ? defer_query(resp, item) : response_finish(resp);
+    }
     if (response_needs_build(resp, d) || (resp->snapshot->has_failover && response_failover_missing(resp, d)))
         return defer_query(resp, item);
-    resp->flags = DNS_AA;
     resp->rcode = DNS_NXDOMAIN;
-    response_put_negative(resp, d, DNS_HEADER_LEN, q->name_len);
+    response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
     return response_finish(resp);
 }
 
@@ -458,6 +462,17 @@ static void match_node(const struct answer_batch *b, struct pending *p)
         response_use_node(b->reader, &p->sel);
 }
 
+/* Discards the nodes that a delegation or DNAME overrides, so that answer_missing handles their queries. */
+__attribute__((noinline)) static void drop_occluded(struct answer_batch *b)
+{
+    struct response resp = {.reader = b->reader, .snapshot = b->snapshot};
+    for (struct pending *p = b->pending; p < b->pending + b->n; p++) {
+        resp.q = &p->q;
+        if (p->kind == PENDING_NAME && p->sel.node != NULL && match_is_occluded(&resp))
+            p->sel.node = NULL;
+    }
+}
+
 /* For names with regional answers, switches each query to the template for its client's region. */
 __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
 {
@@ -550,6 +565,8 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
             match_node(&b, &b.pending[i]);
+    if (b.snapshot != NULL && b.snapshot->has_cuts)
+        drop_occluded(&b);
     if (b.snapshot != NULL && b.snapshot->regions != NULL)
         enter_regions(&b);
     for (size_t i = 0; i < PREFETCH_AHEAD; i++)

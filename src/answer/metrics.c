@@ -43,6 +43,7 @@ static const struct metric rows[] = {
     {"refused", "rcode=REFUSED", "Queries refused.", AT(sum.refused)},
     {"formerr", "rcode=FORMERR", "Malformed queries.", AT(sum.formerr)},
     {NULL, "rcode=SERVFAIL", "Queries that the server could not answer.", AT(sum.servfail)},
+    {NULL, "rcode=YXDOMAIN", "Queries for names that a DNAME would make too long.", AT(sum.yxdomain)},
     {"notimp", "rcode=NOTIMP", "Queries for an unsupported operation.", AT(sum.notimp)},
     {"badvers", "rcode=BADVERS", "Queries with an unsupported EDNS version.", AT(sum.badvers)},
     {"badcookie", "rcode=BADCOOKIE", "Queries rejected for lack of a valid server cookie.", AT(sum.badcookie)},

@@ -1,11 +1,15 @@
-/* Writes the response for an existing name: the records of the queried type, a CNAME chain that leads to them, or a
- * negative response.
+/* Writes the response for a local name: the records of the queried type, a referral or a negative response, preceded by
+ * any CNAME and DNAME records that lead there.
  *
  * A chain is followed while it stays inside the local domains (RFC 1034 section 4.3.2), for at most CHAIN_LINKS
- * distinct links. Loops and longer chains are rejected when zone files are loaded, but this code does not rely on that:
- * it returns the partial chain, which the resolver may continue. */
+ * distinct links. A loop or a longer chain gives the partial chain, which the resolver may continue. */
 #include "answer/response_regions.h"
 
+#include <string.h>
+
+#include "answer/compress.h"
+#include "answer/match.h"
+#include "base/counter.h"
 #include "base/hash.h"
 #include "dns/reverse.h"
 #include "dns/wire.h"
@@ -33,7 +37,8 @@ static void put_denial(struct response *resp, const struct snapshot_domain *d, c
 {
     if (denial->is_missing || (denial->tmpl != NULL && denial->tmpl->is_nxdomain))
         resp->rcode = DNS_NXDOMAIN;
-    response_put_negative(resp, d, denial->name_at, resp->q->name_len);
+    size_t skip = (size_t)resp->q->name_len - d->apex.len, at = denial->name_at;
+    response_put_negative(resp, d, at == DNS_HEADER_LEN ? at + skip : compress_skip(resp->packet, at, skip));
 }
 
 /* Answers an ANY query with a synthesised HINFO record (RFC 8482 section 4.2). */
@@ -43,19 +48,19 @@ static void put_any(struct response *resp, uint16_t owner)
     response_put_record(resp, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
-bool response_may_be_id(const struct response *resp)
+bool response_may_be_id(const struct response *resp, size_t at)
 {
     const struct parsed_query *q = resp->q;
-    size_t skip = (size_t)q->exact[0] + 1, len = q->name_len - skip;
+    size_t skip = at + q->exact[at] + 1, len = q->name_len - skip;
     uint64_t key = resp->reader->db->key, hash = hash_bytes(q->loose + skip, len, key);
     const struct id_filter *r = table_id_filter(&resp->snapshot->table, hash, q->loose + skip, q->exact + skip, len);
-    return r != NULL && id_filter_has(r, id_filter_hash(q->loose + 1, q->loose[0], key));
+    return r != NULL && id_filter_has(r, id_filter_hash(q->loose + at + 1, q->loose[at], key));
 }
 
-bool response_may_be_ptr(const struct response *resp)
+bool response_may_be_ptr(const struct response *resp, size_t at)
 {
     uint8_t address[REVERSE_ADDRESS_MAX];
-    size_t len = reverse_parse(resp->q->exact, resp->q->name_len, address);
+    size_t len = reverse_parse(resp->q->exact + at, resp->q->name_len - at, address);
     const struct answer_db *a = resp->reader->db;
     return len != 0 && addr_index_has(&a->addresses, addr_index_hash(address, len, a->key));
 }
@@ -77,7 +82,7 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
     if (d != NULL)
         put_denial(resp, d, &(struct denial){.tmpl = tmpl, .name_at = name_at});
     else
-        response_put_negative(resp, &resp->snapshot->reverse, name_at, resp->snapshot->reverse.apex.len);
+        response_put_negative(resp, &resp->snapshot->reverse, name_at);
 }
 
 /* Writes the node's records for the query. Returns true if it wrote a CNAME that must be followed. */
@@ -99,60 +104,142 @@ static inline bool put_node(struct response *resp, const struct selection *sel, 
     return resp->q->type != DNS_CNAME && resp->q->type != DNS_ANY;
 }
 
-static bool is_in_chain(const struct answer_node *const *chain, int n, const struct answer_node *node)
+/* ── CNAME chains, DNAME and referrals ── */
+
+struct chain {
+    size_t n;                                      /* Number of CNAME records written. */
+    size_t name_at;                                /* Offset in the packet of the current name, which is in resp->q. */
+    uint64_t names[CHAIN_LINKS + 1];               /* Hashes of the names so far. One node can stand for many names. */
+    const struct answer_node *dnames[CHAIN_LINKS]; /* The DNAME behind each link, or NULL. */
+};
+
+bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n)
 {
-    for (int i = 0; i < n; i++)
-        if (chain[i] == node)
+    seen[n] = hash_padded(resp->q->exact, resp->q->name_len, resp->reader->db->key);
+    for (size_t i = 0; i < n; i++)
+        if (seen[i] == seen[n])
             return true;
     return false;
 }
 
-/* Follows the CNAME that was written at `link`. */
-__attribute__((noinline)) static void answer_chain(struct response *resp, const struct answer_node *node,
-                                                   const uint8_t *link)
+/* Writes the NS or DNAME RRset of the matched ancestor of the name at `name_at`. */
+static void put_ancestor(struct response *resp, const struct match *m, size_t name_at, uint16_t type)
 {
-    const struct answer_node *chain[CHAIN_LINKS];
+    struct selection sel = {.node = m->node};
+    response_use_node(resp->reader, &sel);
+    response_select(resp->reader, &sel, type);
+    response_put_set(resp, &sel, (uint16_t)(0xc000 | compress_skip(resp->packet, name_at, m->at)));
+}
+
+static void put_referral(struct response *resp, const struct match *m, size_t name_at)
+{
+    uint16_t n_answers = resp->n_answers;
+    put_ancestor(resp, m, name_at, DNS_NS);
+    resp->n_authority = (uint16_t)(resp->n_answers - n_answers);
+    resp->n_answers = n_answers;
+    if (n_answers == 0) /* AA refers to the first owner name in the answer (RFC 1035 section 4.1.1). */
+        resp->flags &= (uint16_t)~DNS_AA;
+}
+
+/* Writes the DNAME, unless the chain has used it before. */
+static void put_dname(struct response *resp, const struct match *m, struct chain *c)
+{
+    c->dnames[c->n] = m->node;
+    for (size_t i = 0; i < c->n; i++)
+        if (c->dnames[i] == m->node)
+            return;
+    put_ancestor(resp, m, c->name_at, DNS_DNAME);
+}
+
+/* Synthesises the CNAME for a name below a DNAME (RFC 6672 section 3.2). Returns true if it must be followed. */
+static bool put_substitution(struct response *resp, const struct match *m, size_t name_at)
+{
+    const struct response_template *tmpl = node_template(m->node);
+    const uint8_t *dname = template_at(tmpl, template_groups(tmpl, template_find(tmpl, DNS_DNAME))->ring);
+    size_t len = m->at + wire_get16(dname + RR_LEN_AT);
+    if (len > DNS_NAME_MAX) {
+        resp->rcode = DNS_YXDOMAIN;
+        counter_add(&resp->reader->counters.yxdomain, 1);
+        return false;
+    }
+    struct dns_name name;
+    uint8_t cname[RR_FIXED + DNS_NAME_MAX];
+    compress_expand(resp->packet, name_at, &name);
+    memcpy(cname, dname, RR_FIXED);
+    wire_put16(cname, (uint16_t)(0xc000 | name_at));
+    wire_put16(cname + 2, DNS_CNAME);
+    wire_put16(cname + RR_LEN_AT, (uint16_t)len);
+    memcpy(cname + RR_FIXED, name.wire, m->at);
+    memcpy(cname + RR_FIXED + m->at, dname + RR_FIXED, len - m->at);
+    if (compress_put_record(resp, cname))
+        resp->n_answers++;
+    else
+        resp->flags |= DNS_TC;
+    return resp->q->type != DNS_CNAME && resp->q->type != DNS_ANY;
+}
+
+/* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
+static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
+{
+    const struct match m = match_name(resp, d);
+    const uint8_t *link = resp->at;
+    struct selection sel = {.node = m.node};
+    switch (m.kind) {
+    case MATCH_NODE:
+        response_use_node_for_client(resp, &sel);
+        response_select(resp->reader, &sel, resp->q->type);
+        if (c->n == CHAIN_LINKS && sel.set != NULL && sel.set->type == DNS_CNAME)
+            return NULL;
+        return put_node(resp, &sel, c->name_at) ? link : NULL;
+    case MATCH_DNAME:
+        if (c->n == CHAIN_LINKS)
+            return NULL;
+        put_dname(resp, &m, c);
+        link = resp->at;
+        return put_substitution(resp, &m, c->name_at) ? link : NULL;
+    case MATCH_CUT:
+        put_referral(resp, &m, c->name_at);
+        return NULL;
+    default:
+        resp->is_deferred =
+            m.kind == MATCH_UNCACHED || (resp->snapshot->has_failover && response_failover_missing(resp, d));
+        if (!resp->is_deferred)
+            put_denial(resp, d, &(struct denial){.is_missing = true, .name_at = c->name_at});
+        return NULL;
+    }
+}
+
+/* Follows the CNAME record that was written at `link`, if any. */
+static void follow_chain(struct response *resp, struct chain *c, const uint8_t *link)
+{
     struct parsed_query *q = resp->q;
-    bool has_next = true;
-    for (int links = 1; has_next && resp->at > link && links <= CHAIN_LINKS; links++) {
-        chain[links - 1] = node;
-        const uint8_t *target = link + RR_FIXED;
-        query_fold(q, target, wire_get16(link + RR_LEN_AT), (size_t)(resp->limit - target));
+    (void)response_is_repeated(resp, c->names, 0);
+    while (link != NULL && resp->at > link && (resp->flags & DNS_TC) == 0) {
+        struct dns_name target;
+        c->name_at = compress_skip(resp->packet, (size_t)(link - resp->packet) + RR_FIXED, 0);
+        compress_expand(resp->packet, c->name_at, &target);
+        query_fold(q, target.wire, target.len, target.len);
         const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
         if (d == NULL)
             return;
-        size_t target_at = (size_t)(target - resp->packet);
-        uint64_t hash = hash_padded(q->loose, q->name_len, resp->reader->db->key);
-        node = table_find(&resp->snapshot->table, hash, q->loose, q->exact, q->name_len);
-        if (node == NULL &&
-            (response_needs_build(resp, d) || (resp->snapshot->has_failover && response_failover_missing(resp, d)))) {
-            resp->is_deferred = true;
-            return;
-        }
-        if (node == NULL) {
-            put_denial(resp, d, &(struct denial){.is_missing = true, .name_at = target_at});
-            return;
-        }
-        if (is_in_chain(chain, links, node))
-            return;
-        struct selection sel = {.node = node};
-        response_use_node(resp->reader, &sel);
-        if (resp->snapshot->regions != NULL) {
-            const struct response_regions x = {resp->reader, resp->snapshot->regions, resp->rq->retries};
-            if (response_use_region(&x, resp->item, q, &sel))
-                response_spill_over(resp->reader, &sel);
-        }
-        response_select(resp->reader, &sel, q->type);
-        if (links == CHAIN_LINKS && sel.set != NULL && sel.set->type == DNS_CNAME && q->type != DNS_CNAME)
-            return;
-        link = resp->at;
-        has_next = put_node(resp, &sel, target_at);
+        link = response_is_repeated(resp, c->names, ++c->n) ? NULL : put_link(resp, d, c);
     }
+}
+
+__attribute__((noinline)) static void answer_chain(struct response *resp, const uint8_t *link)
+{
+    follow_chain(resp, &(struct chain){.n = 0}, link);
+}
+
+void answer_search(struct response *resp, const struct snapshot_domain *d)
+{
+    struct chain c = {.name_at = DNS_HEADER_LEN};
+    follow_chain(resp, &c, put_link(resp, d, &c));
 }
 
 void answer_node(struct response *resp, const struct selection *sel)
 {
     const uint8_t *link = resp->at;
     if (put_node(resp, sel, DNS_HEADER_LEN))
-        answer_chain(resp, sel->node, link);
+        answer_chain(resp, link);
 }

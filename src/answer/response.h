@@ -7,6 +7,13 @@
 #include "dns/query.h"
 #include "dns/reverse.h"
 
+#define RESPONSE_SUFFIXES 64 /* Maximum number of compression targets per response. */
+
+struct response_suffix {
+    uint16_t at; /* Offset of a label in the packet. */
+    uint8_t len; /* Uncompressed length of the name that starts there. */
+};
+
 struct response {
     struct answer_reader *reader;
     const struct answer_request *rq;
@@ -23,8 +30,9 @@ struct response {
     uint16_t flags; /* Header flags to set, such as AA and TC. */
     uint16_t ra;    /* DNS_RA if the client may use forwarding or RA is always set; otherwise 0. */
     uint16_t rcode; /* Includes the EDNS extended RCODE bits. */
-    uint8_t ede_len;
+    uint8_t ede_len, n_suffixes;
     const uint8_t *ede; /* A complete EDE option to append, or NULL. */
+    struct response_suffix suffixes[RESPONSE_SUFFIXES];
 };
 
 /* Returns the number of bytes still available for records. */
@@ -74,25 +82,28 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
 /* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
  * compression pointer to the owner name. */
 void response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
-/* Writes the domain's SOA for a NODATA or NXDOMAIN response. `name_at` and `name_len` locate the denied name in the
- * packet. */
-void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t name_at, size_t name_len);
+/* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Sets is_deferred if
+ * a target must be built first. Leaves the RRset's owner name in resp->q. */
+void response_put_targets(struct response *resp, const struct template_set *set, size_t at);
+/* Writes the domain's SOA for a NODATA or NXDOMAIN response. `apex_at` is the offset of the apex name in the packet. */
+void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t apex_at);
 /* Writes one answer record, or sets TC if it does not fit. `owner` is a compression pointer. */
 void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
                          const void *rdata, uint16_t len);
 
 /* Test whether a queried name without a template may still exist: as an instance name, as the PTR name of an instance's
- * address, or (response_needs_build) as either. `d` is the name's domain, or NULL if it is out of zone. */
-bool response_may_be_id(const struct response *resp);
-bool response_may_be_ptr(const struct response *resp);
+ * address, or (response_needs_build) as either. `d` is the name's domain, or NULL if it is out of zone. The first `at`
+ * bytes of the name are skipped. */
+bool response_may_be_id(const struct response *resp, size_t at);
+bool response_may_be_ptr(const struct response *resp, size_t at);
 static inline bool response_needs_build(const struct response *resp, const struct snapshot_domain *d)
 {
     const struct parsed_query *q = resp->q;
     if (resp->rq->retries != 0)
         return false; /* A build was already attempted, so the name does not exist. */
-    if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && response_may_be_id(resp))
+    if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && response_may_be_id(resp, 0))
         return true;
-    return (d == NULL || d->is_reverse) && response_may_be_ptr(resp);
+    return (d == NULL || d->is_reverse) && response_may_be_ptr(resp, 0);
 }
 /* Marks an eligible query for failover to the clusters listed in its name's template. Returns true if it did. */
 bool response_try_failover(struct response *resp, const struct response_template *tmpl);
@@ -101,6 +112,10 @@ bool response_try_failover(struct response *resp, const struct response_template
 bool response_failover_missing(struct response *resp, const struct snapshot_domain *d);
 /* Writes the records for an existing name after response_select, following CNAMEs. */
 void answer_node(struct response *resp, const struct selection *sel);
+/* Like answer_node, for a name in `d` that a wildcard, delegation or DNAME may cover. */
+void answer_search(struct response *resp, const struct snapshot_domain *d);
+/* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
+bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);
 /* Answers a class CH query, or sets REFUSED. */
 void answer_chaos(struct response *resp);
 

@@ -20,3 +20,18 @@ void response_spill_over(struct answer_reader *r, struct selection *sel)
     sel->tmpl = variant->tmpl;
     prefetch_lines(sel->tmpl, TEMPLATE_LINES);
 }
+
+void response_use_node_for_client(struct response *resp, struct selection *sel)
+{
+    const struct response_regions x = {resp->reader, resp->snapshot->regions, resp->rq->retries};
+    response_use_node(resp->reader, sel);
+    if (x.regions != NULL && response_use_region(&x, resp->item, resp->q, sel))
+        response_spill_over(resp->reader, sel);
+}
+
+bool response_request_build(struct response *resp)
+{
+    const struct regions *regions = resp->snapshot->regions;
+    uint8_t region = regions != NULL ? response_region(regions, resp->item, resp->q) : 0;
+    return build_queue_post(&resp->reader->build_queue, resp->q->exact, resp->q->name_len, region);
+}

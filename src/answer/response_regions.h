@@ -43,5 +43,9 @@ static inline bool response_use_region(const struct response_regions *x, const s
 
 /* Picks one region's template at random, in proportion to the spillover shares, and prefetches it. */
 void response_spill_over(struct answer_reader *r, struct selection *sel);
+/* Selects the template of sel->node for the client in one step, outside the passes of a batch. */
+void response_use_node_for_client(struct response *resp, struct selection *sel);
+/* Requests the template of the name in resp->q for the client's region. Returns false if the queue is full. */
+bool response_request_build(struct response *resp);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include <string.h>
 
+#include "answer/compress.h"
 #include "dns/name.h"
 #include "dns/wire.h"
 
@@ -158,9 +159,21 @@ __attribute__((noinline)) static uint32_t put_chosen(struct response *resp, cons
     return written;
 }
 
+static uint32_t put_compressed(struct response *resp, const struct selection *sel)
+{
+    const struct template_group *g = template_groups(sel->tmpl, sel->set);
+    const uint8_t *ring = template_at(sel->tmpl, g->ring);
+    uint32_t written = 0;
+    while (written < g->n && compress_put_record(resp, ring + rr_at(sel, g, sel->first + written)))
+        written++;
+    return written;
+}
+
 /* Writes answer records when a single memcpy is not enough. Returns the number written. */
 __attribute__((noinline)) static uint32_t put_answers_slow(struct response *resp, const struct selection *sel)
 {
+    if (sel->set->shape == TEMPLATE_COMPRESSED)
+        return put_compressed(resp, sel);
     return sel->set->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
 }
 
@@ -320,12 +333,16 @@ void response_put_set(struct response *resp, const struct selection *sel, uint16
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
     if (set->serial_at != 0 && written > 0)
-        wire_put32(start + set->serial_at, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
+        wire_put32(resp->at - SOA_NUMBERS_LEN, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
     if (written < set->n_answers) {
         resp->flags |= resp->rq->is_tcp ? 0 : DNS_TC;
         return;
     }
-    if (set->target_at != 0)
+    if (set->target_at == 0)
+        return;
+    if (sel->node->n_loose == 0)
+        response_put_targets(resp, set, (size_t)(start - resp->packet));
+    else
         put_extras(resp, (size_t)(start - resp->packet),
                    &(struct extras){.sel = sel, .ttl_s = ttl_s, .is_ttl_patched = ttl_s != set->ttl_s});
 }
@@ -347,7 +364,7 @@ void response_put_record(struct response *resp, uint16_t owner, uint16_t type, u
     resp->n_answers++;
 }
 
-void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t name_at, size_t name_len)
+void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t apex_at)
 {
     const struct snapshot_soa *soa = &d->soa;
     if (response_room(resp) < soa->len) {
@@ -355,7 +372,7 @@ void response_put_negative(struct response *resp, const struct snapshot_domain *
         return;
     }
     memcpy(resp->at, soa->bytes, soa->len);
-    uint16_t apex = (uint16_t)(0xc000 | (name_at + name_len - d->apex.len));
+    uint16_t apex = (uint16_t)(0xc000 | apex_at);
     for (unsigned i = 0; i < soa->n_pointers; i++)
         wire_put16(resp->at + soa->pointers_at[i], apex);
     if (soa->serial_at != 0)

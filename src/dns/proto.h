@@ -34,6 +34,7 @@ enum dns_rcode {
     DNS_NXDOMAIN = 3,
     DNS_NOTIMP = 4,
     DNS_REFUSED = 5,
+    DNS_YXDOMAIN = 6 /* RFC 6672 */,
     DNS_NOTAUTH = 9,
     DNS_BADVERS = 16 /* RFC 6891 */,
     DNS_BADKEY = 17 /* RFC 8945 */,
@@ -53,6 +54,7 @@ enum dns_type {
     DNS_SRV = 33 /* RFC 2782 */,
     DNS_DNAME = 39,
     DNS_OPT = 41,
+    DNS_DS = 43 /* RFC 4034 */,
     DNS_TSIG = 250,
     DNS_IXFR = 251,
     DNS_AXFR = 252,
@@ -60,6 +62,7 @@ enum dns_type {
     DNS_CAA = 257,
 };
 enum dns_option {
+    DNS_OPTION_NSID = 3 /* RFC 5001 */,
     DNS_OPTION_SUBNET = 8 /* RFC 7871 */,
     DNS_OPTION_COOKIE = 10 /* RFC 7873 */,
     DNS_OPTION_KEEPALIVE = 11 /* RFC 7828 */,

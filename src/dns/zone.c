@@ -233,11 +233,7 @@ static int check_owner_name(const struct zone_parser *l, uint16_t type)
     if (!dns_name_is_under(&owner, &l->apex))
         return PARSE_ERROR(l, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
                            dns_name_text(l->apex.wire, apex));
-    if (owner.wire[0] == 1 && owner.wire[1] == '*')
-        return PARSE_ERROR(l, "wildcards are not supported; list each name instead of '%.80s'", text);
     bool is_apex = dns_name_is_equal(&owner, &l->apex);
-    if (type == DNS_NS && !is_apex)
-        return PARSE_ERROR(l, "cannot delegate '%.80s': NS records are only supported at the zone apex", text);
     if (type == DNS_SOA && !is_apex)
         return PARSE_ERROR(l, "the SOA record must be at the apex '%.80s', not at '%.80s'",
                            dns_name_text(l->apex.wire, apex), text);

@@ -32,7 +32,7 @@ struct zone {
  * applies if the file sets none. The caller frees *out with zone_free.
  *
  * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, out-of-zone names, a CNAME with other
- * data, CNAME loops or chains of more than 8 links, wildcards, DNAME, NS below the apex, a second SOA, classes other
+ * data, CNAME loops or chains of more than 8 links, a second SOA, classes other
  * than IN, TTLs above 2^31-1, $INCLUDE, DNSSEC types, and RRsets too large for a TCP message. */
 int zone_parse(const char *text, size_t len, const char *file_name, const struct dns_name *apex, uint32_t default_ttl,
                struct zone **out, struct err *e) MUST_CHECK;

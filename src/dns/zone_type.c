@@ -19,11 +19,11 @@ static const struct zone_type zone_types[] = {
     {DNS_SOA, "ns hostmaster 1 1h 10m 7d 5", NULL},
     {64, "1 host alpn=h2", NULL},
     {65, "1 . alpn=h2 port=8443", NULL},
-    {DNS_DNAME, NULL, "DNAME is not supported; use a CNAME for each name"},
+    {DNS_DNAME, "example.com.", NULL},
     {24, NULL, "DNSSEC records are not supported; remove SIG"},
     {25, NULL, "DNSSEC records are not supported; remove KEY"},
     {30, NULL, "DNSSEC records are not supported; remove NXT"},
-    {43, NULL, "DNSSEC records are not supported; remove DS"},
+    {DNS_DS, "12345 13 2 HEX-DIGEST", NULL},
     {46, NULL, "DNSSEC records are not supported; remove RRSIG"},
     {47, NULL, "DNSSEC records are not supported; remove NSEC"},
     {48, NULL, "DNSSEC records are not supported; remove DNSKEY"},
@@ -100,6 +100,7 @@ bool zone_rdata_is_valid(uint16_t type, const uint8_t *wire, size_t len)
         wire_take(&r, 20);
         break;
     case DNS_CNAME:
+    case DNS_DNAME:
     case DNS_NS:
     case DNS_PTR:
         skip_name(&r);

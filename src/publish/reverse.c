@@ -251,7 +251,9 @@ static int publish(struct publisher *p, struct snapshot *snap, struct pub_revers
         return 0;
     }
     const struct snapshot_domain *d = snapshot_domain_of(snap, r->name.wire, r->name.len);
-    rc = snapshot_acquire(p->db, snap, d != NULL ? &d->apex : &r->name, &r->name, 0, &state, &r->published);
+    /* Empty non-terminals would hide a wildcard from the neighbouring addresses for as long as the name is cached. */
+    const struct dns_name *top = d != NULL && !d->has_wildcards ? &d->apex : &r->name;
+    rc = snapshot_acquire(p->db, snap, top, &r->name, 0, &state, &r->published);
     if (rc != 0)
         template_free(state.tmpl);
     return rc;

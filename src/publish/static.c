@@ -1,8 +1,8 @@
 /* Publishes static names: each domain's zone file, plus the SOA, NS and name server addresses if the file lacks them.
  * The snapshot is not visible to workers yet, so the first error simply aborts the build.
  *
- * A, AAAA and NS RRsets are rotated; other types keep the order of the file. SRV, MX and NS records get their targets'
- * addresses as additional records if the same file has them. */
+ * A, AAAA and NS RRsets are rotated; other types keep the order of the file. Names below a delegation or DNAME are
+ * published too, because they may be glue; answer/match.c hides them from queries. */
 #include "publish/private.h"
 
 #include <stdlib.h>
@@ -20,8 +20,7 @@ struct builder {
     struct snapshot_domain *domain;
     const struct publish_options *o;
     const struct zone *zone; /* NULL if the domain has no zone file. */
-    struct dns_name ns;      /* The name ns.DOMAIN; its length is 0 if the zone file has its own NS records. */
-    bool is_ns_synthesised;  /* The zone file has no records at ns.DOMAIN, so its addresses are synthesised. */
+    struct dns_name ns;      /* The name ns.DOMAIN. */
 };
 
 /* ── RRsets ── */
@@ -31,76 +30,16 @@ static uint8_t target_offset(uint16_t type)
     return type == DNS_SRV ? RR_FIXED + 6 : type == DNS_MX ? RR_FIXED + 2 : type == DNS_NS ? RR_FIXED : 0;
 }
 
-static void add_extras_of_type(struct builder *b, struct template_rr *rr, const struct dns_name *target, uint16_t type)
-{
-    const struct zone_rrset *set = b->zone != NULL ? zone_find(b->zone, target, type) : NULL;
-    for (size_t i = 0; set != NULL && i < set->n; i++)
-        template_source_extra(&b->p->source, rr, type, set->ttl, set->rdata[i].wire, set->rdata[i].len);
-}
-
-/* Adds the addresses of ns.DOMAIN, from the zone file or synthesised, as additional records. */
-static void add_ns_extras(struct builder *b, struct template_rr *rr)
-{
-    const struct publish_options *o = b->o;
-    if (!b->is_ns_synthesised) {
-        add_extras_of_type(b, rr, &b->ns, DNS_A);
-        add_extras_of_type(b, rr, &b->ns, DNS_AAAA);
-        return;
-    }
-    for (size_t i = 0; i < o->n_ns_v4; i++)
-        template_source_extra(&b->p->source, rr, DNS_A, o->ttl_s, o->ns_v4[i], sizeof(o->ns_v4[i]));
-    for (size_t i = 0; i < o->n_ns_v6; i++)
-        template_source_extra(&b->p->source, rr, DNS_AAAA, o->ttl_s, o->ns_v6[i], sizeof(o->ns_v6[i]));
-}
-
-static bool target_of(const struct zone_rdata *rdata, size_t skip, struct dns_name *out)
-{
-    size_t len = rdata->len > skip ? dns_name_len(rdata->wire + skip, rdata->len - skip) : 0;
-    if (len == 0)
-        return false;
-    out->len = (uint8_t)len;
-    memcpy(out->wire, rdata->wire + skip, len);
-    dns_name_fold_exact(out);
-    return true;
-}
-
-/* Returns true if no earlier record has this target. Only the first gets the target's additional records. */
-static bool is_first_with_target(const struct zone_rrset *set, size_t index, size_t skip, const struct dns_name *target)
-{
-    struct dns_name other;
-    for (size_t i = 0; i < index; i++)
-        if (target_of(&set->rdata[i], skip, &other) && dns_name_is_equal(&other, target))
-            return false;
-    return true;
-}
-
-static void add_extras(struct builder *b, const struct zone_rrset *set, size_t index, struct template_rr *rr)
-{
-    size_t skip = (size_t)target_offset(set->type) - RR_FIXED;
-    struct dns_name target;
-    if (!target_of(&set->rdata[index], skip, &target) || !is_first_with_target(set, index, skip, &target))
-        return;
-    if (b->ns.len != 0 && dns_name_is_equal(&target, &b->ns)) {
-        add_ns_extras(b, rr);
-        return;
-    }
-    add_extras_of_type(b, rr, &target, DNS_A);
-    add_extras_of_type(b, rr, &target, DNS_AAAA);
-}
-
 static bool is_rotated(uint16_t type)
 {
     return type == DNS_A || type == DNS_AAAA || type == DNS_NS;
 }
 
-static struct template_rr *add_rr(struct builder *b, const void *rdata, size_t len)
+static void add_rr(struct builder *b, const void *rdata, size_t len)
 {
     struct template_rr *rr = template_source_rr(&b->p->source);
-    if (rr == NULL)
-        return NULL;
     buf_append(&b->p->source.bytes, rdata, len);
     template_source_end(&b->p->source, rr);
-    return rr;
 }
 
 static void add_set(struct builder *b, const struct zone_rrset *set)
@@ -110,11 +49,13 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
         return;
     source->order = is_rotated(set->type) ? ORDER_ROTATE : ORDER_FIXED;
     source->target_at = target_offset(set->type);
-    for (size_t i = 0; i < set->n && !b->p->source.failed; i++) {
-        struct template_rr *rr = add_rr(b, set->rdata[i].wire, set->rdata[i].len);
-        if (rr != NULL && source->target_at != 0)
-            add_extras(b, set, i, rr);
-    }
+    for (size_t i = 0; i < set->n && !b->p->source.failed; i++)
+        add_rr(b, set->rdata[i].wire, set->rdata[i].len);
+    if (set->type == DNS_DNAME || (set->type == DNS_NS && set->owner.len > b->domain->apex.len))
+        b->snap->has_cuts = b->domain->has_cuts = true;
+    /* An inner "*" label makes an empty non-terminal wildcard (RFC 4592 section 2.1.3). */
+    for (const uint8_t *label = set->owner.wire; *label != 0; label += 1 + *label)
+        b->domain->has_wildcards |= label[0] == 1 && label[1] == '*';
 }
 
 static int publish_name(struct builder *b, const struct dns_name *name)
@@ -147,9 +88,8 @@ static void write_soa_numbers(struct wire_writer *w, const struct publish_option
 static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
 {
     uint8_t rdata[2 * DNS_NAME_MAX + 20];
-    struct dns_name rname = b->domain->apex, primary = b->ns;
-    if (ns != NULL && !target_of(&ns->rdata[0], 0, &primary))
-        return;
+    struct dns_name rname = b->domain->apex;
+    struct zone_rdata primary = ns != NULL ? ns->rdata[0] : (struct zone_rdata){.len = b->ns.len, .wire = b->ns.wire};
     if (dns_name_prepend(&rname, "hostmaster", 10) != 0)
         return; /* Unreachable, given the length limit on domains. */
     struct wire_writer w = wire_writer(rdata, sizeof(rdata));
@@ -180,9 +120,7 @@ static void synthesise_ns(struct builder *b)
     if (set == NULL)
         return;
     set->target_at = target_offset(DNS_NS);
-    struct template_rr *rr = add_rr(b, b->ns.wire, b->ns.len);
-    if (rr != NULL)
-        add_ns_extras(b, rr);
+    add_rr(b, b->ns.wire, b->ns.len);
 }
 
 static void add_apex(struct builder *b)
@@ -274,12 +212,7 @@ static int publish_domain(struct builder *b)
     if (dns_name_prepend(&b->ns, "ns", 2) != 0)
         return ERR_SPACE;
     bool has_ns = b->zone != NULL && zone_find(b->zone, &b->domain->apex, DNS_NS) != NULL;
-    b->is_ns_synthesised = !has_ns && !zone_has_name(b->zone, &b->ns);
-    int rc = 0;
-    if (b->is_ns_synthesised)
-        rc = publish_ns_name(b);
-    else if (has_ns)
-        b->ns.len = 0;
+    int rc = has_ns || zone_has_name(b->zone, &b->ns) ? 0 : publish_ns_name(b);
     if (rc == 0)
         rc = publish_apex(b);
     if (rc != 0 || b->zone == NULL || b->zone->n == 0)

@@ -60,7 +60,7 @@ bool answer_db_take_wakeup(struct answer_db *db, unsigned index);
 struct answer_counters {
     _Atomic uint64_t queries, noerror, nxdomain, nodata, refused, formerr, notimp, badvers, servfail, truncated,
         dropped;
-    _Atomic uint64_t badcookie;
+    _Atomic uint64_t badcookie, yxdomain;
     _Atomic uint64_t limited;                  /* Queries over the rate limit, which got a minimal response. */
     _Atomic uint64_t cache_misses;             /* Lookups that had to wait for a template; not included in `queries`. */
     _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* Responses by transport (0 UDP, 1 TCP) and query type. */

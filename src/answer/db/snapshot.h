@@ -12,8 +12,9 @@
 #include "base/rcu.h"
 #include "base/rng.h"
 
-#define SOA_MAX      (RR_FIXED + 2 * DNS_NAME_MAX + 20)
-#define SOA_POINTERS 3
+#define SOA_NUMBERS_LEN 20 /* The serial and the four timers that end an SOA record. */
+#define SOA_MAX         (RR_FIXED + 2 * DNS_NAME_MAX + SOA_NUMBERS_LEN)
+#define SOA_POINTERS    3
 
 /* The wire-format SOA of negative responses (RFC 2308 section 3). Pointers to the apex are patched per response. */
 struct snapshot_soa {
@@ -27,6 +28,8 @@ struct snapshot_soa {
 struct snapshot_domain {
     struct dns_name apex; /* In lower case. */
     bool is_reverse;      /* The domain is a reverse zone (in-addr.arpa or ip6.arpa). */
+    bool has_cuts;        /* The zone file has a delegation or a DNAME. */
+    bool has_wildcards;   /* The zone file has a name with the label "*". */
     struct snapshot_soa soa;
     struct failover_list failover; /* Remote clusters to query for unknown services; may be empty. */
 };
@@ -41,6 +44,7 @@ struct snapshot {
     /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
      * the queried name takes the place of the apex. */
     struct snapshot_domain reverse;
+    bool has_cuts;     /* Set if any domain has it. */
     bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
     /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */

@@ -221,6 +221,14 @@ static bool is_picked(const struct template_set *set, const struct template_grou
     return set->order == ORDER_RANDOM || (set->order == ORDER_ROTATE && set->n_answers < set->n && first->n_slots > 0);
 }
 
+unsigned template_compressible_names(uint16_t type)
+{
+    enum { MD = 3, MF = 4, MB = 7, MG = 8, MR = 9, MINFO = 14 };
+    static const uint8_t names[] = {[DNS_NS] = 1, [MD] = 1, [MF] = 1,      [DNS_CNAME] = 1, [DNS_SOA] = 2, [MB] = 1,
+                                    [MG] = 1,     [MR] = 1, [DNS_PTR] = 1, [MINFO] = 2,     [DNS_MX] = 1};
+    return type < sizeof(names) ? names[type] : 0;
+}
+
 static void fill_set(struct template_set *set, const struct template_plan *p, const struct set_plan *plan,
                      struct template_layout *layout)
 {
@@ -244,7 +252,9 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         layout->groups++;
     }
     set->n_answers = source->max_answers != 0 && source->max_answers < set->n ? source->max_answers : set->n;
-    if (is_picked(set, first))
+    if (template_compressible_names(set->type) > 0)
+        set->shape = TEMPLATE_COMPRESSED;
+    else if (is_picked(set, first))
         set->shape = TEMPLATE_PICKED;
     else
         set->shape = set->n_groups == 1 && set->rr_len != 0 ? TEMPLATE_RUN : TEMPLATE_RUNS;

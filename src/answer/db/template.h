@@ -47,9 +47,10 @@ struct template_group {
 
 /* How an RRset's records are copied into a response. Determined when the template is built. */
 enum template_shape {
-    TEMPLATE_RUN,    /* One contiguous copy: a single group with records of equal length. */
-    TEMPLATE_RUNS,   /* One copy per group: several groups, or records of varying length. */
-    TEMPLATE_PICKED, /* Records are selected individually, by weight or at random. */
+    TEMPLATE_RUN,        /* One contiguous copy: a single group with records of equal length. */
+    TEMPLATE_RUNS,       /* One copy per group: several groups, or records of varying length. */
+    TEMPLATE_PICKED,     /* Records are selected individually, by weight or at random. */
+    TEMPLATE_COMPRESSED, /* Records are written individually, with their names compressed. */
 };
 
 struct template_set {
@@ -106,6 +107,9 @@ static inline void template_mark_used(const _Atomic bool *is_used)
 
 #define TEMPLATE_PICKED_MAX 64 /* Most records selected individually; larger answers are copied contiguously. */
 #define TEMPLATE_POSITIONS  3  /* Rotation counters per name: one for A, one for AAAA, one for all other types. */
+
+/* Returns how many names in the RDATA of this type may be compressed (RFC 3597 section 4). */
+unsigned template_compressible_names(uint16_t type);
 
 /* Returns the template's RRset of this type, or NULL. */
 static inline const struct template_set *template_find(const struct response_template *t, uint16_t type)

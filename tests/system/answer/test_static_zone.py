@@ -101,7 +101,7 @@ def test_static_name_blocks_registration(daemon):
 
 def test_zone_file_error_includes_the_line_number(server):
     with pytest.raises(rollcall_server.ServerError, match=r"zone:2"):
-        server(files={"zone": "$TTL 60\n*.x A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone"})
+        server(files={"zone": "$TTL 60\nx A 192.0.2\n"}, options={"dns.zone_file": "{folder}/zone"})
 
 
 def test_cname_loop_across_two_files_is_rejected(server):

@@ -69,6 +69,36 @@ static const char *check_order(const struct ref_model *w, const struct ref_set *
     return NULL;
 }
 
+/* Returns the number of names that are compressed in the RDATA of a type. */
+static int n_names(uint16_t type)
+{
+    return type == T_SOA ? 2 : type == T_NS || type == T_CNAME || type == T_PTR || type == T_MX;
+}
+
+/* Returns the offset of the label that the label or pointer at `at` stands for. */
+static size_t label_at(const uint8_t *packet, size_t at)
+{
+    return packet[at] >= 0xc0 ? ref_get16(packet + at) & 0x3fffU : at;
+}
+
+/* Compares the name at `at` with an uncompressed one, including their case. */
+static bool is_name(const uint8_t *packet, size_t at, const uint8_t *name)
+{
+    at = label_at(packet, at);
+    return memcmp(packet + at, name, 1U + *name) == 0 &&
+           (*name == 0 || is_name(packet, at + 1 + *name, name + 1 + *name));
+}
+
+/* Returns true if the record at `at` has the RDATA of `rr`. Most of an SOA is left to the final comparison. */
+static bool has_rdata(const uint8_t *packet, size_t at, const struct ref_rr *rr)
+{
+    uint16_t type = ref_get16(packet + at + 2);
+    size_t head = type == T_MX ? 2 : 0;
+    if (n_names(type) > 0)
+        return memcmp(rr->rdata, packet + at + 12, head) == 0 && is_name(packet, at + 12 + head, rr->rdata + head);
+    return rr->len == ref_get16(packet + at + 10) && memcmp(rr->rdata, packet + at + 12, rr->len) == 0;
+}
+
 /* Reads `n` records whose owner names are compression pointers, and stores each record's index within `set` in
  * `order`. */
 static const char *read_order(const struct ref_set *set, const uint8_t *response, size_t at, size_t len, size_t n,
@@ -78,7 +108,7 @@ static const char *read_order(const struct ref_set *set, const uint8_t *response
         if (at + 12 > len || at + 12 + ref_get16(response + at + 10) > len)
             return mismatch("answer section ends early");
         size_t rdlen = ref_get16(response + at + 10), k = 0;
-        while (k < set->n && !(set->rrs[k].len == rdlen && memcmp(set->rrs[k].rdata, response + at + 12, rdlen) == 0))
+        while (k < set->n && !has_rdata(response, at, &set->rrs[k]))
             k++;
         if (k == set->n)
             return mismatch("answer %zu is none of the %zu records", i, set->n);
@@ -96,6 +126,7 @@ struct encoder {
     size_t len, end, limit;
     unsigned an, ns, ar;
     bool tc;
+    size_t labels[256], n_labels; /* Offsets that compressed RDATA may point to. */
 };
 
 static bool put_rr(struct encoder *o, const uint8_t *owner, size_t owner_len, uint16_t type, uint32_t ttl_s,
@@ -114,10 +145,46 @@ static bool put_rr(struct encoder *o, const uint8_t *owner, size_t owner_len, ui
     return true;
 }
 
+static void add_labels(struct encoder *o, size_t at)
+{
+    for (; o->bytes[at] != 0 && o->bytes[at] < 0xc0; at += 1U + o->bytes[at])
+        o->labels[o->n_labels++] = at;
+}
+
+/* Writes a name at `at`, with a pointer for the longest suffix that occurred before. Returns the end offset. */
+static size_t put_compressed(struct encoder *o, size_t at, const uint8_t *name)
+{
+    for (size_t i = 0; i < o->n_labels; i++) {
+        if (is_name(o->bytes, o->labels[i], name)) {
+            ref_put16(o->bytes + at, 0xc000 | (unsigned)o->labels[i]);
+            return at + 2;
+        }
+    }
+    memcpy(o->bytes + at, name, 1U + *name);
+    return *name == 0 ? at + 1 : put_compressed(o, at + 1 + *name, name + 1 + *name);
+}
+
+/* Stores in `out` the RDATA that `rr` has as the next record, and returns its length. */
+static size_t compress_rdata(struct encoder *o, uint16_t type, const struct ref_rr *rr, uint8_t *out)
+{
+    char text[NAME_CAP];
+    size_t from = type == T_MX ? 2 : 0, start = o->len + 12, at = start + from;
+    memcpy(o->bytes + start, rr->rdata, from);
+    for (int i = 0; i < n_names(type); i++) {
+        size_t end = put_compressed(o, at, rr->rdata + from);
+        add_labels(o, at);
+        at = end;
+        from += ref_get_name(rr->rdata + from, text);
+    }
+    memcpy(out, o->bytes + start, at - start);
+    memcpy(out + at - start, rr->rdata + from, rr->len - from);
+    return at - start + rr->len - from;
+}
+
 static size_t owner_of(uint8_t out[NAME_CAP], const uint8_t *packet, size_t at)
 {
     if (at <= 0x3fff) {
-        ref_put16(out, 0xc000 | (unsigned)at);
+        ref_put16(out, 0xc000 | (unsigned)label_at(packet, at));
         return 2;
     }
     char text[NAME_CAP];
@@ -181,7 +248,8 @@ static const char *put_set(struct encoder *o, const struct ref_set *set, uint16_
     for (size_t i = 0; i < n; i++) {
         const struct ref_rr *rr = &set->rrs[order[i]];
         at[i] = o->len;
-        if (!put_rr(o, owner, 2, type, ttl_s, rr->rdata, rr->len))
+        uint8_t rdata[sizeof(rr->rdata)];
+        if (!put_rr(o, owner, 2, type, ttl_s, rdata, compress_rdata(o, type, rr, rdata)))
             return mismatch("answer %zu passes the limit", i);
         o->an++;
     }
@@ -207,7 +275,9 @@ static void put_soa(struct encoder *o, const struct ref_model *w, const char *do
         at += ref_get_name(s->rdata + at, rname);
         uint8_t rdata[600];
         size_t len = 0;
-        unsigned apex_at = 0xc000 | (unsigned)(name_at + name_len - strlen(domain) - 2);
+        for (; name_len > strlen(domain) + 2; name_at = label_at(o->bytes, name_at + 1 + o->bytes[name_at]))
+            name_len -= 1U + o->bytes[name_at];
+        unsigned apex_at = 0xc000 | (unsigned)name_at;
         for (int k = 0; k < 2; k++) {
             ref_fold(names[k], false, folded);
             len += ref_put_name(rdata + len, names[k]);
@@ -367,7 +437,7 @@ static const char *verify_name(struct verifier *j, struct ref_set *set)
             const char *failure = verify_rrset(j, set, name_at);
             if (failure != NULL || !set->has_cname || j->q->type == T_ANY)
                 return failure;
-            name_at = at + 12;
+            name_at = label_at(j->o->bytes, at + 12);
             memcpy(name, set->target, sizeof(name));
             continue;
         }
@@ -397,6 +467,7 @@ const char *reference_verify(const struct ref_model *w, const uint8_t *query, si
     memset(&o, 0, offsetof(struct encoder, len));
     o = (struct encoder){.len = q.end, .limit = w->is_tcp ? 65535 : q.size};
     memcpy(o.bytes, query, q.end);
+    add_labels(&o, 12);
     o.end = o.limit - (q.has_opt ? 11 + (q.has_keepalive && w->is_tcp ? 6 : 0) : 0);
     struct verifier j = {.w = w, .q = &q, .response = response, .response_len = response_len, .o = &o, .ede = -1};
     struct ref_set set = {.rrs = rrs};

@@ -1,0 +1,31 @@
+/* Finds the zone data that governs a name, taking delegations, DNAME and wildcards into account. Internal to
+ * answer/. */
+#ifndef ANSWER_MATCH_H
+#define ANSWER_MATCH_H
+
+#include "answer/response.h"
+
+enum match_kind {
+    MATCH_MISSING,  /* The name does not exist, and `node` is NULL. */
+    MATCH_UNCACHED, /* The name is probably an instance or PTR name that must be built first. `node` is NULL. */
+    MATCH_NODE,     /* `node` is the name or the wildcard that covers it. */
+    MATCH_CUT,      /* `node` is a delegation at or above the name. */
+    MATCH_DNAME,    /* `node` has a DNAME and is above the name. */
+};
+
+struct match {
+    enum match_kind kind;
+    const struct answer_node *node;
+    size_t at; /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
+};
+
+/* Looks up the name in resp->q, which lies in the domain `d`. A DS query for a zone cut gives MATCH_NODE, because the
+ * parent zone is authoritative for that type (RFC 4035 section 3.1.4.1). */
+struct match match_name(const struct response *resp, const struct snapshot_domain *d);
+/* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
+const struct answer_node *match_suffix(const struct response *resp, size_t at);
+/* Returns true if a delegation or DNAME takes precedence over the node of the name in resp->q. Needs only the `reader`,
+ * `snapshot` and `q` members. */
+bool match_is_occluded(const struct response *resp);
+
+#endif
