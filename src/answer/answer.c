@@ -119,6 +119,8 @@ __attribute__((noinline)) static void put_options(struct response *resp)
         put_ede(resp, resp->ede, resp->ede_len);
     if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
         put_ede(resp, ede_stale, sizeof(ede_stale));
+    if ((resp->q->extras & QUERY_NSID) != 0)
+        response_put_nsid(resp);
     wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
@@ -394,7 +396,8 @@ __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, c
     if (rrl_permits(b->rq->rrl, item->client.address, item->client.len, b->rq->now_ms))
         return false;
     counter_add(&b->reader->counters.limited, 1);
-    if (p->q.end != 0) /* Without a question section, the normal response is minimal already. */
+    p->q.extras &= (uint8_t)~QUERY_NSID; /* It would make the response larger than the query. */
+    if (p->q.end != 0)                   /* Without a question section, the normal response is minimal already. */
         p->kind = PENDING_LIMITED;
     return true;
 }

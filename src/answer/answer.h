@@ -42,7 +42,7 @@ struct answer_item {
     bool is_unverified;
     struct cookie_client client; /* The client's address, used for cookies and to find its region. */
     /* Output; initialise to 0. Nonzero after a cache miss: `len` is 0 and `packet` holds a reduced query of this length
-     * (the question, and OPT with only the client's cookie and subnet). Retry it when answer_reader_completed reaches
+     * (the question, and OPT with only the cookie, subnet and NSID). Retry it when answer_reader_completed reaches
      * the current value of answer_reader_posted. */
     size_t deferred_len;
     bool is_build_queued; /* Output after a cache miss: false if the queue had no room for the build request. */
@@ -56,8 +56,9 @@ struct answer_item {
     const void *failover;
 };
 
-#define ANSWER_RETRIES_MAX  3
-#define ANSWER_DEFERRED_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX)
+#define ANSWER_RETRIES_MAX 3
+#define ANSWER_DEFERRED_MAX                                                                                            \
+    (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX + 4)
 
 /* Return how many build requests this reader has posted, and how many are completed. Both counters wrap. */
 uint32_t answer_reader_posted(const struct answer_reader *r);

@@ -1,7 +1,8 @@
-/* Answers the class CH names that identify the server, such as version.bind. Other CH queries are refused. */
+/* Identifies the server through NSID and class CH names such as version.bind. Other CH queries are refused. */
 #include <string.h>
 
 #include "answer/response.h"
+#include "dns/wire.h"
 
 #define CHAOS_TEXT_MAX 255 /* Maximum length of one TXT character-string. */
 
@@ -23,12 +24,30 @@ static const struct chaos_name *chaos_find(const struct parsed_query *q)
     return NULL;
 }
 
+static bool may_identify(const struct response *resp)
+{
+    return resp->snapshot != NULL && !resp->item->is_refused &&
+           atomic_load_explicit(&resp->snapshot->has_chaos, memory_order_relaxed);
+}
+
+void response_put_nsid(struct response *resp)
+{
+    if (!may_identify(resp))
+        return;
+    size_t len = strnlen(resp->snapshot->server_id, CHAOS_TEXT_MAX);
+    struct wire_writer w = wire_writer(resp->at, (size_t)(resp->limit - resp->at));
+    wire_write_u16(&w, DNS_OPTION_NSID);
+    wire_write_u16(&w, (uint16_t)len);
+    wire_write(&w, resp->snapshot->server_id, len);
+    if (!w.failed)
+        resp->at = w.at;
+}
+
 void answer_chaos(struct response *resp)
 {
     const struct chaos_name *name = chaos_find(resp->q);
     bool is_text = resp->q->type == DNS_TXT || resp->q->type == DNS_ANY;
-    if (name == NULL || !is_text || resp->snapshot == NULL ||
-        !atomic_load_explicit(&resp->snapshot->has_chaos, memory_order_relaxed)) {
+    if (name == NULL || !is_text || !may_identify(resp)) {
         resp->rcode = DNS_REFUSED;
         return;
     }

@@ -14,7 +14,7 @@
 #include "dns/reverse.h"
 #include "dns/wire.h"
 
-#define CHAIN_LINKS 8
+#define CHAIN_LINKS 16
 #define ANY_TTL_S   3600 /* RFC 8482 section 4.2 allows any TTL. It is long because the HINFO never changes. */
 
 struct denial {

@@ -159,6 +159,12 @@ __attribute__((noinline)) static uint32_t put_chosen(struct response *resp, cons
     return written;
 }
 
+/* Sets the current serial in the SOA record that was just written. */
+static inline void patch_serial(struct response *resp)
+{
+    wire_put32(resp->at - SOA_NUMBERS_LEN, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
+}
+
 static uint32_t put_compressed(struct response *resp, const struct selection *sel)
 {
     const struct template_group *g = template_groups(sel->tmpl, sel->set);
@@ -166,6 +172,10 @@ static uint32_t put_compressed(struct response *resp, const struct selection *se
     uint32_t written = 0;
     while (written < g->n && compress_put_record(resp, ring + rr_at(sel, g, sel->first + written)))
         written++;
+    if (sel->set->type == DNS_SOA && written > 0) {
+        template_mark_used(&resp->reader->db->is_serial_used);
+        patch_serial(resp);
+    }
     return written;
 }
 
@@ -332,8 +342,6 @@ void response_put_set(struct response *resp, const struct selection *sel, uint16
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
-    if (set->serial_at != 0 && written > 0)
-        wire_put32(resp->at - SOA_NUMBERS_LEN, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
     if (written < set->n_answers) {
         resp->flags |= resp->rq->is_tcp ? 0 : DNS_TC;
         return;
@@ -375,8 +383,7 @@ void response_put_negative(struct response *resp, const struct snapshot_domain *
     uint16_t apex = (uint16_t)(0xc000 | apex_at);
     for (unsigned i = 0; i < soa->n_pointers; i++)
         wire_put16(resp->at + soa->pointers_at[i], apex);
-    if (soa->serial_at != 0)
-        wire_put32(resp->at + soa->serial_at, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
     resp->at += soa->len;
+    patch_serial(resp);
     resp->n_authority++;
 }

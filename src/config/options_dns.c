@@ -144,7 +144,8 @@ static const struct option dns_options[] = {
      .help = "Client networks that may send DNS queries. Other clients receive REFUSED. If empty, "
              "all clients are allowed."},
     {"dns", "chaos", &option_yesno, AT(dns.chaos), .value = "yes",
-     .help = "Whether the server answers the CHAOS class queries version.bind, hostname.bind and id.server."},
+     .help = "Whether the server answers the CHAOS class queries version.bind, hostname.bind and id.server, "
+             "and returns the value of id.server to clients that send the NSID option (RFC 5001)."},
     {"dns", "tcp_idle", &option_duration, AT(dns.tcp_idle_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
      .help = "Idle timeout of DNS connections over TCP."},
     {"dns", "tcp_clients", &option_count, AT(dns.tcp_clients), .value = "2000", .min = 1, .max = 1000000,

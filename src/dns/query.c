@@ -176,6 +176,8 @@ static bool read_options(struct parsed_query *q, const uint8_t *data, size_t len
             return false;
         if (code == DNS_OPTION_KEEPALIVE)
             q->extras |= QUERY_KEEPALIVE;
+        if (code == DNS_OPTION_NSID)
+            q->extras |= QUERY_NSID;
         if (code == DNS_OPTION_SUBNET)
             read_subnet(q, option, option_len);
     }
@@ -314,6 +316,8 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
     uint8_t *options = w.at;
     if ((q->extras & QUERY_COOKIE) != 0)
         put_option(&w, DNS_OPTION_COOKIE, q->cookie, COOKIE_CLIENT_LEN);
+    if ((q->extras & QUERY_NSID) != 0)
+        put_option(&w, DNS_OPTION_NSID, "", 0);
     if ((q->extras & QUERY_SUBNET) != 0) {
         put_option(&w, DNS_OPTION_SUBNET, q->subnet, q->subnet_len);
         options[(w.at - options) - q->subnet_len + SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */

@@ -15,6 +15,7 @@ enum query_extra {
     QUERY_STALE = 1 << 1,     /* Set by the server, not the parser: the answer may be stale. */
     QUERY_COOKIE = 1 << 2,    /* The query has a cookie option (RFC 7873). */
     QUERY_SUBNET = 1 << 3,    /* The query has a client subnet option (RFC 7871). */
+    QUERY_NSID = 1 << 4,      /* The query requests the name server identifier (RFC 5001). */
 };
 
 /* Offsets in the client subnet option (RFC 7871 section 6): family, source prefix, scope prefix, address. */
@@ -59,7 +60,7 @@ void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size
 /* Returns whether the client subnet option is valid according to RFC 7871 section 6. */
 bool query_subnet_is_valid(const struct parsed_query *q);
 /* Rebuilds the query in `packet`, whose question section must be intact: resets the record counts and restores the OPT
- * record with the client cookie and subnet. Returns the length, at most ANSWER_DEFERRED_MAX. */
+ * record with the client cookie, subnet and NSID. Returns the length, at most ANSWER_DEFERRED_MAX. */
 size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap);
 /* Stores both normalized forms of a wire-format name in `q`; used to follow a CNAME chain. `cap` >= len is the number
  * of readable bytes at `name`. */

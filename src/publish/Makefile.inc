@@ -11,6 +11,7 @@ libpublish_a_SOURCES = \
 	src/publish/regions.c \
 	src/publish/reload_key.c \
 	src/publish/reverse.c \
+	src/publish/serial.c \
 	src/publish/service.c \
 	src/publish/spillover.c \
 	src/publish/static.c \

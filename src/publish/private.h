@@ -130,6 +130,12 @@ struct publisher {
         struct map names;          /* The cached PTR names (struct pub_reverse), keyed by address hash. */
         struct list cached, dirty; /* All PTR names, least recently requested first; and those to rebuild. */
     } reverse;
+    struct {
+        bool is_time; /* The SOA serial is time_ms rather than the registry's revision. */
+        bool is_outdated;
+        uint64_t time_ms;   /* Unix time of the latest change. */
+        uint64_t offset_ms; /* Unix time minus monotonic time. */
+    } serial;
     struct wheel expiry_timers; /* Timers that recompute the lease expiry bounds of cached names. */
     struct list cached;         /* All pub_cache_entry items, in the order of their next eviction check. */
     struct publish_counts counts;
@@ -299,6 +305,10 @@ size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, con
 
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
+
+/* serial.c: publishes the SOA serial after a flush, and after a reload with publish_options.serial_clock. */
+void pub_serial_update(struct publisher *p, uint64_t mono_ms);
+void pub_serial_configure(struct publisher *p, const struct loop_time *clock, bool has_changed);
 
 /* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
  * snapshot. The caller must check out->failed. */

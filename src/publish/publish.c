@@ -152,6 +152,7 @@ static void effect_change(struct publisher *p, const struct effect *x)
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 {
     p->can_wait = can_wait;
+    p->serial.is_outdated |= x->type == EFFECT_CHANGE;
     if (x->type == EFFECT_CHANGE)
         effect_change(p, x);
     else if (x->type == EFFECT_LEASE)
@@ -309,7 +310,6 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
     struct answer_db *db = p->db;
     p->now_ms = now_ms;
     atomic_store_explicit(&db->lease_lag_ms, mono_ms > now_ms ? mono_ms - now_ms : 0, memory_order_relaxed);
-    atomic_store_explicit(&db->serial, (uint32_t)registry_revision(p->registry), memory_order_relaxed);
     struct snapshot *snap = atomic_load_explicit(&db->snapshot, memory_order_relaxed);
     int rc = 0;
     if (snap != NULL) {
@@ -320,6 +320,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
         if (rc == 0)
             complete_requests(p);
     }
+    pub_serial_update(p, mono_ms);
     p->retry_ms = rc != 0 ? now_ms + RETRY_MS : 0;
     rcu_flush(&db->rcu, &db->batch);
     return rc;
@@ -489,8 +490,10 @@ int publish_configure(struct publisher *p, const struct publish_options *o, uint
         rc = replace_snapshot(p, o);
     struct buf *dropped = rc == 0 ? &p->reload_key : &key;
     buf_fini(dropped);
-    if (rc == 0)
+    if (rc == 0) {
         p->reload_key = key;
+        pub_serial_configure(p, o->serial_clock, !is_same);
+    }
     rcu_flush(&p->db->rcu, &p->db->batch);
     if (rc == 0 && p->now_ms == 0)
         p->now_ms = now_ms;

@@ -10,6 +10,7 @@
 #include "answer/db/db.h"
 #include "answer/db/regions.h"
 #include "answer/db/spillover.h"
+#include "base/clock.h"
 #include "base/metrics.h"
 #include "dns/zone.h"
 #include "registry/registry.h"
@@ -36,6 +37,8 @@ struct publish_options {
     uint8_t failover[FAILOVER_MAX]; /* Clusters to query for unknown services, as in service_policy.failover. */
     bool has_failover;              /* At least one service has cross-cluster failover configured. */
     struct regions_options regions;
+    /* The current time, from which SOA serials are derived. If NULL, the serial is the registry's revision. */
+    const struct loop_time *serial_clock;
 };
 
 /* Creates a publisher, which borrows the database and the registry. Returns 0 or ERR_NOMEM. */

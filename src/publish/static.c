@@ -95,15 +95,13 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     struct wire_writer w = wire_writer(rdata, sizeof(rdata));
     wire_write(&w, primary.wire, primary.len);
     wire_write(&w, rname.wire, rname.len);
-    size_t serial_at = (size_t)(w.at - rdata);
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
     struct template_set_source *set = template_source_set(&b->p->source, DNS_SOA, b->o->ttl_s);
     if (set == NULL)
         return;
-    set->serial_at = (uint16_t)(RR_FIXED + serial_at);
     add_rr(b, rdata, len);
-    snapshot_soa_set(b->domain, rdata, len, smallest(b->o->ttl_s, b->o->negative_ttl_s), true);
+    snapshot_soa_set(b->domain, rdata, len, smallest(b->o->ttl_s, b->o->negative_ttl_s));
 }
 
 static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
@@ -111,7 +109,7 @@ static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)
     const struct zone_rdata *rdata = &soa->rdata[0];
     uint32_t minimum = wire_get32(rdata->wire + rdata->len - 4);
     uint32_t ttl_s = smallest(smallest(soa->ttl, minimum), b->o->negative_ttl_s);
-    snapshot_soa_set(b->domain, rdata->wire, rdata->len, ttl_s, false);
+    snapshot_soa_set(b->domain, rdata->wire, rdata->len, ttl_s);
 }
 
 static void synthesise_ns(struct builder *b)
@@ -239,7 +237,7 @@ static void add_reverse_soa(struct snapshot *snap, const struct publish_options 
     wire_write(&out, apex, sizeof(apex));
     wire_write(&out, mailbox, sizeof(mailbox));
     write_soa_numbers(&out, o);
-    snapshot_soa_set(&snap->reverse, rdata, sizeof(rdata), o->negative_ttl_s, true);
+    snapshot_soa_set(&snap->reverse, rdata, sizeof(rdata), o->negative_ttl_s);
 }
 
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o)

@@ -30,7 +30,9 @@ static struct dns_fixture *get_fixture(void)
     };
     static const struct dns_fixture_options o = {
         .failover = 1,
-        .zones = {"www IN CNAME web\nold IN CNAME db\n@ IN MX 10 mail\nmail IN A 192.0.2.1\n"},
+        .zones = {"www IN CNAME web\nold IN CNAME db\n@ IN MX 10 mail\nmail IN A 192.0.2.1\n"
+                  "@ MX 20 web\n*.a CNAME web\n*.l CNAME x.l\ns NS n.s\ns NS web\nn.s A 192.0.2.2\n"
+                  "d DNAME service.local.\ng DNAME grows.with.each.link.g\n"},
         .regions = {.regions = regions, .n = 2, .threshold = 70, .resolvers = &any_network, .n_resolvers = 1}};
     if (s.answer_db != NULL)
         return &s;

@@ -257,7 +257,7 @@ static size_t soa_put_name(struct snapshot_domain *d, const uint8_t *name, size_
     return len;
 }
 
-void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_synthesised)
+void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s)
 {
     struct snapshot_soa *soa = &d->soa;
     *soa = (struct snapshot_soa){.len = RR_FIXED, .n_pointers = 1};
@@ -268,7 +268,6 @@ void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t le
         at += soa_put_name(d, rdata + at, name);
     }
     must(len - at == 20);
-    soa->serial_at = is_synthesised ? soa->len : 0;
     memcpy(soa->bytes + soa->len, rdata + at, 20);
     soa->len += 20;
     wire_put16(soa->bytes + 2, DNS_SOA);

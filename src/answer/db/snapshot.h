@@ -19,7 +19,6 @@
 /* The wire-format SOA of negative responses (RFC 2308 section 3). Pointers to the apex are patched per response. */
 struct snapshot_soa {
     uint16_t len;
-    uint16_t serial_at; /* Offset at which the current serial is patched in, or 0 to keep the zone file's. */
     uint16_t n_pointers;
     uint16_t pointers_at[SOA_POINTERS];
     uint8_t bytes[SOA_MAX];
@@ -72,7 +71,8 @@ struct answer_reader {
 struct answer_db {
     _Atomic(struct snapshot *) snapshot; /* NULL before the first publish_configure. */
     _Atomic uint64_t lease_lag_ms;       /* Subtract from clock_mono_ms to get the time on the lease clock. */
-    _Atomic uint32_t serial;             /* Serial number of synthesised SOA records. */
+    _Atomic uint32_t serial;             /* Serial number of all SOA records. */
+    _Atomic bool is_serial_used;         /* An SOA query was answered since the serial was last updated. */
     _Atomic enum answer_db_view view;
     uint64_t key;                /* Hash key of the name table, the id filters and the address index. */
     struct addr_index addresses; /* Instances by IP address, for reverse lookups. */
@@ -121,7 +121,7 @@ bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap
                          bool or_empty);
 
 /* Prepares the domain's SOA for negative responses from the RDATA of its apex SOA record. */
-void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_synthesised);
+void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s);
 
 /* ── lookups (safe for workers) ── */
 

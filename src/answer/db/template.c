@@ -239,7 +239,6 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         .target_at = source->target_at,
         .position = set_position(source->type),
         .rr_len = (uint16_t)plan->rr_len,
-        .serial_at = source->serial_at,
         .n_groups = (uint16_t)plan->n_groups,
         .ttl_s = source->ttl_s,
         .groups = offset_in(layout, layout->groups),

@@ -59,7 +59,6 @@ struct template_set {
     uint8_t shape;         /* An enum template_shape. */
     uint8_t target_at;     /* Offset of the target name (SRV, MX, NS) within a record, or 0 if none. */
     uint16_t rr_len;       /* Length of each record in bytes, or 0 if the lengths differ. */
-    uint16_t serial_at;    /* For a synthesised SOA, the offset of the serial in the record; otherwise 0. */
     uint16_t n_groups;     /* Number of priority groups; at least 1. */
     uint8_t position;      /* Index of this RRset's counter among the name's rotation positions. */
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
@@ -153,7 +152,6 @@ struct template_rr {
 struct template_set_source {
     uint16_t type;
     uint8_t order, target_at;
-    uint16_t serial_at;
     uint32_t ttl_s;
     uint32_t max_answers; /* Maximum number of records per response, or 0 for all. */
     size_t first, n;      /* The RRset's slice of template_source.rrs, sorted by priority. */

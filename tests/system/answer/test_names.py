@@ -135,14 +135,6 @@ def test_apex(daemon, domain):
     assert (answer.rcode(), answer.answer) == (0, [])
 
 
-def test_serial_follows_the_revision(daemon):
-    before = int(daemon.ask(D, "SOA")[0].split()[2])
-    revision = daemon.call("REGISTER", "serial", "10.0.0.9", 80, "ID", "s")[2]
-    after = int(daemon.ask(D, "SOA")[0].split()[2])
-    assert after == revision % 2**32 and after != before
-    daemon.call("DEREGISTER", "serial", "s")
-
-
 def test_service_without_healthy_instances_is_nodata_with_ede(daemon):
     answer = daemon.query(f"nobody.{D}", "A", use_edns=0)
     assert (answer.rcode(), answer.answer) == (0, [])

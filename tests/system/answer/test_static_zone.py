@@ -37,7 +37,6 @@ def daemon(module_server):
 
 
 RECORDS = [
-    ("", "SOA", ["ns1.service.local. admin.service.local. 7 3600 600 86400 30"]),
     ("", "NS", ["ns1.service.local."]),
     ("", "MX", ["10 mail.service.local."]),
     ("", "TXT", ['"v=spf1 -all"']),
@@ -56,6 +55,12 @@ def test_static_records(daemon, name, rdtype, expected):
     answer = daemon.query(f"{name}service.local", rdtype)
     assert records(answer, rdtype) == expected
     assert "aa" in flags(answer) and answer.answer[0].ttl == 60
+
+
+def test_soa_is_that_of_the_file_except_for_the_serial(daemon):
+    (soa,) = daemon.query("service.local", "SOA").answer
+    assert soa.ttl == 60
+    assert soa[0].replace(serial=7).to_text() == "ns1.service.local. admin.service.local. 7 3600 600 86400 30"
 
 
 @pytest.mark.parametrize("name", ["c", "b.c"])

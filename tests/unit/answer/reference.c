@@ -288,8 +288,7 @@ static void put_soa(struct encoder *o, const struct ref_model *w, const char *do
             }
         }
         memcpy(rdata + len, s->rdata + at, 20);
-        if (ref_get32(rdata + len) == 0)
-            ref_put32(rdata + len, w->serial);
+        ref_put32(rdata + len, w->serial);
         uint32_t minimum = ref_get32(rdata + len + 16), ttl_s = s->ttl_s < minimum ? s->ttl_s : minimum;
         uint8_t owner[2];
         ref_put16(owner, apex_at);

@@ -53,7 +53,7 @@ struct ref_model {
     size_t n_instances;
     const struct ref_static *statics; /* Includes the SOA and NS records of each zone apex. */
     size_t n_statics;
-    uint32_t serial;          /* Substituted into SOA records whose serial is 0. */
+    uint32_t serial;          /* Substituted into all SOA records. */
     struct ref_policy policy; /* Applies to all services. */
     uint32_t negative_ttl_s;
     uint64_t now_ms;

@@ -331,7 +331,7 @@ static void find_static(const struct ref_model *w, const char *exact, uint16_t t
         set->ttl_s = s->ttl_s;
         if (s->type == T_SRV || s->type == T_MX || s->type == T_NS)
             add_static_additionals(w, set, rr, s->type == T_SRV ? 6 : s->type == T_MX ? 2 : 0);
-        if (s->type == T_SOA && ref_get32(rr->rdata + rr->len - 20) == 0)
+        if (s->type == T_SOA)
             ref_put32(rr->rdata + rr->len - 20, w->serial);
     }
     set->n_expected = set->n;

@@ -22,7 +22,7 @@ enum {
 
 #define NAME_CAP  300
 #define RRS_MAX   6000
-#define LINKS_MAX 8
+#define LINKS_MAX 16
 
 struct ref_rr {
     uint8_t rdata[600];
