@@ -8,6 +8,8 @@ libanswer_a_SOURCES = \
 	src/answer/compress.h \
 	src/answer/db/addr_index.c \
 	src/answer/db/addr_index.h \
+	src/answer/db/balance.c \
+	src/answer/db/balance.h \
 	src/answer/db/build_queue.c \
 	src/answer/db/build_queue.h \
 	src/answer/db/db.c \
@@ -17,6 +19,7 @@ libanswer_a_SOURCES = \
 	src/answer/db/id_filter.h \
 	src/answer/db/regions.c \
 	src/answer/db/regions.h \
+	src/answer/db/rotation.h \
 	src/answer/db/snapshot.c \
 	src/answer/db/snapshot.h \
 	src/answer/db/spillover.c \
@@ -34,6 +37,7 @@ libanswer_a_SOURCES = \
 	src/answer/metrics.c \
 	src/answer/node.c \
 	src/answer/response.h \
+	src/answer/response_balanced.c \
 	src/answer/response_regions.c \
 	src/answer/response_regions.h \
 	src/answer/response_set.c \

@@ -36,17 +36,19 @@ static bool put_addresses(struct response *resp, struct selection *sel, size_t n
     rotation_position positions = {start, start};
     uint8_t *at = resp->at;
     uint16_t flags = resp->flags, n_answers = resp->n_answers;
-    uint32_t n = 0;
+    uint8_t extras = resp->q->extras;
+    bool fits = true;
     for (size_t i = 0; i < 2; i++) {
         struct selection family = *sel;
         family.positions = positions;
+        family.rotation_id = 0;
         response_select(resp->reader, &family, types[i]);
         if (family.set == NULL || family.set->type != types[i])
             continue;
-        response_put_set(resp, &family, (uint16_t)(0xc000 | name_at));
-        n += family.set->n_answers;
+        fits &= response_put_set(resp, &family, (uint16_t)(0xc000 | name_at));
     }
-    bool fits = resp->n_answers == n_answers + n;
+    int n = resp->n_answers - n_answers;
+    resp->q->extras = extras; /* QUERY_NARROWED describes the answer section. */
     resp->n_answers = n_answers;
     resp->flags = flags;
     if (fits)

@@ -94,6 +94,8 @@ static void put_subnet(struct response *resp)
     size_t len = subnet_option_len(q);
     if (len == 0 || (size_t)(resp->limit - resp->at) < len)
         return;
+    if ((q->extras & QUERY_UNTRUSTED) != 0 && q->subnet[SUBNET_SCOPE_AT] == 0)
+        return; /* The option had no effect. */
     wire_put16(resp->at, DNS_OPTION_SUBNET);
     wire_put16(resp->at + 2, q->subnet_len);
     memcpy(resp->at + 4, q->subnet, q->subnet_len);
@@ -121,6 +123,8 @@ __attribute__((noinline)) static void put_options(struct response *resp)
         put_ede(resp, ede_stale, sizeof(ede_stale));
     if ((resp->q->extras & QUERY_NSID) != 0)
         response_put_nsid(resp);
+    if ((resp->q->extras & QUERY_NARROWED) != 0)
+        put_ede(resp, resp->narrowed_ede, 4U + wire_get16(resp->narrowed_ede + 2));
     wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
@@ -402,13 +406,14 @@ __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, c
     return true;
 }
 
-/* Accepts EDNS Client Subnet only from trusted resolvers. A malformed option from one of them causes FORMERR. */
+/* A malformed EDNS Client Subnet causes FORMERR if the resolver is trusted, and is ignored otherwise. */
 __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, const struct answer_item *item,
                                                    struct parsed_query *q)
 {
     bool is_trusted = snap != NULL && snap->regions != NULL &&
                       regions_is_trusted(snap->regions, item->client.address, item->client.len);
-    if (is_trusted && query_subnet_is_valid(q))
+    q->extras |= is_trusted ? 0 : QUERY_UNTRUSTED;
+    if (query_subnet_is_valid(q))
         return;
     q->is_malformed |= is_trusted;
     q->extras &= (uint8_t)~QUERY_SUBNET;

@@ -31,6 +31,12 @@ enum answer_out_of_zone {
     OUT_OF_ZONE_FORWARDED = DNS_RA, /* Equals the RA flag, which all responses to this client carry. */
 };
 
+/* Distinguishes the copies of a query that a client sends to several addresses of this server. All zero for TCP. */
+struct answer_path {
+    uint32_t server; /* Any value that differs between the server's addresses. */
+    uint16_t port;   /* The client's source port, in either byte order. */
+};
+
 struct answer_item {
     /* An untrusted query of `len` bytes. The buffer size `cap` must be at least `len`, and at least DNS_UDP_MAX for UDP
      * or DNS_TCP_MAX for TCP. */
@@ -40,7 +46,8 @@ struct answer_item {
     bool is_refused; /* The ACL denies this client: respond with REFUSED and EDE 18. */
     /* The client is rate limited unless it has a valid cookie. Over the limit it gets a BADCOOKIE or TC response. */
     bool is_unverified;
-    struct cookie_client client; /* The client's address, used for cookies and to find its region. */
+    struct cookie_client client; /* The client's address, used for cookies, regions and load balancing. */
+    struct answer_path path;
     /* Output; initialise to 0. Nonzero after a cache miss: `len` is 0 and `packet` holds a reduced query of this length
      * (the question, and OPT with only the cookie, subnet and NSID). Retry it when answer_reader_completed reaches
      * the current value of answer_reader_posted. */

@@ -9,7 +9,7 @@
 #include "answer/response.h"
 #include "base/hash.h"
 
-#define LABELS_MAX 2 /* Maximum number of labels before the service name, as in _http._tcp.web. */
+#define LABELS_MAX 8 /* Maximum number of labels before the service name, as in all.v1.2.3.web. */
 
 /* A, AAAA and SRV queries with RD fail over. So does any type that would get NXDOMAIN, which denies all types. */
 static bool may_fail_over(const struct parsed_query *q, bool is_nxdomain)

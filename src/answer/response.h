@@ -31,7 +31,8 @@ struct response {
     uint16_t ra;    /* DNS_RA if the client may use forwarding or RA is always set; otherwise 0. */
     uint16_t rcode; /* Includes the EDNS extended RCODE bits. */
     uint8_t ede_len, n_suffixes;
-    const uint8_t *ede; /* A complete EDE option to append, or NULL. */
+    const uint8_t *ede;          /* A complete EDE option to append, or NULL. */
+    const uint8_t *narrowed_ede; /* A second one, valid only with QUERY_NARROWED. */
     struct response_suffix suffixes[RESPONSE_SUFFIXES];
 };
 
@@ -47,8 +48,11 @@ struct selection {
     const struct response_template *tmpl; /* Loaded once from the node; NULL for an empty non-terminal. */
     uint32_t *positions;                  /* This worker's rotation counters for the name, or NULL if it has none. */
     const struct template_set *set;       /* The selected RRset, or NULL if none matches the query type. */
-    uint32_t rotation_index;
-    uint32_t first; /* Index in the first priority group of the record that starts the answer. */
+    uint32_t rotation_id;                 /* Identifies `positions`. If 0, balanced RRsets start at a random record. */
+    uint32_t n_answers; /* Like `shape`, copied from the RRset unless the name asks for all records. */
+    uint8_t shape;
+    uint32_t rotation_index; /* This and `first` are not set for TEMPLATE_BALANCED. */
+    uint32_t first;          /* Index in the first priority group of the record that starts the answer. */
 };
 
 #define TEMPLATE_LINES 4 /* Cache lines that cover the header, RRsets and groups of most templates. */
@@ -66,6 +70,7 @@ static inline void response_use_template(const struct answer_reader *r, struct s
                                          const struct response_template *t, uint32_t rotation)
 {
     sel->tmpl = t;
+    sel->rotation_id = rotation;
     sel->positions = rotation != 0 ? r->chunks[rotation / ROTATION_CHUNK][rotation % ROTATION_CHUNK] : NULL;
     prefetch_lines(t, TEMPLATE_LINES);
     __builtin_prefetch(sel->positions, 1);
@@ -80,8 +85,10 @@ static inline void response_use_node(const struct answer_reader *r, struct selec
 /* Selects the RRset for `type` in the template, advances its rotation and prefetches its records. */
 void response_select(struct answer_reader *r, struct selection *sel, uint16_t type);
 /* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
- * compression pointer to the owner name. */
-void response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
+ * compression pointer to the owner name. Returns false if the RRset was truncated. */
+bool response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
+/* Copies the records of a TEMPLATE_BALANCED RRset for this client. Returns how many of the `*n_selected` fit. */
+uint32_t response_put_balanced(struct response *resp, const struct selection *sel, uint32_t *n_selected);
 /* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Sets is_deferred if
  * a target must be built first. Leaves the RRset's owner name in resp->q. */
 void response_put_targets(struct response *resp, const struct template_set *set, size_t at);

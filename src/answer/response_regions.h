@@ -17,7 +17,8 @@ uint8_t response_region_of_subnet(const struct regions *r, struct parsed_query *
 /* Returns the client's region, by Client Subnet or source address. Defaults to this server's region. */
 static inline uint8_t response_region(const struct regions *r, const struct answer_item *item, struct parsed_query *q)
 {
-    bool has_subnet = (q->extras & QUERY_SUBNET) != 0 && q->subnet[SUBNET_SOURCE_AT] != 0;
+    bool has_subnet =
+        (q->extras & (QUERY_SUBNET | QUERY_UNTRUSTED)) == QUERY_SUBNET && q->subnet[SUBNET_SOURCE_AT] != 0;
     uint8_t region =
         has_subnet ? response_region_of_subnet(r, q) : regions_at(r, item->client.address, item->client.len);
     return region != 0 ? region : r->local;

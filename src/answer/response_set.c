@@ -28,20 +28,7 @@ static uint32_t next_rotation(struct answer_reader *r, const struct selection *s
         return (uint32_t)(rng_u64(&r->rng) >> 32);
     if (sel->positions == NULL)
         return 0;
-    uint32_t *position = &sel->positions[set->position];
-    uint32_t rotation = *position < set->wrap ? *position : *position - set->wrap;
-    *position = rotation + 1 < set->wrap ? rotation + 1 : 0;
-    return rotation;
-}
-
-static uint32_t group_first(const struct response_template *t, const struct template_group *g, uint32_t rotation)
-{
-    if (g->n == 1)
-        return 0;
-    if (g->n_slots == 0)
-        return rotation % g->n;
-    const uint16_t *slots = template_at(t, g->slots);
-    return slots[rotation % g->n_slots];
+    return rotation_advance(&sel->positions[set->position], set->wrap);
 }
 
 /* Returns the byte offset of record `i` in the group's ring. */
@@ -64,7 +51,7 @@ static uint32_t effective_ttl(const struct response *resp, const struct selectio
 
 static const struct template_set *node_set(const struct selection *sel, uint16_t type)
 {
-    if (type != DNS_SRV && atomic_load_explicit(&sel->node->is_srv_only, memory_order_relaxed))
+    if (type != DNS_SRV && node_role(sel->node) == NODE_SRV_ONLY)
         return NULL;
     return template_find(sel->tmpl, type);
 }
@@ -79,9 +66,21 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
         sel->set = node_set(sel, DNS_CNAME);
     if (sel->set == NULL)
         return;
+    sel->shape = sel->set->shape;
+    sel->n_answers = sel->set->n_answers;
+    if (node_role(sel->node) == NODE_COMPLETE) {
+        sel->shape = TEMPLATE_RUNS;
+        sel->n_answers = sel->set->n;
+    } else if (sel->shape == TEMPLATE_BALANCED) {
+        prefetch_lines(template_at(sel->tmpl, sel->set->balance), 2 * RECORD_LINES); /* The ring follows. */
+        return;
+    } else if (sel->shape == TEMPLATE_STANDBY) {
+        sel->set = NULL;
+        return;
+    }
     sel->rotation_index = next_rotation(r, sel);
     const struct template_group *g = template_groups(sel->tmpl, sel->set);
-    sel->first = group_first(sel->tmpl, g, sel->rotation_index);
+    sel->first = template_group_first(sel->tmpl, g, sel->rotation_index);
     prefetch_lines((const uint8_t *)template_at(sel->tmpl, g->ring) + rr_at(sel, g, sel->first), RECORD_LINES);
 }
 
@@ -113,10 +112,10 @@ static uint32_t put_groups(struct response *resp, const struct selection *sel)
     const struct template_group *g = template_groups(sel->tmpl, set);
     uint32_t written = 0;
     for (uint32_t i = 0; i < set->n_groups; i++, g++) {
-        uint32_t count = set->n_answers - written < g->n ? set->n_answers - written : g->n;
-        uint32_t n = put_run(resp, sel, g, group_first(sel->tmpl, g, sel->rotation_index), count);
+        uint32_t count = sel->n_answers - written < g->n ? sel->n_answers - written : g->n;
+        uint32_t n = put_run(resp, sel, g, template_group_first(sel->tmpl, g, sel->rotation_index), count);
         written += n;
-        if (n < count || written == set->n_answers)
+        if (n < count || written == sel->n_answers)
             break;
     }
     return written;
@@ -137,14 +136,14 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
     const struct template_set *set = sel->set;
     const struct template_group *g = template_groups(sel->tmpl, set);
     uint32_t n = 1, rotation = sel->rotation_index;
-    chosen[0] = (uint16_t)group_first(sel->tmpl, g, rotation);
-    for (uint32_t step = 0; step < 4 * set->n_answers && n < set->n_answers; step++) {
+    chosen[0] = (uint16_t)template_group_first(sel->tmpl, g, rotation);
+    for (uint32_t step = 0; step < 4 * sel->n_answers && n < sel->n_answers; step++) {
         rotation = set->order == ORDER_RANDOM ? (uint32_t)(rng_u64(&resp->reader->rng) >> 32) : rotation + 1;
-        uint16_t i = (uint16_t)group_first(sel->tmpl, g, rotation);
+        uint16_t i = (uint16_t)template_group_first(sel->tmpl, g, rotation);
         if (!is_chosen(chosen, n, i))
             chosen[n++] = i;
     }
-    for (uint32_t i = chosen[0]; n < set->n_answers; i++)
+    for (uint32_t i = chosen[0]; n < sel->n_answers; i++)
         if (!is_chosen(chosen, n, (uint16_t)(i % g->n)))
             chosen[n++] = (uint16_t)(i % g->n);
     return n;
@@ -182,21 +181,21 @@ static uint32_t put_compressed(struct response *resp, const struct selection *se
 /* Writes answer records when a single memcpy is not enough. Returns the number written. */
 __attribute__((noinline)) static uint32_t put_answers_slow(struct response *resp, const struct selection *sel)
 {
-    if (sel->set->shape == TEMPLATE_COMPRESSED)
+    if (sel->shape == TEMPLATE_COMPRESSED)
         return put_compressed(resp, sel);
-    return sel->set->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
+    return sel->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
 }
 
 static inline uint32_t put_answers(struct response *resp, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
-    size_t rr_len = set->rr_len, len = rr_len * set->n_answers;
-    if (set->shape != TEMPLATE_RUN || len > response_room(resp))
+    size_t rr_len = set->rr_len, len = rr_len * sel->n_answers;
+    if (sel->shape != TEMPLATE_RUN || len > response_room(resp))
         return put_answers_slow(resp, sel);
     const uint8_t *ring = template_at(sel->tmpl, template_groups(sel->tmpl, set)->ring);
     memcpy(resp->at, ring + rr_len * sel->first, len);
     resp->at += len;
-    return set->n_answers;
+    return sel->n_answers;
 }
 
 __attribute__((noinline)) static void patch_records(uint8_t *at, const uint8_t *end, uint16_t owner, uint32_t ttl_s)
@@ -324,7 +323,7 @@ __attribute__((noinline)) static void put_extras(struct response *resp, size_t a
 {
     const struct template_group *g = template_groups(x->sel->tmpl, x->sel->set);
     for (uint32_t k = 0; k < x->sel->set->n_groups; k++, g++) {
-        uint32_t first = k == 0 ? x->sel->first : group_first(x->sel->tmpl, g, x->sel->rotation_index);
+        uint32_t first = k == 0 ? x->sel->first : template_group_first(x->sel->tmpl, g, x->sel->rotation_index);
         if (!put_group_extras(resp, g, answers_at, first, x))
             return;
         answers_at += rr_at(x->sel, g, g->n);
@@ -333,26 +332,28 @@ __attribute__((noinline)) static void put_extras(struct response *resp, size_t a
 
 /* ── public interface ── */
 
-void response_put_set(struct response *resp, const struct selection *sel, uint16_t owner)
+bool response_put_set(struct response *resp, const struct selection *sel, uint16_t owner)
 {
     const struct template_set *set = sel->set;
     uint32_t ttl_s = effective_ttl(resp, sel);
     uint8_t *start = resp->at;
-    uint32_t written = put_answers(resp, sel);
+    uint32_t n = sel->n_answers;
+    uint32_t written = sel->shape == TEMPLATE_BALANCED ? response_put_balanced(resp, sel, &n) : put_answers(resp, sel);
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
-    if (written < set->n_answers) {
+    if (written < n) {
         resp->flags |= resp->rq->is_tcp ? 0 : DNS_TC;
-        return;
+        return false;
     }
     if (set->target_at == 0)
-        return;
+        return true;
     if (sel->node->n_loose == 0)
         response_put_targets(resp, set, (size_t)(start - resp->packet));
     else
         put_extras(resp, (size_t)(start - resp->packet),
                    &(struct extras){.sel = sel, .ttl_s = ttl_s, .is_ttl_patched = ttl_s != set->ttl_s});
+    return true;
 }
 
 void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,

@@ -10,7 +10,7 @@
 #define REGION_AT(field, count)                                                                                        \
     .offset = offsetof(struct config_region, field), .count_offset = offsetof(struct config_region, count)
 
-static const char *const answer_words[] = {"subset", "all", "one", NULL};
+static const char *const answer_words[] = {"subset", "all", "one", "balanced", NULL};
 static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
@@ -107,10 +107,12 @@ static const struct option dns_options[] = {
      .help = "Time for which clients may cache NXDOMAIN and NODATA responses. "
              "It is capped at the TTL of the zone's SOA record."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
-     .help = "Maximum number of addresses in a response when answer = subset."},
-    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "subset", .words = answer_words,
-     .help = "How many of a service's addresses an A or AAAA response contains: subset (up to max_answers, varied "
-             "between queries to spread the load), all, or one. An SRV response always contains all records that fit."},
+     .help = "Maximum number of addresses in a response when answer is balanced or subset."},
+    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "balanced", .words = answer_words,
+     .help = "Which of a service's addresses an A or AAAA response contains. With balanced, it has up to max_answers "
+             "addresses of the lowest priority value, chosen so that connections follow the weights even if the client "
+             "sorts them or a cache shuffles them. The other values ignore priorities: subset (up to max_answers), "
+             "all, or one. Responses for all.NAME and SRV responses always contain all records that fit."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
      .help = "Order of the instances in a response, for load balancing: rotate (weighted round robin), random "
              "(weighted random), or fixed (the same order every time)."},
@@ -220,10 +222,10 @@ static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .sample = "10s", .min = SECOND, .max = DAY,
      .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .min = 1, .max = 4096,
-     .help = "Maximum number of addresses in a response for this service when answer = subset. "
+     .help = "Maximum number of addresses in a response for this service when answer is balanced or subset. "
              "Overrides [dns] max_answers."},
     {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "subset", .words = answer_words,
-     .help = "How many of this service's addresses a response contains: subset (up to max_answers), all, or one. "
+     .help = "Which of this service's addresses an A or AAAA response contains. "
              "Overrides [dns] answer."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .sample = "random", .words = order_words,
      .help = "Order of this service's instances in a response, for load balancing. Overrides [dns] order."},

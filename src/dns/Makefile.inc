@@ -13,6 +13,7 @@ libdns_a_SOURCES = \
 	src/dns/resolv_conf.h \
 	src/dns/reverse.c \
 	src/dns/reverse.h \
+	src/dns/srv_weights.h \
 	src/dns/upstream.c \
 	src/dns/upstream.h \
 	src/dns/wire.h \

@@ -25,6 +25,7 @@ struct deferred_query {
     uint16_t size;        /* Size of the whole ring entry in bytes. */
     uint16_t len;         /* Length of the query in bytes. */
     uint8_t retries, control_len, peer_len, out_of_zone;
+    struct answer_path path;
     _Alignas(struct cmsghdr) uint8_t data[]; /* Socket control data, then the peer address, then the query. */
 };
 
@@ -121,6 +122,7 @@ static void enqueue(struct deferred_queue *p, int fd, const struct msghdr *h, co
     q->len = (uint16_t)item->deferred_len;
     q->retries = retries;
     q->out_of_zone = item->out_of_zone;
+    q->path = item->path;
     q->control_len = (uint8_t)control_len;
     q->peer_len = (uint8_t)h->msg_namelen;
     if (control_len > 0)
@@ -147,6 +149,7 @@ static void retry_query(struct deferred_queue *p, struct deferred_query *q)
                        .msg_control = q->control_len > 0 ? q->data : NULL,
                        .msg_controllen = q->control_len};
     memcpy(p->packet, q->data + q->control_len + q->peer_len, q->len);
+    item.path = q->path;
     item.client = acl_client(h.msg_name, p->cookies);
     answer_batch(p->reader, &rq, &item, 1);
     if (item.deferred_len > 0) {

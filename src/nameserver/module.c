@@ -5,10 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "answer/db/balance.h"
+#include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/must.h"
 #include "forward/io/module.h"
+#include "net/netconf.h"
 #include "publish/publish.h"
 #include "sys/random.h"
 #include "sys/secret.h"
@@ -63,6 +66,29 @@ static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int
     struct nameserver *n = timer->data;
     rotate_secret(&n->generated);
     configure_workers(n);
+}
+
+/* ── the addresses of this host ── */
+
+static void add_source(void *sources, const struct config_network *network, const uint8_t *address)
+{
+    const struct balance_source s = {balance_address(address, network->is_v6 ? 16 : 4), network->prefix_len,
+                                     network->is_v6};
+    buf_append(sources, &s, sizeof(s));
+}
+
+static void update_host(struct nameserver *n)
+{
+    struct buf sources;
+    buf_init(&sources, 0);
+    int rc = netconf_networks(add_source, &sources);
+    uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));
+    if (rc == 0)
+        rc = sources.failed ? ERR_NOMEM : answer_db_set_host(n->env->answer_db, (void *)sources.data, count);
+    if (rc != 0)
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
+                  "connections from this host may be unevenly balanced; reload to retry", NULL);
+    buf_fini(&sources);
 }
 
 /* ── logging ── */
@@ -178,6 +204,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     struct nameserver *n = env->nameserver = self;
     n->env = env;
     n->loaded = files;
+    update_host(n);
     rotate_secret(&n->generated);
     ev_timer_init(&n->rrl_review, on_rrl_review, RRL_REVIEW_S, RRL_REVIEW_S);
     ev_timer_init(&n->secret_rotation, on_secret_rotation, SECRET_ROTATION_S, SECRET_ROTATION_S);
@@ -192,6 +219,7 @@ static void reloaded(void *self, const void *files)
 {
     struct nameserver *n = self;
     n->loaded = files;
+    update_host(n);
     configure_workers(n);
 }
 
@@ -203,7 +231,8 @@ static void on_event(void *self, enum module_event event)
         for (unsigned i = 0; i < n->n_workers; i++)
             if (answer_db_take_wakeup(n->env->answer_db, i))
                 worker_wake(n->workers[i]);
-    } else if (event == MODULE_UPSTREAMS_CHANGED) {
+    } else if (event == MODULE_UPSTREAMS_CHANGED) { /* Also emitted when the host's addresses change. */
+        update_host(n);
         configure_workers(n);
     }
 }

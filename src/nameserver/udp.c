@@ -69,24 +69,31 @@ static void reset_headers(struct udp *u, int n)
 }
 
 /* The received control data is reused so that the response comes from the queried address. The interface index is
- * cleared because the return route may differ, except for link-local addresses, which require it. */
-static void clear_interface(struct msghdr *h)
+ * cleared because the return route may differ, except for link-local addresses, which require it.
+ * Returns a hash of the queried address. */
+static uint32_t prepare_control(struct msghdr *h)
 {
+    uint32_t hash = 0;
     for (struct cmsghdr *c = CMSG_FIRSTHDR(h); c != NULL; c = CMSG_NXTHDR(h, c)) {
         if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
-            ((struct in_pktinfo *)(void *)CMSG_DATA(c))->ipi_ifindex = 0;
+            struct in_pktinfo *info = (struct in_pktinfo *)(void *)CMSG_DATA(c);
+            info->ipi_ifindex = 0;
+            hash = info->ipi_addr.s_addr;
         } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
             struct in6_pktinfo *info = (struct in6_pktinfo *)(void *)CMSG_DATA(c);
             if (!IN6_IS_ADDR_LINKLOCAL(&info->ipi6_addr))
                 info->ipi6_ifindex = 0;
+            for (int i = 0; i < 4; i++)
+                hash = 31 * hash + info->ipi6_addr.s6_addr32[i];
         }
     }
+    return hash;
 }
 
-static bool has_port(const struct sockaddr_storage *peer)
+static uint16_t port_of(const struct sockaddr_storage *peer)
 {
-    return peer->ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)peer)->sin6_port != 0
-                                       : ((const struct sockaddr_in *)peer)->sin_port != 0;
+    return peer->ss_family == AF_INET6 ? ((const struct sockaddr_in6 *)peer)->sin6_port
+                                       : ((const struct sockaddr_in *)peer)->sin_port;
 }
 
 static void prepare_slot(struct udp *u, int i, struct answer_item *item)
@@ -95,14 +102,14 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
     *item = (struct answer_item){.packet = u->slots[i], .len = u->msgs[i].msg_len, .cap = SLOT_LEN};
     if ((h->msg_flags & MSG_TRUNC) != 0)
         item->len = DNS_HEADER_LEN;
-    if (!has_port(&u->peers[i]))
+    item->path.port = port_of(&u->peers[i]);
+    if (item->path.port == 0)
         item->len = 0;
     item->is_refused = !acl_permits(u->o.acl, &u->peers[i]);
     item->out_of_zone = forward_acl_check(u->o.out_of_zone, &u->peers[i]);
     item->is_unverified = item->out_of_zone != OUT_OF_ZONE_FORWARDED && !acl_permits(u->o.rrl_exempt, &u->peers[i]);
     item->client = acl_client(&u->peers[i], u->o.cookies);
-    if (u->o.is_wildcard)
-        clear_interface(h);
+    item->path.server = (uint32_t)u->io.fd + (u->o.is_wildcard ? prepare_control(h) : 0);
 }
 
 /* Sends slots [at, end). Returns the number of datagrams that the kernel accepted. */

@@ -8,6 +8,7 @@ libpublish_a_SOURCES = \
 	src/publish/private.h \
 	src/publish/publish.c \
 	src/publish/publish.h \
+	src/publish/records.c \
 	src/publish/regions.c \
 	src/publish/reload_key.c \
 	src/publish/reverse.c \

@@ -15,28 +15,40 @@
 #define EVICT_MS     60000 /* Idle time, on the lease clock, after which a cached name is evicted. */
 #define EVICT_BATCH  512   /* Maximum number of names checked for eviction per event loop iteration. */
 #define BUILD_BUDGET 16384 /* Names plus instances to build per iteration; the last request may exceed it. */
-#define DEPTH_MAX    3     /* Maximum number of labels that a service's names have below the domain. */
 
 /* ── build requests ── */
 
-struct labels {
-    char text[DEPTH_MAX][DNS_LABEL_MAX + 1]; /* Lower case, with '-' for any '_' but a leading one. */
-    size_t n;
-};
-
-/* Splits the part of a name below its domain into labels. Returns false if it cannot belong to a service. */
-static bool split(struct labels *l, const struct dns_name *name, size_t apex_len)
+/* Converts the labels below the domain to dotted text, with '-' for any '_' that does not start a label. Returns false
+ * if the name cannot belong to a service. */
+static bool relative_text(char text[DNS_NAME_MAX], const struct dns_name *name, size_t apex_len)
 {
-    l->n = 0;
+    char *out = text;
     for (const uint8_t *at = name->wire, *end = name->wire + name->len - apex_len; at < end; at += 1 + *at) {
-        if (l->n == DEPTH_MAX || memchr(at + 1, 0, *at) != NULL)
+        if (memchr(at + 1, 0, *at) != NULL || memchr(at + 1, '.', *at) != NULL)
             return false;
-        char *text = l->text[l->n++];
-        memcpy(text, at + 1, *at);
-        text[*at] = '\0';
-        label_fold(text + 1, text + 1);
+        if (out != text)
+            *out++ = '.';
+        memcpy(out, at + 1, *at);
+        out[*at] = '\0';
+        label_fold(out + 1, out + 1);
+        out += *at;
     }
-    return l->n > 0;
+    return out != text;
+}
+
+/* Removes the last label from dotted text and returns it. Returns NULL if there is only one label. */
+static const char *cut_label(char *text)
+{
+    char *dot = strrchr(text, '.');
+    if (dot == NULL)
+        return NULL;
+    *dot = '\0';
+    return dot + 1;
+}
+
+static bool is_protocol(const char *label)
+{
+    return strcmp(label, "_tcp") == 0 || strcmp(label, "_udp") == 0;
 }
 
 static struct pub_service *service_of(const struct publisher *p, const char *folded)
@@ -56,24 +68,24 @@ static int find_label(struct publisher *p, const char *service, const char *labe
     return *out != NULL ? 0 : ERR_NOMEM;
 }
 
-/* Maps labels in one of the forms of plan_nodes (service.c) to their name. `*out` is NULL if there is none. */
-static int find_by_labels(struct publisher *p, const struct labels *l, struct pub_name **out)
+/* Maps text in one of the forms of plan_nodes (service.c) to its name. Leaves `*out` unchanged if there is none. */
+static int find_by_text(struct publisher *p, char *text, struct pub_name **out)
 {
-    const char *first = l->text[0], *second = l->n > 1 ? l->text[1] : "", *service = first;
-    bool is_alias = first[0] == '_' && second[0] == '_';
-    bool is_protocol = strcmp(second, "_tcp") == 0 || strcmp(second, "_udp") == 0;
-    *out = NULL;
-    if (l->n == 3) {
-        struct pub_service *s = is_alias && is_protocol ? service_of(p, l->text[2]) : NULL;
+    if (strncmp(text, "all.", 4) == 0 && text[4] != '_')
+        text += 4;
+    const char *last = cut_label(text);
+    if (last != NULL && text[0] != '_') /* TAG.NAME or ID.NAME */
+        return find_label(p, last, text, out);
+    const char *protocol = cut_label(text);
+    if (protocol != NULL) { /* _PORT._tcp.NAME */
+        struct pub_service *s = is_protocol(protocol) ? service_of(p, last) : NULL;
         if (s != NULL)
-            *out = pub_name_find(p, s, PUB_PORT, first + 1, strcmp(second, "_udp") == 0);
+            *out = pub_name_find(p, s, PUB_PORT, text + 1, strcmp(protocol, "_udp") == 0);
         return 0;
     }
-    if (l->n == 2 && !is_alias)
-        return find_label(p, second, first, out);
-    if (l->n == 2 && !is_protocol)
-        return find_label(p, first + 1, second + 1, out);
-    struct pub_service *s = service_of(p, l->n == 2 ? service + 1 : service);
+    if (last != NULL && !is_protocol(last)) /* _NAME._TAG */
+        return last[0] == '_' ? find_label(p, text + 1, last + 1, out) : 0;
+    struct pub_service *s = service_of(p, last != NULL ? text + 1 : text); /* _NAME._tcp or NAME */
     *out = s != NULL ? s->self : NULL;
     return 0;
 }
@@ -89,9 +101,9 @@ static int find_name(struct publisher *p, const struct snapshot *snap, const str
                      struct pub_name **out)
 {
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
-    struct labels l;
+    char text[DNS_NAME_MAX];
     *out = NULL;
-    return d != NULL && split(&l, name, d->apex.len) ? find_by_labels(p, &l, out) : 0;
+    return d != NULL && relative_text(text, name, d->apex.len) ? find_by_text(p, text, out) : 0;
 }
 
 static void touch_entry(struct publisher *p, struct pub_cache_entry *entry)

@@ -99,6 +99,8 @@ struct pub_name *pub_name_get(struct publisher *p, struct pub_service *s, enum p
     n->owner = i != NULL && i->publish != NULL ? i : NULL;
     list_push(&s->names, &n->link);
     map_insert(&p->names, &n->node, name_hash(p, s, kind, label, is_udp));
+    if (strchr(label, '.') != NULL && s->n_dotted++ == 0 && s->service->policy.on_empty == ON_EMPTY_NXDOMAIN)
+        pub_service_mark_all(p, s); /* Other tags may now have a name below them, which rules out NXDOMAIN. */
     return n;
 }
 
@@ -128,6 +130,7 @@ static void name_free(struct publisher *p, struct pub_name *n)
         map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
+    n->service->n_dotted -= strchr(n->label, '.') != NULL;
     p->counts.names--;
     free(n->baselines);
     free(n->domains);
@@ -190,7 +193,7 @@ static bool link_names(struct publisher *p, struct pub_service *s, struct pub_in
     const struct instance_spec *d = i->desc;
     char folded[TAG_MAX + 1];
     for (unsigned t = 0; t < d->n_tags; t++)
-        if (tag_is_label(d->more->tags[t]) &&
+        if (tag_is_name(d->more->tags[t]) &&
             !link_name(pi, pub_name_get(p, s, PUB_LABEL, label_fold(d->more->tags[t], folded), false), i))
             return false;
     for (unsigned k = 0; k < d->n_ports; k++) {

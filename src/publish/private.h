@@ -23,7 +23,7 @@
 #include "base/wheel.h"
 #include "publish/publish.h"
 
-#define NODES_PER_NAME 3 /* The name itself and at most two SRV aliases. */
+#define NODES_PER_NAME 4 /* The name itself, at most two SRV aliases, and all.NAME. */
 
 struct pub_nodes {                  /* The template and table nodes of one name in one domain. */
     struct response_template *tmpl; /* NULL if the name is uncached or not published. */
@@ -87,6 +87,7 @@ struct pub_service {
     struct service *service;     /* NULL once the service has left the registry. */
     struct id_filter *id_filter; /* Ids of the attached instances. The nodes of `self` point to it. */
     bool needs_sync;             /* An allocation failed, so the instances must be reloaded from the registry. */
+    uint32_t n_dotted;           /* Number of names whose label is a tag with dots. */
     uint8_t layout_key;          /* Last seen pub_layout_key of the service, or 0 if unknown. */
     char folded[];
 };
@@ -214,7 +215,7 @@ int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name
                      struct pub_nodes *domains) MUST_CHECK;
 void pub_name_uninstall(struct publisher *p, struct snapshot *snap, struct pub_name *n, struct pub_nodes *domains);
 
-/* Fills p->source with the records of p->members for the regional variant p->view. */
+/* records.c: fills p->source with the records of p->members for the regional variant p->view. */
 void pub_source_fill(struct publisher *p, const struct pub_name *n, const struct dns_name *apex);
 
 /* regions.c: answers that depend on the client's region. */

@@ -67,7 +67,29 @@ int region_name_check(const char *name, struct err *e)
                    name, REGION_NAME_MAX);
 }
 
+bool tag_is_name(const char *tag)
+{
+    char label[LABEL_MAX + 1];
+    for (const char *at = tag;; at++) {
+        size_t len = strcspn(at, ".");
+        if (len > LABEL_MAX || (size_t)(at - tag) + len > TAG_NAME_MAX)
+            return false;
+        memcpy(label, at, len);
+        label[len] = '\0';
+        at += len;
+        if (!tag_is_label(label))
+            return false;
+        if (*at == '\0')
+            return true;
+    }
+}
+
 bool tag_is_label(const char *tag)
 {
     return is_label(tag, LABEL_MAX);
+}
+
+bool label_is_all(const char *folded)
+{
+    return strncmp(folded, "all", 3) == 0 && (folded[3] == '\0' || folded[3] == '.');
 }

@@ -65,7 +65,7 @@ static inline bool instance_state_is_served(enum instance_state s)
     return s == STATE_PASSING || s == STATE_WARNING;
 }
 
-enum answer_mode { ANSWER_FEW, ANSWER_ALL, ANSWER_ONE };
+enum answer_mode { ANSWER_FEW, ANSWER_ALL, ANSWER_ONE, ANSWER_BALANCED };
 enum answer_order { ORDER_ROTATE, ORDER_RANDOM, ORDER_FIXED };
 enum on_empty { ON_EMPTY_NODATA, ON_EMPTY_NXDOMAIN, ON_EMPTY_ALL };
 

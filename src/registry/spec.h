@@ -14,7 +14,7 @@
 
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
 #define INSTANCE_ID_MAX  63
-/* Only tags that are valid DNS labels (tag_is_label) can be queried in DNS. Other tags appear only in the APIs. */
+/* Only tags that are valid DNS names (tag_is_name) can be queried in DNS. Other tags appear only in the APIs. */
 #define TAG_MAX       255
 #define META_PAIR_MAX 255 /* "key=value" must fit in one DNS character-string. */
 /* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
@@ -150,5 +150,10 @@ int instance_id_check(const char *id, struct err *e) MUST_CHECK;
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
 bool tag_is_label(const char *tag);
+#define TAG_NAME_MAX 249 /* A longer tag leaves no room in a DNS name for a service and a domain. */
+/* Returns whether the tag consists of one or more such labels, separated by dots. */
+bool tag_is_name(const char *tag);
+/* Returns whether a normalised tag or ID starts with the label "all", which in DNS selects all addresses instead. */
+bool label_is_all(const char *folded);
 
 #endif

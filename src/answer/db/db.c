@@ -38,7 +38,7 @@ int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out)
     db->rotation.rng.state = rng_u64(&rng);
     db->rotation.next = 1;
     db->readers = calloc(n_readers, sizeof(struct answer_reader *));
-    int rc = db->readers == NULL ? ERR_NOMEM : 0;
+    int rc = db->readers == NULL ? ERR_NOMEM : answer_db_set_host(db, NULL, 0);
     for (unsigned i = 0; i < n_readers && rc == 0; i++) {
         rc = reader_new(db, rng_u64(&rng), &db->readers[i]);
         db->n_readers += rc == 0;
@@ -67,6 +67,7 @@ void answer_db_free(struct answer_db *db)
         free(db->readers[i]);
     }
     free(db->readers);
+    free(db->host);
     free(db->rotation.free);
     free(db);
 }
@@ -80,6 +81,20 @@ struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index)
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view)
 {
     atomic_store_explicit(&db->view, view, memory_order_relaxed);
+}
+
+int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n)
+{
+    struct answer_host *host = calloc(1, sizeof(*host) + n * sizeof(*sources));
+    if (host == NULL)
+        return ERR_NOMEM;
+    if (n > 0)
+        memcpy(host->sources, sources, n * sizeof(*sources));
+    balance_host_init(&host->addresses, host->sources, n);
+    struct answer_host *old = atomic_exchange(&db->host, host);
+    if (old != NULL)
+        retire(&db->batch, &old->retired);
+    return 0;
 }
 
 bool answer_db_take_wakeup(struct answer_db *db, unsigned index)

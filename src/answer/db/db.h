@@ -25,6 +25,7 @@
 #include "base/metrics.h"
 #include "dns/name.h"
 
+struct balance_source;
 struct answer_db;     /* One per server. */
 struct answer_reader; /* Per-worker state: rotation positions, random number generator and counters. */
 
@@ -52,6 +53,9 @@ size_t answer_db_retired(const struct answer_db *db);
 enum answer_db_view { VIEW_CURRENT, VIEW_STALE, VIEW_NONE };
 /* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view);
+/* Copies this host's addresses, by which local clients sort responses. On ERR_NOMEM the previous ones remain in use.
+ * Control thread only. */
+int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n) MUST_CHECK;
 /* Returns true if build requests of this worker have completed since the last call. Control thread only. */
 bool answer_db_take_wakeup(struct answer_db *db, unsigned index);
 

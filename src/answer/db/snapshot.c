@@ -62,7 +62,7 @@ static int node_new(struct answer_db *db, uint64_t hash, const struct dns_name *
     atomic_init(&n->rotation, rotation);
     atomic_init(&n->tmpl, state->tmpl);
     n->hash = hash;
-    atomic_init(&n->is_srv_only, state->is_srv_only);
+    atomic_init(&n->role, state->role);
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
@@ -118,7 +118,7 @@ static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct
 
 void snapshot_set(struct answer_db *db, struct answer_node *n, const struct node_state *state)
 {
-    atomic_store_explicit(&n->is_srv_only, state->is_srv_only, memory_order_relaxed);
+    atomic_store_explicit(&n->role, state->role, memory_order_relaxed);
     atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
     if (state->tmpl == &template_uncached && n->rotation != 0) {
         rotation_release(db, n->rotation);

@@ -4,10 +4,12 @@
 #define ANSWER_DB_SNAPSHOT_H
 
 #include "answer/db/addr_index.h"
+#include "answer/db/balance.h"
 #include "answer/db/build_queue.h"
 #include "answer/db/db.h"
 #include "answer/db/failover.h"
 #include "answer/db/regions.h"
+#include "answer/db/rotation.h"
 #include "answer/db/table.h"
 #include "base/rcu.h"
 #include "base/rng.h"
@@ -53,7 +55,7 @@ struct snapshot {
 /* ── per-worker rotation positions ── */
 
 #define ROTATION_CHUNK  4096  /* Names per chunk of rotation positions. */
-#define ROTATION_CHUNKS 16384 /* Enough for 67 million names; a service has three in each domain. */
+#define ROTATION_CHUNKS 16384 /* Enough for 67 million names; a service has four in each domain. */
 
 typedef uint32_t rotation_position[TEMPLATE_POSITIONS];
 
@@ -64,11 +66,20 @@ struct answer_reader {
     struct rng rng;
     /* Indexed by rotation id. The control thread allocates a chunk before it publishes an id in that chunk. */
     rotation_position *chunks[ROTATION_CHUNKS];
+    struct rotation_clients rotation;
+    uint16_t selected[BALANCE_MAX]; /* Scratch space for balance_select. */
     struct build_queue build_queue;
     bool needs_wakeup; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
 } __attribute__((aligned(64)));
 
+struct answer_host {
+    struct retired retired;
+    struct balance_host addresses;
+    struct balance_source sources[];
+};
+
 struct answer_db {
+    _Atomic(struct answer_host *) host;  /* Never NULL. */
     _Atomic(struct snapshot *) snapshot; /* NULL before the first publish_configure. */
     _Atomic uint64_t lease_lag_ms;       /* Subtract from clock_mono_ms to get the time on the lease clock. */
     _Atomic uint32_t serial;             /* Serial number of all SOA records. */
@@ -96,7 +107,7 @@ void rotation_release(struct answer_db *db, uint32_t id);
 
 struct node_state {
     struct response_template *tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
-    bool is_srv_only;
+    uint8_t role;                   /* An enum node_role. */
     bool is_rotated; /* The name may have RRsets of several records, so it needs a rotation id while cached. */
 };
 

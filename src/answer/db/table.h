@@ -23,6 +23,13 @@
 
 #define TABLE_SHARDS 64
 
+/* How a node presents its template, which it may share with other nodes. */
+enum node_role {
+    NODE_PLAIN,
+    NODE_SRV_ONLY, /* An alias such as _NAME._tcp, which has only the SRV records. */
+    NODE_COMPLETE, /* all.NAME, whose responses have every address. */
+};
+
 struct answer_node {
     struct retired retired;
     _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
@@ -32,7 +39,7 @@ struct answer_node {
     uint32_t n_children;        /* Number of child nodes. Control thread only. */
     struct answer_node *parent; /* NULL for a zone apex. Control thread only. */
     bool is_owned;              /* Explicitly published, not just an ancestor of other names. Control thread only. */
-    _Atomic bool is_srv_only;   /* An alias that serves only the SRV records of another name's template. */
+    _Atomic uint8_t role;       /* An enum node_role. */
     uint8_t n_loose, len;
     uint8_t name[];
 };
@@ -41,6 +48,11 @@ struct answer_node {
 static inline const struct response_template *node_template(const struct answer_node *n)
 {
     return atomic_load_explicit(&n->tmpl, memory_order_acquire);
+}
+
+static inline enum node_role node_role(const struct answer_node *n)
+{
+    return atomic_load_explicit(&n->role, memory_order_relaxed);
 }
 
 struct table_slots {

@@ -100,10 +100,16 @@ static size_t failover_len(const struct template_source *s)
     return s->failover.clusters[0] != 0 ? sizeof(s->failover) : 0;
 }
 
+static size_t balance_words(const struct template_set_source *set)
+{
+    return (set->balance_len + sizeof(uint32_t) - 1) / sizeof(uint32_t);
+}
+
 static size_t plan_size(const struct template_plan *p, struct template_layout *layout)
 {
     size_t words = 0, halves = 0, bytes = p->source->ede_len + failover_len(p->source);
     for (size_t s = 0; s < p->n_sets; s++) {
+        words += balance_words(p->sets[s].source);
         for (size_t i = 0; i < p->sets[s].n_groups; i++) {
             const struct group_plan *g = &p->groups[p->sets[s].first_group + i];
             words += (p->sets[s].rr_len == 0 ? 2 * g->n + 1 : 0) + (g->has_extra_at ? 2 * g->n + 1 : 0);
@@ -257,6 +263,14 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->shape = TEMPLATE_PICKED;
     else
         set->shape = set->n_groups == 1 && set->rr_len != 0 ? TEMPLATE_RUN : TEMPLATE_RUNS;
+    if (source->balance_len > 0) {
+        set->shape = TEMPLATE_BALANCED;
+        set->balance = offset_in(layout, layout->words);
+        memcpy(layout->words, p->source->bytes.data + source->balance, source->balance_len);
+        layout->words += balance_words(source);
+    }
+    if (source->is_standby)
+        set->shape = TEMPLATE_STANDBY;
     uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
     set->wrap = UINT32_MAX - UINT32_MAX % period;
 }

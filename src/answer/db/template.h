@@ -3,7 +3,7 @@
  * always matches the records.
  *
  *     template ──► RRsets by type
- *                   RRset ──► groups (SRV: one per priority, lowest first; other types: one)
+ *                   RRset ──► groups (SRV: one per priority, lowest first; balanced: active, standby; others: one)
  *                              group: ring   a b c a b c    the records twice, so any rotation is one memcpy
  *                                     at     0 . . . . end  record offsets (absent if all have the same length)
  *                                     extra                 each record's additional records, also twice
@@ -51,6 +51,8 @@ enum template_shape {
     TEMPLATE_RUNS,       /* One copy per group: several groups, or records of varying length. */
     TEMPLATE_PICKED,     /* Records are selected individually, by weight or at random. */
     TEMPLATE_COMPRESSED, /* Records are written individually, with their names compressed. */
+    TEMPLATE_BALANCED,   /* Records of the first group are selected for each client (answer/db/balance.h). */
+    TEMPLATE_STANDBY,    /* The RRset exists only under all.NAME. */
 };
 
 struct template_set {
@@ -64,7 +66,8 @@ struct template_set {
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
     uint32_t wrap;         /* The rotation position wraps at this multiple of the first group's cycle length. */
     uint32_t ttl_s;
-    uint32_t groups; /* Offset of the array of priority groups in the template. */
+    uint32_t groups;  /* Offset of the array of priority groups in the template. */
+    uint32_t balance; /* For TEMPLATE_BALANCED, the offset of a balance_set that is followed by an EDE option. */
 };
 
 /* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed
@@ -132,6 +135,18 @@ static inline const struct template_group *template_groups(const struct response
     return template_at(t, set->groups);
 }
 
+/* Returns the index of the record that a rotation index puts first in a group. */
+static inline uint32_t template_group_first(const struct response_template *t, const struct template_group *g,
+                                            uint32_t rotation)
+{
+    if (g->n == 1)
+        return 0;
+    if (g->n_slots == 0)
+        return rotation % g->n;
+    const uint16_t *slots = template_at(t, g->slots);
+    return slots[rotation % g->n_slots];
+}
+
 /* Returns the links to regional templates, which the builder must fill in before it publishes the template. */
 static inline struct template_variant *template_variants(const struct response_template *t)
 {
@@ -143,7 +158,7 @@ static inline struct template_variant *template_variants(const struct response_t
 struct template_rr {
     size_t rdata; /* Offset of the RDATA in template_source.bytes. */
     uint16_t rdata_len;
-    uint16_t priority; /* SRV priority; each distinct value starts a new group. */
+    uint16_t priority; /* Each distinct value starts a new group. */
     uint32_t weight;   /* Load balancing weight; at least 1. */
     size_t extra;      /* Offset in template_source.bytes of the additional records, whose owner is TEMPLATE_OWNER. */
     uint32_t extra_len;
@@ -152,9 +167,11 @@ struct template_rr {
 struct template_set_source {
     uint16_t type;
     uint8_t order, target_at;
+    bool is_standby; /* Selects TEMPLATE_STANDBY. */
     uint32_t ttl_s;
-    uint32_t max_answers; /* Maximum number of records per response, or 0 for all. */
-    size_t first, n;      /* The RRset's slice of template_source.rrs, sorted by priority. */
+    uint32_t max_answers;        /* Maximum number of records per response, or 0 for all. */
+    size_t first, n;             /* The RRset's slice of template_source.rrs, sorted by priority. */
+    size_t balance, balance_len; /* The slice of template_source.bytes for template_set.balance; may be empty. */
 };
 
 #define TEMPLATE_SETS_MAX 64 /* Maximum number of record types per name. */
@@ -188,6 +205,10 @@ void template_source_end(struct template_source *s, struct template_rr *rr);
 /* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end. */
 void template_source_extra(struct template_source *s, struct template_rr *rr, uint16_t type, uint32_t ttl_s,
                            const void *rdata, uint16_t len);
+/* Makes an A or AAAA RRset TEMPLATE_BALANCED, which reorders its first group. Call it after all address records have
+ * been added. `ede_text` explains the responses that omit addresses. */
+void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,
+                             const char *ede_text);
 
 /* Builds a template, omitting empty RRsets. Returns ERR_NOMEM if out of memory, s->failed is set or the size would
  * exceed 4 GiB. */

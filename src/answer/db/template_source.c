@@ -4,7 +4,10 @@
 #include "answer/db/template.h"
 
 #include <stdlib.h>
+#include <string.h>
 
+#include "answer/db/balance.h"
+#include "answer/db/wrr.h"
 #include "base/must.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
@@ -94,4 +97,51 @@ void template_source_extra(struct template_source *s, struct template_rr *rr, ui
     buf_append(&s->bytes, rdata, len);
     rr->extra_len = (uint32_t)(s->bytes.len - rr->extra);
     s->failed = s->bytes.failed;
+}
+
+/* Sorts n address records into member order and appends their balance_set to s->bytes. */
+static void append_balance_set(struct template_source *s, struct template_rr *rrs, uint32_t n, bool is_v4_only)
+{
+    struct balance_input *inputs = malloc(n * sizeof(*inputs) + balance_set_size(n));
+    if (inputs == NULL) {
+        s->failed = true;
+        return;
+    }
+    struct balance_set *b = (void *)(inputs + n);
+    *b = (struct balance_set){.n = n, .len = (uint8_t)rrs->rdata_len, .is_v4_only = is_v4_only};
+    for (uint32_t i = 0; i < n; i++)
+        inputs[i] = (struct balance_input){.address = balance_address(s->bytes.data + rrs[i].rdata, b->len),
+                                           .weight = rrs[i].weight,
+                                           .index = (uint32_t)rrs[i].rdata};
+    balance_set_init(b, inputs);
+    for (uint32_t i = 0; i < n; i++) {
+        rrs[i].rdata = inputs[i].index;
+        rrs[i].weight = inputs[i].weight;
+    }
+    buf_append(&s->bytes, b, balance_set_size(n));
+    free(inputs);
+}
+
+void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,
+                             const char *ede_text)
+{
+    if (s->failed || set->n < 2)
+        return;
+    struct template_rr *rrs = s->rrs + set->first;
+    uint32_t n = 1;
+    while (n < set->n && n < WRR_MEMBERS && rrs[n].priority == rrs[0].priority)
+        n++;
+    uint32_t limit = n < BALANCE_MAX ? n : BALANCE_MAX;
+    if (set->max_answers == 0 || set->max_answers > limit)
+        set->max_answers = limit;
+    if (set->order == ORDER_FIXED)
+        return; /* There are no shares to protect. */
+    set->balance = s->bytes.len;
+    append_balance_set(s, rrs, n, is_v4_only);
+    uint8_t head[6] = {0, DNS_OPTION_EDE, 0, 0, 0, EDE_OTHER};
+    wire_put16(head + 2, (uint16_t)(2 + strlen(ede_text)));
+    buf_append(&s->bytes, head, sizeof(head));
+    buf_append(&s->bytes, ede_text, strlen(ede_text));
+    set->balance_len = s->bytes.len - set->balance;
+    s->failed |= s->bytes.failed;
 }

@@ -48,7 +48,7 @@ def test_shared_address_gets_the_sum_of_the_weights(server):
         s.call("REGISTER", "web", "10.0.0.1", port)
     s.call("REGISTER", "web", "10.0.0.2", 80)
     assert first_of(s, "web.service.local", "A", 40) == {"10.0.0.1": 30, "10.0.0.2": 10}
-    assert sorted(s.ask("web.service.local", "A")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.ask("all.web.service.local", "A")) == ["10.0.0.1", "10.0.0.2"]
 
 
 def test_update_keeps_the_rotation_index(server):

@@ -25,9 +25,11 @@ def sorted_answers(s, name, rdtype):
 
 ANSWERS = [
     # name, type, answer
-    ("user_service", "A", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]),
-    ("user-service", "A", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]),
-    ("USER_Service", "A", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]),
+    ("user_service", "A", ["10.0.0.1", "10.0.0.3"]),
+    ("user-service", "A", ["10.0.0.1", "10.0.0.3"]),
+    ("USER_Service", "A", ["10.0.0.1", "10.0.0.3"]),
+    ("all.user_service", "A", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]),  # includes the standby instance
+    ("ALL.v1.user_service", "A", ["10.0.0.1", "10.0.0.3"]),
     ("user_service", "AAAA", ["2001:db8::3"]),
     ("v6only", "AAAA", ["2001:db8::1"]),
     ("a.user_service", "A", ["10.0.0.1"]),
@@ -67,8 +69,8 @@ def test_srv_sets(daemon, name, count):
 
 def test_srv_carries_priority_weight_port_and_target(daemon):
     got = {r.split()[3].lower(): r.split()[:3] for r in daemon.ask(f"user_service.{D}", "SRV")}
-    assert {k.split(".")[0]: v for k, v in got.items()} == {"a": ["0", "1", "8080"], "b": ["2", "3", "8081"],
-                                                            "c-3": ["0", "1", "8082"]}
+    assert {k.split(".")[0]: v for k, v in got.items()} == {"a": ["0", "256", "8080"], "b": ["2", "768", "8081"],
+                                                            "c-3": ["0", "256", "8082"]}
     for target in got:
         assert daemon.ask(target, "A"), f"{target} does not resolve"
 

@@ -49,7 +49,7 @@ def test_clients_get_instances_of_their_region(daemon):
 
 
 def test_client_subnet_is_accepted_only_from_trusted_resolvers(daemon):
-    text = daemon.dns.dig("-b", RESOLVER, "web.service.local", "A", "+subnet=10.2.3.0/24")
+    text = daemon.dns.dig("-b", RESOLVER, "all.web.service.local", "A", "+subnet=10.2.3.0/24")
     assert "CLIENT-SUBNET: 10.2.3.0/24/16" in text and "198.51.100.2" in text and "10.1.0.1" not in text
     text = daemon.dns.dig("-b", EU, "web.service.local", "A", "+subnet=10.2.3.0/24")  # not a trusted resolver
     assert "CLIENT-SUBNET" not in text and re.search(r"\sA\s+10\.1\.0\.1$", text, re.M)

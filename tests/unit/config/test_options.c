@@ -43,7 +43,7 @@ static void dns_options_match_the_specification(void **state)
         {"ttl_min", "1s", NULL, "1", "5", "0", "500ms", "2s", RELOADS},
         {"negative_ttl", "5s", NULL, "0", "1d", "-1", "86401", "10s", RELOADS},
         {"max_answers", "8", NULL, "1", "4096", "0", "4097", "3", RELOADS},
-        {"answer", "subset", NULL, "all", "One", "", "some", "all", RELOADS},
+        {"answer", "balanced", NULL, "all", "One", "", "some", "all", RELOADS},
         {"order", "rotate", NULL, "random", "fixed", "", "shuffle", "fixed", RELOADS},
         {"on_empty", "nodata", NULL, "nxdomain", "all", "", "servfail", "all", RELOADS},
         {"failover", "", NULL, NULL, NULL, "dc2.service.local", ".", NULL, RELOADS},
@@ -163,7 +163,7 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->dns.ttl_min_s, 1);
     assert_int_equal(c->dns.negative_ttl_s, 5);
     assert_int_equal(c->dns.policy.max_answers, 8);
-    assert_int_equal(c->dns.policy.answer, ANSWER_FEW);
+    assert_int_equal(c->dns.policy.answer, ANSWER_BALANCED);
     assert_int_equal(c->dns.policy.order, ORDER_ROTATE);
     assert_int_equal(c->dns.policy.on_empty, ON_EMPTY_NODATA);
     assert_null(c->dns.policy.check);

@@ -1,0 +1,220 @@
+/* If the first address shares k bits with the client's nearest source address, the addresses that tie with it under
+ * rule 9 of RFC 6724 are those that share k + 1 bits with it. Members are sorted, so these are its neighbours:
+ *
+ *     client 10.0.0.20      members     .5  .6 | .21 | .22 .23 | .70 .99
+ *                           k           27  27 |  31 |  30  30 |  25  25
+ *
+ * A response is a cyclic window of such a class. Each member of the class thus appears equally often at each position,
+ * and reordering cannot favour any of them. When in doubt, the code splits a class, which costs only fallbacks. */
+#include "answer/db/balance.h"
+
+#include <stdlib.h>
+
+#define ADDRESS_BITS    128
+#define SUBNET_BITS_MIN 8 /* An IPv4 subnet of unknown size is assumed to be no larger than 10.0.0.0/8. */
+
+enum { KIND_GLOBAL, KIND_LOOPBACK, KIND_LINK_LOCAL };
+
+static inline int common_bits(struct balance_address a, struct balance_address b)
+{
+    if (a.high != b.high)
+        return __builtin_clzll(a.high ^ b.high);
+    return a.low != b.low ? 64 + __builtin_clzll(a.low ^ b.low) : ADDRESS_BITS;
+}
+
+static inline bool is_below(struct balance_address a, struct balance_address b)
+{
+    return a.high != b.high ? a.high < b.high : a.low < b.low;
+}
+
+/* Distinguishes the scopes (RFC 6724 section 3.1) and the rows of the default policy table (section 2.1). */
+static uint8_t kind_of_v6(struct balance_address a)
+{
+    static const struct {
+        struct balance_address prefix;
+        uint8_t bits;
+    } rows[] = {
+        [KIND_LOOPBACK] = {{0, 1}, 128},
+        [KIND_LINK_LOCAL] = {{0xfe80ULL << 48, 0}, 10},
+        {{0xfc00ULL << 48, 0}, 7},  /* unique local */
+        {{0xfec0ULL << 48, 0}, 10}, /* site-local */
+        {{0x2001ULL << 48, 0}, 32}, /* Teredo */
+        {{0x2002ULL << 48, 0}, 16}, /* 6to4 */
+        {{0x3ffeULL << 48, 0}, 16}, /* 6bone */
+        {{0, 0xffffULL << 32}, 96}, /* IPv4-mapped */
+        {{0, 0}, 96},               /* IPv4-compatible */
+    };
+    for (size_t kind = KIND_LOOPBACK; kind < sizeof(rows) / sizeof(rows[0]); kind++)
+        if (common_bits(a, rows[kind].prefix) >= rows[kind].bits)
+            return (uint8_t)kind;
+    return KIND_GLOBAL;
+}
+
+static inline uint8_t kind_of(struct balance_address a, size_t len)
+{
+    if (len == 16)
+        return kind_of_v6(a);
+    return a.high >> 56 == 127 ? KIND_LOOPBACK : a.high >> 48 == (169 << 8 | 254) ? KIND_LINK_LOCAL : KIND_GLOBAL;
+}
+
+/* ── preparation ── */
+
+static int compare_sources(const void *a, const void *b)
+{
+    const struct balance_source *x = a, *y = b;
+    if (x->is_v6 != y->is_v6)
+        return x->is_v6 - y->is_v6;
+    return is_below(y->address, x->address) - is_below(x->address, y->address);
+}
+
+static void widen_subnet(struct balance_source *s, const struct balance_source *neighbour)
+{
+    if (s->is_v6 == neighbour->is_v6 && neighbour->subnet_bits < s->subnet_bits &&
+        common_bits(s->address, neighbour->address) >= neighbour->subnet_bits)
+        s->subnet_bits = neighbour->subnet_bits;
+}
+
+/* Each source receives the widest subnet that contains it, such as the /24 around a virtual /32 address. The nearest
+ * source alone then determines whether an address is in any subnet. */
+void balance_host_init(struct balance_host *host, struct balance_source *sources, uint32_t n)
+{
+    qsort(sources, n, sizeof(*sources), compare_sources);
+    for (uint32_t i = 1; i < n; i++) {
+        widen_subnet(&sources[i], &sources[i - 1]);
+        widen_subnet(&sources[n - 1 - i], &sources[n - i]);
+    }
+    uint32_t n_v4 = 0;
+    while (n_v4 < n && !sources[n_v4].is_v6)
+        n_v4++;
+    *host = (struct balance_host){{sources, sources + n_v4}, {n_v4, n - n_v4}};
+}
+
+static int compare_inputs(const void *a, const void *b)
+{
+    const struct balance_input *x = a, *y = b;
+    return (x->group != y->group ? x->group < y->group : is_below(x->address, y->address)) ? -1 : x != y;
+}
+
+void balance_set_init(struct balance_set *set, struct balance_input *inputs)
+{
+    for (struct balance_input *in = inputs; in < inputs + set->n; in++)
+        in->group = (set->n > BALANCE_MIXED_MAX ? (uint64_t)in->weight << 8 : 0) | kind_of(in->address, set->len);
+    qsort(inputs, set->n, sizeof(*inputs), compare_inputs);
+    set->min_weight = UINT32_MAX;
+    set->common_bits = INT8_MAX;
+    for (uint32_t i = 0; i < set->n; i++) {
+        const struct balance_input *in = &inputs[i];
+        bool has_next = i + 1 < set->n;
+        int8_t bits = (int8_t)(has_next && in[1].group == in->group ? common_bits(in->address, in[1].address) : -1);
+        set->members[i] = (struct balance_member){.weight = in->weight, .kind = (uint8_t)in->group, .next_bits = bits};
+        if (has_next && bits < set->common_bits)
+            set->common_bits = bits;
+        if (in->weight < set->min_weight)
+            set->min_weight = in->weight;
+    }
+}
+
+/* ── selection ── */
+
+struct match {       /* The relation of an address to the nearest source address. */
+    int bits;        /* Length of the common prefix, or -1 if there is no source. */
+    int subnet_bits; /* The address is in the source's subnet if `bits` is at least this. */
+};
+
+static inline struct match match_host(const struct balance_host *host, struct balance_address a, size_t len)
+{
+    const struct balance_source *s = host->sources[len == 16];
+    uint32_t n = host->n[len == 16];
+    if (n == 0)
+        return (struct match){-1, 0};
+    while (n > 2) { /* The nearest source is one of the two that enclose the address. */
+        uint32_t half = (n - 1) / 2;
+        s += is_below(a, s[half].address) ? 0 : half;
+        n -= half;
+    }
+    int lower = common_bits(a, s->address), upper = common_bits(a, s[n - 1].address);
+    return lower > upper ? (struct match){lower, s->subnet_bits} : (struct match){upper, s[n - 1].subnet_bits};
+}
+
+struct location {
+    bool is_local; /* The client runs on this host and may connect from any of its addresses. */
+    uint8_t kind;
+    int subnet_bits;
+};
+
+/* A client in a directly connected subnet is assumed to have the same netmask as this host. */
+static inline struct location locate(const struct balance_host *host, const struct balance_client *c)
+{
+    struct location at = {.is_local = true, .kind = kind_of(c->address, c->len)};
+    if (at.kind == KIND_LOOPBACK)
+        return at;
+    struct match m = match_host(host, c->address, c->len);
+    at.is_local = m.bits == ADDRESS_BITS && c->known_bits == 8 * c->len;
+    at.subnet_bits = m.bits >= m.subnet_bits && c->known_bits >= m.subnet_bits ? m.subnet_bits : SUBNET_BITS_MIN;
+    return at;
+}
+
+static inline struct balance_address address_of(const struct balance_query *q, uint32_t i)
+{
+    return balance_address(q->addresses + i * q->stride, q->set->len);
+}
+
+/* If the client's source address for this member is unknown, assumes the worst case, in which no other member ties. */
+__attribute__((always_inline)) static inline struct match match_member(const struct balance_query *q,
+                                                                       struct location at, uint32_t i)
+{
+    struct balance_address a = address_of(q, i);
+    if (at.is_local)
+        return match_host(q->host, a, q->set->len);
+    int bits = common_bits(a, q->client.address);
+    bool is_known = q->client.len == q->set->len && at.kind == q->set->members[i].kind && bits < q->client.known_bits;
+    return (struct match){is_known ? bits : ADDRESS_BITS, at.subnet_bits};
+}
+
+/* Returns the cyclic successor of member i among the members that share more than `bits` bits with it. */
+static inline uint32_t next_member(const struct balance_member *members, uint32_t i, int bits)
+{
+    if (members[i].next_bits > bits)
+        return i + 1;
+    while (i > 0 && members[i - 1].next_bits > bits)
+        i--;
+    return i;
+}
+
+/* Selects from all IPv4 addresses outside the client's subnets, which tie whatever their prefix. */
+static uint32_t select_routed(const struct balance_query *q, struct location at, struct match m, uint16_t *out)
+{
+    const struct balance_member *members = q->set->members;
+    uint32_t n = 1;
+    for (uint32_t i = q->first, next; n < q->max && (next = next_member(members, i, -1)) != q->first; i = next) {
+        if (members[i].next_bits <= m.bits)
+            m = match_member(q, at, next);
+        if (m.bits < m.subnet_bits && members[next].weight > q->level)
+            out[n++] = (uint16_t)next;
+    }
+    return n;
+}
+
+uint32_t balance_select(const struct balance_query *q, uint16_t *out)
+{
+    const struct balance_set *set = q->set;
+    struct location at = locate(q->host, &q->client);
+    struct match m = match_member(q, at, q->first);
+    if (m.bits < set->common_bits && q->level < set->min_weight)
+        return 0;
+    out[0] = (uint16_t)q->first;
+    if (set->is_v4_only && m.bits < m.subnet_bits && m.bits >= set->common_bits)
+        return select_routed(q, at, m, out);
+    uint32_t n = 1;
+    for (uint32_t i = q->first; n < q->max && (i = next_member(set->members, i, m.bits)) != q->first;)
+        if (set->members[i].weight > q->level)
+            out[n++] = (uint16_t)i;
+    return n;
+}
+
+uint8_t balance_scope(const struct balance_query *q)
+{
+    struct location at = locate(q->host, &q->client);
+    int bits = match_member(q, at, 0).bits;
+    return !at.is_local && bits < q->set->common_bits ? (uint8_t)(bits + 1) : q->client.known_bits;
+}
