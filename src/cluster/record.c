@@ -9,7 +9,7 @@
 #include "cluster/fields.h"
 #include "registry/registry.h"
 
-#define VALUE_MAX (256 * 1024) /* Larger than any value that the highest configurable limits allow. */
+#define VALUE_MAX (1024 * 1024) /* Larger than any value that the highest configurable limits allow. */
 
 /* The highest configurable limits. Local limits do not apply, because another node has already accepted the
  * instance. */

@@ -151,8 +151,9 @@ static const struct option options[] = {
              "The skydns format is used by SkyDNS, CoreDNS and ExternalDNS, and the endpoints format by etcd's Go "
              "client. The plain format has keys such as /svc/web or /svc/web/a with values such as 10.0.0.5:8080. For "
              "plain keys without a common prefix, list the keys, as in plain:=web|user_service. An imported instance "
-             "exists as long as its key does. SkyDNS names are served only if they are one or two labels below a "
-             "domain in [dns]; for deeper names, configure a domain for each branch. Works with any store type."},
+             "exists as long as its key does. The first label of a SkyDNS name below a domain in [dns] is the "
+             "service, and deeper names become tags. Keys that cannot be served are logged as import_skipped."
+             " Works with any store type."},
     {"etcd", "export", &option_imports, LIST_AT(export), .value = "",
      .sample = "skydns:/skydns, endpoints:/services, plain:/svc", .is_fixed = true,
      .help = "Key ranges in etcd to which instances are exported for programs that read etcd directly, each as "

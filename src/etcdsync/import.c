@@ -23,12 +23,18 @@ static uint64_t hash_reason(const char *reason)
     return hash_bytes(rest, strlen(rest), hash) | 1;
 }
 
+static void report(struct import *m, const char *key, const char *reason)
+{
+    m->counts.skipped++;
+    m->sink.report(m->sink.arg, key, reason);
+}
+
 static void report_once(struct import_key *k, const char *reason)
 {
     struct import *m = k->range->import;
     uint64_t hash = hash_reason(reason);
     if (hash != k->error_hash)
-        m->sink.report(m->sink.arg, k->key, reason);
+        report(m, k->key, reason);
     k->error_hash = hash;
 }
 
@@ -132,7 +138,10 @@ static int add_instance(struct import_key *k)
         m->counts.instances++;
     }
     k->is_added = true;
-    k->error_hash = 0;
+    if (k->instance.warning != NULL)
+        report_once(k, k->instance.warning);
+    else
+        k->error_hash = 0;
     return 0;
 }
 
@@ -178,9 +187,12 @@ int import_put(struct import_range *r, const struct etcd_kv *kv)
     struct import *m = r->import;
     struct import_instance parsed;
     struct err e;
-    r->has_long_keys = r->has_long_keys || kv->key_len > IMPORT_KEY_MAX;
-    if (kv->key_len > IMPORT_KEY_MAX)
+    if (kv->key_len > IMPORT_KEY_MAX) {
+        char start[IMPORT_KEY_MAX / 4] = "";
+        r->has_long_keys = true;
+        report(m, memcpy(start, kv->key, sizeof(start) - 1), "the key is too long");
         return 0;
+    }
     uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
     struct import_key *k = find_key(r, kv, hash);
     if (k == NULL)

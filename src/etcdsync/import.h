@@ -39,10 +39,11 @@ int import_sources(const struct config_import *imports, size_t n, const struct d
 struct import_instance {
     char service[SERVICE_NAME_MAX + 1];
     struct instance_spec *desc; /* Holds a reference. */
+    const char *warning;        /* A static text that says which part of the key is not served, or NULL. */
 };
 
 /* Parses a key and its value into an instance. Returns 0, ERR_NOMEM, ERR_BADARG or ERR_LIMIT if the instance is
- * invalid, or ERR_NOTFOUND if the key describes no instance, like the TXT ownership records of ExternalDNS. */
+ * invalid, or ERR_NOTFOUND if the key is outside the source or was written by an export. */
 int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
                 struct import_instance *out, struct err *e) MUST_CHECK;
 
@@ -85,6 +86,7 @@ const struct import_instance *import_each(const struct import *m, const struct i
 
 struct import_counts {
     uint64_t keys, instances; /* Number of tracked etcd keys, and of instances imported from them. */
+    uint64_t skipped;         /* Reports of keys that are not served, or only in part, since startup. */
     uint64_t resyncs;         /* Full reads of a source since startup. */
     bool is_complete;         /* Every source has been read completely at least once. */
 };

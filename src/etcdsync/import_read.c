@@ -6,11 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "etcdsync/import.h"
 
-#define KEY_TAGS_MAX 8  /* Maximum SkyDNS key components between the service and the last one that become tags. */
+#define KEY_TAGS_MAX 16 /* Maximum SkyDNS key components below the service that become tags. */
 #define META_MAX     32 /* Maximum metadata entries imported per instance. */
 #define NUMBERS      4
 
@@ -19,7 +18,8 @@ struct import_fields {
     struct spec_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
     char numbers[NUMBERS][24];
-    char key_tags[KEY_TAGS_MAX][TAG_MAX + 1];
+    char subdomain[IMPORT_KEY_MAX + 1]; /* Each tag is a suffix of this name. */
+    const char *warning;
     const char *tags[KEY_TAGS_MAX];
     struct meta meta[META_MAX];
     char meta_values[META_MAX][24];
@@ -64,22 +64,29 @@ static void parse_id(const char *rest, size_t len, struct import_fields *p)
         p->in.id = p->id;
 }
 
-/* Turns the inner components of a SkyDNS key into tags, so that eu.web.service.local also finds "web/eu/x". */
+/* SkyDNS serves a key under its own name and every parent. "web/eu/r1/x" therefore gets the tags eu, r1.eu and x.r1.eu.
+ * A single component needs no tag, because it is the instance ID. */
 static void parse_key_tags(const char *rest, size_t len, struct import_fields *p)
 {
-    const char *end = rest + len, *slash;
-    while ((slash = memchr(rest, '/', (size_t)(end - rest))) != NULL && p->in.n_tags < KEY_TAGS_MAX) {
-        char *tag = p->key_tags[p->in.n_tags];
-        size_t n = (size_t)(slash - rest);
-        if (n <= TAG_MAX) {
-            memcpy(tag, rest, n);
-            tag[n] = '\0';
-            if (tag_is_label(tag) && strcasecmp(tag, "tcp") != 0 && strcasecmp(tag, "udp") != 0)
-                p->tags[p->in.n_tags++] = tag;
-        }
-        rest = slash + 1;
-    }
+    char *name = p->subdomain + sizeof(p->subdomain);
     p->in.tags = p->tags;
+    for (size_t at = 0, n; at < len; at += n + 1) {
+        const char *slash = memchr(rest + at, '/', len - at);
+        char label[DNS_LABEL_MAX + 1] = "";
+        n = slash != NULL ? (size_t)(slash - rest) - at : len - at;
+        memcpy(label, rest + at, n < sizeof(label) ? n : 0);
+        if (!tag_is_label(label) || p->in.n_tags == KEY_TAGS_MAX || at + n > HOST_NAME_LEN_MAX) {
+            /* The last component is often just a unique string, such as 10.0.0.5:80, which clients do not query. */
+            if (slash != NULL || label[0] == '*' || label[0] == '_' || tag_is_label(label))
+                p->warning =
+                    "only the key's parent names are served: it is too deep, or has a wildcard or an invalid label";
+            return;
+        }
+        *--name = at > 0 ? '.' : '\0';
+        name = memcpy(name - n, label, n);
+        if (n < len)
+            p->tags[p->in.n_tags++] = name;
+    }
 }
 
 /* ── values ── */
@@ -141,7 +148,9 @@ static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t
     (void)kv;
     const char *host = member(p, 0, value, "host"), *port = member(p, 1, value, "port");
     if (host == NULL || host[0] == '\0')
-        return err_set(e, ERR_NOTFOUND, "the SkyDNS record has no \"host\"");
+        return err_set(e, ERR_BADARG, "the SkyDNS record has no \"host\"; use a zone file for text-only records");
+    if (json_is_true(json_object_get(value, "mail")))
+        p->warning = "the MX record of the key is not served; use a zone file";
     p->in.address = host;
     p->in.port = port != NULL ? port : "0";
     p->in.priority = member(p, 3, value, "priority");
@@ -200,6 +209,9 @@ int import_read(const struct import_source *s, const struct spec_limits *limits,
     int rc = parse_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
     if (rc != 0)
         return rc;
+    if (form->has_key_tags && !service_name_is_in_dns(out->service))
+        return err_set(e, ERR_BADARG, "invalid service \"%s\": separate the labels of a SkyDNS key with '/'",
+                       out->service);
     parse_id(rest, (size_t)(end - rest), &p);
     memcpy(p.etcd_key, kv->key, s->records_key ? kv->key_len : 0);
     add_meta(&p, META_ETCD_KEY, p.etcd_key);
@@ -214,6 +226,7 @@ int import_read(const struct import_source *s, const struct spec_limits *limits,
         rc = form->read(kv, &p, value, e);
     if (rc == 0)
         rc = spec_new(&p.in, limits, &out->desc, e);
+    out->warning = p.warning;
     json_decref(value);
     return rc;
 }

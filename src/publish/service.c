@@ -58,6 +58,12 @@ static void plan_node(struct node_plan *plan, const struct dns_name *apex, uint8
         __VA_ARGS__, NULL                                                                                              \
     }
 
+/* _web._tcp and _web._udp belong to the whole service, even if it has a tag with that name. */
+static bool is_protocol(const char *label)
+{
+    return strcmp(label, "tcp") == 0 || strcmp(label, "udp") == 0;
+}
+
 static void plan_nodes(const struct pub_name *n, const struct dns_name *apex, bool has_aliases, struct node_plan *plans)
 {
     const char *service = n->service->folded;
@@ -78,7 +84,7 @@ static void plan_nodes(const struct pub_name *n, const struct dns_name *apex, bo
             plan_node(&plans[0], apex, NODE_PLAIN, LABELS(service, n->label));
         if (!list_is_empty(&n->links))
             plan_node(&plans[3], apex, NODE_COMPLETE, LABELS(service, n->label, "all"));
-        if (has_aliases && fits && label_fits && n->owner == NULL)
+        if (has_aliases && fits && label_fits && n->owner == NULL && !is_protocol(n->label))
             plan_node(&plans[1], apex, NODE_SRV_ONLY, LABELS(under_label, under_service));
         break;
     case PUB_PORT:

@@ -39,12 +39,17 @@ static bool is_label(const char *s, size_t max)
 
 int service_name_check(const char *name, struct err *e)
 {
-    if (is_label(name, SERVICE_NAME_MAX))
+    if (is_name(name, SERVICE_NAME_MAX, "-_."))
         return 0;
     return err_set(e, ERR_BADARG,
-                   "invalid service \"%.64s\": expected 1 to %d letters, digits, '-' and '_', beginning and ending "
-                   "with a letter or digit",
+                   "invalid service \"%.64s\": expected 1 to %d letters, digits, '-', '_' and '.', beginning and "
+                   "ending with a letter or digit",
                    name, SERVICE_NAME_MAX);
+}
+
+bool service_name_is_in_dns(const char *name)
+{
+    return strchr(name, '.') == NULL;
 }
 
 int instance_id_check(const char *id, struct err *e)

@@ -347,7 +347,7 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
     reserved_free(&r->reserved);
     r->reserved = reserved;
     LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
-        bool is_hidden = is_reserved(r, s->pub.name, NULL);
+        bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
         if (is_hidden == s->pub.is_hidden)
             continue;
         s->pub.is_hidden = is_hidden;

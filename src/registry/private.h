@@ -54,7 +54,6 @@ struct op {
     uint64_t ticket;
     struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
     struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
-    bool has_tags;                  /* The tags of `desc` have been added to the service's tag counts. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
     bool no_takeover;               /* REGISTER fails if another node has this ID at a different endpoint. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
@@ -95,10 +94,8 @@ struct static_def {
 struct service_entry {
     struct service pub; /* Must be the first member. */
     const struct registry *registry;
-    struct list link;   /* In the registry->order list. */
-    uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
-    /* Reference counts (struct tag_ref) for the tags of registered and pending instances. Initialized on first use. */
-    struct map tags;
+    struct list link;                  /* In the registry->order list. */
+    uint32_t n_entries;                /* Includes pending registrations and IDs blocked by HOLD. */
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
     struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
     uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
@@ -113,12 +110,6 @@ struct protection {
     uint64_t used_ms;      /* Part of the protect_time budget that earlier periods have consumed. */
     uint64_t recovered_ms; /* Lease clock time at which the healthy ratio last returned to the threshold. */
     bool is_low;           /* The ratio of healthy instances is below protect_threshold. */
-};
-
-struct tag_ref {
-    struct map_node node;
-    uint32_t refs;
-    char folded[];
 };
 
 /* A client connection that registered instances with SESSION. It is freed with its last binding. */
@@ -250,10 +241,6 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
 /* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
 bool is_reserved(const struct registry *r, const char *service, const char *id);
-/* Maintain a service's reference counts for tags that are valid DNS labels. On ERR_NOMEM, tags_add changes nothing. */
-int tags_add(struct registry *r, struct service_entry *s, const struct instance_spec *d) MUST_CHECK;
-void tags_remove(struct registry *r, struct service_entry *s, const struct instance_spec *d);
-bool tags_has(const struct registry *r, const struct service_entry *s, const char *name);
 /* Hashes a normalized name with the registry's key. */
 uint64_t name_hash(const struct registry *r, const char *folded, size_t len);
 /* Moves a service that has just become visible to the end of the iteration order. */
@@ -314,8 +301,7 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 /* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
 int entry_find_or_create(struct registry *r, const char *service, const char *id, struct entry **out,
                          struct err *x) MUST_CHECK;
-/* Returns ERR_BADARG if a name is reserved, an ID equals a tag of the service, or the host name is in a local
- * domain. */
+/* Returns ERR_BADARG if a name is reserved or the host name is in a local domain. */
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *desc,
                          struct err *x) MUST_CHECK;
 /* Appends a newly registered instance to its service's list. */

@@ -3,8 +3,7 @@
  * register_event finds or creates the service and the entry, and submits an operation. register_start validates it
  * against the current state and sends the write. put_apply installs the spec after the commit.
  *
- * A registration is rejected if a zone file reserves the name, HOLD blocks the ID, an ID equals a tag, or a limit is
- * exceeded. The ID and tags are reserved when the write is sent, so two pending registrations cannot conflict. */
+ * A registration is rejected if a zone file reserves the name, HOLD blocks the ID, or a limit is exceeded. */
 #include "registry/private.h"
 
 #include <inttypes.h>
@@ -44,13 +43,6 @@ static int check_import_key(const struct registry *r, const struct event *ev, st
                    META_ETCD_KEY);
 }
 
-/* Returns whether `tag` is the ID of another registered or pending instance of the service. */
-static bool is_id_taken(const struct entry *e, const char *tag)
-{
-    const struct entry *other = entry_find(service_of(e), tag);
-    return other != NULL && other != e && (entry_is_registered(other) || other->pending != NULL);
-}
-
 /* Rejects a host name in one of this server's own domains, because resolving it could lead back to the instance. */
 static int check_host(const struct registry *r, const struct instance_spec *desc, struct err *x)
 {
@@ -74,6 +66,8 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
                          struct err *x)
 {
     const char *service = e->pub.service->name, *id = desc->id;
+    if (!service_name_is_in_dns(service))
+        return check_host(r, desc, x);
     if (is_reserved(r, service, NULL))
         return err_set(x, ERR_BADARG,
                        "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "
@@ -82,13 +76,6 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
     if (is_reserved(r, service, id))
         return err_set(x, ERR_BADARG, "id \"%s\" conflicts with the static name %s.%s in the zone; choose another id",
                        id, id, service);
-    if (!entry_is_registered(e) && tags_has(r, service_of(e), id))
-        return err_set(x, ERR_BADARG, "id \"%s\" is a tag of service \"%s\": both would be the same DNS name", id,
-                       service);
-    for (size_t i = 0; i < desc->n_tags; i++)
-        if (tag_is_label(desc->more->tags[i]) && is_id_taken(e, desc->more->tags[i]))
-            return err_set(x, ERR_BADARG, "tag \"%s\" is the id of another instance: both would be the same DNS name",
-                           desc->more->tags[i]);
     return check_host(r, desc, x);
 }
 
@@ -281,20 +268,13 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
     op_free(r, op);
 }
 
-/* Allocating check state and counting tags now means that the commit cannot fail and other requests see the tags. */
+/* Allocating check state now means that the commit cannot fail. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
     int rc = checks_alloc(op->desc, &op->checks);
     if (rc != 0)
         return rc;
-    rc = tags_add(r, service_of(e), op->desc);
-    if (rc != 0) {
-        checks_free(op->checks);
-        op->checks = NULL;
-        return rc;
-    }
-    op->has_tags = true;
     op->state = op->cause == OP_ADOPT ? e->pub.state : state_with(e, op->desc, now_ms);
     op->is_draining = e->pub.is_draining;
     return 0;
@@ -323,11 +303,8 @@ int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effec
 
 void put_release(struct registry *r, struct op *op)
 {
-    if (op->has_tags)
-        tags_remove(r, service_of(op->entry), op->desc);
     checks_free(op->checks);
     op->checks = NULL;
-    op->has_tags = false;
 }
 
 int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -381,9 +358,6 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     struct instance_spec *old_desc = e->pub.desc;
     enum instance_state old_state = e->pub.state;
     bool is_same = old_desc != NULL && spec_equal(old_desc, op->desc);
-    if (old_desc != NULL)
-        tags_remove(r, service_of(e), old_desc);
-    op->has_tags = false; /* The tag references now belong to the entry. */
     entry_install(r, e, op->desc, op->checks, now_ms);
     op->checks = NULL;
     if (old_desc == NULL)

@@ -65,8 +65,6 @@ int registry_new(const struct registry_options *o, const struct service_policy *
 static void free_entry_and_ops(struct registry *r, struct entry *e)
 {
     op_free(r, e->pending);
-    if (entry_is_registered(e))
-        tags_remove(r, service_of(e), e->pub.desc);
     entry_unbind(r, e);
     entry_free(e);
 }
@@ -213,11 +211,6 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
         rc = checks_alloc(rec->desc, &checks);
     if (rc != 0)
         return rc;
-    rc = tags_add(r, service_of(e), rec->desc);
-    if (rc != 0) {
-        checks_free(checks);
-        return rc;
-    }
     entry_install(r, e, rec->desc, checks, now_ms);
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);

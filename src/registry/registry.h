@@ -158,7 +158,7 @@ struct service {
     uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
     struct service_policy policy;
     bool is_configured; /* Has a [service NAME] section, so it exists even without instances. */
-    bool is_hidden;     /* Not served, because a zone file record has the same name. */
+    bool is_hidden;     /* Not in DNS, because the name contains a dot or a zone file defines it. */
     bool is_protected;  /* In protection mode, which also serves failed instances. */
     uint64_t revision;  /* Revision of the latest change to any of its instances. */
     void *publish;      /* Private to the publisher. */

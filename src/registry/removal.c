@@ -46,7 +46,6 @@ static void uninstall(struct registry *r, struct entry *e)
 {
     entry_set_owner(e, NULL);
     entry_unbind(r, e);
-    tags_remove(r, service_of(e), e->pub.desc);
     checks_clear(e->pub.checks);
     r->dead_desc = e->pub.desc;
     cursors_step_back(r, &e->pub.link);

@@ -71,8 +71,6 @@ struct replica_update {
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
-    if (e->pub.desc != NULL && !c->is_same)
-        tags_remove(r, service_of(e), e->pub.desc);
     if (c->starts_lease) {
         entry_install(r, e, c->rec->desc, c->checks, now_ms);
     } else if (!c->is_same) {
@@ -149,12 +147,7 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     out->is_same = i->desc != NULL && spec_equal(i->desc, rec->desc);
     out->starts_lease = rec->owner == NULL &&
                         (!out->is_same || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
-    int rc = out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
-    if (rc == 0 && !out->is_same)
-        rc = tags_add(r, service_of(e), rec->desc);
-    if (rc != 0)
-        checks_free(out->checks);
-    return rc;
+    return out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
 }
 
 /* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if

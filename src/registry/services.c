@@ -64,7 +64,6 @@ struct service_entry *service_find(const struct registry *r, const char *name)
 
 void service_free(struct service_entry *s)
 {
-    map_fini(&s->tags);
     free(s->protection);
     spec_unref(s->check_owner);
     free(s);
@@ -88,7 +87,7 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     list_init(&s->pub.ordered);
     s->pub.policy = r->defaults;
     s->check_owner = r->default_check != NULL ? spec_ref(r->default_check) : NULL;
-    s->pub.is_hidden = is_reserved(r, name, NULL);
+    s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
     map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
     list_push(&r->order, &s->link);
     *out = s;
@@ -274,75 +273,4 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     protection_count(e);
     if (!did_exist && service_exists(s))
         service_move_to_end(r, service_of(e));
-}
-
-/* ── tag reference counts, used to reject an instance ID that equals a tag of its service ── */
-
-static struct tag_ref *tag_find(const struct service_entry *s, const char *folded, uint64_t hash)
-{
-    struct map_node *n = s->tags.buckets != NULL ? map_first(&s->tags, hash) : NULL;
-    for (; n != NULL; n = map_next(n)) {
-        struct tag_ref *t = CONTAINER_OF(n, struct tag_ref, node);
-        if (strcmp(t->folded, folded) == 0)
-            return t;
-    }
-    return NULL;
-}
-
-bool tags_has(const struct registry *r, const struct service_entry *s, const char *name)
-{
-    char folded[FOLDED_MAX];
-    size_t len = fold_name(name, folded);
-    return len > 0 && tag_find(s, folded, name_hash(r, folded, len)) != NULL;
-}
-
-static int tag_add(const struct registry *r, struct service_entry *s, const char *tag)
-{
-    char folded[FOLDED_MAX];
-    size_t len = fold_name(tag, folded);
-    uint64_t hash = name_hash(r, folded, len);
-    struct tag_ref *t = tag_find(s, folded, hash);
-    if (s->tags.buckets == NULL && map_init(&s->tags) != 0)
-        return ERR_NOMEM;
-    if (t == NULL) {
-        t = calloc(1, sizeof(*t) + len + 1);
-        if (t == NULL)
-            return ERR_NOMEM;
-        memcpy(t->folded, folded, len + 1);
-        map_insert(&s->tags, &t->node, hash);
-    }
-    t->refs++;
-    return 0;
-}
-
-static void tag_remove(const struct registry *r, struct service_entry *s, const char *tag)
-{
-    char folded[FOLDED_MAX];
-    size_t len = fold_name(tag, folded);
-    struct tag_ref *t = tag_find(s, folded, name_hash(r, folded, len));
-    must(t != NULL);
-    if (--t->refs > 0)
-        return;
-    map_remove(&s->tags, &t->node);
-    free(t);
-}
-
-int tags_add(struct registry *r, struct service_entry *s, const struct instance_spec *d)
-{
-    for (size_t i = 0; i < d->n_tags; i++) {
-        if (!tag_is_label(d->more->tags[i]) || tag_add(r, s, d->more->tags[i]) == 0)
-            continue;
-        while (i-- > 0)
-            if (tag_is_label(d->more->tags[i]))
-                tag_remove(r, s, d->more->tags[i]);
-        return ERR_NOMEM;
-    }
-    return 0;
-}
-
-void tags_remove(struct registry *r, struct service_entry *s, const struct instance_spec *d)
-{
-    for (size_t i = 0; i < d->n_tags; i++)
-        if (tag_is_label(d->more->tags[i]))
-            tag_remove(r, s, d->more->tags[i]);
 }

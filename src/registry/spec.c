@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/hash.h"
 #include "base/must.h"
@@ -186,35 +185,21 @@ static bool is_printable(const char *s)
     return true;
 }
 
-static int check_tag(const struct spec_builder *f, const char *tag, struct err *e)
-{
-    char folded[TAG_MAX + 1], other[TAG_MAX + 1];
-    if (tag[0] == '\0' || strnlen(tag, TAG_MAX + 1) > TAG_MAX || !is_printable(tag))
-        return err_set(e, ERR_BADARG, "invalid tag \"%.64s\": expected 1 to %d printable bytes", tag, TAG_MAX);
-    label_fold(tag, folded);
-    if (strcmp(folded, "tcp") == 0 || strcmp(folded, "udp") == 0)
-        return err_set(e, ERR_BADARG, "tag \"%s\" is reserved: _tcp and _udp are used in SRV names", tag);
-    if (strcmp(folded, label_fold(f->d->id, other)) == 0)
-        return err_set(e, ERR_BADARG, "tag \"%s\" equals the instance id: both would be the same DNS name", tag);
-    for (size_t i = 0; i < f->d->n_tags; i++)
-        if (strcmp(folded, label_fold(f->tags[i], other)) == 0)
-            return err_set(e, ERR_BADARG, "tag \"%.64s\" is given twice", tag);
-    return 0;
-}
-
 static int fill_tags(struct spec_builder *f, struct err *e)
 {
+    const char *start = f->at;
     for (size_t i = 0; i < f->in->n_tags; i++) {
-        int rc = check_tag(f, f->in->tags[i], e);
-        if (rc != 0)
-            return rc;
-        f->tags[i] = copy_string(f, f->in->tags[i]);
-        f->d->n_tags++;
+        const char *tag = f->in->tags[i];
+        if (strlen(tag) > TAG_MAX || !is_printable(tag))
+            return err_set(e, ERR_BADARG, "invalid tag \"%.64s\": expected up to %d printable bytes", tag, TAG_MAX);
+        f->tags[f->d->n_tags++] = copy_string(f, tag);
+        if (f->at - start > TAGS_BYTES_MAX)
+            return err_set(e, ERR_LIMIT, "the tags exceed the limit of %d bytes in total", TAGS_BYTES_MAX);
     }
     return 0;
 }
 
-/* RFC 6763 section 6.4: a key is printable ASCII without '=', compared without case. */
+/* RFC 6763 section 6.4: a key is printable ASCII without '='. */
 static bool is_meta_key(const char *key)
 {
     if (*key == '\0')
@@ -232,10 +217,11 @@ static int fill_meta(struct spec_builder *f, struct err *e)
         if (!is_meta_key(m->key))
             return err_set(e, ERR_BADARG, "invalid metadata key \"%.64s\": expected printable ASCII without '='",
                            m->key);
-        if (strlen(m->key) + 1 + strlen(m->value) > META_PAIR_MAX)
-            return err_set(e, ERR_LIMIT, "metadata \"%.64s\": key=value has more than %d bytes", m->key, META_PAIR_MAX);
+        if (strlen(m->key) > META_KEY_MAX || strlen(m->value) > META_VALUE_MAX)
+            return err_set(e, ERR_LIMIT, "metadata \"%.64s\": the limit is %d bytes for a key and %d for a value",
+                           m->key, META_KEY_MAX, META_VALUE_MAX);
         for (size_t j = 0; j < i; j++)
-            if (strcasecmp(f->meta[j].key, m->key) == 0)
+            if (strcmp(f->meta[j].key, m->key) == 0)
                 return err_set(e, ERR_BADARG, "metadata key \"%.64s\" is given twice", m->key);
         f->meta[i].key = copy_string(f, m->key);
         f->meta[i].value = copy_string(f, m->value);

@@ -15,8 +15,11 @@
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
 #define INSTANCE_ID_MAX  63
 /* Only tags that are valid DNS names (tag_is_name) can be queried in DNS. Other tags appear only in the APIs. */
-#define TAG_MAX       255
-#define META_PAIR_MAX 255 /* "key=value" must fit in one DNS character-string. */
+#define TAG_MAX        4096
+#define TAGS_BYTES_MAX 65536 /* Maximum total size of an instance's tags. */
+#define META_KEY_MAX   255
+#define META_VALUE_MAX 4096
+#define META_PAIR_MAX  255 /* TXT records omit a longer "key=value", which does not fit in a character-string. */
 /* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
  * long as that key does (etcdsync/import.h). */
 #define META_ETCD_KEY        "etcd-key"
@@ -48,7 +51,7 @@ struct spec_more {
         uint8_t v6[16];
         const char *host; /* Host name, if has_host is set. registry_addresses returns its addresses. */
     };
-    const char *const *tags; /* In their original spelling, and unique after label_fold. */
+    const char *const *tags; /* As registered, including duplicates. */
     const struct meta *meta;
     const struct named_port *ports;
     const struct check_spec *checks;
@@ -141,8 +144,10 @@ char *decimal_put(char *out, uint16_t n);
 
 /* Normalizes (folds) a label to lower case, with '_' as '-'. `out` needs strlen(in) + 1 bytes. Returns `out`. */
 char *label_fold(const char *in, char *out);
-/* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-' and '_' allowed inside. */
+/* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-', '_' and '.' inside. */
 int service_name_check(const char *name, struct err *e) MUST_CHECK;
+/* Returns false for a name with a dot. In DNS, the service primary.db would capture the tag primary of db. */
+bool service_name_is_in_dns(const char *name);
 /* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
 /* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud

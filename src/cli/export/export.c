@@ -24,6 +24,7 @@ struct export_job {
     struct buf text, warnings;
     struct format_run run;
     size_t n_services;
+    size_t n_without_port; /* omitted instances of the service that is being read */
     uint64_t served_counts[EXPORT_MINIMUMS_MAX];
 };
 
@@ -39,10 +40,13 @@ static bool has_tag(const struct instance_spec *d, const char *tag)
 
 static bool is_selected(void *arg, const struct catalog_instance *i)
 {
-    const struct export_job *w = arg;
+    struct export_job *w = arg;
     const struct export *x = w->x;
-    return (x->is_all || x->format->is_full_dump || i->is_served) && (x->tag == NULL || has_tag(i->desc, x->tag)) &&
-           (x->options.port == NULL || format_port(i->desc, x->options.port) != 0);
+    if (!(x->is_all || x->format->is_full_dump || i->is_served) || (x->tag != NULL && !has_tag(i->desc, x->tag)))
+        return false;
+    bool lacks_port = (x->format->takes & FORMAT_TAKES_PORT) != 0 && format_port(i->desc, x->options.port) == 0;
+    w->n_without_port += lacks_port && x->options.port == NULL;
+    return !lacks_port;
 }
 
 static void count(struct export_job *w, const struct catalog_service *s)
@@ -62,6 +66,14 @@ static void count(struct export_job *w, const struct catalog_service *s)
 static int write_service(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct export_job *w = arg;
+    if ((w->x->format->takes & FORMAT_TAKES_DOMAIN) != 0 && !service_name_is_in_dns(s->name)) {
+        format_warn(&w->run, "%s: the service is omitted because a name with a dot is not served in DNS", s->name);
+        return 0;
+    }
+    if (w->n_without_port > 0)
+        format_warn(&w->run, "%s: omitted %zu instance%s without a port", s->name, w->n_without_port,
+                    w->n_without_port == 1 ? "" : "s");
+    w->n_without_port = 0;
     count(w, s);
     w->x->format->service(&w->run, s);
     if (w->text.failed || w->warnings.failed)

@@ -77,23 +77,26 @@ static void write_characters(struct buf *out, const char *text)
 
 static void write_txt(struct format_run *f, const char *owner, const struct instance_spec *d)
 {
-    buf_printf(f->out, "%s\tIN\tTXT%s", owner, d->n_meta == 0 ? "\t\"\"" : "");
+    buf_printf(f->out, "%s\tIN\tTXT", owner);
+    size_t start = f->out->len;
     for (size_t i = 0; i < d->n_meta; i++) {
+        if (strlen(d->more->meta[i].key) + 1 + strlen(d->more->meta[i].value) > META_PAIR_MAX)
+            continue;
         buf_puts(f->out, "\t\"");
         write_characters(f->out, d->more->meta[i].key);
         buf_putc(f->out, '=');
         write_characters(f->out, d->more->meta[i].value);
         buf_putc(f->out, '"');
     }
-    buf_putc(f->out, '\n');
+    buf_puts(f->out, f->out->len == start ? "\t\"\"\n" : "\n");
 }
 
 /* ── groups ── */
 
 /* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
 struct member {
-    char name[TAG_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
-    const char *original;   /* the tag as registered, or NULL for a port */
+    char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
+    const char *original;             /* the tag as registered, or NULL for a port */
     const struct instance_spec *desc;
     size_t order;
     uint16_t port;
@@ -129,7 +132,10 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct me
         out[n].original = tag;
         out[n].desc = d;
         out[n].order = at;
-        n++;
+        size_t first = 0;
+        while (strcmp(out[first].name, out[n].name) != 0)
+            first++;
+        n += first == n; /* a repeated tag must not repeat the records */
     }
     return n;
 }

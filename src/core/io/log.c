@@ -36,7 +36,7 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
 static void log_policy(const struct effect *x)
 {
     const struct service *s = x->u.change.service;
-    if (s->is_hidden) {
+    if (s->is_hidden && service_name_is_in_dns(s->name)) {
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "the zone file defines the same name, and its records take precedence over the service", NULL);
     } else {
@@ -66,6 +66,10 @@ static void log_protection(enum change_kind kind, const struct service *s)
 
 void core_log_change(void *arg, const struct effect *x)
 {
+    const struct service *s = x->u.change.service;
+    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !service_name_is_in_dns(s->name))
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
+                  "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
     const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;

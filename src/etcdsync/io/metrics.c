@@ -11,6 +11,8 @@ struct etcdsync_values {
 static const struct metric import_rows[] = {
     {"import_keys", NULL, "Keys found in the import sources.", AT(import.keys)},
     {"import_instances", NULL, "Instances imported.", AT(import.instances)},
+    {"import_skipped", "rollcall_import_skipped_total", "Imported keys that could not be served completely.",
+     AT(import.skipped)},
     {"import_resyncs", NULL, "Full resyncs of an import source.", AT(import.resyncs)},
     {"import_complete", NULL, "1 once every source has been read, otherwise 0.", AT(import.is_complete)},
     {"import_stalled", NULL, "Reason why the import is stalled, or empty.", AT(import_error)},

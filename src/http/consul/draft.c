@@ -7,7 +7,6 @@
 #include "base/duration.h"
 
 #define DECODE_FAILED "Request decode failed"
-#define META_KEY_MAX  40 /* a prefix from ids.h and a number */
 
 json_t *consul_member(const json_t *object, const char *key)
 {

@@ -35,6 +35,26 @@ def export(s, *args):
     return s.cli("export", *args).stdout
 
 
+@pytest.mark.parametrize("form", ["nginx", "haproxy", "prometheus"])
+def test_instance_without_a_port_is_omitted(server, form):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.1", 0, "TTL", 0)
+    s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
+    done = s.cli("export", "--format", form)
+    assert "10.0.0.1" not in done.stdout and "10.0.0.2:80" in done.stdout
+    assert done.stderr == "rollcall: web: omitted 1 instance without a port\n"
+
+
+def test_dns_formats_omit_what_dns_cannot_serve(server):
+    s = server()
+    s.call("REGISTER", "primary.db", "10.0.0.1", 80, "TTL", 0)
+    s.call("REGISTER", "db", "10.0.0.2", 80, "TTL", 0, "TAG", "primary", "TAG", "Primary", "META", "k", "v" * 300)
+    for form in "hosts", "zone":
+        done = s.cli("export", "--format", form)
+        assert "10.0.0.1" not in done.stdout and "primary.db: the service is omitted" in done.stderr
+    assert done.stdout.count("primary.db\tIN\tSRV") == 1 and dns.zone.from_text(done.stdout)
+
+
 # ── the round trip ──
 
 def test_export_import_round_trip(server):

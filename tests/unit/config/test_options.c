@@ -86,11 +86,11 @@ static void registry_options_match_the_specification(void **state)
         {"output_max", "8m", NULL, "64K", "1024M", "63k", "1025m", "1m", RELOADS},
         {"max_services", "100000", NULL, "1", "10000000", "0", "10000001", "5", RELOADS},
         {"max_instances", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
-        {"max_tags", "32", NULL, "0", "256", "-1", "257", "5", RELOADS},
-        {"max_meta", "64", NULL, "0", "1024", "-1", "1025", "5", RELOADS},
-        {"max_meta_bytes", "4k", NULL, "0", "60k", "-1", "61k", "512", RELOADS},
+        {"max_tags", "256", NULL, "0", "256", "-1", "257", "5", RELOADS},
+        {"max_meta", "128", NULL, "0", "1024", "-1", "1025", "5", RELOADS},
+        {"max_meta_bytes", "60k", NULL, "0", "60k", "-1", "61k", "512", RELOADS},
         {"max_ports", "16", NULL, "0", "256", "-1", "257", "5", RELOADS},
-        {"max_checks", "8", NULL, "0", "64", "-1", "65", "5", RELOADS},
+        {"max_checks", "16", NULL, "0", "64", "-1", "65", "5", RELOADS},
     };
     config_check_section(&registry_section, OPTIONS(specs), NULL);
 }

@@ -78,9 +78,10 @@ static void test_plain_keys(void **state)
                         "web/2001-db8-0-0-0-0-0-5-0 2001:db8::5 0 w1 p0");
     assert_string_equal(parse_key("plain", "/svc", "/svc/web/a", ""),
                         "invalid value: expected host:port, such as 10.0.0.5:8080");
-    assert_string_equal(parse_key("plain", "/svc", "/svc/we b/a", "10.0.0.5:8080"),
-                        "invalid service \"we b\": expected 1 to 62 letters, digits, '-' and '_', beginning and ending "
-                        "with a letter or digit");
+    assert_string_equal(
+        parse_key("plain", "/svc", "/svc/we b/a", "10.0.0.5:8080"),
+        "invalid service \"we b\": expected 1 to 62 letters, digits, '-', '_' and '.', beginning and ending "
+        "with a letter or digit");
     assert_string_equal(parse_key("plain", "/svc", "/svc/web/a", "10.0.0.5:x"),
                         "invalid port \"x\": expected a number from 0 to 65535");
 }
@@ -114,12 +115,12 @@ static void test_skydns_keys(void **state)
     const char *key = "/skydns/local/service/web/eu/x1";
     assert_string_equal(parse_key("skydns", "/skydns", key,
                                   "{\"host\":\"10.0.0.5\",\"port\":8080,\"priority\":5,\"weight\":50,\"ttl\":9}"),
-                        "web/eu-x1 10.0.0.5 8080 w50 p5 #eu");
+                        "web/eu-x1 10.0.0.5 8080 w50 p5 #eu #x1.eu");
     assert_string_equal(
         parse_key("skydns", "/skydns/", "/skydns/local/service/web", "{\"host\":\"10.0.0.5\",\"text\":\"hi\"}"),
         "web/10-0-0-5-0 10.0.0.5 0 w1 p0 text=hi");
     assert_string_equal(parse_key("skydns", "/skydns", key, "{\"text\":\"heritage=external-dns\"}"),
-                        "no instance: the SkyDNS record has no \"host\"");
+                        "the SkyDNS record has no \"host\"; use a zone file for text-only records");
     assert_string_equal(parse_key("skydns", "/skydns", key, "10.0.0.5"),
                         "invalid value \"10.0.0.5\": expected a JSON object");
     assert_string_equal(parse_key("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":\"http\"}"),

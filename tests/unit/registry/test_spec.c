@@ -189,7 +189,7 @@ static void test_service_names(void **state)
     name[SERVICE_NAME_MAX] = 'x';
     name[SERVICE_NAME_MAX + 1] = '\0';
     assert_int_equal(service_name_check(name, &e), ERR_BADARG);
-    static const char *const bad[] = {"", "_http", "web_", "-web", "we b", "web.api", "web/1"};
+    static const char *const bad[] = {"", "_http", "web_", "-web", "we b", "web.", ".web", "web/1"};
     for (size_t i = 0; i < COUNT(bad); i++)
         assert_int_equal(service_name_check(bad[i], &e), ERR_BADARG);
     assert_string_equal(label_fold("User_Service-9", name), "user-service-9");
@@ -211,23 +211,14 @@ static void test_tags(void **state)
     memset(longest, 'x', sizeof(longest) - 1);
     longest[TAG_MAX + 1] = '\0';
     const char *one[2] = {longest, NULL};
-    static const struct {
-        const char *tag, *word;
-    } bad[] = {{"", "printable"}, {"a\nb", "printable"}, {"TCP", "reserved"}, {"udp", "reserved"}};
     in.tags = one;
     in.n_tags = 1;
     assert_rejected(&in, ERR_BADARG, "tag");
-    for (size_t i = 0; i < COUNT(bad); i++) {
-        one[0] = bad[i].tag;
-        assert_rejected(&in, ERR_BADARG, bad[i].word);
-    }
-    one[0] = "Blue-1";
-    one[1] = "blue_1";
+    one[0] = "a\nb";
+    assert_rejected(&in, ERR_BADARG, "printable");
+    one[0] = one[1] = in.id = "udp";
     in.n_tags = 2;
-    assert_rejected(&in, ERR_BADARG, "twice");
-    in.id = "BLUE_1";
-    in.n_tags = 1;
-    assert_rejected(&in, ERR_BADARG, "id");
+    spec_unref(make(&in));
     static const char *const many[] = {"a", "b", "c", "d"};
     in.tags = many;
     in.n_tags = COUNT(many);
@@ -253,16 +244,18 @@ static void test_meta(void **state)
     in.n_meta = 4;
     assert_rejected(&in, ERR_LIMIT, "metadata");
     in.n_meta = 2;
-    meta[1].key = "K";
+    meta[1].key = "k";
     assert_rejected(&in, ERR_BADARG, "twice");
     static const char *const bad[] = {"", "a=b", "a\tb", "\xc3\xa4"};
     for (size_t i = 0; i < COUNT(bad); i++) {
         meta[1].key = bad[i];
         assert_rejected(&in, ERR_BADARG, "key");
     }
+    char key[META_KEY_MAX + 2] = "";
+    meta[1].key = memset(key, 'k', META_KEY_MAX + 1);
+    assert_rejected(&in, ERR_LIMIT, "255");
     meta[1].key = "kk";
     meta[1].value = value;
-    assert_rejected(&in, ERR_LIMIT, "255");
     in.n_meta = 3; /* Each pair is within its limit, but the total is too large. */
     value[250] = '\0';
     meta[2] = (struct meta){"z", value};

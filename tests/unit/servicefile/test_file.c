@@ -260,8 +260,8 @@ static void invalid_structure_is_rejected(void **state)
             "web.json:1: datacenter: unknown key in a service file; see rollcall-services(5)");
     rejects("{\"check\": {\"tcp\": \":1\"}}",
             "web.json:1: check: top-level checks are not supported; move the check into its service definition");
-    rejects("{\"services\": {\"a.b\": []}}",
-            "web.json:1: services.a.b: invalid service \"a.b\": expected 1 to 62 letters, digits, '-' and '_', "
+    rejects("{\"services\": {\"a:b\": []}}",
+            "web.json:1: services.a:b: invalid service \"a:b\": expected 1 to 62 letters, digits, '-', '_' and '.', "
             "beginning and ending with a letter or digit");
     rejects("{\"services\": {\"a\": {}}}",
             "web.json:1: services.a: expected a list of instances, such as [\"10.0.0.5:8080\"]");
@@ -291,8 +291,8 @@ static void invalid_instances_are_rejected(void **state)
             "v4,v6, or a host name");
     rejects(ONE("\"id\": \"a:1\""), "web.json:3: services[0].id: invalid id \"a:1\": expected 1 to 63 letters, digits "
                                     "and hyphens, beginning and ending with a letter or digit");
-    rejects(ONE("\"tags\": [\"x\",\n\"tcp\"]"),
-            "web.json:4: services[0].tags[1]: tag \"tcp\" is reserved: _tcp and _udp are used in SRV names");
+    rejects(ONE("\"tags\": [\"x\",\n\"a\\tb\"]"),
+            "web.json:4: services[0].tags[1]: invalid tag \"a?b\": expected up to 4096 printable bytes");
     rejects(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: expected a list of strings");
     rejects(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: expected a string");
     rejects(ONE("\"tags\": [\"a\",\"b\",\"c\",\"d\",\n\"e\"]"),
