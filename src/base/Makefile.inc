@@ -27,6 +27,8 @@ libbase_a_SOURCES = \
 	src/base/must.h \
 	src/base/nearest.c \
 	src/base/nearest.h \
+	src/base/quote.c \
+	src/base/quote.h \
 	src/base/rcu.c \
 	src/base/rcu.h \
 	src/base/rcu_retire.c \

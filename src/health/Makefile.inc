@@ -15,8 +15,14 @@ libhealth_io_a_SOURCES = \
 	src/health/io/probe_net.h \
 	src/health/io/probe_script.c \
 	src/health/io/probe_script.h \
+	src/health/io/probe_udp.c \
+	src/health/io/probe_udp.h \
 	src/health/io/prober.c \
-	src/health/io/prober.h
+	src/health/io/prober.h \
+	src/health/io/request.c \
+	src/health/io/request.h \
+	src/health/io/target.c \
+	src/health/io/target.h
 
 # Generated code is compiled without the project's warnings.
 noinst_LIBRARIES += libhealth_proto.a

@@ -40,6 +40,7 @@ struct dial {
     ev_timer timer;     /* timeout of the lookup, and later of each connection attempt */
     ev_tstamp deadline; /* deadline for the whole operation */
     int code;           /* ERR_* code of the last failed attempt */
+    bool is_udp;
     char reason[ERR_TEXT_MAX];
 };
 
@@ -151,7 +152,7 @@ static bool try_next(struct dial *d)
 {
     for (; d->next != NULL; d->next = d->next->ai_next) {
         const struct addrinfo *a = d->next;
-        int fd = socket(a->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+        int fd = socket(a->ai_family, (d->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
         if (fd >= 0 && (connect(fd, a->ai_addr, a->ai_addrlen) == 0 || errno == EINPROGRESS)) {
             unsigned left = 0;
             for (; a != NULL; a = a->ai_next)
@@ -278,6 +279,11 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
     }
     *out = d;
     return 0;
+}
+
+void dial_use_udp(struct dial *d)
+{
+    d->is_udp = true;
 }
 
 bool dial_is_resolving(const struct dial *d)

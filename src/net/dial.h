@@ -20,6 +20,8 @@ typedef void dial_done_fn(void *arg, int fd, const char *reason);
  * all attempts. Returns 0, ERR_NOMEM, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */
 int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t timeout_ms, dial_done_fn *done,
                void *arg, struct dial **out) MUST_CHECK;
+/* Makes a dial that was just started open a connected UDP socket instead. */
+void dial_use_udp(struct dial *d);
 /* Aborts and frees the dial without calling `done`. Accepts NULL. */
 void dial_cancel(struct dial *d);
 

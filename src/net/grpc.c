@@ -469,7 +469,8 @@ int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callback
     g->scheme = o->tls != NULL ? "https" : "http";
     list_init(&g->calls);
     list_init(&g->ready);
-    snprintf(g->authority, sizeof(g->authority), strchr(o->host, ':') != NULL ? "[%s]:%u" : "%s:%u", o->host, o->port);
+    const char *name = o->server_name != NULL ? o->server_name : o->host;
+    snprintf(g->authority, sizeof(g->authority), strchr(name, ':') != NULL ? "[%s]:%u" : "%s:%u", name, o->port);
     int rc = grpc_wire_start(g, o);
     if (rc == 0)
         rc = session_new(g);

@@ -47,7 +47,7 @@ struct grpc_options {
     const char *host; /* host name or address of at most GRPC_HOST_MAX bytes; copied */
     uint16_t port;
     struct tls *tls;         /* NULL for plaintext; must outlive the connection */
-    const char *server_name; /* name expected in the server's certificate, or NULL to use `host` */
+    const char *server_name; /* name for :authority and the server's certificate, or NULL to use `host` */
     uint32_t open_ms;        /* timeout for connecting and receiving the server's SETTINGS frame */
     size_t buffer_max;       /* limit on the bytes of incomplete responses, summed over all calls */
     bool pings; /* Send keepalive pings. The server must allow one every 5 s, as etcd does, or it will disconnect. */

@@ -15,10 +15,13 @@ static enum check_status next_status(const struct check_state *c, const struct c
 {
     if (is_immediate || c->status == CHECK_NONE)
         return result;
-    if (result == CHECK_CRITICAL)
-        return c->fall >= spec->fall ? CHECK_CRITICAL : c->status;
-    if (c->status == CHECK_CRITICAL)
-        return c->rise >= spec->rise ? result : CHECK_CRITICAL;
+    if (result == CHECK_CRITICAL && c->fall >= spec->fall)
+        return CHECK_CRITICAL;
+    if (result == CHECK_CRITICAL) /* Unlike in Consul, a failure never returns a critical instance to service. */
+        return c->status == CHECK_PASSING && spec->warn_after != 0 && c->fall >= spec->warn_after ? CHECK_WARNING
+                                                                                                  : c->status;
+    if (c->status == CHECK_CRITICAL || spec->is_consul)
+        return c->rise >= spec->rise ? result : c->status;
     return result;
 }
 
@@ -27,6 +30,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
 {
     must(result != CHECK_NONE);
     bool is_success = result != CHECK_CRITICAL;
+    bool is_assumed = spec->initial != CHECK_NONE && c->rise == 0 && c->fall == 0;
     c->history = c->history << 1 | is_success;
     if (is_success) {
         c->fall = 0;
@@ -35,7 +39,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
         c->rise = 0;
         c->fall = c->fall < UINT16_MAX ? (uint16_t)(c->fall + 1) : UINT16_MAX;
     }
-    enum check_status next = next_status(c, spec, result, is_immediate);
+    enum check_status next = next_status(c, spec, result, is_immediate || is_assumed);
     if (next == c->status)
         return false;
     c->status = next;

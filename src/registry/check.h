@@ -10,9 +10,6 @@
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
 
-/* Ordered by increasing severity. The worst check determines the health of the instance. */
-enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
-
 struct check_state {
     enum check_status status; /* CHECK_NONE until the first result */
     uint16_t rise, fall;      /* Current number of consecutive successes and failures. */
@@ -25,7 +22,8 @@ struct check_state {
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
  * and recovers after `rise` consecutive passing or warning results. These thresholds do not apply to the first result,
- * to changes between passing and warning, or with `is_immediate` (a REPORT or an expired TTL check). */
+ * to changes between passing and warning, or with `is_immediate` (a REPORT or an expired TTL check). With mode=consul,
+ * `rise` also applies between passing and warning. */
 bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool is_immediate,
                 uint64_t now_ms);
 

@@ -5,15 +5,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
+#include "base/ascii.h"
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/quote.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
 #define DIGITS             "0123456789"
 #define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
+#define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
+#define TYPE_USAGE         "http(s)://..., tcp://..., tls://..., udp://..., grpc(s)://..., script:NAME or \"ttl DURATION\""
 
-enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3 };
+enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4 };
 
 static const struct check_type_row {
     const char *name;
@@ -21,34 +26,95 @@ static const struct check_type_row {
     const char *path_usage; /* "" if the target has no path */
     unsigned traits;
 } type_rows[] = {
-    [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | HTTP},
-    [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | HTTP | TLS},
+    [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | HTTP | TLS | PAYLOAD}, /* TLS after a redirect */
+    [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | HTTP | TLS | PAYLOAD},
     [CHECK_TCP] = {"tcp", "://", "", PROBED},
     [CHECK_SCRIPT] = {"script", ":", "", PROBED},
     [CHECK_TTL] = {"ttl", "", "", 0},
     [CHECK_GRPC] = {"grpc", "://", "[/service]", PROBED | GRPC},
     [CHECK_GRPCS] = {"grpcs", "://", "[/service]", PROBED | GRPC | TLS},
+    [CHECK_TLS] = {"tls", "://", "", PROBED | TLS},
+    [CHECK_UDP] = {"udp", "://", "", PROBED | PAYLOAD},
 };
 #define N_TYPES (sizeof(type_rows) / sizeof(type_rows[0]))
 
-#define MEMBER(name) offsetof(struct check_spec, name), sizeof(((struct check_spec *)NULL)->name)
+/* ── option values ── */
+
+static bool is_method(const char *text)
+{
+    return text[strspn(text, TOKEN_CHARS)] == '\0';
+}
+
+/* A line break would inject a header, and a wrong body length a second request. */
+static bool is_header(const char *text)
+{
+    size_t len = strspn(text, TOKEN_CHARS);
+    for (const char *at = text; *at != '\0'; at++)
+        if (((unsigned char)*at < ' ' && *at != '\t') || *at == 0x7f)
+            return false;
+    return len > 0 && text[len] == ':' && strncasecmp(text, "Content-Length:", len + 1) != 0 &&
+           strncasecmp(text, "Transfer-Encoding:", len + 1) != 0;
+}
+
+static bool is_server_name(const char *text)
+{
+    return ascii_is_alnum(*text) && text[strspn(text, HOST_CHARS)] == '\0' && strlen(text) < CHECK_HOST_MAX;
+}
+
+static bool is_statuses(const char *at)
+{
+    for (; *at >= '1' && *at <= '5' && (strspn(at, DIGITS) == 3 || strncmp(at + 1, "xx", 2) == 0); at += 4)
+        if (at[3] != ',')
+            return at[3] == '\0';
+    return false;
+}
+
+bool check_statuses_contain(const char *set, unsigned status)
+{
+    for (; *set != '\0'; set += set[3] == ',' ? 4 : 3)
+        if (strtoul(set, NULL, 10) == (set[1] == 'x' ? status / 100 : status))
+            return true;
+    return false;
+}
+
+#define MEMBER(name) .offset = offsetof(struct check_spec, name), .size = sizeof(((struct check_spec *)NULL)->name)
+#define STATUSES     "HTTP statuses from 100 to 599, such as 200,204 or 2xx"
 
 static const struct option_row {
     const char *key;
-    size_t offset, size; /* Locates the check_spec member: a string, a bool or an integer of up to 32 bits. */
-    unsigned traits;     /* a type accepts the option if it has all of these */
-    enum { VALUE_NUMBER, VALUE_DURATION, VALUE_YES, VALUE_STRING } kind;
-    uint32_t min, max, fallback; /* milliseconds for a duration, bytes for a string */
+    unsigned traits; /* a type accepts the option if it has all of these */
+    enum { VALUE_NUMBER, VALUE_DURATION, VALUE_WORD, VALUE_STRING } kind;
     const char *expected;
+    uint32_t min, max, fallback, consul_fallback; /* milliseconds for a duration */
+    size_t offset, size;                /* Locates the check_spec member, of 8 or 32 bits. A string has none. */
+    const char *words[3];               /* the words for the values 1, 2 and 3 */
+    bool (*is_valid)(const char *text); /* NULL if a string may contain any bytes */
+    bool is_secret, is_repeatable;
 } option_rows[] = {
-    {"interval", MEMBER(interval_ms), PROBED, VALUE_DURATION, CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS, 10000,
-     "a duration from 100ms to 24h"},
-    {"timeout", MEMBER(timeout_ms), PROBED, VALUE_DURATION, 10, 10 * 60 * 1000, 0, "a duration from 10ms to 10m"},
-    {"rise", MEMBER(rise), PROBED, VALUE_NUMBER, 1, 100, 2, "a number from 1 to 100"},
-    {"fall", MEMBER(fall), PROBED, VALUE_NUMBER, 1, 100, 3, "a number from 1 to 100"},
-    {"expect", MEMBER(expect), HTTP, VALUE_NUMBER, 100, 599, 0, "an HTTP status from 100 to 599"},
-    {"insecure", MEMBER(is_insecure), TLS, VALUE_YES, 1, 1, 0, "yes"},
-    {"remove", MEMBER(remove_ms), 0, VALUE_DURATION, 1000, 7 * 24 * 3600 * 1000, 0, "a duration from 1s to 7d"},
+    {"interval", PROBED, VALUE_DURATION, "a duration from 100ms to 24h", CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS,
+     10000, 10000, MEMBER(interval_ms)},
+    {"timeout", PROBED, VALUE_DURATION, "a duration from 10ms to 10m", 10, 10 * 60 * 1000, 0, 10000,
+     MEMBER(timeout_ms)},
+    {"rise", PROBED, VALUE_NUMBER, "a number from 1 to 100", 1, 100, 2, 1, MEMBER(rise)},
+    {"fall", PROBED, VALUE_NUMBER, "a number from 1 to 100", 1, 100, 3, 1, MEMBER(fall)},
+    {"warn_after", PROBED, VALUE_NUMBER, "a number from 1 to 100", 1, 100, MEMBER(warn_after)},
+    {"method", HTTP, VALUE_STRING, "an HTTP method such as HEAD", .is_valid = is_method},
+    {"header", HTTP, VALUE_STRING,
+     "\"Name: value\" without control characters; the probe sets Content-Length and Transfer-Encoding itself",
+     .is_valid = is_header, .is_secret = true, .is_repeatable = true},
+    {"body", PAYLOAD, VALUE_STRING, "at least one byte", .is_secret = true},
+    {"expect", HTTP, VALUE_STRING, STATUSES, .is_valid = is_statuses},
+    {"warn", HTTP, VALUE_STRING, STATUSES, .is_valid = is_statuses},
+    {"match", PAYLOAD, VALUE_STRING, .expected = "at least one byte"},
+    {"redirects", HTTP, VALUE_NUMBER, "a number from 0 to 10", 0, 10, 0, 9, MEMBER(redirects)},
+    {"excerpt", HTTP, VALUE_NUMBER, "a number from 0 to 255", 0, CHECK_EXCERPT_MAX, CHECK_EXCERPT_MAX,
+     CHECK_EXCERPT_MAX, MEMBER(excerpt)},
+    {"sni", TLS, VALUE_STRING, "a host name", .is_valid = is_server_name},
+    {"insecure", TLS, VALUE_WORD, "yes", MEMBER(is_insecure), .words = {"yes"}},
+    {"remove", 0, VALUE_DURATION, "a duration from 1s to 7d", 1000, 7 * 24 * 3600 * 1000, MEMBER(remove_ms)},
+    {"initial", 0, VALUE_WORD, "passing, warning or critical", MEMBER(initial),
+     .words = {"passing", "warning", "critical"}},
+    {"mode", PROBED, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
 };
 #define N_OPTIONS (sizeof(option_rows) / sizeof(option_rows[0]))
 
@@ -68,13 +134,52 @@ static const char *copy_string(char **storage, const char *from, size_t len)
 
 /* ── options ── */
 
+/* Returns the length of the word at `at`, including a quoted value if it has the form key=value. */
+static size_t word_len(const char *at)
+{
+    size_t len = strcspn(at, "=: \t"); /* The colon excludes URLs, where quotes are literal. */
+    return at[len] == '=' ? len + 1 + quote_span(at + len + 1) : strcspn(at, " \t");
+}
+
+static const char *next_word(const char *at)
+{
+    at += word_len(at);
+    return at + strspn(at, " \t");
+}
+
+/* Returns the row for the key at the start of `word`, or NULL. */
+static const struct option_row *find_option(const char *word)
+{
+    size_t len = strcspn(word, "= ");
+    for (size_t i = 0; i < N_OPTIONS; i++)
+        if (strncmp(option_rows[i].key, word, len) == 0 && option_rows[i].key[len] == '\0')
+            return &option_rows[i];
+    return NULL;
+}
+
 bool check_type_has_option(enum check_type type, const char *key)
 {
-    size_t i = 0;
-    while (i < N_OPTIONS && strcmp(option_rows[i].key, key) != 0)
-        i++;
-    must(i < N_OPTIONS);
-    return has_traits(type, option_rows[i].traits);
+    const struct option_row *row = find_option(key);
+    must(row != NULL);
+    return has_traits(type, row->traits);
+}
+
+size_t check_option_next(const char **cursor, const char *key, char out[CHECK_SPEC_TEXT_MAX])
+{
+    size_t key_len = strlen(key);
+    int len;
+    while (*(*cursor = next_word(*cursor)) != '\0')
+        if (strncmp(*cursor, key, key_len) == 0 && (*cursor)[key_len] == '=' &&
+            (len = quote_read(*cursor + key_len + 1, out)) > 0)
+            return (size_t)len;
+    out[0] = '\0';
+    return 0;
+}
+
+size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_SPEC_TEXT_MAX])
+{
+    const char *cursor = s->text;
+    return check_option_next(&cursor, key, out);
 }
 
 static bool parse_decimal(const char *text, uint64_t *out)
@@ -84,59 +189,101 @@ static bool parse_decimal(const char *text, uint64_t *out)
     return len > 0 && len <= 9 && text[len] == '\0';
 }
 
-static bool parse_value(const struct option_row *row, const char *text, uint64_t *out)
+static bool parse_value(const struct option_row *row, const char *text, size_t len, uint64_t *out)
 {
-    if (row->kind == VALUE_NUMBER)
-        return parse_decimal(text, out);
-    if (row->kind == VALUE_DURATION)
-        return duration_parse(text, out) == 0;
-    *out = row->kind == VALUE_STRING ? strlen(text) : strcmp(text, "yes") == 0;
-    return true;
+    if (row->kind == VALUE_STRING && row->is_valid == NULL)
+        return len > 0;
+    if (len == 0 || len != strlen(text))
+        return false;
+    if (row->kind == VALUE_STRING)
+        return row->is_valid(text);
+    if (row->kind == VALUE_WORD) {
+        for (*out = 1; *out <= sizeof(row->words) / sizeof(row->words[0]); ++*out)
+            if (row->words[*out - 1] != NULL && strcmp(text, row->words[*out - 1]) == 0)
+                return true;
+        return false;
+    }
+    bool is_valid = row->kind == VALUE_NUMBER ? parse_decimal(text, out) : duration_parse(text, out) == 0;
+    return is_valid && *out >= row->min && *out <= row->max;
 }
 
-static void set_option(struct check_spec *s, const struct option_row *row, uint32_t n, const char *string)
+static void set_option(struct check_spec *s, const struct option_row *row, uint32_t n)
 {
     void *member = (char *)s + row->offset;
-    if (row->kind == VALUE_STRING)
-        *(const char **)member = string;
-    else if (row->size == sizeof(uint8_t))
+    if (row->size == sizeof(uint8_t))
         *(uint8_t *)member = (uint8_t)n;
-    else if (row->size == sizeof(uint16_t))
-        *(uint16_t *)member = (uint16_t)n;
-    else
+    else if (row->size == sizeof(uint32_t))
         *(uint32_t *)member = n;
 }
 
-static int reject_option(enum check_type type, const char *word, struct err *e)
+static int reject_option(enum check_type type, const char *word, const struct option_row *previous, struct err *e)
 {
     char known[ERR_TEXT_MAX] = "";
+    int key_len = (int)strcspn(word, "= ");
+    if (previous != NULL && previous->is_secret) /* The word may be the rest of the secret. */
+        return err_set(e, ERR_BADARG, "check: unknown option after %s; write a value with spaces as %s=\"...\"",
+                       previous->key, previous->key);
     for (size_t i = 0, len = 0; i < N_OPTIONS && len < sizeof(known); i++)
         if (has_traits(type, option_rows[i].traits))
             len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s", len == 0 ? "" : ", ", option_rows[i].key);
     return err_set(e, ERR_BADARG,
-                   "check: unknown option \"%.32s\" for %s checks; valid options are %s, each as key=value", word,
-                   check_type_name(type), known);
+                   "check: unknown option \"%.*s\" for %s checks; valid options are %s, each as key=value",
+                   key_len < 32 ? key_len : 32, word, check_type_name(type), known);
 }
 
-static int parse_option(char *word, bool seen[N_OPTIONS], char **storage, struct check_spec *s, struct err *e)
+static int parse_option(const struct option_row *row, const char *word, struct check_spec *s, struct err *e)
 {
-    uint64_t n;
-    char *value = strchr(word, '=');
-    if (value != NULL)
-        *value++ = '\0';
-    for (size_t i = 0; i < N_OPTIONS; i++) {
-        const struct option_row *row = &option_rows[i];
-        if (value == NULL || strcmp(word, row->key) != 0 || !has_traits(s->type, row->traits))
-            continue;
-        if (seen[i])
+    char value[CHECK_SPEC_TEXT_MAX];
+    uint64_t n = 0;
+    int len = quote_read(word + strlen(row->key) + 1, value);
+    int shown = (int)(row->is_secret ? strlen(row->key) : word_len(word));
+    if (len < 0)
+        return err_set(
+            e, ERR_BADARG,
+            "check: invalid %s: expected a closing quote at the end, and only the escapes \\\" \\\\ \\n \\r \\t \\xHH",
+            row->key);
+    if (!parse_value(row, value, (size_t)len, &n))
+        return err_set(e, ERR_BADARG, "check: invalid %.*s: expected %s", shown < 48 ? shown : 48, word, row->expected);
+    set_option(s, row, (uint32_t)n);
+    return 0;
+}
+
+/* Parses the options from `word` on, and gives the others their defaults. */
+static int parse_options(const char *word, struct check_spec *s, struct err *e)
+{
+    bool seen[N_OPTIONS] = {false};
+    for (const struct option_row *row, *previous = NULL; *word != '\0'; word = next_word(word), previous = row) {
+        row = find_option(word);
+        if (row == NULL || word[strlen(row->key)] != '=' || !has_traits(s->type, row->traits))
+            return reject_option(s->type, word, previous, e);
+        if (seen[row - option_rows] && !row->is_repeatable)
             return err_set(e, ERR_BADARG, "check: %s is given twice", row->key);
-        seen[i] = true;
-        if (!parse_value(row, value, &n) || n < row->min || n > row->max)
-            return err_set(e, ERR_BADARG, "check: invalid %s=%.32s: expected %s", row->key, value, row->expected);
-        set_option(s, row, (uint32_t)n, row->kind == VALUE_STRING ? copy_string(storage, value, strlen(value)) : NULL);
-        return 0;
+        seen[row - option_rows] = true;
+        if (parse_option(row, word, s, e) != 0)
+            return ERR_BADARG;
     }
-    return reject_option(s->type, word, e);
+    for (size_t i = 0; i < N_OPTIONS; i++)
+        if (!seen[i])
+            set_option(s, &option_rows[i], s->is_consul ? option_rows[i].consul_fallback : option_rows[i].fallback);
+    return 0;
+}
+
+/* Rejects options that other options would make ineffective. */
+static int verify_options(const struct check_spec *s, struct err *e)
+{
+    char value[CHECK_SPEC_TEXT_MAX];
+    if (s->warn_after > s->fall)
+        return err_set(
+            e, ERR_BADARG,
+            "check: warn_after=%u (failures before warning) must not exceed fall=%u (failures before critical)",
+            s->warn_after, s->fall);
+    if (s->type == CHECK_HTTP && !s->is_consul && s->redirects == 0 &&
+        (s->is_insecure || check_option(s, "sni", value) > 0))
+        return err_set(e, ERR_BADARG, "check: insecure and sni need https:// or redirects");
+    if (check_option(s, "method", value) > 0 && strcmp(value, "HEAD") == 0 &&
+        (check_option(s, "body", value) > 0 || check_option(s, "match", value) > 0))
+        return err_set(e, ERR_BADARG, "check: method HEAD has no body to send or match; use GET or POST");
+    return 0;
 }
 
 /* ── check type and target ── */
@@ -159,9 +306,24 @@ static const char *parse_host(const char *at, char **storage, struct check_spec 
     return at + len;
 }
 
+size_t check_userinfo_len(const char *authority)
+{
+    size_t len = strcspn(authority, "/?# ");
+    while (len > 0 && authority[len - 1] != '@')
+        len--;
+    return len;
+}
+
+/* Returns the part of a possibly invalid URL that cannot contain a password. */
+static const char *printable_url(const char *word)
+{
+    return strchr(word, '@') != NULL ? strrchr(word, '@') : word;
+}
+
 static int parse_url(const char *word, const char *rest, char **storage, struct check_spec *s, struct err *e)
 {
-    const char *at = parse_host(rest, storage, s);
+    const char *at = parse_host(rest + (has_traits(s->type, HTTP) ? check_userinfo_len(rest) : 0), storage, s);
+    word = printable_url(word);
     if (at == NULL)
         return err_set(e, ERR_BADARG,
                        "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://", word);
@@ -218,35 +380,33 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
         if (skip > 0 && strncmp(word + len, row->delimiter, skip) == 0)
             return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, storage, s, e);
     }
-    return err_set(
-        e, ERR_BADARG,
-        "invalid check \"%.64s\": expected http(s)://..., tcp://..., grpc(s)://..., script:NAME or \"ttl DURATION\"",
-        word);
+    return err_set(e, ERR_BADARG, "invalid check \"%.64s\": expected " TYPE_USAGE, printable_url(word));
 }
 
 /* ── complete specs ── */
 
-/* Trims and collapses white space. Accepts only printable ASCII, as specs appear in logs, URLs and the environment. */
+/* Trims and collapses white space between words. Accepts only printable ASCII, as specs appear in logs, URLs and the
+ * environment. */
 static int normalize_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err *e)
 {
     size_t len = 0;
-    for (; *text != '\0'; text++) {
-        bool is_space = *text == ' ' || *text == '\t';
-        if (!is_space && (*text < '!' || *text > '~'))
-            return err_set(e, ERR_BADARG, "invalid check: expected printable ASCII");
-        if (is_space && (len == 0 || out[len - 1] == ' '))
-            continue;
-        if (len + 1 >= CHECK_SPEC_TEXT_MAX)
+    for (text += strspn(text, " \t"); *text != '\0'; text = next_word(text)) {
+        size_t n = word_len(text);
+        if (len + n >= CHECK_SPEC_TEXT_MAX)
             return err_set(e, ERR_LIMIT, "invalid check: more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
-        out[len++] = is_space ? ' ' : *text;
+        for (size_t i = 0; i < n; i++) {
+            if (text[i] < ' ' || text[i] > '~')
+                return err_set(e, ERR_BADARG,
+                               "invalid check: expected printable ASCII; write other bytes as %%HH in a URL, or as "
+                               "\\xHH in a quoted value");
+            out[len++] = text[i];
+        }
+        out[len++] = ' ';
     }
-    if (len > 0 && out[len - 1] == ' ')
-        len--;
-    out[len] = '\0';
-    return len > 0
-               ? 0
-               : err_set(e, ERR_BADARG,
-                         "invalid check: expected http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\"");
+    if (len == 0)
+        return err_set(e, ERR_BADARG, "invalid check: expected " TYPE_USAGE);
+    out[len - 1] = '\0';
+    return 0;
 }
 
 /* Parses the duration of a TTL check: the time without a report after which it becomes critical. */
@@ -260,38 +420,54 @@ static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
     return 0;
 }
 
-/* Counts the text, and copies of the parts of its first word. With a string option, any word may be copied. */
+/* Counts the text, and copies of the parts of its first word other than the type and the port. */
 size_t check_strings_size(const char *text)
 {
-    size_t len = strnlen(text, CHECK_SPEC_TEXT_MAX - 1), copied = strcspn(text + strspn(text, " \t"), " \t");
-    for (size_t i = 0; i < N_OPTIONS; i++)
-        if (option_rows[i].kind == VALUE_STRING && strstr(text, option_rows[i].key) != NULL)
-            copied = len;
-    size_t size = len + 1 + copied + 2;
+    const char *target = text + strspn(text, " \t");
+    target += strcspn(target, ": \t");
+    target += strncmp(target, "://", 3) == 0 ? 3 : 0;
+    const char *port = target + strspn(target, HOST_CHARS);
+    size_t port_len = *port == ':' && port > target ? 1 + strspn(port + 1, DIGITS) : 0;
+    size_t size = strnlen(text, CHECK_SPEC_TEXT_MAX - 1) + 1 + strcspn(target, " \t") - port_len + 2;
     return size < CHECK_STRINGS_MAX ? size : CHECK_STRINGS_MAX;
 }
 
 int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e)
 {
     char folded[CHECK_SPEC_TEXT_MAX], *next = NULL;
-    bool seen[N_OPTIONS] = {false};
-    *out = (struct check_spec){.text = storage, .host = "", .path = "", .script = ""};
-    for (size_t i = 0; i < N_OPTIONS; i++)
-        set_option(out, &option_rows[i], option_rows[i].fallback, "");
+    *out = (struct check_spec){.text = storage, .host = "", .path = ""};
     int rc = normalize_text(text, folded, e);
     if (rc != 0)
         return rc;
     out->text = copy_string(&storage, folded, strlen(folded));
-    const char *first = strtok_r(folded, " ", &next);
+    const char *first = strtok_r(folded, " ", &next), *second = next_word(out->text);
     must(first != NULL);
     rc = parse_type(first, &storage, out, e);
+    if (rc == 0)
+        rc = parse_options(out->type == CHECK_TTL ? next_word(second) : second, out, e);
     if (rc == 0 && out->type == CHECK_TTL)
         rc = parse_ttl(strtok_r(NULL, " ", &next), out, e);
-    for (char *word; rc == 0 && (word = strtok_r(NULL, " ", &next)) != NULL;)
-        rc = parse_option(word, seen, &storage, out, e);
+    if (rc != 0)
+        return rc;
     if (out->timeout_ms == 0 && out->type != CHECK_SCRIPT)
         out->timeout_ms = out->interval_ms < DEFAULT_TIMEOUT_MS ? out->interval_ms : DEFAULT_TIMEOUT_MS;
-    return rc;
+    if (out->is_consul && has_traits(out->type, HTTP) && out->host[0] != '\0' && out->port == 0)
+        out->port = out->type == CHECK_HTTPS ? 443 : 80;
+    return verify_options(out, e);
+}
+
+char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX])
+{
+    const struct check_type_row *type = &type_rows[s->type];
+    const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
+    at += check_userinfo_len(at);
+    int len = snprintf(out, CHECK_LABEL_MAX, "%s%s%.*s", type->name, type->delimiter, (int)strcspn(at, " "), at);
+    for (at = next_word(s->text); *at != '\0' && len < CHECK_LABEL_MAX; at = next_word(at)) {
+        const struct option_row *row = find_option(at);
+        if (row == NULL || !row->is_secret)
+            len += snprintf(out + len, (size_t)(CHECK_LABEL_MAX - len), " %.*s", (int)word_len(at), at);
+    }
+    return out;
 }
 
 int check_spec_new(const char *text, struct check_spec **out, struct err *e)

@@ -2,8 +2,9 @@
  *
  *     http://:8080/healthz interval=10s timeout=2s rise=2 fall=3 expect=200
  *     tcp://:8080 interval=5s   ttl 15s remove=10m   script:NAME interval=30s   grpc://:9000/service timeout=1s
+ *     https://user:password@:8443/ method=POST header="Content-Type: text/plain" body=ping expect=2xx match=pong
  *
- * The input comes from the network and is fully validated. */
+ * Option values may be quoted (base/quote.h). The input comes from the network and is fully validated. */
 #ifndef REGISTRY_CHECK_SPEC_H
 #define REGISTRY_CHECK_SPEC_H
 
@@ -13,31 +14,53 @@
 
 #include "base/err.h"
 
-#define CHECK_SPEC_TEXT_MAX   512 /* Maximum size of a spec in bytes, including the NUL. */
+#define CHECK_SPEC_TEXT_MAX   4096  /* Maximum size of a spec in bytes, including the NUL. */
+#define CHECKS_TEXT_MAX       32768 /* Maximum for all specs of an instance, which bounds its stored record. */
 #define CHECK_HOST_MAX        254
-#define CHECK_PATH_MAX        256
+#define CHECK_PATH_MAX        2048
+#define CHECK_EXCERPT_MAX     255 /* Maximum bytes of a response body in check output. */
+#define CHECK_LABEL_MAX       81
 #define CHECK_SCRIPT_NAME_MAX 63
 #define CHECK_INTERVAL_MIN_MS 100
 #define CHECK_INTERVAL_MAX_MS (24 * 3600 * 1000)
 
-enum check_type { CHECK_HTTP, CHECK_HTTPS, CHECK_TCP, CHECK_SCRIPT, CHECK_TTL, CHECK_GRPC, CHECK_GRPCS };
+/* Ordered by increasing severity. The worst check determines the health of the instance. */
+enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
+
+enum __attribute__((packed)) check_type {
+    CHECK_HTTP,
+    CHECK_HTTPS,
+    CHECK_TCP,
+    CHECK_SCRIPT,
+    CHECK_TTL,
+    CHECK_GRPC,
+    CHECK_GRPCS,
+    CHECK_TLS,
+    CHECK_UDP
+};
 
 /* A parsed check. A million instances may each have one, so its strings are stored compactly in a buffer that the
- * parser's caller provides. The strings are never NULL. */
+ * parser's caller provides. The strings are never NULL. String options have no member; see check_option. */
 struct check_spec {
     /* The source text with white space normalized. Two specs are the same check if their texts are equal. */
     const char *text;
-    const char *host;   /* Target host, or "" for the instance's address. IPv6 has no brackets. */
-    const char *path;   /* HTTP: the path, starting with '/'. gRPC: the service name, possibly "". */
-    const char *script; /* Script name, or "" for other check types. */
-    enum check_type type;
+    const char *host; /* Target host, or "" for the instance's address. IPv6 has no brackets. */
+    union {
+        const char *path;   /* HTTP: the path, starting with '/'. gRPC: the service name, possibly "". */
+        const char *script; /* Name of the script of a script check. */
+    };
     uint32_t interval_ms; /* Probe interval (default 10 s). For a TTL check, the maximum time between reports. */
     uint32_t timeout_ms;  /* Default min(interval, 2 s). For scripts 0, which selects their configured timeout. */
     uint32_t remove_ms;   /* Deregisters the instance after it is critical for this long; 0 disables this. */
     uint16_t port;        /* Target port, or 0 for the instance's port. */
-    uint16_t expect;      /* Expected HTTP status, or 0 for the default of 200. */
-    uint8_t rise, fall;   /* Consecutive results needed to recover (default 2) and to fail (default 3); 1..100. */
-    bool is_insecure;     /* Skips TLS certificate verification (insecure=yes). */
+    enum check_type type;
+    uint8_t rise, fall; /* Consecutive results needed to recover (default 2) and to fail (default 3); 1..100. */
+    uint8_t warn_after; /* Consecutive failures after which the check is warning; 0 disables this. */
+    uint8_t initial;    /* The enum check_status before the first result. */
+    uint8_t redirects;  /* Maximum number of HTTP redirects to follow. */
+    uint8_t excerpt;    /* Bytes of a failing response body to keep as output. */
+    bool is_consul;     /* Selects Consul's defaults and semantics (mode=consul). */
+    bool is_insecure;   /* Skips TLS certificate verification (insecure=yes). */
 };
 
 /* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size
@@ -51,6 +74,18 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
 
 /* Like check_spec_parse, but allocates one block, which the caller frees. May also return ERR_NOMEM. */
 int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUST_CHECK;
+
+/* Finds the next option `key` after the word at *cursor, which starts at a spec's text, and decodes its value as a
+ * string. Returns the length, since `body` and `match` may contain NULs, or 0 if there is no such option. */
+size_t check_option_next(const char **cursor, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
+/* Like check_option_next, for an option that is not repeatable. */
+size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
+/* Returns whether a valid set of HTTP statuses, such as "2xx,301", contains `status`. */
+bool check_statuses_contain(const char *set, unsigned status);
+/* Returns the length of the "user:password@" at the start of a URL's authority, or 0 if there is none. */
+size_t check_userinfo_len(const char *authority);
+/* Renders the start of a valid spec for logs, alerts and errors, without credentials, headers and body. Returns `out`. */
+char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */
 bool check_type_has_option(enum check_type type, const char *key);

@@ -13,7 +13,7 @@
 
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
-    *c = (struct check_state){.since_ms = now_ms, .expiry_ms = UINT64_MAX};
+    *c = (struct check_state){.status = spec->initial, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
     if (spec->type == CHECK_TTL)
         c->expiry_ms = now_ms + spec->interval_ms;
 }
@@ -239,6 +239,7 @@ static int update_ttl_checks(struct entry *e, uint64_t until_ms, enum check_stat
 
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
 {
+    char label[CHECK_LABEL_MAX];
     uint16_t worst = 0;
     out[0] = '\0';
     if (checks == NULL || checks->n == 0)
@@ -246,8 +247,8 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     for (uint16_t i = 1; i < checks->n; i++)
         worst = checks->states[i].status > checks->states[worst].status ? i : worst;
     const char *output = checks->states[worst].output != NULL ? checks->states[worst].output : "";
-    (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", checks->specs[worst].text, output[0] != '\0' ? ": " : "",
-                   output);
+    (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", check_label(&checks->specs[worst], label),
+                   output[0] != '\0' ? ": " : "", output);
     for (char *c = out; *c != '\0'; c++)
         *c = iscntrl((unsigned char)*c) ? ' ' : *c;
     return out;

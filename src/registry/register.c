@@ -114,7 +114,8 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
         return e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
         const struct check_state *previous = same_check(e, &owner->more->checks[i]);
-        enum instance_state one = previous != NULL ? check_health(previous) : STATE_STARTING;
+        const struct check_state initial = {.status = owner->more->checks[i].initial};
+        enum instance_state one = check_health(previous != NULL ? previous : &initial);
         if (one == STATE_STARTING)
             return STATE_STARTING;
         state = one > state ? one : state;

@@ -197,9 +197,9 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
     uint32_t lease_ms = e->pub.desc->lease_ms != 0 ? e->pub.desc->lease_ms : r->options.lease_default_ms;
-    if (rec->downtime_ms >= lease_ms || !instance_state_is_served((enum instance_state)rec->state))
-        return;
-    checks_restore(e->pub.checks, (enum instance_state)rec->state);
+    bool is_healthy = rec->downtime_ms < lease_ms && instance_state_is_served((enum instance_state)rec->state);
+    /* A check's initial status must not revive an instance that has failed since its registration. */
+    checks_restore(e->pub.checks, is_healthy ? (enum instance_state)rec->state : STATE_STARTING);
 }
 
 static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,

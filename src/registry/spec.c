@@ -282,16 +282,19 @@ static int fill_ports(struct spec_builder *f, struct err *e)
 
 static int fill_checks(struct spec_builder *f, struct err *e)
 {
-    for (size_t i = 0; i < f->in->n_checks; i++) {
+    char label[CHECK_LABEL_MAX];
+    for (size_t i = 0, total = 0; i < f->in->n_checks; i++) {
         size_t size = check_strings_size(f->in->checks[i]);
         must((size_t)(f->end - f->at) >= size);
         int rc = check_spec_parse(f->in->checks[i], f->at, &f->checks[i], e);
         if (rc != 0)
             return rc;
+        if ((total += strlen(f->checks[i].text)) > CHECKS_TEXT_MAX)
+            return err_set(e, ERR_LIMIT, "the checks have more than %d bytes in total", CHECKS_TEXT_MAX);
         f->at += size;
         for (size_t j = 0; j < i; j++)
             if (strcmp(f->checks[j].text, f->checks[i].text) == 0)
-                return err_set(e, ERR_BADARG, "check \"%.128s\" is given twice", f->checks[i].text);
+                return err_set(e, ERR_BADARG, "check \"%.128s\" is given twice", check_label(&f->checks[i], label));
         f->d->n_checks++;
     }
     return 0;

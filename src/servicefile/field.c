@@ -122,7 +122,7 @@ void field_warn_ignored(struct decoder *d, const struct field_value *v)
 static bool is_set(const struct decoder *d, const struct field *f, const struct json_pos *p)
 {
     const char *text = json_string_value(p->value);
-    if (json_is_null(p->value) || (text != NULL && f->allowed != NULL && strcmp(text, f->allowed) == 0))
+    if (json_is_null(p->value) || (text != NULL && f->fallback != NULL && strcmp(text, f->fallback) == 0))
         return false;
     /* In a file, "services": "" must be an error, or a broken template would remove all instances. */
     bool is_string = text != NULL && (f->type == FIELD_STRING || f->type == FIELD_DURATION);

@@ -23,7 +23,7 @@ struct decoder {
 
 enum field_type {
     FIELD_IGNORED,
-    FIELD_REJECTED, /* unsupported: an error unless the value is empty, zero or equal to `allowed` */
+    FIELD_REJECTED, /* unsupported: an error unless the value is empty or zero */
     FIELD_STRING,
     FIELD_NUMBER, /* an integer, or a string that the consumer validates */
     FIELD_FLAG,   /* stored only if it is true */
@@ -45,8 +45,8 @@ struct field {
     /* Without a callback, the value is copied to the struct field_value at offset `arg` of the target. */
     int (*store)(struct decoder *d, const struct field_value *v, void *target);
     size_t arg;
-    const char *hint; /* for error messages: why the field is rejected, or the expected form */
-    const char *allowed;
+    const char *hint;     /* for error messages: why the field is rejected, or the expected form */
+    const char *fallback; /* a string that is equivalent to omitting the field */
     const struct field_table *members;
     bool is_http_only;    /* strict mode treats it as FIELD_IGNORED */
     const char *option;   /* for check fields: the check spec option that the field sets */

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #define LOOKUPS_ABANDONED_MAX 256
+#define LOOKUPS_STALLED       "too many host name lookups are stalled; check this host's name servers"
 #define LOOKUP_MS             30000 /* assumed lookup duration; by default libc tries two servers twice, 5 s each */
 
 struct lookups {                            /* must be zero-initialised */

@@ -42,6 +42,7 @@ struct probe {
     struct probe_grpc *owner;
     uint64_t id;
     const struct check_spec *spec;
+    struct probe_target target;
     struct grpc *grpc;
     ev_timer timeout; /* covers the whole probe: lookup, connect and call */
     size_t len;
@@ -60,8 +61,10 @@ static void finish(struct probe *p, enum check_status status, const char *output
 {
     struct probe_grpc *owner = p->owner;
     uint64_t id = p->id;
+    char text[CHECK_OUTPUT_MAX];
+    target_output(&p->target, output, text);
     probe_free(p);
-    owner->done(owner->arg, id, status, output);
+    owner->done(owner->arg, id, status, text);
 }
 
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
@@ -140,17 +143,13 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
 {
     const struct check_spec *spec = job->spec;
-    const struct instance_spec *d = job->desc;
-    char address[ADDRESS_TEXT_MAX];
+    char sni[CHECK_SPEC_TEXT_MAX];
     struct grpc_options o = {.loop = g->loop,
-                             .host = spec->host,
-                             .port = spec->port != 0 ? spec->port : d->port,
+                             .host = target_address(&p->target, p->target.host),
+                             .port = p->target.port,
+                             .server_name = check_option(spec, "sni", sni) > 0 ? sni : p->target.host,
                              .open_ms = spec->timeout_ms + MARGIN_MS,
                              .buffer_max = RESPONSE_MAX};
-    if (spec->host[0] == '\0') {
-        o.host = spec_target(d, job->resolved, address);
-        o.server_name = d->has_host ? d->more->host : NULL;
-    }
     int rc = get_tls(g, spec, &o.tls, e);
     if (rc != 0)
         return rc;
@@ -159,7 +158,8 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     return rc == 0 ? 0 : err_set(e, rc, "%s", err_string(rc));
 }
 
-int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct err *e)
+int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const struct probe_target *target,
+                     struct err *e)
 {
     struct probe *p = calloc(1, sizeof(*p));
     if (p == NULL)
@@ -169,6 +169,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct e
     m.service = (char *)(uintptr_t)job->spec->path;
     p->len = pb__health_check_request__pack(&m, p->request);
     p->owner = g;
+    p->target = *target;
     p->id = job->probe;
     p->spec = job->spec;
     ev_timer_init(&p->timeout, on_timeout, job->spec->timeout_ms / 1e3, 0.);

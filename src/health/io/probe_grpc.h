@@ -3,6 +3,7 @@
 #define HEALTH_IO_PROBE_GRPC_H
 
 #include "health/io/prober.h"
+#include "health/io/target.h"
 
 struct probe_grpc;
 
@@ -11,6 +12,7 @@ int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out) MUST
 /* Cancels running probes. Accepts NULL. */
 void probe_grpc_free(struct probe_grpc *p);
 /* Implements prober_start for CHECK_GRPC and CHECK_GRPCS. */
-int probe_grpc_start(struct probe_grpc *p, const struct probe_job *job, struct err *e) MUST_CHECK;
+int probe_grpc_start(struct probe_grpc *p, const struct probe_job *job, const struct probe_target *target,
+                     struct err *e) MUST_CHECK;
 
 #endif

@@ -1,11 +1,10 @@
-/* HTTP, HTTPS and TCP probes.
+/* HTTP, HTTPS, TCP and TLS probes.
  *
  * libcurl provides non-blocking name resolution, TLS and connection reuse. A TCP probe is a CONNECT_ONLY transfer, so
  * all types share one code path and one pool of handles.
  *
- * The HTTP status determines the result. The body is read and discarded so that the connection can be reused; reading
- * stops at BODY_MAX. The body never appears in the check output, because a client that may register a check could
- * otherwise read pages that only this host can reach.
+ * health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer within the
+ * probe's timeout.
  *
  * A failure of the target is critical. A local failure (no file descriptors, ports or memory) yields CHECK_NONE,
  * because it must not take healthy instances out of service. If a reused connection is dead, libcurl retries on a new
@@ -24,27 +23,24 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "health/io/lookups.h"
+#include "health/io/request.h"
 #include "net/curl_loop.h"
 
-#define BODY_MAX       (64 * 1024)
 #define SHARDS         64    /* targets are spread over this many libcurl multi handles; see shard_of */
 #define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
 #define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
 #define POOL_MAX       128   /* maximum number of idle libcurl handles kept for reuse */
 #define CA_CACHE_S     3600L /* how long libcurl caches the CA certificates */
 #define DNS_CACHE_S    60L   /* how long libcurl caches a resolved host name */
-#define URL_MAX        (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
 
 struct probe_transfer {
     struct list link; /* in net->running or net->idle */
     CURL *easy;
-    struct curl_slist *address; /* CURLOPT_CONNECT_TO override for the URL's host, or NULL */
-    struct curl_loop *loop;     /* the shard that runs this transfer */
-    uint64_t probe;
-    const struct check_spec *spec;
-    size_t body_len;
-    int open_errno;              /* errno of a failed socket() call, which libcurl does not report */
-    char error[CURL_ERROR_SIZE]; /* libcurl's error message */
+    struct curl_loop *loop; /* the shard that runs this transfer */
+    uint64_t probe, deadline_ms;
+    struct probe_request request; /* valid while the transfer is running */
+    int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
+    char error[CURL_ERROR_SIZE];  /* libcurl's error message */
 };
 
 struct probe_net {
@@ -76,9 +72,9 @@ static void format_error(const struct probe_transfer *t, CURLcode code, long os_
 {
     char timeout[DURATION_TEXT_MAX];
     if (code == CURLE_OPERATION_TIMEDOUT) {
-        snprintf(out, cap, "timeout after %s", duration_format(t->spec->timeout_ms, timeout));
+        snprintf(out, cap, "timeout after %s", duration_format(t->request.spec->timeout_ms, timeout));
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
-        snprintf(out, cap, "cannot resolve %s", t->spec->host);
+        snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
     } else if (code == CURLE_GOT_NOTHING) {
         snprintf(out, cap, "connection closed without a response");
     } else if (os_errno != 0 &&
@@ -92,29 +88,26 @@ static void format_error(const struct probe_transfer *t, CURLcode code, long os_
     }
 }
 
-static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, char *out, size_t cap)
+static bool is_connect_only(const struct check_spec *spec)
 {
-    bool is_truncated = code == CURLE_WRITE_ERROR && t->body_len > BODY_MAX;
-    if (code != CURLE_OK && !is_truncated) {
+    return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
+}
+
+static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
+                                  char out[CHECK_OUTPUT_MAX])
+{
+    if (code != CURLE_OK) {
         long os_errno = 0;
         curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
         if (os_errno == 0)
             os_errno = t->open_errno;
-        format_error(t, code, os_errno, out, cap);
+        format_error(t, code, os_errno, out, CHECK_OUTPUT_MAX);
         return is_local_error(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
     }
-    if (t->spec->type == CHECK_TCP) {
-        snprintf(out, cap, "connected");
-        return CHECK_PASSING;
-    }
-    long status = 0, expect = t->spec->expect != 0 ? t->spec->expect : 200;
-    curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
-    if (status == expect) {
-        snprintf(out, cap, "HTTP %ld", status);
-        return CHECK_PASSING;
-    }
-    snprintf(out, cap, "HTTP %ld, expected %ld", status, expect);
-    return CHECK_CRITICAL;
+    if (!is_connect_only(t->request.spec))
+        return request_verdict(&t->request, status, out);
+    strcpy(out, "connected");
+    return CHECK_PASSING;
 }
 
 /* ── transfers ── */
@@ -122,12 +115,12 @@ static enum check_status evaluate(const struct probe_transfer *t, CURLcode code,
 static void transfer_free(struct probe_transfer *t)
 {
     curl_easy_cleanup(t->easy);
-    curl_slist_free_all(t->address);
     free(t);
 }
 
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
+    request_fini(&t->request);
     list_remove(&t->link);
     if (n->n_idle == POOL_MAX) {
         transfer_free(t);
@@ -135,29 +128,6 @@ static void transfer_release(struct probe_net *n, struct probe_transfer *t)
     }
     list_push(&n->idle, &t->link);
     n->n_idle++;
-}
-
-static void on_done(void *arg, CURL *easy, CURLcode code)
-{
-    struct probe_net *n = arg;
-    struct probe_transfer *t = NULL;
-    curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
-    char output[CHECK_OUTPUT_MAX];
-    enum check_status status = evaluate(t, code, output, sizeof(output));
-    uint64_t probe = t->probe;
-    curl_off_t looked_up_us = 0;
-    curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
-    if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
-        lookups_abandon(n->lookups, clock_mono_ms());
-    transfer_release(n, t);
-    n->done(n->arg, probe, status, output);
-}
-
-static size_t drop_body(char *data, size_t size, size_t len, void *arg)
-{
-    struct probe_transfer *t = arg;
-    t->body_len += size * len;
-    return t->body_len > BODY_MAX ? 0 : size * len; /* returning 0 aborts the transfer */
 }
 
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
@@ -175,8 +145,6 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
     CURL *e = t->easy;
     bool is_set = curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, drop_body) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
@@ -217,29 +185,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     return t;
 }
 
-/* Formats the URL's host: the host in the check, or else the instance's host name or address (IPv4 preferred). */
-static void host_of(const struct probe_job *job, char *out, size_t cap)
-{
-    char address[ADDRESS_TEXT_MAX];
-    const char *host = job->spec->host[0] != '\0' ? job->spec->host : spec_target(job->desc, NULL, address);
-    snprintf(out, cap, strchr(host, ':') != NULL ? "[%s]" : "%s", host);
-}
-
-/* For an instance registered by host name, connects to the address that DNS serves. The URL keeps the name. */
-static bool set_address(struct probe_transfer *t, const struct probe_job *job)
-{
-    char address[ADDRESS_TEXT_MAX], text[ADDRESS_TEXT_MAX + 8];
-    curl_slist_free_all(t->address);
-    t->address = NULL;
-    if (job->resolved != NULL && job->spec->host[0] == '\0') {
-        spec_target(job->desc, job->resolved, address);
-        snprintf(text, sizeof(text), strchr(address, ':') != NULL ? "::[%s]:" : "::%s:", address);
-        t->address = curl_slist_append(NULL, text);
-        if (t->address == NULL)
-            return false;
-    }
-    return curl_easy_setopt(t->easy, CURLOPT_CONNECT_TO, t->address) == CURLE_OK;
-}
+static curl_done_fn on_done;
 
 /* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0 or ERR_NOMEM.
  *
@@ -247,11 +193,11 @@ static bool set_address(struct probe_transfer *t, const struct probe_job *job)
  * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
  * are therefore spread over many shards without DNS caching. Those that need cached CA certificates or lookups share a
  * few separate shards. */
-static int shard_of(struct probe_net *n, const struct probe_job *job, const char *host, unsigned port,
-                    struct curl_loop **out)
+static int shard_of(struct probe_net *n, const struct probe_request *r, struct curl_loop **out)
 {
-    uint64_t hash = hash_bytes(host, strlen(host), n->seed + port);
-    bool needs_cache = job->spec->type == CHECK_HTTPS || job->spec->host[0] != '\0';
+    const char *host = target_address(&r->target, r->host);
+    uint64_t hash = hash_bytes(host, strlen(host), n->seed + r->port);
+    bool needs_cache = r->is_tls || target_needs_lookup(&r->target, r->host);
     struct curl_loop **at =
         &n->shards[needs_cache ? hash % CACHING_SHARDS : CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS)];
     long idle = (long)(n->max_idle / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
@@ -260,42 +206,92 @@ static int shard_of(struct probe_net *n, const struct probe_job *job, const char
     return rc;
 }
 
-static bool set_job(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
+/* Sends the current request. Consul connects anew for each probe, and so notices a target that no longer accepts
+ * connections. A resumed TLS session would likewise hide an expired certificate. Returns 0 or ERR_NOMEM. */
+static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {
-    const struct check_spec *spec = job->spec;
-    bool is_tcp = spec->type == CHECK_TCP;
-    char host[CHECK_HOST_MAX + 2], url[URL_MAX];
-    unsigned port = spec->port != 0 ? spec->port : job->desc->port;
-    host_of(job, host, sizeof(host));
-    if (shard_of(n, job, host, port, &t->loop) != 0)
-        return false;
-    snprintf(url, sizeof(url), "%s://%s:%u%s", spec->type == CHECK_HTTPS ? "https" : "http", host, port,
-             is_tcp ? "/" : spec->path);
-    long dns_cache_s = spec->host[0] != '\0' ? DNS_CACHE_S : 0;
-    t->probe = job->probe;
-    t->spec = spec;
-    t->body_len = 0;
+    struct probe_request *r = &t->request;
+    long dns_cache_s = target_needs_lookup(&r->target, r->host) ? DNS_CACHE_S : 0;
+    long connects_only = is_connect_only(r->spec), is_fresh = connects_only || r->spec->is_consul;
     t->open_errno = 0;
     t->error[0] = '\0';
-    return set_address(t, job) && curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, spec->is_insecure ? 0L : 1L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, spec->is_insecure ? 0L : 2L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, is_tcp ? 1L : 0L) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)spec->timeout_ms) == CURLE_OK;
+    bool is_set = shard_of(n, r, &t->loop) == 0 && request_apply(r, t->easy) &&
+                  curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, r->spec->is_insecure ? 0L : 1L) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, r->spec->is_insecure ? 0L : 2L) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, is_fresh) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
+    return is_set ? curl_loop_add(t->loop, t->easy) : ERR_NOMEM;
 }
 
-int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err *e)
+static CURLcode fail(struct probe_transfer *t, CURLcode code, const char *message)
 {
+    snprintf(t->error, sizeof(t->error), "%s", message);
+    return code;
+}
+
+static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long status, const char *location)
+{
+    struct probe_request *r = &t->request;
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= t->deadline_ms)
+        return CURLE_OPERATION_TIMEDOUT;
+    if (r->n_redirects == r->spec->redirects)
+        return fail(t, CURLE_TOO_MANY_REDIRECTS, "too many redirects");
+    int rc = request_redirect(r, status, location);
+    if (rc == ERR_BADARG)
+        return fail(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
+    if (rc == 0 && lookups_at_limit(n->lookups, now_ms) && target_needs_lookup(&r->target, r->host))
+        return fail(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
+    return rc == 0 && transfer_start(n, t, now_ms) == 0 ? CURLE_OK : CURLE_OUT_OF_MEMORY;
+}
+
+static void on_done(void *arg, CURL *easy, CURLcode code)
+{
+    struct probe_net *n = arg;
+    struct probe_transfer *t = NULL;
+    char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
+    curl_off_t looked_up_us = 0;
+    long http_status = 0;
+    curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
+    curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
+    const struct probe_request *r = &t->request;
+    if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
+        lookups_abandon(n->lookups, clock_mono_ms());
+    if (r->window.failed)
+        code = CURLE_OUT_OF_MEMORY;
+    else if (r->body_len > REQUEST_BODY_MAX || (r->spec->is_consul && r->has_headers && http_status >= 200))
+        code = CURLE_OK; /* Consul ignores errors while it reads the body. */
+    const char *location = code == CURLE_OK ? request_location(r, easy, http_status) : NULL;
+    if (location != NULL && (code = follow(n, t, http_status, location)) == CURLE_OK)
+        return;
+    enum check_status status = evaluate(t, code, http_status, result);
+    uint64_t probe = t->probe;
+    target_output(&r->target, result, output);
+    transfer_release(n, t);
+    n->done(n->arg, probe, status, output);
+}
+
+int probe_net_start(struct probe_net *n, const struct probe_job *job, const struct probe_target *target, struct err *e)
+{
+    uint64_t now_ms = clock_mono_ms();
     struct probe_transfer *t = transfer_get(n);
     if (t == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
-    if (!set_job(n, t, job) || curl_loop_add(t->loop, t->easy) != 0) {
-        transfer_release(n, t);
-        return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
-    }
-    return 0;
+    t->probe = job->probe;
+    t->deadline_ms = now_ms + job->spec->timeout_ms;
+    t->request = (struct probe_request){.spec = job->spec, .target = *target};
+    int rc = request_init(&t->request);
+    if (rc == 0 && (rc = transfer_start(n, t, now_ms)) == 0)
+        return 0;
+    transfer_release(n, t);
+    return err_set(e, rc, "cannot start the request: %s", rc == ERR_NOMEM ? "out of memory" : "invalid URL");
 }
 
 /* ── lifecycle ── */
@@ -336,8 +332,10 @@ void probe_net_free(struct probe_net *n)
 {
     if (n == NULL)
         return;
-    LIST_FOR_EACH (struct probe_transfer, t, &n->running, link)
+    LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
         curl_loop_remove(t->loop, t->easy);
+        request_fini(&t->request);
+    }
     free_all(&n->running);
     free_all(&n->idle);
     for (size_t i = 0; i < SHARDS; i++)

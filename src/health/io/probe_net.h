@@ -1,8 +1,9 @@
-/* HTTP, HTTPS and TCP probes. They use libcurl, which also resolves host names without blocking. */
+/* HTTP, HTTPS, TCP and TLS probes. They use libcurl, which also resolves host names without blocking. */
 #ifndef HEALTH_IO_PROBE_NET_H
 #define HEALTH_IO_PROBE_NET_H
 
 #include "health/io/prober.h"
+#include "health/io/target.h"
 
 struct probe_net;
 
@@ -10,7 +11,9 @@ struct probe_net;
 int probe_net_new(const struct prober_options *o, struct probe_net **out) MUST_CHECK;
 /* Cancels running probes. Accepts NULL. */
 void probe_net_free(struct probe_net *n);
-/* Implements prober_start for CHECK_HTTP, CHECK_HTTPS and CHECK_TCP. */
-int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err *e) MUST_CHECK;
+/* Implements prober_start for CHECK_HTTP, CHECK_HTTPS, CHECK_TCP and CHECK_TLS. Returns ERR_BADARG for an
+ * invalid URL. */
+int probe_net_start(struct probe_net *n, const struct probe_job *job, const struct probe_target *target,
+                    struct err *e) MUST_CHECK;
 
 #endif

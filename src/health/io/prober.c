@@ -1,10 +1,9 @@
 /* Dispatches each probe to the implementation for its check type.
  *
- * A check that names an unconfigured script is critical. Results must be delivered asynchronously, so this result is
- * queued and reported from a zero-delay timer. */
+ * A check that names an unconfigured script or an invalid URL is critical. Results must be delivered asynchronously, so
+ * this result is queued and reported from a zero-delay timer. */
 #include "health/io/prober.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,12 +17,13 @@
 #include "health/io/probe_grpc.h"
 #include "health/io/probe_net.h"
 #include "health/io/probe_script.h"
+#include "health/io/probe_udp.h"
 #include "sys/exec_table.h"
 
 struct queued_result { /* a result that is known immediately but must be reported asynchronously */
     struct list link;
     uint64_t probe;
-    char output[CHECK_SCRIPT_NAME_MAX + 64];
+    char output[ERR_TEXT_MAX];
 };
 
 struct prober {
@@ -32,6 +32,8 @@ struct prober {
     void *arg;
     struct probe_net *net;
     struct probe_grpc *grpc;
+    struct probe_udp udp;
+    struct own_addresses own;
     struct script_runner *runner;
     struct program_table *scripts;
     struct lookups lookups;
@@ -50,13 +52,14 @@ static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
     }
 }
 
-static int report_missing_script(struct prober *p, const struct probe_job *job, struct err *e)
+/* Reports the message in `e` as a critical result. */
+static int report_invalid(struct prober *p, const struct probe_job *job, struct err *e)
 {
     struct queued_result *a = malloc(sizeof(*a));
     if (a == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     a->probe = job->probe;
-    snprintf(a->output, sizeof(a->output), "there is no [script %s] in the configuration", job->spec->script);
+    snprintf(a->output, sizeof(a->output), "%s", e->text);
     list_push(&p->results, &a->link);
     if (!ev_is_active(&p->result_timer)) {
         ev_timer_set(&p->result_timer, 0., 0.);
@@ -65,35 +68,31 @@ static int report_missing_script(struct prober *p, const struct probe_job *job, 
     return 0;
 }
 
-static bool needs_lookup(const struct probe_job *job)
-{
-    char text[ADDRESS_TEXT_MAX];
-    uint8_t address[16];
-    const char *host = job->spec->host[0] != '\0' ? job->spec->host : spec_target(job->desc, job->resolved, text);
-    return job->spec->type != CHECK_SCRIPT && inet_pton(AF_INET, host, address) != 1 &&
-           inet_pton(AF_INET6, host, address) != 1;
-}
-
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
 {
-    if (lookups_at_limit(&p->lookups, clock_mono_ms()) && needs_lookup(job))
-        return err_set(e, ERR_LIMIT, "too many host name lookups are stalled; check this host's name servers");
-    switch (job->spec->type) {
-    case CHECK_HTTP:
-    case CHECK_HTTPS:
-    case CHECK_TCP:
-        return probe_net_start(p->net, job, e);
-    case CHECK_SCRIPT: {
+    enum check_type type = job->spec->type;
+    struct probe_target target;
+    uint64_t now_ms = clock_mono_ms();
+    if (type == CHECK_SCRIPT) {
         const struct program *s = program_table_find(p->scripts, job->spec->script);
-        return s == NULL ? report_missing_script(p, job, e) : script_start(p->runner, s, job, e);
+        if (s != NULL)
+            return script_start(p->runner, s, job, e);
+        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->spec->script);
+        return report_invalid(p, job, e);
     }
-    case CHECK_GRPC:
-    case CHECK_GRPCS:
-        return probe_grpc_start(p->grpc, job, e);
-    case CHECK_TTL:
-        break;
-    }
-    return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(job->spec->type));
+    if (type == CHECK_TTL)
+        return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(type));
+    int rc = target_init(&target, job, &p->own, now_ms, e);
+    if (rc != 0)
+        return rc;
+    if (lookups_at_limit(&p->lookups, now_ms) && target_needs_lookup(&target, target.host))
+        return err_set(e, ERR_LIMIT, LOOKUPS_STALLED);
+    if (type == CHECK_UDP)
+        return probe_udp_start(&p->udp, job, &target, e);
+    if (type == CHECK_GRPC || type == CHECK_GRPCS)
+        return probe_grpc_start(p->grpc, job, &target, e);
+    rc = probe_net_start(p->net, job, &target, e);
+    return rc == ERR_BADARG ? report_invalid(p, job, e) : rc;
 }
 
 static void warn_if_root(const struct config_script *scripts, size_t n)
@@ -122,6 +121,8 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     if (p == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     *p = (struct prober){.loop = o->loop, .done = o->done, .arg = o->arg};
+    p->udp = (struct probe_udp){.loop = o->loop, .lookups = &p->lookups, .done = o->done, .arg = o->arg};
+    list_init(&p->udp.running);
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
     p->result_timer.data = p;
@@ -147,6 +148,8 @@ void prober_free(struct prober *p)
         return;
     probe_net_free(p->net);
     probe_grpc_free(p->grpc);
+    probe_udp_fini(&p->udp);
+    buf_fini(&p->own.addresses);
     script_runner_free(p->runner);
     program_table_free(p->scripts);
     ev_timer_stop(p->loop, &p->result_timer);

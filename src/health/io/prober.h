@@ -1,8 +1,9 @@
-/* Executes probes: HTTP, HTTPS and TCP through libcurl, gRPC through the built-in client, and scripts as child
- * processes.
+/* Executes probes: HTTP, HTTPS, TCP and TLS through libcurl, gRPC and UDP through built-in clients, and scripts as
+ * child processes.
  *
  *     health_due ──► prober_start ──► probe_net ──► curl_loop ─┐
  *                          ├────────► probe_grpc ──► grpc ─────┼──► prober_options.done ──► health_done
+ *                          ├────────► probe_udp ──► dial ──────┤
  *                          └────────► script ──► fork, exec ───┘
  *
  * Use only on the event loop's thread. Results are always delivered asynchronously, never from within prober_start. Do
@@ -21,7 +22,7 @@
 struct lookups;
 struct prober;
 
-/* Called once for each started probe; may start other probes. `output` is one printable line, never NULL, and valid
+/* Called once for each started probe; may start other probes. `output` is one line, never NULL, and valid
  * during the call. CHECK_NONE means that this host lacked memory, file descriptors or processes, so the instance's
  * health is unknown. */
 typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, const char *output);

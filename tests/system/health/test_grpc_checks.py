@@ -59,10 +59,10 @@ def test_tls_skip_verify_is_honoured_over_http(server, tmp_path):
     s = server()
     with HealthTarget(certificate=self_signed_certificate(tmp_path)) as t:
         grpc = {"GRPC": f"127.0.0.1:{t.port}", "GRPCUseTLS": True, "Interval": "1h", "Timeout": "20s"}
-        assert register(s, "web", ID="a", Address="10.0.0.1", Check={**grpc, "TLSSkipVerify": True}) == 200
-        assert register(s, "web", ID="b", Address="10.0.0.2", Check={**grpc, "TLSSkipVerify": False}) == 200
+        assert register(s, "web", ID="a", Address="127.0.0.1", Check={**grpc, "TLSSkipVerify": True}) == 200
+        assert register(s, "web", ID="b", Address="127.0.0.2", Check={**grpc, "TLSSkipVerify": False}) == 200
         wait_until(lambda: "starting" not in (state(s, "web", "a"), state(s, "web", "b")), what="both checks have run")
-        assert s.ask("web.service.local") == ["10.0.0.1"]
+        assert s.ask("web.service.local") == ["127.0.0.1"]
 
 
 def test_tls(server, tmp_path):

@@ -52,6 +52,8 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
     assert_true(probe < FIXTURE_RESULTS_MAX);
     if (spec.timeout_ms == 0 && spec.type != CHECK_SCRIPT)
         spec.timeout_ms = 20000;
+    if (spec.text == NULL)
+        spec.text = "";
     f->specs[probe] = spec;
     struct probe_job job = {.probe = probe,
                             .spec = &f->specs[probe],

@@ -94,10 +94,10 @@ static void http_expected_status_is_configurable(void **state)
 {
     struct fixture *f = *state;
     struct check_spec s = http("/204");
-    s.expect = 204;
+    s.text = "http:// expect=204";
     fixture_expect(&f->probes, s, CHECK_PASSING, "HTTP 204");
     s = http("/ok");
-    s.expect = 204;
+    s.text = "http:// expect=204";
     fixture_expect(&f->probes, s, CHECK_CRITICAL, "HTTP 200, expected 204");
 }
 

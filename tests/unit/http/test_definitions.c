@@ -93,13 +93,14 @@ static const struct {
     {"'weight':'7','priority':2,'region':'eu'", "WEIGHT 7, PRIORITY 2, REGION eu"},
     {"'ports':{'dns':'53/udp'},'region_addresses':{'us':'192.0.2.1'}", "PORT dns=53/udp, ADDR us=192.0.2.1"},
     {"'Ports':[{'Name':'http','Port':81,'Default':true}]", "PORT http=81/tcp"},
-    {PROBE("'TLSSkipVerify':true,'GRPCUseTLS':true,'GRPC':':9/a'"), "CHECK grpcs://:9/a interval=5s insecure=yes"},
-    {PROBE("'GRPC':':9','TLSSkipVerify':true"), "CHECK grpc://:9 interval=5s"},
-    {PROBE("'http':'https://h/','tls_skip_verify':true"), "CHECK https://h/ interval=5s insecure=yes"},
-    {PROBE("'HTTP':'http://h/','Method':'GET','GRPCUseTLS':true"), "CHECK http://h/ interval=5s"},
-    {PROBE("'TCP':':9','Timeout':'1m30s'"), "CHECK tcp://:9 interval=5s timeout=90s"},
+    {PROBE("'TLSSkipVerify':true,'GRPCUseTLS':true,'GRPC':':9/a'"),
+     "CHECK grpcs://:9/a interval=5s insecure=yes mode=consul"},
+    {PROBE("'GRPC':':9','TLSSkipVerify':true"), "CHECK grpc://:9 interval=5s mode=consul"},
+    {PROBE("'http':'https://h/','tls_skip_verify':true"), "CHECK https://h/ interval=5s insecure=yes mode=consul"},
+    {PROBE("'HTTP':'http://h/','Method':'GET','GRPCUseTLS':true"), "CHECK http://h/ interval=5s mode=consul"},
+    {PROBE("'TCP':':9','Timeout':'1m30s'"), "CHECK tcp://:9 interval=5s timeout=90s mode=consul"},
     {PROBE("'TCP':':9','FailuresBeforeCritical':'4','SuccessBeforePassing':0"),
-     "CHECK tcp://:9 interval=5s rise=1 fall=4"},
+     "CHECK tcp://:9 interval=5s fall=4 mode=consul"},
     {CHECK("'TTL':'9s','Timeout':'1s','DeregisterCriticalServiceAfter':'1h'"), "CHECK ttl 9s remove=1h"},
     {"'Checks':[{'TTL':'2s'},{'TTL':'3s'}]," CHECK("'TTL':'1s'"), "CHECK ttl 1s, CHECK ttl 2s, CHECK ttl 3s"},
 
@@ -108,7 +109,7 @@ static const struct {
     {"'Locality':{'Region':'','Zone':''},'EnableTagOverride':false,'Proxy':{'Expose':{}},'Connect':{}", ""},
     {PROBE("'HTTP':'','TCP':':9','GRPC':'','UDP':'','TTL':'0s','Timeout':'','Method':'','Header':{},'Body':'',"
            "'Args':[],'Shell':'','Status':'','TLSServerName':'','TCPUseTLS':false,'FailuresBeforeWarning':0"),
-     "CHECK tcp://:9 interval=5s"},
+     "CHECK tcp://:9 interval=5s mode=consul"},
     {CHECK("'TTL':'9s','Interval':'0s','SuccessBeforePassing':0,'FailuresBeforeCritical':0"), "CHECK ttl 9s"},
 
     {"'SocketPath':'/run/web'", "!SocketPath: Unix sockets are not supported"},
@@ -118,17 +119,27 @@ static const struct {
     {"'Weight':0", "!from 1 to 65535"},
     {"'Weight':1,'Weights':{'Passing':2}", "!Weights.Passing: the weight is already set"},
     {"'Check':[{'TTL':'9s'}]", "!Check: expected an object"},
-    {PROBE("'TCP':':9','TCPUseTLS':true"), "!Check.TCPUseTLS: TCP checks do not support TLS"},
-    {PROBE("'HTTP':'https://h/','TLSServerName':'x'"), "!Check.TLSServerName: not supported"},
-    {PROBE("'TCP':':9','FailuresBeforeWarning':1"), "CHECK tcp://:9 interval=5s"},
-    {PROBE("'HTTP':'http://h/','Method':'HEAD'"), "!Check.Method: HTTP checks send a plain GET"},
+    {PROBE("'TCP':':9','TCPUseTLS':true"), "CHECK tls://:9 interval=5s mode=consul"},
+    {PROBE("'HTTP':'https://h/','TLSServerName':'x'"), "CHECK https://h/ interval=5s sni=x mode=consul"},
+    {PROBE("'TCP':':9','FailuresBeforeWarning':1"), "CHECK tcp://:9 interval=5s warn_after=1 mode=consul"},
+    {PROBE("'HTTP':'http://h/','Method':'HEAD'"), "CHECK http://h/ interval=5s method=HEAD mode=consul"},
     {PROBE("'HTTP':'https://h/','TLSSkipVerify':'true'"), "!Check.TLSSkipVerify: expected true or false"},
     {PROBE("'HTTP':'script:backup'"), "!expected http://... or https://..."},
     {PROBE("'TCP':':9 fall=100'"), "!spaces are not allowed"},
     {PROBE("'TCP':':9','FailuresBeforeCritical':4294967298"), "!from 1 to 100"},
     {PROBE("'TCP':':9','TTL':'9s'"), "!Check.TTL: a check must have only one of"},
     {PROBE("'TTL':'9s'"), "!ttl checks"},
-    {PROBE("'UDP':':9'"), "!Check.UDP: unsupported check type"},
+    {PROBE("'UDP':':9'"), "CHECK udp://:9 interval=5s mode=consul"},
+    {PROBE("'HTTP':'HTTP://h?a b'"), "CHECK http://h/?a%20b interval=5s mode=consul"},
+    {PROBE("'HTTP':'http://h','Header':{'B':['1'],'A':['2']}"),
+     "CHECK http://h interval=5s header=\"A: 2\" header=\"B: 1\" mode=consul"},
+    {PROBE("'HTTP':'http://h','Header':{'A':['1\\r\\nB: 2']}"), "!control characters"},
+    {PROBE("'HTTP':'http://h','Header':{'A':'1'}"), "!Check.Header: expected {"},
+    {PROBE("'HTTP':'http://h','Method':'GET fall=9'"), "!an HTTP method"},
+    {PROBE("'TCP':':9','FailuresBeforeWarning':2"), "!must not exceed"},
+    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'3s'"), "CHECK ttl 9s remove=1m"},
+    {PROBE("'H2PING':':9'"), "!Check.H2PING: unsupported check type"},
+    {CHECK("'AliasService':'db'"), "!Check.AliasService: unsupported check type"},
     {PROBE("'Args':['id']"), "!Check.Args: Scripts are disabled"},
 };
 
@@ -150,7 +161,7 @@ static void file_and_http_differ_as_documented(void **state)
         {CHECK(""), "!is missing", ""},
         {"'Weights':{'Passing':0,'Warning':0}", "!from 1 to 65535", ""},
         {CHECK("'TTL':9000000000"), "!expected a string", "CHECK ttl 9s"},
-        {CHECK("'TCP':':9'"), "CHECK tcp://:9", "!Interval must be > 0"},
+        {CHECK("'TCP':':9'"), "CHECK tcp://:9 mode=consul", "!Interval must be > 0"},
         {"'Check':'script:backup'", "CHECK script:backup", "!Check: expected an object"},
         {"'Checks':[{'TTL':'1s'},{'TTL':'1s'}]", "!twice", "CHECK ttl 1s, CHECK ttl 1001ms"},
         {"'Lease':'1m'", "", "!not supported"},
@@ -165,7 +176,8 @@ static void file_and_http_differ_as_documented(void **state)
 
 static void adding_a_check_keeps_all_attributes(void **state)
 {
-#define PRESERVED "WEIGHT 7, PRIORITY 2, TAG a, META k=v, PORT dns=53/udp, CHECK tcp://:9 interval=5s fall=4, "
+#define PRESERVED                                                                                                      \
+    "WEIGHT 7, PRIORITY 2, TAG a, META k=v, PORT dns=53/udp, CHECK tcp://:9 interval=5s fall=4 mode=consul, "
     char service[TEXT_MAX];
     char check[] = "{'Name':'c','ServiceID':'web','TCP':':9','Interval':'5s','FailuresBeforeCritical':4}";
     struct http_fixture f;
@@ -175,7 +187,7 @@ static void adding_a_check_keeps_all_attributes(void **state)
              "'RegionAddresses':{'us':'192.0.2.1'}," PROBE("'TCP':':9','FailuresBeforeCritical':4"));
     expect_from_request(&f, "PUT /v1/agent/service/register", service, PRESERVED "ADDR us=192.0.2.1");
     expect_from_request(&f, "PUT /v1/agent/check/register", check,
-                        PRESERVED "CHECK tcp://:9 interval=5001ms fall=4, ADDR us=192.0.2.1");
+                        PRESERVED "CHECK tcp://:9 interval=5001ms fall=4 mode=consul, ADDR us=192.0.2.1");
     http_fixture_fini(&f);
 }
 

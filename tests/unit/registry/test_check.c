@@ -17,24 +17,28 @@
 static void test_rise_and_fall(void **state)
 {
     static const struct {
-        uint16_t rise, fall;
+        struct check_spec spec;
         const char *results, *statuses;
     } rows[] = {
-        {2, 3, "pccpcccpcpp", "ppppppccccp"},
-        {2, 3, "cpcpp", "ccccp"},
-        {1, 1, "pcpcw", "pcpcw"},
-        {2, 3, "pwpw", "pwpw"}, /* Changes between passing and warning are immediate. */
-        {2, 3, "cpw", "ccw"},   /* Passing and warning both count for `rise`; the last one wins. */
-        {2, 3, "wccw", "wwww"}, /* Two failures are fewer than `fall`. */
-        {2, 3, "pCp", "pcc"},   /* The report applies immediately; the next probe is subject to `rise`. */
-        {3, 3, "cPcc", "cppp"},
-        {2, 2, "pcpcpc", "pppppp"}, /* Failures must be consecutive. */
-        {100, 100, "cp", "cc"},
+        {{.rise = 2, .fall = 3}, "pccpcccpcpp", "ppppppccccp"},
+        {{.rise = 2, .fall = 3}, "cpcpp", "ccccp"},
+        {{.rise = 1, .fall = 1}, "pcpcw", "pcpcw"},
+        {{.rise = 2, .fall = 3}, "pwpw", "pwpw"}, /* Changes between passing and warning are immediate. */
+        {{.rise = 2, .fall = 3}, "cpw", "ccw"},   /* Passing and warning both count for `rise`; the last one wins. */
+        {{.rise = 2, .fall = 3}, "wccw", "wwww"}, /* Two failures are fewer than `fall`. */
+        {{.rise = 2, .fall = 3},
+         "pCp",
+         "pcc"}, /* The report applies immediately; the next probe is subject to `rise`. */
+        {{.rise = 3, .fall = 3}, "cPcc", "cppp"},
+        {{.rise = 2, .fall = 2}, "pcpcpc", "pppppp"}, /* Failures must be consecutive. */
+        {{.rise = 100, .fall = 100}, "cp", "cc"},
+        {{.rise = 2, .fall = 4, .warn_after = 2}, "pccccpcc", "ppwwcccc"},
+        {{.rise = 2, .fall = 3, .warn_after = 1, .is_consul = true}, "pcpp", "pwwp"},
     };
     static const char letters[] = "?pwc";
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct check_state c = {0};
-        struct check_spec spec = {.rise = rows[i].rise, .fall = rows[i].fall};
+        struct check_spec spec = rows[i].spec;
         for (size_t n = 0; rows[i].results[n] != '\0'; n++) {
             char r = rows[i].results[n];
             enum check_status before = c.status;

@@ -35,9 +35,14 @@ static void test_valid_specs(void **state)
         {"grpc://:9000/shop.Cart interval=5s", CHECK_GRPC, 9000, 0, 2, 3, 5000, 2000, 0, "", "shop.Cart"},
         {"grpc://", CHECK_GRPC, 0, 0, 2, 3, 10000, 2000, 0, "", ""},
         {"grpcs://[2001:db8::1]:443/ insecure=yes", CHECK_GRPCS, 443, 0, 2, 3, 10000, 2000, 0, "2001:db8::1", ""},
+        {"http://h/x interval=1s mode=consul", CHECK_HTTP, 80, 0, 1, 1, 1000, 10000, 0, "h", "/x"},
+        {"https://u:1@p@h/a@b fall=2 mode=consul", CHECK_HTTPS, 443, 0, 1, 2, 10000, 10000, 0, "h", "/a@b"},
+        {"http:///x mode=consul", CHECK_HTTP, 0, 0, 1, 1, 10000, 10000, 0, "", "/x"},
+        {"http://h/?q=\"a rise=5", CHECK_HTTP, 0, 0, 5, 3, 10000, 2000, 0, "h", "/?q=\"a"},
+        {"udp://:53 body=\"a  rise=5\"", CHECK_UDP, 53, 0, 2, 3, 10000, 2000, 0, "", ""},
         {"ttl 15s remove=10m", CHECK_TTL, 0, 0, 2, 3, 15000, 2000, 600000, "", ""},
         {"script:disk_free.sh interval=30s", CHECK_SCRIPT, 0, 0, 2, 3, 30000, 0, 0, "",
-         ""}, /* A timeout of 0 selects the one configured for the script. */
+         "disk_free.sh"}, /* A timeout of 0 selects the one configured for the script. */
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct check_spec s;
@@ -47,7 +52,9 @@ static void test_valid_specs(void **state)
             fail_msg("%s: %s", rows[i].in, e.text);
         assert_int_equal(s.type, rows[i].type);
         assert_int_equal(s.port, rows[i].port);
-        assert_int_equal(s.expect, rows[i].expect);
+        char expect[CHECK_SPEC_TEXT_MAX];
+        check_option(&s, "expect", expect);
+        assert_int_equal(atoi(expect), rows[i].expect);
         assert_int_equal(s.rise, rows[i].rise);
         assert_int_equal(s.fall, rows[i].fall);
         assert_int_equal(s.interval_ms, rows[i].interval_ms);
@@ -91,7 +98,28 @@ static void test_invalid_specs(void **state)
         {"http://:/", "port"},
         {"http://:80x/", "port"},
         {"http://a b/", "b/"},
-        {"http://user@host/", "expected"},
+        {"tcp://user:secret@host", "expected"},
+        {"http://u:secret@h:0/", "port"},
+        {"http://u:secret/x@h/", "port"},
+        {"htp://u:secret@h/", "expected"},
+        {"http:// header=\"A: secret\\r\\nB: c\"", "control"},
+        {"http:// header=\"A: secret\\x00\"", "control"},
+        {"http:// header=secret", "Name: value"},
+        {"http:// header=A: secret", "with spaces"},
+        {"http:// header=content-length:5", "Content-Length"},
+        {"http:// body=\"secret", "closing quote"},
+        {"http:// body=\"secret\"x", "closing quote"},
+        {"http:// body=\"\\x1\"", "escapes"},
+        {"http:// body=\"\\", "escapes"},
+        {"http:// method=\"GET /x\"", "method"},
+        {"http:// method=HEAD match=x", "HEAD"},
+        {"http:// expect=200,", "HTTP status"},
+        {"http:// expect=20x", "HTTP status"},
+        {"http:// redirects=11", "0 to 10"},
+        {"tls:// sni=a/b", "host name"},
+        {"tcp:// sni=a", "sni"},
+        {"tcp:// warn_after=4", "fall=3"},
+        {"ttl 1s initial=up", "passing"},
         {"http://[::1/", "[IPv6]"},
         {"http://[]/", "[IPv6]"},
         {"http://[1234]/", "[IPv6]"},
@@ -137,7 +165,7 @@ static void test_invalid_specs(void **state)
         char strings[CHECK_STRINGS_MAX];
         struct err e = {.text = ""};
         int rc = check_spec_parse(rows[i].in, strings, &s, &e);
-        if (rc != ERR_BADARG || strstr(e.text, rows[i].word) == NULL)
+        if (rc != ERR_BADARG || strstr(e.text, rows[i].word) == NULL || strstr(e.text, "secret") != NULL)
             fail_msg("\"%s\": code %d, text \"%s\", expected \"%s\"", rows[i].in, rc, e.text, rows[i].word);
     }
 }
@@ -183,8 +211,8 @@ static void assert_same(const struct check_spec *a, const struct check_spec *b)
     assert_string_equal(a->host, b->host);
     assert_string_equal(a->path, b->path);
     assert_string_equal(a->script, b->script);
-    assert_memory_equal(&a->type, &b->type,
-                        offsetof(struct check_spec, is_insecure) - offsetof(struct check_spec, type));
+    assert_memory_equal(&a->interval_ms, &b->interval_ms,
+                        offsetof(struct check_spec, is_insecure) - offsetof(struct check_spec, interval_ms));
     assert_int_equal(a->is_insecure, b->is_insecure);
 }
 

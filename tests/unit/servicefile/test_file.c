@@ -113,8 +113,8 @@ static const char consul_file[] =
 static void consul_definitions_are_read(void **state)
 {
     accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 "
-                         "(https://:5000/h interval=90s timeout=1500ms insecure=yes) "
-                         "(tcp://10.0.0.7:8000 rise=1 fall=4) (ttl 90s)\n");
+                         "(https://:5000/h interval=90s timeout=1500ms insecure=yes mode=consul) "
+                         "(tcp://10.0.0.7:8000 fall=4 mode=consul) (ttl 90s)\n");
     accepts("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
             "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": \"2\"}]}",
             "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n2: b 1-1-1-1-2 1.1.1.1 2 w1 p0\n");
@@ -122,11 +122,11 @@ static void consul_definitions_are_read(void **state)
 
 static void grpc_checks_are_read(void **state)
 {
-    accepts(
-        "{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
-        "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
-        "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
-        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info) (grpcs://:8002 interval=5s insecure=yes)\n");
+    accepts("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
+            "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
+            "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
+            "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info mode=consul) (grpcs://:8002 interval=5s "
+            "insecure=yes mode=consul)\n");
 }
 
 static void http_api_key_spellings_are_accepted(void **state)
@@ -135,16 +135,16 @@ static void http_api_key_spellings_are_accepted(void **state)
             " \"Weights\": {\"Passing\": 3, \"Warning\": 0}, \"EnableTagOverride\": false, \"Meta\": {},"
             " \"Check\": {\"HTTP\": \"http://:1/\", \"Header\": {}, \"TLSSkipVerify\": false,"
             " \"FailuresBeforeCritical\": 2}}}",
-            "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2)\n");
+            "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2 mode=consul)\n");
 }
 
 static void extension_keys_are_read(void **state)
 {
-    accepts(
-        "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1,2001:db8::1\", \"port\": 1, \"weight\": 7,"
-        " \"priority\": 2, \"ports\": {\"http\": 80, \"stats\": \"9/udp\"}, \"check\": \"tcp://:80 interval=1s\","
-        " \"checks\": [\"ttl 5s\", {\"tcp\": \":9\"}]}]}",
-        "1: a 1-1-1-1-1 1.1.1.1,2001:db8::1 1 w7 p2 http:80 stats:9/udp (tcp://:80 interval=1s) (ttl 5s) (tcp://:9)\n");
+    accepts("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1,2001:db8::1\", \"port\": 1, \"weight\": 7,"
+            " \"priority\": 2, \"ports\": {\"http\": 80, \"stats\": \"9/udp\"}, \"check\": \"tcp://:80 interval=1s\","
+            " \"checks\": [\"ttl 5s\", {\"tcp\": \":9\"}]}]}",
+            "1: a 1-1-1-1-1 1.1.1.1,2001:db8::1 1 w7 p2 http:80 stats:9/udp (tcp://:80 interval=1s) (ttl 5s) (tcp://:9 "
+            "mode=consul)\n");
     accepts("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,"
             " \"ports\": [{\"name\": \"http\", \"port\": 80}]}}",
             "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 http:80\n");
@@ -220,7 +220,8 @@ static void ignored_keys_warn_once(void **state)
         "{\"warning\": 2},"
         " \"check\": \"tcp://:1 remove=1m\"}]}",
         NULL, false,
-        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=90m)\n3: b 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=1m)\n",
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=90m mode=consul)\n3: b 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 "
+        "remove=1m)\n",
         "web.json:2: services[0].connect: \"connect\" is not supported and is ignored\nweb.json:2: "
         "services[0].check.name: \"name\" is not supported and is ignored\nweb.json:2: services[0].check: automatic "
         "removal (deregister_critical_service_after) is ignored: instances in service files are permanent\nweb.json:3: "
@@ -339,33 +340,31 @@ static void invalid_instances_are_rejected(void **state)
 
 static void invalid_checks_are_rejected(void **state)
 {
-    rejects(ONE("\"check\": 1"), "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"grpc\" "
-                                 "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
-    rejects(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"grpc\" or \"ttl\" is missing");
+    rejects(ONE("\"check\": 1"),
+            "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"udp\", \"grpc\" "
+            "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
+    rejects(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"udp\", \"grpc\" or \"ttl\" is missing");
     rejects(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
-            "web.json:3: services[0].check.http: a check must have only one of \"http\", \"tcp\", \"grpc\" or \"ttl\"; "
+            "web.json:3: services[0].check.http: a check must have only one of \"http\", \"tcp\", \"udp\", \"grpc\" or "
+            "\"ttl\"; "
             "use a \"checks\" list for several checks");
     rejects(ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
             "web.json:4: services[0].checks[1]: invalid check \"tcp://:0\": expected a port from 1 to 65535 after the "
             "colon");
-    rejects(CHECK("\"http\": \"http://:1/ interval=1s\""),
-            "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": spaces are not allowed");
+    rejects(CHECK("\"tcp\": \":1 interval=1s\""),
+            "web.json:3: services[0].check.tcp: \":1 interval=1s\": spaces are not allowed");
     rejects(CHECK("\"http\": \"ftp://x\""),
             "web.json:3: services[0].check.http: invalid URL \"ftp://x\": expected http://... or https://...");
-    rejects(CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
-            "web.json:4: services[0].check.method: HTTP checks send a plain GET; configure a [script NAME] for other "
-            "requests");
-    rejects(CHECK("\"http\": \"http://:1/\", \"header\": {\"a\": [\"b\"]}"),
-            "web.json:3: services[0].check.header: HTTP checks send a plain GET; configure a [script NAME] for other "
-            "requests");
+    rejects(CHECK("\"http\": \"http://:1/\",\n\"header\": {\"a\": [1]}"),
+            "web.json:4: services[0].check.header: expected {\"NAME\": [\"VALUE\"]}");
     rejects(CHECK("\"args\": [\"/bin/x\"]"),
             "web.json:3: services[0].check.args: Scripts are disabled in definitions: configure [script NAME], and use "
             "the check \"script:NAME\" in a service file");
     rejects(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
             "web.json:3: services[0].check.ScriptArgs: Scripts are disabled in definitions: configure [script NAME], "
             "and use the check \"script:NAME\" in a service file");
-    rejects(CHECK("\"udp\": \":1\""),
-            "web.json:3: services[0].check.udp: unsupported check type; use \"http\", \"tcp\", \"grpc\" or \"ttl\"");
+    rejects(CHECK("\"h2ping\": \":1\""), "web.json:3: services[0].check.h2ping: unsupported check type; use \"http\", "
+                                         "\"tcp\", \"udp\", \"grpc\" or \"ttl\"");
     rejects(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
             "web.json:3: services[0].check.intervall: unknown key in a check; did you mean \"interval\"?");
     rejects(CHECK("\"tcp\": \":1\", \"interval\": 10"), "web.json:3: services[0].check.interval: expected a string");
@@ -374,11 +373,11 @@ static void invalid_checks_are_rejected(void **state)
     rejects(CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
             "web.json:3: services[0].check.interval: invalid duration \"1.0005s\" (examples: 500ms, 10s, 1m30s)");
     rejects(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
-            "web.json:3: services[0].check.success_before_passing: invalid value 2 remove=1m: expected a number from 0 "
-            "to 100");
+            "web.json:3: services[0].check.success_before_passing: invalid value 2 remove=1m: expected a number of 0 "
+            "or more");
     rejects(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
             "web.json:3: services[0].check: check: unknown option \"interval\" for ttl checks; valid options are "
-            "remove, each as key=value");
+            "remove, initial, each as key=value");
 }
 
 /* ── truncated and oversized files ── */

@@ -1,0 +1,112 @@
+#include "config.h" /* _GNU_SOURCE */
+#include "health/io/probe_udp.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/io/clock.h"
+#include "health/io/lookups.h"
+#include "net/dial.h"
+
+struct udp_exchange {
+    struct list link;
+    struct probe_udp *owner;
+    uint64_t probe;
+    const struct check_spec *spec;
+    struct probe_target target;
+    struct dial *dial; /* NULL once the socket is open */
+    ev_io io;
+    ev_timer timeout;
+};
+
+static void exchange_free(struct udp_exchange *x)
+{
+    ev_timer_stop(x->owner->loop, &x->timeout);
+    ev_io_stop(x->owner->loop, &x->io);
+    if (x->io.fd >= 0)
+        close(x->io.fd);
+    dial_cancel(x->dial);
+    list_remove(&x->link);
+    free(x);
+}
+
+static void finish(struct udp_exchange *x, enum check_status status, const char *output)
+{
+    char text[CHECK_OUTPUT_MAX];
+    x->owner->done(x->owner->arg, x->probe, status, target_output(&x->target, output, text));
+    exchange_free(x);
+}
+
+static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct udp_exchange *x = timer->data;
+    char match[CHECK_SPEC_TEXT_MAX];
+    if (x->dial != NULL && dial_is_resolving(x->dial)) {
+        lookups_abandon(x->owner->lookups, clock_mono_ms());
+        finish(x, CHECK_CRITICAL, "timeout while resolving the host name");
+    } else if (x->dial == NULL) {
+        finish(x, check_option(x->spec, "match", match) > 0 ? CHECK_CRITICAL : CHECK_PASSING, "no response");
+    }
+}
+
+static void on_readable(struct ev_loop *loop, ev_io *io, int events)
+{
+    struct udp_exchange *x = io->data;
+    char match[CHECK_SPEC_TEXT_MAX], response[UINT16_MAX];
+    size_t match_len = check_option(x->spec, "match", match);
+    ssize_t len = recv(io->fd, response, sizeof(response), 0);
+    if (len >= 0 && memmem(response, (size_t)len, match, match_len) != NULL)
+        finish(x, CHECK_PASSING, "response received");
+    else if (len >= 0 || errno != EAGAIN)
+        finish(x, CHECK_CRITICAL, len >= 0 ? "the response does not match" : dial_strerror(errno));
+}
+
+static void on_dialled(void *arg, int fd, const char *reason)
+{
+    struct udp_exchange *x = arg;
+    char body[CHECK_SPEC_TEXT_MAX];
+    x->dial = NULL;
+    ev_io_set(&x->io, fd, EV_READ);
+    if (fd < 0) {
+        finish(x, fd == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
+    } else if (send(fd, body, check_option(x->spec, "body", body), 0) < 0) {
+        finish(x, errno == ENOBUFS || errno == ENOMEM ? CHECK_NONE : CHECK_CRITICAL, dial_strerror(errno));
+    } else {
+        ev_io_start(x->owner->loop, &x->io);
+        ev_timer_again(x->owner->loop, &x->timeout); /* A timeout passes, so the target gets all of it. */
+    }
+}
+
+int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const struct probe_target *target, struct err *e)
+{
+    struct udp_exchange *x = malloc(sizeof(*x));
+    if (x == NULL)
+        return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
+    *x = (struct udp_exchange){.owner = u, .probe = job->probe, .spec = job->spec, .target = *target};
+    const char *host = target_address(target, target->host);
+    if (strcasecmp(host, "localhost") == 0) /* UDP has no handshake whose failure would select the next address. */
+        host = "127.0.0.1";
+    ev_now_update(u->loop);
+    int rc = dial_start(u->loop, host, target->port, UINT32_MAX, on_dialled, x, &x->dial);
+    if (rc != 0) {
+        free(x);
+        return err_set(e, rc, "cannot start the probe: %s", err_string(rc));
+    }
+    dial_use_udp(x->dial);
+    ev_io_init(&x->io, on_readable, -1, 0);
+    ev_timer_init(&x->timeout, on_timeout, job->spec->timeout_ms / 1e3, job->spec->timeout_ms / 1e3);
+    ev_set_priority(&x->timeout, EV_MINPRI); /* After a stall, a pending ICMP error must win over the timeout. */
+    x->io.data = x->timeout.data = x;
+    ev_timer_start(u->loop, &x->timeout);
+    list_push(&u->running, &x->link);
+    return 0;
+}
+
+void probe_udp_fini(struct probe_udp *u)
+{
+    while (!list_is_empty(&u->running))
+        exchange_free(CONTAINER_OF(u->running.next, struct udp_exchange, link));
+}

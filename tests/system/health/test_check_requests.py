@@ -1,0 +1,222 @@
+"""What probes send, where they connect and how they judge the response, for native and Consul definitions."""
+
+import contextlib
+import itertools
+import json
+import socket
+import subprocess
+
+import pytest
+
+import hosts
+from http_client import register
+from listing import check, instance, state
+from ports import free_port
+from scripted_target import ScriptedTarget
+from waiting import TIMEOUT_S, wait_until
+
+IDS = (f"i{n}" for n in itertools.count())
+
+# The verdicts of Consul 1.7.3, by the part of the URL after the port.
+CONSUL_VERDICTS = {
+    "passing": ["", "?a=b", "#top", "/200/a b/é", "/204", "/299", "/200?delay=3", "/200?hops=9", "/200?fault=short",
+                "/200?fault=endless", "/302?to=200/a%20b", *(f"/{n}?to=/200" for n in (301, 302, 303, 307, 308))],
+    "warning": ["/429", "/302?to=/429"],
+    "critical": ["/304", "/300?to=/200", "/302", "/302?to=/500", "/200?hops=10", "/401", "/500?fault=endless",
+                 "/302?to=file:///etc/passwd", "/302?to=ftp://127.0.0.1/", "/302?to=http://["],
+}
+
+
+@pytest.fixture(scope="module")
+def certificate(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tls")
+    files = str(folder / "cert.pem"), str(folder / "key.pem")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-out", files[0],
+                    "-addext", "subjectAltName=DNS:web.test,DNS:localhost", "-keyout", files[1]],
+                   check=True, capture_output=True)
+    return files
+
+
+@pytest.fixture
+def s(server, certificate):
+    return server(options={"health.ca_file": certificate[0]})
+
+
+@pytest.fixture
+def t():
+    with ScriptedTarget() as target:
+        yield target
+
+
+def result(s, id):
+    wait_until(lambda: check(s, "web", id)[1], what="the first probe has ended")
+    return check(s, "web", id)
+
+
+def start_native(s, spec, timeout="20s", address="127.0.0.1"):
+    id = next(IDS)
+    s.call("REGISTER", "web", address, 9, "ID", id, "TTL", 0, "CHECK", f"{spec} interval=1h timeout={timeout}")
+    return id
+
+
+def native(s, spec, **more):
+    return result(s, start_native(s, spec, **more))
+
+
+def consul(s, address="127.0.0.1", **fields):
+    id = next(IDS)
+    assert register(s, "web", ID=id, Address=address, Port=9, Check={"Interval": "1h", **fields}) == 200
+    return result(s, id)
+
+
+def test_consul_verdicts(s, t):
+    for verdict, paths in CONSUL_VERDICTS.items():
+        for path in paths:
+            assert consul(s, HTTP=f"http://{t.endpoint}{path}")[0] == verdict, path
+    assert consul(s, HTTP=f"http://{t.endpoint}/302?to=/200", DisableRedirects=True)[0] == "critical"
+    assert consul(s, HTTP=f"http://{t.endpoint}/429?body=abcdef", OutputMaxSize=3) == ("warning", "HTTP 429: abc")
+
+
+def test_native_verdicts(s, t):
+    for spec, *expected in [
+        ("204", "critical", "HTTP 204, expected 200"),
+        ("429", "critical", "HTTP 429, expected 200"),
+        ("204 expect=200,204", "passing", "HTTP 204"),
+        ("404 expect=2xx,4xx", "passing", "HTTP 404"),
+        ("503?body=busy warn=5xx", "warning", "HTTP 503: busy"),
+        ("200?hops=2 redirects=2", "passing", "HTTP 200"),
+        ("200?hops=3 redirects=2", "critical", "too many redirects"),
+        ('200?pad=40000&body=%00is++up match="is  up"', "passing", "HTTP 200"),
+        (f"200?pad=16500&body=up match={'.' * 900}up", "passing", "HTTP 200"),  # spans two reads
+        ("200?body=down match=up", "critical", "HTTP 200, expected a matching body: down"),
+        ("302?to=/200&body=up match=up redirects=1", "critical", "HTTP 200, expected a matching body"),
+        ("200?fault=endless match=up", "critical", "HTTP 200, expected a matching body: " + "x" * 255),
+        ("500?body=a%00%1b%ff%0a%c3%a9", "critical", "HTTP 500, expected 200: a??? é"),
+    ]:
+        assert native(s, f"http://{t.endpoint}/{spec}") == tuple(expected), spec
+
+
+def test_request_is_the_same_through_every_interface(server, t):
+    url = f"http://me:p%40ss@{t.endpoint}/"
+    fields = {"http": url, "method": "PUT", "body": '{"a":  "é\\"}\n',
+              "header": {"Host": ["web.test"], "X-Two": ["a b", "c"], "X-Empty": [""]}}
+    spec = url + r' method=PUT body="{\"a\":  \"\xc3\xa9\\\"}\n" header=Host:web.test header="X-Two: a b"' \
+        " header=X-Two:c header=X-Empty:"
+    service = {"name": "web", "id": "file", "address": "127.0.0.1", "port": 9, "check": {**fields, "interval": "1h"}}
+    s = server(files={"web.json": json.dumps({"service": service})}, options={"registry.services_dir": "{folder}"})
+    s.cli("register", "web", "127.0.0.1", 9, "--id", "cli", "--check", f"{spec} interval=1h timeout=20s")
+    assert {result(s, "file"), result(s, "cli"), native(s, spec), consul(s, **fields)} == {("passing", "HTTP 200")}
+    for r in t.requests:
+        assert (r.method, r.body.decode(), r.headers["Content-Type"]) == ("PUT", fields["body"], None)
+        assert {name: r.headers.get_all(name) for name in fields["header"]} == fields["header"]
+        assert r.headers["Authorization"] == "Basic bWU6cEBzcw=="
+    for method in "HEAD", "POST", "GET", "OPTIONS":  # These probes reuse the libcurl handles of the ones above.
+        assert consul(s, HTTP=f"http://{t.endpoint}/?body=ok", Method=method)[0] == "passing"
+        r = t.requests[-1]
+        assert (r.method, r.body, r.headers["Authorization"], r.headers["X-Two"]) == (method, b"", None, None)
+
+
+def test_secrets_stay_with_their_origin(s, t):
+    def sent(target, path):
+        assert consul(s, HTTP=f"http://u:p@{t.endpoint}/{path}", Method="POST", Body="b",
+                      Header={"Cookie": ["c"], "X-Key": ["k"]})[0] == "passing"
+        r = target.requests[-1]
+        return r.method, r.body, sum(name in r.headers for name in ("Authorization", "Cookie", "X-Key"))
+
+    with ScriptedTarget() as other:
+        assert sent(t, "307?to=/200") == ("POST", b"b", 3)
+        assert sent(t, f"302?to=http://{t.endpoint}/200") == ("GET", b"", 3)
+        assert sent(t, f"302?to=http://localhost:{t.port}/200") == ("GET", b"", 0)
+        assert sent(other, f"307?to=//{other.endpoint}/200") == ("POST", b"", 0)
+        assert sent(t, f"302?to=http://{other.endpoint}/302?to=http://{t.endpoint}/200") == ("GET", b"", 0)
+
+
+def test_secrets_stay_out_of_output_and_logs(s, t):
+    for query, end in [("echo=Authorization", "*" * 16), ("echo=X-Key", ": *******"), ("echo=X-Key&pad=250", ".*****")]:
+        assert native(s, f"http://user:hunter2@{t.endpoint}/500?{query} header=X-Key:hunter3")[1].endswith(end)
+    s.wait_log("HTTP 500", count=3)
+    assert "hunte" not in s.log()
+
+
+def test_tls(s, t, certificate):
+    with ScriptedTarget(certificate=certificate) as secure:
+        for fields in {"TCP": secure.endpoint, "TCPUseTLS": True}, {"HTTP": f"https://{secure.endpoint}/?hops=1"}, \
+                {"HTTP": f"http://{t.endpoint}/302?to=https://{secure.endpoint}/"}:
+            assert consul(s, **fields, TLSSkipVerify=True)[0] == "passing"
+            assert consul(s, **fields)[0] == "critical"
+            assert consul(s, **fields, TLSServerName="other.test")[0] == "critical"
+            assert (consul(s, **fields, TLSServerName="web.test")[0], secure.names[-1]) == ("passing", "web.test")
+        assert {r.headers["Host"] for r in secure.requests} == {secure.endpoint}
+        assert native(s, f"tls://:{secure.port} sni=web.test") == ("passing", "connected")
+    assert consul(s, TCP=t.endpoint, TCPUseTLS=True, TLSSkipVerify=True, Timeout="1s")[0] == "critical"
+
+
+def test_udp(s):
+    assert consul(s, UDP=f"localhost:{free_port()}") == ("critical", "connection refused")
+    with socket.socket(type=socket.SOCK_DGRAM) as udp:
+        udp.bind(("127.0.0.1", 0))
+        udp.settimeout(TIMEOUT_S)
+        port = udp.getsockname()[1]
+        for response, verdict in (b"\0pong", "passing"), (b"", "critical"):
+            id = start_native(s, rf'udp://:{port} body="\x00ping" match=pong')
+            datagram, sender = udp.recvfrom(100)
+            udp.sendto(response, sender)
+            assert (datagram, result(s, id)[0]) == (b"\0ping", verdict)
+        assert consul(s, UDP=f"127.0.0.1:{port}", Timeout="200ms") == ("passing", "no response")
+        assert native(s, f"udp://:{port} match=pong", timeout="200ms") == ("critical", "no response")
+
+
+def test_initial_status(server):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        fields = {"http": f"http://127.0.0.1:{silent.getsockname()[1]}/", "interval": "1h", "timeout": "10m",
+                  "status": "passing", "failures_before_critical": 5}
+        service = {"name": "web", "id": "file", "address": "127.0.0.1", "port": 9, "check": fields}
+        s = server(files={"web.json": json.dumps({"service": service})},
+                   options={"registry.services_dir": "{folder}", "store.type": "sqlite", "store.path": "{folder}/db"})
+        assert register(s, "web", ID="http", Address="127.0.0.1", Check=fields) == 200
+        assert register(s, "web", ID="ttl", Check={"TTL": "1h", "Status": "warning"}) == 200
+        assert [state(s, "web", id) for id in ("file", "http", "ttl")] == ["passing", "passing", "warning"]
+    assert result(s, "file")[0] == result(s, "http")[0] == "critical"
+    s.call("REPORT", "web", "ttl", "critical")
+    s.restart()
+    assert state(s, "web", "ttl") == "starting"
+
+
+def test_long_quoted_check_is_preserved(server, cluster, t):
+    spec = rf'http://u:p@{t.endpoint}/ header="X-Key: {"k" * 3000}" body="a  \\n\n\"\x00" timeout=20s mode=consul'
+    s, c = server(options={"store.type": "sqlite", "store.path": "{folder}/db"}), cluster(nodes=2)
+    s.call("REGISTER", "web", "127.0.0.1", 9, "ID", "a", "TTL", 0, "CHECK", spec)
+    s.restart()
+    static = server(files={"web.json": s.cli("export", "--format", "services").stdout},
+                    options={"registry.services_dir": "{folder}"})
+    s.cli("backup", s.path("backup.json"))
+    c[0].cli("restore", s.path("backup.json"))
+    c.wait_answer("web", ["127.0.0.1"])
+    c[0].stop()
+    for node in s, static, c[1]:
+        wait_until(lambda: [entry["check"] for entry in instance(node, "web", "a")["checks"]] == [spec])
+    assert {r.body for r in t.requests} == {b'a  \\n\n"\0'}
+
+
+def test_localhost_is_the_host_of_the_instance(server, certificate):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.ExitStack() as stack:
+        here, there = stack.enter_context(contextlib.closing(hosts.Hosts(2)))
+        with there:
+            remote = stack.enter_context(ScriptedTarget(there.address, 80))
+            secure = stack.enter_context(ScriptedTarget(there.address, 443, certificate))
+        stack.enter_context(here)
+        local = stack.enter_context(ScriptedTarget())
+        s = server(options={"health.ca_file": certificate[0]})
+        for host in "localhost", "LocalHost.", "127.0.0.1", "127.9.9.9", "0.0.0.0", "[::1]", "[::]":
+            note = f" (probed {there.address} instead of {host.strip('[]')})"
+            assert consul(s, there.address, HTTP=f"http://{host}/?hops=1") == ("passing", "HTTP 200" + note)
+            assert remote.requests[-1].headers["Host"] == host
+        for kind in "TCP", "UDP", "GRPC":
+            assert consul(s, there.address, **{kind: local.endpoint}) == (
+                "critical", f"connection refused (probed {there.address} instead of 127.0.0.1)")
+        assert consul(s, there.address, HTTP="http://127.0.0.1/302?to=https://localhost/")[0] == "passing"
+        assert secure.names == ["localhost"]
+        assert consul(s, here.address, TCP=local.endpoint) == ("passing", "connected")
+        assert native(s, f"tcp://{local.endpoint}", address=there.address) == ("passing", "connected")
