@@ -289,6 +289,11 @@ static uint64_t revision(const struct store *s)
     return c->received > 0 ? epoch_public(c, c->received, 0) : 0;
 }
 
+static uint64_t first_revision(const struct store *s)
+{
+    return ((const struct cluster *)(const void *)s)->epoch.offset;
+}
+
 static void store_status(struct store *s, struct store_status *out)
 {
     const struct cluster *c = (const struct cluster *)(void *)s;
@@ -304,6 +309,7 @@ const struct store_vtable store_cluster = {
     .is_durable = true,
     .is_shared = true,
     .revision = revision,
+    .first_revision = first_revision,
     .submit = submit,
     .poll = updates_poll,
     .status = store_status,

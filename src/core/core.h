@@ -50,6 +50,7 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     struct changelog *changelog;
     const struct store_vtable *store_vtable;
     struct store *store;
+    uint64_t first_revision; /* The value that was passed to registry_new. */
 };
 
 /* Creates a core, or returns ERR_NOMEM. core_free does not free the dependencies. */

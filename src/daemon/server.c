@@ -171,6 +171,7 @@ static int make_core(struct server *s)
         .changelog = s->changelog,
         .store_vtable = s->env.store_vtable,
         .store = s->env.store,
+        .first_revision = revision,
     };
     struct core_callbacks callbacks = {.arg = s,
                                        .probe = on_probe,

@@ -27,9 +27,14 @@ libhttp_a_SOURCES += \
 	src/http/consul/health.c \
 	src/http/consul/ids.c \
 	src/http/consul/ids.h \
+	src/http/consul/params.c \
+	src/http/consul/regex.c \
+	src/http/consul/regex.h \
 	src/http/consul/register.c \
 	src/http/consul/routes.c \
+	src/http/consul/selectors.c \
 	src/http/consul/status.c \
+	src/http/consul/unsupported.c \
 	src/http/consul/write.c \
 	src/http/http.h \
 	src/http/list.c \

@@ -77,7 +77,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
 
 static bool is_ignored_param(const char *name)
 {
-    static const char *const names[] = {"index", "wait", "stale", "cached", "token", "dc", "near"};
+    static const char *const names[] = {"index", "wait", "token", "dc"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (strcmp(names[i], name) == 0)
             return true;
@@ -100,7 +100,8 @@ static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache
     const struct http_target *t = &call->request->target;
     struct http_cache *c = call->server->cache;
     q->len = 1;
-    q->text[0] = (char)call->is_synced; /* affects the X-Consul-Effective-Consistency header */
+    q->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
+    key_append(q, call->server->datacenter); /* a reload can change it */
     key_append(q, call->args[0]);
     for (size_t i = 0; i < t->n_params; i++) {
         if (is_ignored_param(t->params[i].name))

@@ -29,6 +29,7 @@
 
 struct http_cache;
 struct http_ids;
+struct http_selector;
 struct http_tokens;
 struct http_token;
 struct alert_tracker;
@@ -49,13 +50,14 @@ struct http_request {
     struct http_target target;
     const char *token;         /* from X-Consul-Token, Authorization: Bearer or ?token=; NULL if absent */
     const char *last_event_id; /* Last-Event-ID header, or NULL */
-    const char *if_none_match;
-    const char *peer;   /* the client's IP address, or NULL if the client is on this machine */
-    const char *host;   /* Host header; NULL if absent or over TLS, where it needs no validation */
-    const char *origin; /* Origin header, or NULL; browsers may omit it for reads */
-    bool is_cross_site; /* Sec-Fetch-Site shows that a page of another origin sent the request */
-    bool is_browser;    /* the User-Agent is a browser's; a page cannot hide this in a cross-site request */
-    const char *body;   /* NUL-terminated; "" if there is no body */
+    const char *if_none_match, *accept;
+    const char *namespace_name, *partition; /* X-Consul-Namespace and X-Consul-Partition headers, or NULL */
+    const char *peer;                       /* the client's IP address, or NULL if the client is on this machine */
+    const char *host;                       /* Host header; NULL if absent or over TLS, where it needs no validation */
+    const char *origin;                     /* Origin header, or NULL; browsers may omit it for reads */
+    bool is_cross_site;                     /* Sec-Fetch-Site shows that a page of another origin sent the request */
+    bool is_browser;  /* the User-Agent is a browser's; a page cannot hide this in a cross-site request */
+    const char *body; /* NUL-terminated; "" if there is no body */
     size_t body_len;
 };
 
@@ -153,6 +155,7 @@ struct http_server {
     const struct http_tokens *tokens;       /* NULL if access is unrestricted */
     struct http_names names[2];             /* valid Host names besides `node`: DNS domains and [http] names */
     const char *version;
+    const char *datacenter;
     const char *node;         /* the name of this server */
     const char *node_address; /* this server's IP address, such as "10.0.0.5" */
     struct rng rng;           /* for timeout jitter */
@@ -167,6 +170,9 @@ struct http_server {
 
 /* Call after every registry change. Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct effect *change);
+/* Converts a revision to an X-Consul-Index, which is positive and below 10^14. Each revision adds 2. */
+uint64_t http_index(const struct http_server *s, uint64_t revision);
+uint64_t http_latest_index(const struct http_server *s); /* the index of the registry's current revision */
 
 enum http_outcome { HTTP_RESPONDED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
 
@@ -207,6 +213,7 @@ struct http_route {
     bool can_wait;     /* supports blocking queries, with the parameters index, wait, consistent and stale */
     const char *query; /* space-separated names of the query parameters, or NULL */
     const char *help;  /* one-line summary for the man page and OpenAPI */
+    const struct http_selector *selectors; /* what ?filter can select, or NULL if the route has no filter */
 };
 
 /* NULL-terminated list of route tables, each ending with a NULL pattern. A path that matches a literal pattern is not
@@ -234,9 +241,11 @@ bool http_response_begin(struct http_call *call, uint16_t status, const char *ty
 bool http_is_allowed(const struct http_call *call, enum http_right right, const char *service);
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
-/* Implements a blocking query. Returns true if the handler must return HTTP_WAIT because `revision`, the last change of
+/* Returns ?index, or 0 if the request is not a blocking query. */
+uint64_t http_client_index(const struct http_call *call);
+/* Implements a blocking query. Returns true if the handler must return HTTP_WAIT because `index`, the last change of
  * the requested data, is not newer than ?index. http_call_begin has already validated ?index and ?wait. */
-bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t revision);
+bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index);
 /* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. */
 bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char *service);
 

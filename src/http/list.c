@@ -19,22 +19,23 @@ static void free_list(struct http_stream *s)
     free(l);
 }
 
-/* Writes the next instance of the current service, or advances to the next service. */
-static void write_next(struct list_stream *l)
+/* Writes the next instance of the current service, or advances to the next service. Returns the cost in steps. */
+static size_t write_next(struct list_stream *l)
 {
     struct instance *i = l->kind->instance != NULL ? registry_walk_instance(&l->walk) : NULL;
     if (i != NULL) {
         l->kind->instance(l->call, &l->json, i);
-        return;
+        return 1;
     }
     struct service *s = registry_walk_service(&l->walk);
     l->is_done = s == NULL;
     if (s == NULL)
-        return;
+        return 1;
     if (s->n_registered == 0 || !http_is_allowed(l->call, RIGHT_READ, s->name))
         registry_walk_skip(&l->walk);
     else if (l->kind->service != NULL)
         l->kind->service(l->call, &l->json, s);
+    return 1 + (l->kind->service != NULL && http_param(l->call, "filter") != NULL ? s->n_registered : 0);
 }
 
 #define STEPS_MAX 256 /* elements per pump call; even those that a filter discards cost about 10 us each */
@@ -51,12 +52,12 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
         if (l->kind->first != NULL)
             l->kind->first(l->call, &l->json);
     }
-    for (unsigned steps = 0; !l->is_done && !out->failed && out->len < end && steps < STEPS_MAX; steps++)
-        write_next(l);
+    for (size_t steps = 0; !l->is_done && !out->failed && out->len < end && steps < STEPS_MAX;)
+        steps += write_next(l);
     if (!l->is_done)
         return HTTP_PUMP_MORE;
     if (l->kind->last != NULL)
-        l->kind->last(&l->json);
+        l->kind->last(l->call, &l->json);
     json_close(&l->json, l->kind->bracket == '[' ? ']' : '}');
     return HTTP_PUMP_END;
 }

@@ -12,7 +12,7 @@ struct http_list_kind {
     void (*service)(struct http_call *call, struct json *j, struct service *s);
     void (*instance)(struct http_call *call, struct json *j, struct instance *i);
     void (*first)(struct http_call *call, struct json *j); /* optional; called after the opening bracket */
-    void (*last)(struct json *j);                          /* optional; called before the closing bracket */
+    void (*last)(struct http_call *call, struct json *j);  /* optional; called before the closing bracket */
 };
 
 /* Streams a list as the body of call->response, which must exist. Omits services that the token may not read. Returns

@@ -1,5 +1,7 @@
 #include "http/options.h"
 
+#include <string.h>
+
 #include "config/option.h"
 
 #define AT(field)      .offset = offsetof(struct config_http, field)
@@ -25,6 +27,20 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return ini_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");
     return 0;
 }
+
+static int datacenter_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    if (value[0] == '\0' || value[strspn(value, "abcdefghijklmnopqrstuvwxyz0123456789-_")] != '\0')
+        return err_set(e, ERR_BADARG, "expected a name of lowercase letters, digits, '-' and '_'");
+    return option_text.set(row, value, base, e);
+}
+
+static bool datacenter_is_equal(const struct option *row, const void *a, const void *b)
+{
+    return option_text.is_equal(row, a, b);
+}
+
+static const struct option_type option_datacenter = {"word", datacenter_set, datacenter_is_equal, option_text_clear};
 
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
@@ -54,6 +70,9 @@ static const struct option options[] = {
          "Additional domain names, including their subdomains, that are accepted in the HTTP Host header. IP "
          "addresses, single-label names, this server's name and names in the served domains are always accepted. To "
          "prevent DNS rebinding attacks, requests for other hosts are rejected unless they carry a token or use TLS."},
+    {"http", "datacenter", &option_datacenter, AT(datacenter), .value = "dc1", .max = 63,
+     .help = "Datacenter name that the Consul API reports. Requests for any other datacenter fail. Use the same name "
+             "on all nodes of a cluster."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections. Further connections receive status 429 and are closed."},
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,

@@ -9,6 +9,7 @@ struct config_http {
     size_t n_listen, n_tls_listen;
     char *tls_cert, *tls_key, *tls_client_ca; /* paths of PEM files, or NULL if unset */
     char *tokens;                             /* path of the token file, or NULL for unrestricted access */
+    char *datacenter;
     bool insecure;
     struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */
     size_t n_names;

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "http/consul/filter.h"
+#include "http/consul/consul.h"
 #include "http/http.h"
 #include "http/origin.h"
 #include "http/routes.h"
@@ -107,17 +107,25 @@ const char *http_param(const struct http_call *call, const char *name)
     return NULL;
 }
 
-/* Parses ?index, which defaults to 0. Returns false if it is invalid. */
+/* Parses ?index, which defaults to 0. Returns false if it is invalid. Lua formats an index of 10^14 or more as in
+ * "1.79e+15". Such an index is not from this server, so it counts as 0 and the client receives a current one. */
 static bool read_index(const struct http_call *call, uint64_t *out)
 {
     const char *text = http_param(call, "index");
+    int end = 0;
     *out = 0;
-    if (text == NULL || text[0] == '\0')
+    if (text == NULL || (sscanf(text, "%*[0-9.]e%*1[+ ]1%*1[4-9]%n", &end) <= 0 && text[end] == '\0'))
         return true;
-    if (strlen(text) > 19 || text[strspn(text, "0123456789")] != '\0')
+    if (strlen(text) > 20 || text[strspn(text, "0123456789")] != '\0')
         return false;
     *out = strtoull(text, NULL, 10);
     return true;
+}
+
+uint64_t http_client_index(const struct http_call *call)
+{
+    uint64_t index;
+    return read_index(call, &index) ? index : 0;
 }
 
 static bool read_wait(const struct http_call *call, uint64_t *ms)
@@ -150,11 +158,10 @@ bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char
     return true;
 }
 
-bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t revision)
+bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t index)
 {
-    uint64_t index;
-    (void)read_index(call, &index);
-    return index != 0 && revision <= index && index <= registry_revision(call->server->deps->registry) &&
+    uint64_t known = http_client_index(call);
+    return known != 0 && index <= known && known <= http_latest_index(call->server) &&
            http_prepare_wait(call, topic, service);
 }
 
@@ -216,17 +223,11 @@ static void refuse_method(struct http_call *call, unsigned methods)
         http_response_header(call->response, "Allow", "%s", allow);
 }
 
-/* Responds with 404, as Consul does. For /v1/kv/ the body is empty, because scripts treat the output of `curl -s` as
- * the key's value. */
 static void refuse_path(struct http_call *call)
 {
-    const char *path = call->request->target.path;
-    if (strncmp(path, "/v1/kv/", 7) == 0)
-        (void)!http_response_begin(call, 404, NULL);
-    else
-        (void)http_fail(call, 404, "Invalid URL path: %s",
-                        strncmp(path, "/v1/", 4) == 0 ? "not a recognized HTTP API endpoint"
-                                                      : "HTTP API paths start with /v1/");
+    bool is_api = strncmp(call->request->target.path, "/v1/", 4) == 0;
+    (void)http_fail(call, 404, "Invalid URL path: %s",
+                    is_api ? "not a recognized HTTP API endpoint" : "HTTP API paths start with /v1/");
 }
 
 static bool find_route(struct http_call *call)
@@ -247,6 +248,9 @@ static bool find_route(struct http_call *call)
             methods |= r->methods;
         }
     }
+    call->route = consul_unsupported_route(call->request->target.path);
+    if (call->route != NULL && call->request->method != HTTP_OPTIONS)
+        return true;
     if (methods != 0)
         refuse_method(call, methods);
     else
@@ -267,9 +271,9 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     }
     if (request->token == NULL)
         request->token = http_param(call, "token");
-    if (!http_call_authorize(call) || http_origin_reject(call))
+    if (!http_call_authorize(call) || http_origin_reject(call) || (call->is_consul && consul_reject(call)))
         return false;
-    if (http_filter_check(http_param(call, "filter"), &e) != 0) {
+    if (http_filter_check(http_param(call, "filter"), call->route->selectors, &e) != 0) {
         (void)http_fail(call, 400, "%s", e.text);
         return false;
     }
@@ -277,7 +281,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
         (void)http_fail(call, 400, "Invalid index");
         return false;
     }
-    if (call->route->can_wait && !read_wait(call, &ignored)) {
+    if ((call->route->can_wait || call->is_consul) && !read_wait(call, &ignored)) {
         (void)http_fail(call, 400, "Invalid wait time");
         return false;
     }

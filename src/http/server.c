@@ -1,8 +1,25 @@
-/* Updates the shared state in struct http_server when the registry changes. */
+/* Updates the shared state in struct http_server when the registry changes, and converts revisions to indexes. */
 #include <string.h>
 
 #include "http/consul/ids.h"
 #include "http/http.h"
+
+#define US_PER_INDEX   16
+#define INDEX_BASE_MAX UINT64_C(90000000000000) /* leaves 10^13 indexes for the changes after the first revision */
+
+/* Only the first revision, a time in microseconds, is scaled down. See "Indexes" in docs/design/http.md. */
+uint64_t http_index(const struct http_server *s, uint64_t revision)
+{
+    const struct core_deps *d = s->deps;
+    uint64_t first =
+        d->store_vtable->first_revision != NULL ? d->store_vtable->first_revision(d->store) : d->first_revision;
+    return first / US_PER_INDEX % INDEX_BASE_MAX + 2 * (revision > first ? revision - first : 0) + 1;
+}
+
+uint64_t http_latest_index(const struct http_server *s)
+{
+    return http_index(s, registry_revision(s->deps->registry));
+}
 
 /* A cluster resync delivers revisions out of order, but an index must never decrease. */
 static void raise_to(uint64_t *index, uint64_t revision)

@@ -143,6 +143,8 @@ struct store_vtable {
     void (*close)(struct store *s); /* First commits or fails all pending writes. Accepts NULL. */
     /* Returns the revision to resume from, above all that were issued before, or 0 if the store tracks none. */
     uint64_t (*revision)(const struct store *s);
+    /* Optional. Returns the revision from which all nodes of a shared store currently count. */
+    uint64_t (*first_revision)(const struct store *s);
     /* Calls `each` for every record at startup, except expired re-registration blocks. Stops at the first nonzero
      * result and returns it. */
     int (*load)(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg, struct err *e);

@@ -45,7 +45,9 @@ static enum http_outcome parse_request(struct http_call *call)
     q->type_name = type != NULL && *type != '\0' ? type : "A";
     q->type = message_type(q->type_name);
     if (name == NULL || *name == '\0')
-        return http_fail(call, 400, "missing name parameter; example: ?name=web.service.local&type=SRV");
+        return http_fail(call, 400,
+                         "missing name parameter; example: ?name=web.service.local&type=SRV (Consul's prepared queries "
+                         "are not supported)");
     if (dns_name_parse(name, &q->name, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (q->type == 0)

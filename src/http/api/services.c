@@ -171,7 +171,7 @@ enum http_outcome api_service(struct http_call *call)
     const struct service *s = registry_service(r, call->args[0]);
     uint64_t now_ms = call->server->time->now_ms, index = consul_index(call->server, s);
     struct json j;
-    if (consul_must_wait(call, call->args[0], index))
+    if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;

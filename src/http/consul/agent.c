@@ -29,11 +29,11 @@ static void members(struct json *j, const struct instance *i)
     json_bool(j, "EnableTagOverride", false);
 }
 
-static void agent_service(struct json *j, const char *key, const struct instance *i)
+static void agent_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
     members(j, i);
-    json_text(j, "Datacenter", CONSUL_DATACENTER);
+    json_text(j, "Datacenter", call->server->datacenter);
     json_close(j, '}');
 }
 
@@ -44,11 +44,8 @@ static void list_service(struct http_call *call, struct json *j, struct instance
         return;
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
-    json_open(j, NULL, '{');
-    members(j, i);
-    json_text(j, "Datacenter", CONSUL_DATACENTER);
-    json_close(j, '}');
-    http_filter_apply(http_param(call, "filter"), j, &mark);
+    agent_service(call, j, NULL, i);
+    consul_filter(call, j, &mark);
 }
 
 enum http_outcome consul_agent_services(struct http_call *call)
@@ -65,7 +62,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
     if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
-    if (i == NULL)
+    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
         return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
     if (!consul_begin(call, 0, &j))
         return HTTP_RESPONDED;
@@ -79,7 +76,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
         http_prepare_wait(call, TOPIC_SERVICE, i->service->name))
         return HTTP_WAIT;
     json_text(&j, "ContentHash", hash);
-    json_text(&j, "Datacenter", CONSUL_DATACENTER);
+    json_text(&j, "Datacenter", call->server->datacenter);
     json_close(&j, '}');
     http_response_header(call->response, "X-Consul-Contenthash", "%s", hash);
     return HTTP_RESPONDED;
@@ -93,7 +90,7 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
     for (uint16_t k = 0; is_agent_instance(i) && consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
         consul_check(j, check.id, call->server, i, &check, 0);
-        http_filter_apply(http_param(call, "filter"), j, &mark);
+        consul_filter(call, j, &mark);
     }
 }
 
@@ -115,7 +112,7 @@ static void health_entry(struct json *j, const struct http_call *call, const str
     struct consul_check check;
     json_open(j, NULL, '{');
     json_text(j, "AggregatedStatus", consul_status(consul_instance_status(i)));
-    agent_service(j, "Service", i);
+    agent_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call->server, i, &check, 0);
@@ -123,16 +120,22 @@ static void health_entry(struct json *j, const struct http_call *call, const str
     json_close(j, '}');
 }
 
+static bool wants_text(const struct http_call *call)
+{
+    const char *format = http_param(call, "format"), *accept = call->request->accept;
+    return (format != NULL && strcmp(format, "text") == 0) ||
+           (accept != NULL && strncmp(accept, "text/plain", 10) == 0);
+}
+
 /* Starts a response whose HTTP status reflects `worst`. Returns true if the caller must write the JSON body. With
  * ?format=text, the body is just the status name. */
 static bool health_begin(struct http_call *call, enum check_status worst, struct json *j)
 {
-    const char *format = http_param(call, "format");
     if (!consul_begin(call, 0, j))
         return false;
     call->response->status = http_status_of(worst);
     http_response_header(call->response, "X-Consul-Reason", "%s", consul_status(worst));
-    if (format == NULL || strcmp(format, "text") != 0)
+    if (!wants_text(call))
         return true;
     call->response->type = "text/plain";
     buf_puts(&call->response->body, consul_status(worst));
@@ -142,8 +145,7 @@ static bool health_begin(struct http_call *call, enum check_status worst, struct
 static enum http_outcome no_service(struct http_call *call, const char *what)
 {
     struct json j;
-    const char *format = http_param(call, "format");
-    if (format != NULL && strcmp(format, "text") == 0)
+    if (wants_text(call))
         return http_fail(call, 404, "%s %.200s", what, call->args[0]);
     if (consul_begin(call, 0, &j)) {
         call->response->status = 404;
@@ -180,7 +182,7 @@ enum http_outcome consul_agent_health_id(struct http_call *call)
     struct json j;
     if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
-    if (i == NULL)
+    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
         return no_service(call, "ServiceId");
     if (health_begin(call, consul_instance_status(i), &j))
         health_entry(&j, call, i);

@@ -3,60 +3,13 @@
 
 #include <stdlib.h>
 
-/* ── services: their names, and the tags of all their instances ── */
-
-static int compare_strings(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
-static void write_tags(struct json *j, struct service *s)
-{
-    size_t n = 0, cap = 0;
-    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-        cap += instance->desc->n_tags;
-    const char **tags = calloc(cap + 1, sizeof(*tags));
-    if (tags == NULL) {
-        j->out->failed = true;
-        return;
-    }
-    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
-        const struct instance_spec *d = instance->desc;
-        for (uint16_t k = 0; k < d->n_tags; k++)
-            tags[n++] = d->more->tags[k];
-    }
-    qsort(tags, n, sizeof(*tags), compare_strings);
-    for (size_t i = 0; i < n; i++)
-        if (i == 0 || strcmp(tags[i], tags[i - 1]) != 0)
-            json_text(j, NULL, tags[i]);
-    free(tags);
-}
-
-static void list_service(struct http_call *call, struct json *j, struct service *s)
-{
-    json_name(j, s->name);
-    json_open(j, NULL, '[');
-    write_tags(j, s);
-    json_close(j, ']');
-}
-
-enum http_outcome consul_catalog_services(struct http_call *call)
-{
-    static const struct http_list_kind kind = {.bracket = '{', .service = list_service};
-    uint64_t index = call->server->catalog_revision != 0 ? call->server->catalog_revision : 1;
-    if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
-        return HTTP_WAIT;
-    return consul_list(call, index, &kind);
-}
-
 /* ── instances of one service ── */
 
-static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
+/* Returns false, and writes nothing, if ?filter excludes the instance. */
+static bool write_entry(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     struct http_mark mark = http_filter_mark(j);
-    if (!consul_has_tags(call, i))
-        return;
     json_open(j, NULL, '{');
     consul_node_members(j, call->server, i);
     consul_node_meta(j, "NodeMeta", i);
@@ -72,10 +25,16 @@ static void catalog_service(struct http_call *call, struct json *j, struct insta
     json_text(j, "ServiceSocketPath", "");
     json_bool(j, "ServiceEnableTagOverride", false);
     consul_proxy(j, "ServiceProxy", "ServiceConnect");
-    json_uint(j, "CreateIndex", i->revision);
-    json_uint(j, "ModifyIndex", i->revision);
+    json_uint(j, "CreateIndex", http_index(call->server, i->revision));
+    json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
     json_close(j, '}');
-    http_filter_apply(http_param(call, "filter"), j, &mark);
+    return consul_filter(call, j, &mark);
+}
+
+static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (consul_has_tags(call, i))
+        write_entry(call, j, i);
 }
 
 enum http_outcome consul_catalog_service(struct http_call *call)
@@ -83,70 +42,139 @@ enum http_outcome consul_catalog_service(struct http_call *call)
     return consul_instances(call, catalog_service);
 }
 
-/* ── nodes ── */
+/* ── services: their names, and the tags of all their instances ── */
 
-/* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
-static void list_node(struct http_call *call, struct json *j, struct instance *i)
+static int compare_strings(const void *a, const void *b)
 {
-    const char *node = spec_meta(i->desc, META_NODE);
-    if (node == NULL || http_ids_node_instance(call->server->ids, node) != i)
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+/* The filter applies to the instance's catalog entry, which is not part of this response. */
+static bool is_selected(struct http_call *call, struct json *j, struct instance *i)
+{
+    struct http_mark mark = http_filter_mark(j);
+    bool is_match = consul_has_node_meta(call, i) && (http_param(call, "filter") == NULL || write_entry(call, j, i));
+    http_filter_rewind(j, &mark);
+    return is_match;
+}
+
+static void list_service(struct http_call *call, struct json *j, struct service *s)
+{
+    struct http_mark mark = http_filter_mark(j);
+    bool has_instance = false;
+    size_t n = 0, cap = 0;
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+        cap += instance->desc->n_tags;
+    const char **tags = calloc(cap + 1, sizeof(*tags));
+    if (tags == NULL) {
+        j->out->failed = true;
         return;
-    struct http_mark mark = http_filter_mark(j);
-    consul_node(j, NULL, call->server, i);
-    http_filter_apply(http_param(call, "filter"), j, &mark);
+    }
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
+        const struct instance_spec *d = instance->desc;
+        if (!is_selected(call, j, instance))
+            continue;
+        has_instance = true;
+        for (uint16_t k = 0; k < d->n_tags; k++)
+            tags[n++] = d->more->tags[k];
+    }
+    qsort(tags, n, sizeof(*tags), compare_strings);
+    json_name(j, s->name);
+    json_open(j, NULL, '[');
+    for (size_t i = 0; i < n; i++)
+        if (i == 0 || strcmp(tags[i], tags[i - 1]) != 0)
+            json_text(j, NULL, tags[i]);
+    json_close(j, ']');
+    if (!has_instance)
+        http_filter_rewind(j, &mark);
+    free(tags);
 }
 
-static void list_self(struct http_call *call, struct json *j)
+enum http_outcome consul_catalog_services(struct http_call *call)
 {
-    struct http_mark mark = http_filter_mark(j);
-    consul_node(j, NULL, call->server, NULL);
-    http_filter_apply(http_param(call, "filter"), j, &mark);
-}
-
-enum http_outcome consul_catalog_nodes(struct http_call *call)
-{
-    static const struct http_list_kind kind = {.bracket = '[', .first = list_self, .instance = list_node};
-    uint64_t index = call->server->catalog_revision != 0 ? call->server->catalog_revision : 1;
+    static const struct http_list_kind kind = {.bracket = '{', .service = list_service};
+    uint64_t index = http_index(call->server, call->server->catalog_revision);
     if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }
 
+/* ── nodes ── */
+
+static void write_node(struct http_call *call, struct json *j, const struct instance *i)
+{
+    struct http_mark mark = http_filter_mark(j);
+    if (!consul_has_node_meta(call, i))
+        return;
+    consul_node(j, NULL, call->server, i);
+    consul_filter(call, j, &mark);
+}
+
+/* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
+static void list_node(struct http_call *call, struct json *j, struct instance *i)
+{
+    const char *node = spec_meta(i->desc, META_NODE);
+    if (node != NULL && http_ids_node_instance(call->server->ids, node) == i)
+        write_node(call, j, i);
+}
+
+static void list_self(struct http_call *call, struct json *j)
+{
+    write_node(call, j, NULL);
+}
+
+enum http_outcome consul_catalog_nodes(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .first = list_self, .instance = list_node};
+    uint64_t index = http_index(call->server, call->server->catalog_revision);
+    if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
+        return HTTP_WAIT;
+    return consul_list(call, index, &kind);
+}
+
+/* catalog/node-services has an array of services where catalog/node has an object. */
+static bool has_array(const struct http_call *call)
+{
+    return strstr(call->route->pattern, "node-services") != NULL;
+}
+
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (strcmp(consul_node_name(call->server, i), call->args[0]) != 0)
+    if (!consul_is_on_node(call->server, i, call->args[0]))
         return;
     struct http_mark mark = http_filter_mark(j);
-    consul_service_named(j, http_service_id(i, id), i);
-    http_filter_apply(http_param(call, "filter"), j, &mark);
+    if (!has_array(call))
+        json_name(j, http_service_id(i, id));
+    consul_service(j, NULL, call->server, i);
+    consul_filter(call, j, &mark);
 }
 
 static void open_node(struct http_call *call, struct json *j)
 {
     const struct instance *i = http_ids_node_instance(call->server->ids, call->args[0]);
     consul_node(j, "Node", call->server, i);
-    json_open(j, "Services", '{');
+    json_open(j, "Services", has_array(call) ? '[' : '{');
 }
 
-static void close_services(struct json *j)
+static void close_services(struct http_call *call, struct json *j)
 {
-    json_close(j, '}');
+    json_close(j, has_array(call) ? ']' : '}');
 }
 
 enum http_outcome consul_catalog_node(struct http_call *call)
 {
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
-    uint64_t index = registry_revision(call->server->deps->registry);
+    uint64_t index = http_latest_index(call->server);
     struct json j;
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    if (strcmp(call->args[0], call->server->node) == 0 ||
+    if (consul_is_on_node(call->server, NULL, call->args[0]) ||
         http_ids_node_instance(call->server->ids, call->args[0]) != NULL)
         return consul_list(call, index, &kind);
     if (consul_begin(call, index, &j))
-        json_text(&j, NULL, NULL);
+        buf_puts(j.out, has_array(call) ? "{\"Node\":null,\"Services\":null}" : "null");
     return HTTP_RESPONDED;
 }
 
@@ -155,7 +183,7 @@ enum http_outcome consul_catalog_datacenters(struct http_call *call)
     struct json j;
     if (consul_begin(call, 0, &j)) {
         json_open(&j, NULL, '[');
-        json_text(&j, NULL, CONSUL_DATACENTER);
+        json_text(&j, NULL, call->server->datacenter);
         json_close(&j, ']');
     }
     return HTTP_RESPONDED;

@@ -74,7 +74,7 @@ static void write_head(struct json *j, const char *node, const struct consul_che
     json_text(j, "Output", c->output);
 }
 
-static void write_tail(struct json *j, const char *type, uint64_t revision)
+static void write_tail(struct json *j, const char *type, uint64_t index)
 {
     json_text(j, "Type", type);
     json_text(j, "Interval", "");
@@ -82,13 +82,13 @@ static void write_tail(struct json *j, const char *type, uint64_t revision)
     json_uint(j, "ExposedPort", 0);
     json_open(j, "Definition", '{');
     json_close(j, '}');
-    json_uint(j, "CreateIndex", revision);
-    json_uint(j, "ModifyIndex", revision);
+    json_uint(j, "CreateIndex", index);
+    json_uint(j, "ModifyIndex", index);
     json_close(j, '}');
 }
 
 void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
-                  const struct consul_check *c, uint64_t revision)
+                  const struct consul_check *c, uint64_t index)
 {
     char id[HTTP_ID_MAX];
     if (key != NULL)
@@ -98,10 +98,10 @@ void consul_check(struct json *j, const char *key, const struct http_server *s, 
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_tags(j, "ServiceTags", i);
-    write_tail(j, c->type, revision);
+    write_tail(j, c->type, index);
 }
 
-void consul_node_check(struct json *j, const struct http_server *s)
+void consul_node_check(struct json *j, const char *node)
 {
     static const struct consul_check alive = {.id = "serfHealth",
                                               .name = "Serf Health Status",
@@ -109,7 +109,7 @@ void consul_node_check(struct json *j, const struct http_server *s)
                                               .notes = "",
                                               .output = "Agent alive and reachable"};
     json_open(j, NULL, '{');
-    write_head(j, s->node, &alive);
+    write_head(j, node, &alive);
     json_text(j, "ServiceID", "");
     json_text(j, "ServiceName", "");
     json_open(j, "ServiceTags", '[');

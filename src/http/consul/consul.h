@@ -9,7 +9,6 @@
 #include "http/http.h"
 #include "http/list.h"
 
-#define CONSUL_DATACENTER  "dc1"
 #define CONSUL_NODE_ID_MAX 37
 
 /* ── write.c: JSON fragments ── */
@@ -26,8 +25,6 @@ enum http_outcome consul_instances(struct http_call *call,
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
  * mode ends, because that reduces the served instances without a new revision. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);
-/* Like http_must_wait, for an index from consul_index. */
-bool consul_must_wait(struct http_call *call, const char *service, uint64_t index);
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
 /* Maps the instance's state to passing, warning or critical. */
 enum check_status consul_instance_status(const struct instance *i);
@@ -52,11 +49,27 @@ void consul_locality(struct json *j, const struct instance *i); /* writes nothin
 /* Writes placeholder service mesh objects under the two given keys. */
 void consul_proxy(struct json *j, const char *proxy, const char *connect);
 /* Writes an instance as the service object of the catalog and health endpoints. */
-void consul_service(struct json *j, const char *key, const struct instance *i);
-/* escapes the untrusted key `id` */
-void consul_service_named(struct json *j, const char *id, const struct instance *i);
+void consul_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i);
+
+/* ── params.c: request parameters ── */
+
+/* Validates the parameters and headers that all routes share. Returns true after setting an error response. */
+bool consul_reject(struct http_call *call);
 /* Returns true if the instance has every tag that the request names with ?tag. */
 bool consul_has_tags(const struct http_call *call, const struct instance *i);
+/* Returns true if the instance's node has every pair that the request names with ?node-meta. */
+bool consul_has_node_meta(const struct http_call *call, const struct instance *i);
+/* Returns true if `node` is the name or the ID of the instance's node. */
+bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
+/* Applies ?filter to the element written since `mark`; see http_filter_apply. */
+bool consul_filter(const struct http_call *call, struct json *j, const struct http_mark *mark);
+
+/* ── unsupported.c ── */
+
+/* Returns a route that explains why the Consul feature at `path` is unavailable, or NULL for any other path. */
+const struct http_route *consul_unsupported_route(const char *path);
+/* Implements the reads of an empty key-value store. */
+enum http_outcome consul_kv(struct http_call *call);
 
 /* ── check.c ── */
 
@@ -69,8 +82,8 @@ struct consul_check {
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
 /* Writes a check object. `key` is its member name, or NULL inside an array. */
 void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
-                  const struct consul_check *c, uint64_t revision);
-void consul_node_check(struct json *j, const struct http_server *s); /* writes the always passing serfHealth check */
+                  const struct consul_check *c, uint64_t index);
+void consul_node_check(struct json *j, const char *node); /* writes the always passing serfHealth check */
 
 /* ── handlers, described in routes.c ── */
 

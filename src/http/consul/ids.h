@@ -17,9 +17,10 @@
 
 #define HTTP_ID_MAX    255 /* bytes of a ServiceID or CheckID, NUL included */
 #define META_ID        "consul-id"
-#define META_NODE      "consul-node"   /* metadata key for an external node, one without an agent */
-#define META_CHECK     "consul-check-" /* key prefix for a CheckID, followed by the check's number (from 1) */
-#define META_CHECKNAME "consul-name-"  /* key prefix for a check's Name, followed by the check's number */
+#define META_NODE      "consul-node"       /* metadata key for an external node, one without an agent */
+#define META_CHECK     "consul-check-"     /* key prefix for a CheckID, followed by the check's number (from 1) */
+#define META_CHECKNAME "consul-name-"      /* key prefix for a check's Name, followed by the check's number */
+#define META_NODE_META "consul-node-meta-" /* key prefix for the metadata of an external node */
 
 struct http_ids;
 

@@ -45,7 +45,7 @@ static void member(struct json *j, const char *key, const struct http_server *s)
     json_uint(j, "Port", SERF_PORT);
     json_open(j, "Tags", '{');
     json_text(j, "build", CONSUL_VERSION ":rollcall");
-    json_text(j, "dc", CONSUL_DATACENTER);
+    json_text(j, "dc", s->datacenter);
     json_text(j, "role", "consul");
     json_close(j, '}');
     json_uint(j, "Status", 1); /* Serf's code for "alive" */
@@ -78,8 +78,8 @@ enum http_outcome consul_agent_self(struct http_call *call)
         return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
     json_open(&j, "Config", '{');
-    json_text(&j, "Datacenter", CONSUL_DATACENTER);
-    json_text(&j, "PrimaryDatacenter", CONSUL_DATACENTER);
+    json_text(&j, "Datacenter", s->datacenter);
+    json_text(&j, "PrimaryDatacenter", s->datacenter);
     json_text(&j, "NodeName", s->node);
     json_text(&j, "NodeID", consul_node_id(s->node, id));
     json_text(&j, "Revision", s->version);

@@ -11,14 +11,20 @@
 
 /* ── response headers and indexes ── */
 
-bool consul_begin(struct http_call *call, uint64_t revision, struct json *j)
+bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
 {
     if (!http_response_begin(call, 200, "application/json"))
         return false;
     struct http_response *r = call->response;
-    if (revision != 0) {
-        http_response_header(r, "X-Consul-Effective-Consistency", "%s", call->is_synced ? "consistent" : "leader");
-        http_response_header(r, "X-Consul-Index", "%" PRIu64, revision);
+    if (index != 0) {
+        bool is_stale = http_param(call, "stale") != NULL || http_param(call, "max_stale") != NULL;
+        if (http_param(call, "cached") != NULL) /* the response is always current, which satisfies any Cache-Control */
+            http_response_header(r, "X-Cache", "MISS");
+        http_response_header(r, "X-Consul-Effective-Consistency", "%s",
+                             call->is_synced ? "consistent"
+                             : is_stale      ? "stale"
+                                             : "leader");
+        http_response_header(r, "X-Consul-Index", "%" PRIu64, index);
         http_response_header(r, "X-Consul-Knownleader", "true");
         http_response_header(r, "X-Consul-Lastcontact", "0");
         http_response_header(r, "X-Consul-Query-Backend", "blocking-query");
@@ -33,26 +39,19 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
     return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_RESPONDED;
 }
 
-/* Protection mode starts with a new revision but can end without one, so the low bit of the index marks its end. */
-static uint64_t index_of(uint64_t revision, bool is_protected)
-{
-    return 2 * revision + !is_protected;
-}
-
+/* Protection mode starts with a new revision but can end without one, so it lowers the index by one while it lasts. */
 uint64_t consul_index(const struct http_server *s, const struct service *service)
 {
     if (service == NULL || service->revision == 0)
-        return index_of(s->removal_revision, false);
-    return index_of(service->revision, service->is_protected);
+        return http_index(s, s->removal_revision);
+    return http_index(s, service->revision) - service->is_protected;
 }
 
-bool consul_must_wait(struct http_call *call, const char *service, uint64_t index)
+/* There are no network coordinates, so ?near distinguishes only the named node from all others. */
+static bool is_near(const struct http_call *call, const struct instance *i)
 {
-    const char *text = http_param(call, "index");
-    uint64_t client_index = text != NULL ? strtoull(text, NULL, 10) : 0;
-    return client_index != 0 && index <= client_index &&
-           client_index <= index_of(registry_revision(call->server->deps->registry), false) &&
-           http_prepare_wait(call, TOPIC_SERVICE, service);
+    const char *near = http_param(call, "near");
+    return near != NULL && consul_is_on_node(call->server, i, strcmp(near, "_agent") == 0 ? call->server->node : near);
 }
 
 enum http_outcome consul_instances(struct http_call *call,
@@ -61,14 +60,17 @@ enum http_outcome consul_instances(struct http_call *call,
     const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     uint64_t index = consul_index(call->server, s), version;
     struct json j;
-    if (consul_must_wait(call, call->args[0], index))
+    if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
     version = http_cache_version(s, index);
     if (http_cache_find(call, version) || !consul_begin(call, index, &j))
         return HTTP_RESPONDED;
     json_open(&j, NULL, '[');
-    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
-        write(call, &j, CONTAINER_OF(at, struct instance, link));
+    for (int pass = 0; s != NULL && pass < 2; pass++) {
+        LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+            if (is_near(call, i) == (pass == 0) && consul_has_node_meta(call, i))
+                write(call, &j, i);
+    }
     json_close(&j, ']');
     http_cache_put(call, version);
     return HTTP_RESPONDED;
@@ -132,7 +134,7 @@ void consul_node_members(struct json *j, const struct http_server *s, const stru
     json_text(j, "ID", id);
     json_text(j, "Node", name);
     json_text(j, "Address", at);
-    json_text(j, "Datacenter", CONSUL_DATACENTER);
+    json_text(j, "Datacenter", s->datacenter);
     if (is_external(i))
         json_text(j, "TaggedAddresses", NULL);
     else
@@ -242,9 +244,10 @@ void consul_proxy(struct json *j, const char *proxy, const char *connect)
     json_close(j, '}');
 }
 
-static void service_members(struct json *j, const struct instance *i)
+void consul_service(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    json_open(j, key, '{');
     json_text(j, "ID", http_service_id(i, id));
     json_text(j, "Service", i->service->name);
     consul_tags(j, "Tags", i);
@@ -256,20 +259,7 @@ static void service_members(struct json *j, const struct instance *i)
     json_bool(j, "EnableTagOverride", false);
     consul_locality(j, i);
     consul_proxy(j, "Proxy", "Connect");
-    json_uint(j, "CreateIndex", i->revision);
-    json_uint(j, "ModifyIndex", i->revision);
+    json_uint(j, "CreateIndex", http_index(s, i->revision));
+    json_uint(j, "ModifyIndex", http_index(s, i->revision));
     json_close(j, '}');
-}
-
-void consul_service(struct json *j, const char *key, const struct instance *i)
-{
-    json_open(j, key, '{');
-    service_members(j, i);
-}
-
-void consul_service_named(struct json *j, const char *id, const struct instance *i)
-{
-    json_name(j, id);
-    json_open(j, NULL, '{');
-    service_members(j, i);
 }

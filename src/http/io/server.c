@@ -249,6 +249,7 @@ void httpd_configure(struct httpd *h, const struct config *c, const struct http_
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
+    h->server.datacenter = h->config->datacenter;
     h->server.tokens = tokens;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_reauthorize(exchange);

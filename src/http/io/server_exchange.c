@@ -243,6 +243,9 @@ static void read_headers(struct exchange *x, const char *method)
     r->peer = x->peer->address[0] != '\0' ? x->peer->address : NULL;
     r->last_event_id = header(x, "Last-Event-ID");
     r->if_none_match = header(x, "If-None-Match");
+    r->accept = header(x, "Accept");
+    r->namespace_name = header(x, "X-Consul-Namespace");
+    r->partition = header(x, "X-Consul-Partition");
     struct header_counts n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
     x->is_ambiguous = n.length > 1 || n.host > 1;

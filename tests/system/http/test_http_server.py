@@ -407,7 +407,7 @@ def test_consistent_and_stale(server):
     for mode in ("consistent", "stale"):
         status, headers, text = ask(s, "GET", f"/v1/health/service/web?{mode}")
         assert status == 200 and len(json.loads(text)) == 1
-        assert headers["x-consul-effective-consistency"] == ("consistent" if mode == "consistent" else "leader")
+        assert headers["x-consul-effective-consistency"] == (mode if mode in ("consistent", "stale") else "leader")
 
 
 def test_openapi_description_matches_the_routes(server):
@@ -421,7 +421,8 @@ def test_openapi_description_matches_the_routes(server):
             status, headers, _ = ask(s, sent, path.replace("{", "").replace("}", ""))
             if method.lower() in operations:
                 assert status != 405, (method, path)
-                assert status != 404 or headers["content-length"] not in ("0", no_path), (method, path)
+                assert status != 404 or "x-consul-index" in headers or headers["content-length"] not in ("0", no_path), \
+                    (method, path)
                 assert {p["name"] for p in operations[method.lower()]["parameters"] if p["in"] == "path"} == \
                     {part[1:-1] for part in path.split("/") if part.startswith("{")}
             else:

@@ -373,6 +373,41 @@ static void envoy_priorities_are_not_quadratic(void **state)
     http_fixture_fini(&f);
 }
 
+/* Returns the virtual time that a request took. */
+static uint64_t fetch_ms(struct http_fixture *f, const char *line, int status)
+{
+    uint64_t begin_ms = f->time.now_ms;
+    assert_int_equal(http_fetch(f, line, ""), status);
+    return f->time.now_ms - begin_ms;
+}
+
+static void empty_key_value_store_blocks(void **state)
+{
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    assert_int_equal(fetch_ms(&f, "GET /v1/kv/x", 404), 0);
+    assert_string_equal(http_header(&f, "X-Consul-Index"), "1");
+    assert_in_range(fetch_ms(&f, "GET /v1/kv/x?index=1&wait=16s", 404), 16000, 17000);
+    assert_in_range(fetch_ms(&f, "GET /v1/kv/?recurse&consistent&index=999999&wait=16s", 404), 16000, 17100);
+    assert_string_equal(http_header(&f, "X-Consul-Index"), "1");
+    http_fixture_fini(&f);
+}
+
+static void unsupported_features_fail_after_a_delay(void **state)
+{
+    static const char *const lines[] = {
+        "PUT /v1/kv/x?acquire=1",         "DELETE /v1/kv/?recurse", "PUT /v1/txn",
+        "PUT /v1/session/create",         "POST /v1/query",         "GET /v1/query/x/execute",
+        "GET /v1/agent/connect/ca/roots", "PUT /v1/acl/bootstrap"};
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
+        assert_in_range(fetch_ms(&f, lines[i], strstr(lines[i], "acl") != NULL ? 401 : 501), 1000, 1100);
+        assert_non_null(strstr(f.text, "not supported: rollcall implements only"));
+    }
+    http_fixture_fini(&f);
+}
+
 static void filter_without_matches_yields_to_event_loop(void **state)
 {
     struct http_fixture f;
@@ -459,6 +494,8 @@ int main(void)
         cmocka_unit_test(history_requires_read_permission),
         cmocka_unit_test(reusing_an_id_requires_write_permission),
         cmocka_unit_test(envoy_priorities_are_not_quadratic),
+        cmocka_unit_test(empty_key_value_store_blocks),
+        cmocka_unit_test(unsupported_features_fail_after_a_delay),
         cmocka_unit_test(filter_without_matches_yields_to_event_loop),
         cmocka_unit_test(response_is_cached_until_a_change),
         cmocka_unit_test(requests_handle_allocation_failure),

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "http/consul/filter.h"
+#include "http/consul/regex.h"
 #include "http/manual.h"
 #include "http/target.h"
 #include "http/tokens.h"
@@ -130,7 +131,7 @@ static bool matches(const char *filter, const char *element)
     json_open(&j, NULL, '[');
     struct http_mark mark = http_filter_mark(&j);
     json_raw(&j, NULL, element, strlen(element));
-    http_filter_apply(filter, &j, &mark);
+    http_filter_apply(filter, http_health_selectors, &j, &mark);
     json_close(&j, ']');
     bool is_match = out.len > 2;
     buf_fini(&out);
@@ -139,55 +140,81 @@ static bool matches(const char *filter, const char *element)
 
 static void filters_are_parsed_and_evaluated(void **state)
 {
-    static const char element[] =
-        "{\"Service\":{\"Name\":\"web\",\"Port\":80,\"Tags\":[\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
-        "\"Output\":\"\",\"Is\":true}";
+    static const char element[] = "{\"Service\":{\"EnableTagOverride\":true,\"ID\":\"web\",\"Port\":80,\"Tags\":["
+                                  "\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
+                                  "\"Checks\":[]}";
     static const char *const matching[] = {"",
-                                           "Service.Name == web",
-                                           "Service.Name==\"web\"",
+                                           "Service.ID == web",
+                                           "Service.ID==\"web\"",
                                            "Service.Port == 80",
                                            "\"v1\" in Service.Tags",
                                            "v1 in Service.Tags",
                                            "Service.Tags contains `a b`",
                                            "Service.Meta[\"x.y\"] == 1",
-                                           "Output is empty",
+                                           "Checks is empty",
                                            "Service.Tags is not empty",
-                                           "Service.Name != api and Is == true",
-                                           "not Service.Name == api",
-                                           "Service.Name == api or (Service.Port == 80 and v2 not in Service.Tags)",
+                                           "Service.ID != api and Service.EnableTagOverride == true",
+                                           "not Service.ID == api",
+                                           "Service.ID == api or (Service.Port == 80 and v2 not in Service.Tags)",
                                            "\"x.y\" in Service.Meta",
-                                           "Service.Name contains \"we\"",
-                                           "Nothing is empty",
+                                           "Service.ID contains \"we\"",
+                                           "Node.Meta is empty",
                                            "Service.Tags not contains v9"};
     static const char *const non_matching[] = {
-        "Service.Name == we",        "v2 in Service.Tags",  "Service.Name == web and Service.Port == 81",
-        "not (Service.Name == web)", "Output is not empty", "Nothing == web"};
-    static const char *const invalid[] = {"a",           "a ==",      "(a == b", "a == b c", "a == b and", "\"x\" == a",
-                                          "a matches b", "a is full", "\"a",     "not",      "a = b"};
+        "Service.ID == we",        "v2 in Service.Tags",  "Service.ID == web and Service.Port == 81",
+        "not (Service.ID == web)", "Checks is not empty", "Service.Kind == web"};
+    static const char *const invalid[] = {"Node.ID",
+                                          "Node.ID ==",
+                                          "(Node.ID == b",
+                                          "Node.ID == b c",
+                                          "Node.ID == b and",
+                                          "\"x\" == Node.ID",
+                                          "Checks is full",
+                                          "\"a",
+                                          "not",
+                                          "Node.ID = b",
+                                          "Nothing is empty",
+                                          "Node.ID == \"\\",
+                                          "Node.ID == \"\\x0",
+                                          "Node.Meta[\"a\" == b",
+                                          "Node.ID not == b"};
     struct err e;
     for (size_t i = 0; i < COUNT(matching); i++)
-        if (http_filter_check(matching[i], &e) != 0 || !matches(matching[i], element))
+        if (http_filter_check(matching[i], http_health_selectors, &e) != 0 || !matches(matching[i], element))
             fail_msg("%s", matching[i]);
     for (size_t i = 0; i < COUNT(non_matching); i++)
-        if (http_filter_check(non_matching[i], &e) != 0 || matches(non_matching[i], element))
+        if (http_filter_check(non_matching[i], http_health_selectors, &e) != 0 || matches(non_matching[i], element))
             fail_msg("%s", non_matching[i]);
     for (size_t i = 0; i < COUNT(invalid); i++)
-        if (http_filter_check(invalid[i], &e) != ERR_BADARG)
+        if (http_filter_check(invalid[i], http_health_selectors, &e) != ERR_BADARG)
             fail_msg("%s", invalid[i]);
 }
 
 static void deep_and_long_filters_are_rejected(void **state)
 {
-    char text[4000] = "", long_one[1100] = "a is empty";
+    char text[4000] = "", long_one[1100] = "Checks is empty";
     struct err e;
     for (int i = 0; i < 400; i++)
         strcat(text, i % 2 == 0 ? "(" : "not ");
-    assert_int_equal(http_filter_check(text, &e), ERR_BADARG);
+    assert_int_equal(http_filter_check(text, http_health_selectors, &e), ERR_BADARG);
     while (strlen(long_one) <= 1024) {
-        assert_int_equal(http_filter_check(long_one, &e), 0);
-        strcat(long_one, " or a is empty");
+        assert_int_equal(http_filter_check(long_one, http_health_selectors, &e), 0);
+        strcat(long_one, " or Checks is empty");
     }
-    assert_int_equal(http_filter_check(long_one, &e), ERR_BADARG);
+    assert_int_equal(http_filter_check(long_one, http_health_selectors, &e), ERR_BADARG);
+}
+
+static void regular_expressions_are_bounded(void **state)
+{
+    static const char *const too_large[] = {"a{65}", "(((){999}){999}){999}", "((a{9}){9}){9}",
+                                            "a{99999999999999999999}"};
+    char text[4096] = "";
+    struct regex re;
+    for (size_t i = 0; i < COUNT(too_large); i++)
+        assert_false(regex_compile(&re, too_large[i]));
+    assert_false(regex_compile(&re, memset(text, '(', sizeof(text) - 1)));
+    assert_true(regex_compile(&re, "^((a*)*|a+)*b")); /* A backtracking matcher would never finish. */
+    assert_false(regex_search(&re, memset(text, 'a', sizeof(text) - 1)));
 }
 
 /* ── JSON ── */
@@ -268,11 +295,12 @@ static void man_page_lists_every_route(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(targets_are_split_then_decoded),     cmocka_unit_test(only_last_argument_may_contain_slashes),
-        cmocka_unit_test(invalid_targets_are_rejected),       cmocka_unit_test(tokens_grant_configured_permissions),
-        cmocka_unit_test(token_file_errors_name_the_line),    cmocka_unit_test(filters_are_parsed_and_evaluated),
-        cmocka_unit_test(deep_and_long_filters_are_rejected), cmocka_unit_test(json_compact_and_pretty),
-        cmocka_unit_test(change_wakes_only_matching_waiters), cmocka_unit_test(man_page_lists_every_route),
+        cmocka_unit_test(targets_are_split_then_decoded),  cmocka_unit_test(only_last_argument_may_contain_slashes),
+        cmocka_unit_test(invalid_targets_are_rejected),    cmocka_unit_test(tokens_grant_configured_permissions),
+        cmocka_unit_test(token_file_errors_name_the_line), cmocka_unit_test(filters_are_parsed_and_evaluated),
+        cmocka_unit_test(regular_expressions_are_bounded), cmocka_unit_test(deep_and_long_filters_are_rejected),
+        cmocka_unit_test(json_compact_and_pretty),         cmocka_unit_test(change_wakes_only_matching_waiters),
+        cmocka_unit_test(man_page_lists_every_route),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
