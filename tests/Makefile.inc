@@ -33,3 +33,10 @@ endif
 		\( -name '*.py' -o -path 'tests/system/*/*' \) -print) | while read -r file; do \
 		$(MKDIR_P) "$(distdir)/$${file%/*}" && cp -fp "$(srcdir)/$$file" "$(distdir)/$$file" || exit 1; \
 	done
+
+# Tests against programs from conda-forge, which are installed in PEERS unless they are already there.
+PEERS = $(abs_builddir)/peers
+EXTRA_DIST += tests/system/interop
+.PHONY: check-interop
+check-interop: rollcalld rollcall
+	$(srcdir)/tests/system/interop "$(PEERS)"

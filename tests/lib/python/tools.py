@@ -1,5 +1,6 @@
 """Locates optional third-party programs. They are either installed or unpacked under ROLLCALL_TEST_TOOLS by
-contrib/packages.sh, which avoids starting their system services."""
+contrib/packages.sh, which avoids starting their system services. tests/system/interop installs further
+programs under ROLLCALL_TEST_PEERS."""
 
 import glob
 import os
@@ -15,7 +16,8 @@ def find(name):
     """Returns the path of the program, or None if it is missing."""
     root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
     unpacked = [root + p for p in PATHS] if root else []
-    return shutil.which(name, path=os.pathsep.join([*unpacked, *PATHS]))
+    peers = [os.environ["ROLLCALL_TEST_PEERS"] + "/bin"] if "ROLLCALL_TEST_PEERS" in os.environ else []
+    return shutil.which(name, path=os.pathsep.join([*peers, *unpacked, *PATHS]))
 
 
 class Tool:
