@@ -216,11 +216,11 @@ static size_t mark_forwarded(struct response *resp, struct answer_item *item)
     return 0;
 }
 
-/* Handles a query that cannot be answered yet: fails over to remote clusters, or requests a template build. */
+/* Handles a query that cannot be answered yet: passes it to the forwarder, or requests a template build. */
 __attribute__((noinline, cold)) static size_t defer_query(struct response *resp, struct answer_item *item)
 {
     const struct parsed_query *q = resp->q;
-    if (item->failover != NULL) {
+    if (item->failover != NULL || item->is_partial) {
         item->len = query_rebuild(q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
         return mark_forwarded(resp, item);
     }
@@ -442,9 +442,10 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
-static bool is_local_name(const struct snapshot *snap, const struct parsed_query *q)
+static bool is_local_name(const struct snapshot *snap, const struct answer_item *item, const struct parsed_query *q)
 {
-    return snapshot_domain_of(snap, q->exact, q->name_len) != NULL || reverse_is_arpa(q->exact, q->name_len);
+    return snapshot_domain_of(snap, q->exact, q->name_len) != NULL ||
+           (reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q));
 }
 
 /* Marks the batch's responses as stale (VIEW_STALE), or fails its queries for local names (VIEW_NONE). */
@@ -454,7 +455,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, e
         struct pending *p = &b->pending[i];
         if (p->kind == PENDING_NAME && view == VIEW_STALE)
             p->q.extras |= QUERY_STALE;
-        else if (p->kind == PENDING_NAME && is_local_name(b->snapshot, &p->q))
+        else if (p->kind == PENDING_NAME && is_local_name(b->snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;
     }
 }

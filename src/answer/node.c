@@ -75,6 +75,8 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
         resp->is_deferred = true;
         return;
     }
+    if (d == NULL)
+        response_continue(resp);
     if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->n_sets > 0) {
         put_any(resp, (uint16_t)(0xc000 | name_at));
         return;
@@ -139,6 +141,7 @@ static void put_referral(struct response *resp, const struct match *m, size_t na
     resp->n_answers = n_answers;
     if (n_answers == 0) /* AA refers to the first owner name in the answer (RFC 1035 section 4.1.1). */
         resp->flags &= (uint16_t)~DNS_AA;
+    response_continue(resp);
 }
 
 /* Writes the DNAME, unless the chain has used it before. */
@@ -220,8 +223,10 @@ static void follow_chain(struct response *resp, struct chain *c, const uint8_t *
         compress_expand(resp->packet, c->name_at, &target);
         query_fold(q, target.wire, target.len, target.len);
         const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
-        if (d == NULL)
+        if (d == NULL) {
+            response_continue(resp);
             return;
+        }
         link = response_is_repeated(resp, c->names, ++c->n) ? NULL : put_link(resp, d, c);
     }
 }
@@ -242,4 +247,6 @@ void answer_node(struct response *resp, const struct selection *sel)
     const uint8_t *link = resp->at;
     if (put_node(resp, sel, DNS_HEADER_LEN))
         answer_chain(resp, link);
+    else if (resp->q->type == DNS_PTR && snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len) == NULL)
+        response_continue(resp); /* Registering an instance must not rename its host. */
 }

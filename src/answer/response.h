@@ -42,6 +42,18 @@ static inline size_t response_room(const struct response *resp)
     return (size_t)(resp->end - resp->at);
 }
 
+static inline bool response_may_recurse(const struct answer_item *item, const struct parsed_query *q)
+{
+    return item->out_of_zone == OUT_OF_ZONE_FORWARDED && (q->flags & DNS_RD) != 0;
+}
+
+/* Declares the response partial (see answer_item.is_partial). If the client may recurse, the forwarder takes over. */
+static inline void response_continue(struct response *resp)
+{
+    if (!resp->is_deferred && response_may_recurse(resp->item, resp->q))
+        resp->is_deferred = resp->item->is_partial = true;
+}
+
 /* The result of a lookup: the node's RRset of the queried type (or its CNAME) and the record to put first. */
 struct selection {
     const struct answer_node *node;       /* NULL if the name is not in the table. */

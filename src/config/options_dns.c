@@ -93,8 +93,8 @@ static const struct option dns_options[] = {
     {"dns", "zone_file", &option_files, AT(dns.zone_files), .value = "", .sample = "/etc/rollcall/service.local.zone",
      .help = "Zone files with static records, one for each entry of the domain option and in the same order. Leave an "
              "entry empty for a domain without a file. The files are read again on reload. An RRset that does not fit "
-             "in a 64 KiB message is rejected. Neither the server nor most stub resolvers follow a CNAME whose target "
-             "is outside the served domains, so register such a host name as a service instance instead."},
+             "in a 64 KiB message is rejected. For clients that may use forwarding, the server follows external CNAME "
+             "targets and delegations."},
     {"dns", "ns_address", &option_addresses, .value = "", .sample = "192.0.2.53, 2001:db8::53",
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
              "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},

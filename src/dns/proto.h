@@ -55,6 +55,7 @@ enum dns_type {
     DNS_DNAME = 39,
     DNS_OPT = 41,
     DNS_DS = 43 /* RFC 4034 */,
+    DNS_RRSIG = 46,
     DNS_TSIG = 250,
     DNS_IXFR = 251,
     DNS_AXFR = 252,

@@ -1,5 +1,6 @@
 #include "dns/upstream.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 
 const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact, size_t len)
@@ -13,4 +14,24 @@ const struct forward_route *forward_route_find(const struct forward_table *t, co
         if (exact[at] == 0)
             return NULL;
     }
+}
+
+bool forward_server_is_public(const struct forward_server *s)
+{
+    /* clang-format off */
+    static const char *const prefixes[] = {
+        "8.8.8.", "8.8.4.", "2001:4860:4860:",                        /* Google */
+        "1.1.1.", "1.0.0.", "2606:4700:4700:",                        /* Cloudflare */
+        "9.9.9.", "149.112.112.", "2620:fe::",                        /* Quad9 */
+        "208.67.222.", "208.67.220.", "2620:119:35:", "2620:119:53:", /* OpenDNS */
+        "94.140.14.", "94.140.15.", "2a10:50c0::",                    /* AdGuard */
+        "4.2.2.", "77.88.8.", "223.5.5.", "223.6.6.",                 /* Level 3, Yandex, AliDNS */
+    };
+    /* clang-format on */
+    char text[INET6_ADDRSTRLEN];
+    inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, text, sizeof(text));
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
+        if (strncmp(text, prefixes[i], strlen(prefixes[i])) == 0)
+            return true;
+    return false;
 }

@@ -26,6 +26,7 @@ struct forward_route {
     uint32_t servers;              /* bit i selects forward_table.servers[i]; if 0, queries are refused */
     /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */
     uint32_t is_cluster;
+    uint32_t is_ordered; /* 1 to prefer the first working server instead of the fastest. */
 };
 
 struct forward_table {
@@ -38,5 +39,7 @@ struct forward_table {
 /* Returns the route with the longest domain that contains the name, or NULL. `exact` is a valid name in wire format,
  * folded by dns_name_fold_exact. */
 const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact, size_t len);
+/* Returns true for the address of a well-known public resolver, such as 8.8.8.8. */
+bool forward_server_is_public(const struct forward_server *s);
 
 #endif

@@ -2,6 +2,8 @@ noinst_LIBRARIES += libforward.a
 libforward_a_SOURCES = \
 	src/forward/cache.c \
 	src/forward/cache.h \
+	src/forward/chase.c \
+	src/forward/delegation.c \
 	src/forward/failover.c \
 	src/forward/forward.c \
 	src/forward/forward.h \
@@ -10,9 +12,12 @@ libforward_a_SOURCES = \
 	src/forward/options.c \
 	src/forward/options.h \
 	src/forward/private.h \
+	src/forward/records.c \
+	src/forward/records.h \
 	src/forward/rename.c \
 	src/forward/rename.h \
 	src/forward/retry.c \
+	src/forward/submit.c \
 	src/forward/upstream.c \
 	src/forward/wire.c \
 	src/forward/wire.h

@@ -19,6 +19,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "dns/wire.h"
+#include "forward/records.h"
 
 #define TTL_MAX_S        86400 /* RFC 8767 section 4 recommends at most one week. */
 #define NEGATIVE_MAX_S   3600  /* RFC 2308 section 5 recommends at most three hours. */
@@ -42,6 +43,8 @@ struct cache_entry {
     uint32_t hits;
     uint16_t len, n_ttls, opt_at; /* opt_at is the offset of the OPT record if it comes last, otherwise 0. */
     uint16_t key_len;
+    uint16_t first_address, n_addresses; /* The A or AAAA RRset of the answer, as a range of the TTL offsets. */
+    uint16_t rotation;                   /* Index of the address that came first in the latest response. */
     uint8_t bytes[];
 };
 
@@ -181,6 +184,20 @@ static bool scan_response(struct ttl_scan *g, const struct forward_query *q, con
     return r.at == r.end && g->ttl_s > 0 && (g->soa_ttl_at != 0 || !is_negative);
 }
 
+static void find_addresses(struct cache_entry *e, const struct forward_query *q, const uint8_t *packet)
+{
+    struct forward_records r = {.packet = packet, .len = e->len, .at = q->end};
+    struct dns_name owner = {0};
+    while (forward_records_next(&r) && r.section == SECTION_ANSWER && r.type != DNS_OPT) {
+        bool is_address = r.type == forward_query_type(q) && forward_is_address(r.type, r.rdata_len);
+        if (e->n_addresses > 0 && (!is_address || !dns_name_is_equal(&r.owner, &owner)))
+            return;
+        owner = r.owner;
+        e->first_address += !is_address;
+        e->n_addresses += is_address;
+    }
+}
+
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        uint64_t now_ms)
 {
@@ -203,6 +220,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
         return;
     evict_for(c, bytes);
     *e = head;
+    find_addresses(e, q, packet);
     memcpy(e->bytes, key.bytes, key.len);
     memcpy(e->bytes + key.len, packet, len);
     memcpy(e->bytes + key.len + len, g.ttls, (size_t)g.n_ttls * 2);
@@ -226,7 +244,25 @@ static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)
     return e->len + EDE_LEN;
 }
 
-static size_t write_response(const struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
+static uint16_t ttl_at(const uint8_t *ttls, size_t i)
+{
+    uint16_t at;
+    memcpy(&at, ttls + i * 2, sizeof(at));
+    return at;
+}
+
+/* Only the RDATA moves, so compression pointers stay valid. Signatures ignore the order (RFC 4034 section 6.3). */
+static void rotate_addresses(struct cache_entry *e, uint8_t *out)
+{
+    const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len + (size_t)e->first_address * 2;
+    e->rotation = (uint16_t)((e->rotation + 1) % e->n_addresses);
+    for (size_t i = 0; i < e->n_addresses; i++) {
+        const uint8_t *from = packet + ttl_at(ttls, (i + e->rotation) % e->n_addresses);
+        memcpy(out + ttl_at(ttls, i) + 6, from + 6, wire_get16(from + 4)); /* TTL and RDLENGTH precede the RDATA. */
+    }
+}
+
+static size_t write_response(struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
 {
     const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len;
     bool is_stale = now_ms >= e->expiry_ms;
@@ -235,10 +271,11 @@ static size_t write_response(const struct cache_entry *e, uint64_t now_ms, uint8
     wire_put16(out, 0);
     out[2] &= (uint8_t) ~(DNS_AA >> 8); /* A cached response is not authoritative. */
     for (size_t i = 0; i < e->n_ttls; i++) {
-        uint16_t at;
-        memcpy(&at, ttls + i * 2, sizeof(at));
+        uint16_t at = ttl_at(ttls, i);
         wire_put32(out + at, is_stale ? STALE_TTL_S : wire_get32(out + at) - age_s);
     }
+    if (e->n_addresses > 1)
+        rotate_addresses(e, out);
     return is_stale && e->opt_at != 0 && e->len + (size_t)EDE_LEN <= cap ? write_stale_ede(e, out) : e->len;
 }
 

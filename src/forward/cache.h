@@ -2,7 +2,8 @@
  * own cache, so there are no locks. When the memory limit is reached, the least recently used entry is evicted.
  *
  * The key is the case-insensitive question plus the query's flags and EDNS state, so responses with and without DNSSEC
- * records are separate. TTLs count down. Failures are cached briefly, even if response caching is disabled. */
+ * records are separate. TTLs count down, and addresses rotate with each hit. Failures are cached briefly, even if
+ * response caching is disabled. */
 #ifndef FORWARD_CACHE_H
 #define FORWARD_CACHE_H
 

@@ -82,9 +82,9 @@ static size_t respond_retry(struct forward *f, const struct forward_failover *o)
 static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
 {
     const struct forward_failover *o = &f->failovers[w - f->waiters];
-    memcpy(f->copy, o->query.bytes, o->query.len);
+    struct forward_local local = forward_local_query(f, w, &o->query);
     f->copy[2] &= (uint8_t) ~(DNS_RD >> 8);
-    size_t len = f->callbacks.answer_locally(f->callbacks.arg, f->copy, o->query.len, sizeof(f->copy), o->query.is_tcp);
+    size_t len = f->callbacks.answer_locally(f->callbacks.arg, &local);
     if (len == 0)
         return respond_retry(f, o);
     if (o->name_exists && (f->copy[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)
@@ -167,6 +167,16 @@ size_t forward_failover_result(struct forward *f, const struct forward_waiter *w
     return n;
 }
 
+void forward_failover_begin(struct forward *f, struct forward_waiter *w, const struct forward_query *q,
+                            const void *targets)
+{
+    struct forward_failover *o = &f->failovers[w - f->waiters];
+    counter_add(&f->counters.failovers, 1);
+    *o = (struct forward_failover){.query = *q};
+    memcpy(&o->targets, targets, sizeof(o->targets));
+    w->is_failover = true;
+}
+
 size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms)
 {
     struct forward_failover *o = &f->failovers[w - f->waiters];
@@ -192,9 +202,7 @@ size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64
                 forward_prefetch(f, &q, r, now_ms);
             continue;
         }
-        w->inflight = forward_inflight_get(f, &q, r, w->bucket, now_ms);
-        list_remove(&w->link);
-        list_push(&w->inflight->waiters, &w->link);
+        forward_waiter_join(f, w, &q, r, now_ms);
         return 0;
     }
     return o->is_outdated ? respond_retry(f, o) : respond_no_instances(f, w);

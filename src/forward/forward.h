@@ -33,6 +33,24 @@ struct forward_options {
     uint64_t loop_token;
 };
 
+enum forward_place {
+    PLACE_OUTSIDE,
+    PLACE_LOCAL,
+    PLACE_ANCESTOR
+}; /* A name's position relative to the local domains. */
+
+struct forward_local { /* A query for local data. */
+    uint8_t *packet;   /* The response overwrites the query, and has at most `cap` bytes. */
+    size_t len, cap;
+    bool is_tcp;
+    struct cookie_client client;
+    struct forward_build { /* Zero at first. The callback updates it, and needs it back when the query is repeated. */
+        uint32_t seq;
+        uint8_t retries;
+    } build;
+    const void *failover; /* Output; see forward_request.failover. */
+};
+
 struct forward_callbacks {
     void *arg;
     /* Opens socket number `sock`, connected to the upstream from a random port. Returns false on failure. */
@@ -42,9 +60,10 @@ struct forward_callbacks {
     void (*send)(void *arg, uint32_t sock, const uint8_t *query, size_t len);
     /* Delivers the response for a waiter, and may modify `packet`. Never called from within forward_submit. */
     void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
-    /* Turns a query without RD into its response from local data, in place in a buffer of `cap` bytes. Returns the
-     * length, or 0 if no response is available. Used only for cross-cluster failover. */
-    size_t (*answer_locally)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
+    /* Responds from local data. Returns the length, or 0 if the query fails over or its template is not built yet. */
+    size_t (*answer_locally)(void *arg, struct forward_local *query);
+    /* Classifies a lower-case name in wire format. The subdomains of remote clusters are outside. */
+    enum forward_place (*locate)(void *arg, const uint8_t *name, size_t len);
     /* Returns cryptographically secure random bits, for query IDs and socket selection. */
     uint64_t (*random)(void *arg);
 };
@@ -54,7 +73,7 @@ struct forward_counters {
     _Atomic uint64_t queries, answered_locally, cached, stale, coalesced, refused, overload_rejected,
         servfail_cache_hits, answered, prefetched, failed;
     _Atomic uint64_t sent, timeouts, unreachable, unmatched_responses, spoofing_suspected, failovers,
-        failover_succeeded;
+        failover_succeeded, chased;
 };
 
 /* Health of an upstream, as observed from forwarded queries. */
@@ -82,8 +101,10 @@ struct forward_request {
     size_t len, cap; /* `cap` must be at least DNS_UDP_MAX. */
     uint64_t client; /* Keyed hash of the client's address. */
     bool is_tcp;
-    struct cookie_client address; /* Used to compute the response cookie, if the query has a cookie. */
+    struct cookie_client address; /* Used to compute the response cookie and to select local records. */
     bool has_no_ra;               /* Clear RA, because this client's out-of-zone queries are not forwarded. */
+    bool may_recurse; /* The client may use forwarding, so CNAMEs and referrals are followed if it sets RD. */
+    bool is_partial;  /* See answer_item.is_partial. */
     /* The clusters to query in order (a struct failover_list, possibly unaligned), or NULL for normal forwarding. If no
      * cluster has an instance, the client receives the local response. */
     const void *failover;

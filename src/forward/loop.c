@@ -50,9 +50,9 @@ static void write_proof(const struct forward *f, struct wire_writer *w)
     wire_write(w, &f->o.loop_token, sizeof(f->o.loop_token));
 }
 
-size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out)
+size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint8_t *out)
 {
-    const struct forward_status status = {.id = id, .ede = -1};
+    const struct forward_status status = {.ede = -1};
     struct forward_query q = *query;
     q.len = q.end;
     struct wire_writer w = wire_writer(out + forward_write_status(&q, &status, out), DNS_UDP_MIN - q.end);
@@ -114,7 +114,11 @@ uint32_t forward_servers_of(const struct forward *f, const struct forward_query 
 {
     if (r == NULL || r->domain.len > 1 || is_probe_name(q))
         return r != NULL ? r->servers : 0;
-    uint32_t others = r->servers & ~forward_loops(f);
+    size_t at;
+    uint32_t servers = r->servers;
+    if ((servers & f->public_servers) != 0 && forward_local_find(q, &at) != NULL)
+        servers &= ~f->public_servers; /* They cannot know a private name, and must not learn it. */
+    uint32_t others = servers & ~forward_loops(f);
     bool has_others = others != 0 && !forward_servers_are_down(f, others, q->is_tcp);
-    return has_others ? others : others | (r->servers & forward_usable(f));
+    return has_others ? others : others | (servers & forward_usable(f));
 }

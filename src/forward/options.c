@@ -189,9 +189,9 @@ static const struct option options[] = {
              "optional port (default 53), or the path of a file in resolv.conf(5) format. Such a file is watched for "
              "changes. This server's own addresses in it are skipped, and systemd-resolved is replaced by the servers "
              "that it uses. The value no disables forwarding, and such queries then receive REFUSED. The server "
-             "prefers the most responsive upstream and treats its NXDOMAIN as final, so use a [forward DOMAIN] section "
-             "for names that only some upstreams can resolve. If an external CNAME points into the served domains, the "
-             "upstreams must forward those domains to this server. Upstreams given by address, except link-local ones, "
+             "uses the default upstreams in order if they come from a file or if only some are public resolvers. "
+             "Otherwise it prefers the most responsive one. NXDOMAIN is final, so use a [forward DOMAIN] section for "
+             "names that only some upstreams can resolve. Upstreams given by address, except link-local ones, "
              "also resolve the host names of instances. If there are none, /etc/resolv.conf is used for that."},
     {"forward", "remote_domain", &option_domain, AT(remote_domain), .value = "",
      .help = "Domain that replaces DOMAIN in the queries forwarded by a [forward DOMAIN] section. For example, with "
@@ -231,5 +231,6 @@ const struct config_section forward_section = {
             "as [forward corp.example], sets the upstreams for one domain. A section for a subdomain of a served "
             "domain, such as [forward dc2.service.local], points to another rollcall cluster. All clients allowed by "
             "[dns] may query that subdomain, and its queries are forwarded without the RD flag. The special-use "
-            "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are answered "
-            "locally unless a named section covers them."};
+            "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are not sent to "
+            "well-known public resolvers unless a named section covers them. Without another upstream they are "
+            "answered locally."};

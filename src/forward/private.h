@@ -1,5 +1,4 @@
-/* Internals of the forwarder, shared by forward.c (in-flight queries and waiters), retry.c (attempts and response
- * matching), upstream.c (upstream selection and sockets), loop.c (loop detection) and failover.c (remote clusters).
+/* Internals of the forwarder. The sections below name the files that share them.
  *
  *     waiter ─┐
  *     waiter ─┴─► in-flight query ──► attempt {id} ──► socket ──► upstream
@@ -20,24 +19,66 @@
 #include "base/wheel.h"
 #include "forward/cache.h"
 #include "forward/forward.h"
+#include "forward/records.h"
+#include "forward/rename.h"
 #include "forward/wire.h"
 
-#define FORWARD_PREFETCHES  64   /* Maximum concurrent background queries, for which no client waits. */
-#define FORWARD_BUCKETS     4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
-#define FORWARD_UDP_SOCKETS 8    /* Active UDP sockets per upstream. */
-#define FORWARD_RECENT_IDS  32
-#define FORWARD_OPEN_MAX    (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
+#define FORWARD_PREFETCHES   64   /* Maximum concurrent background queries, for which no client waits. */
+#define FORWARD_BUCKETS      4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
+#define FORWARD_UDP_SOCKETS  8    /* Active UDP sockets per upstream. */
+#define FORWARD_RECENT_IDS   32
+#define FORWARD_OPEN_MAX     (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
+#define FORWARD_OPTIONAL_MS  300                     /* How long a chase waits for a response that it can do without. */
+#define FORWARD_CHAIN_MAX    2048                    /* Bytes for the question and the CNAME chain of a chase. */
+#define FORWARD_ZONE_SERVERS 8                       /* Addresses used per delegation. */
+#define FORWARD_GLUELESS     3                       /* Name servers without glue that are looked up per delegation. */
 
 struct forward_waiter {
     struct list link; /* In inflight->waiters or in the free list. */
     struct forward_inflight *inflight;
+    struct forward_query query; /* The client's query. */
+    uint64_t started_ms;
     uint16_t id, limit;
     uint16_t bucket;
     struct forward_case name_case;
     bool has_cookie;
-    bool is_failover; /* Cross-cluster failover: the original query is in forward.failovers. */
+    bool is_failover; /* Cross-cluster failover: its state is in forward.failovers. */
+    bool is_chase;    /* The response has several sources: its state is in forward.chases. */
+    bool may_recurse; /* The client may use forwarding and has set RD. */
     uint16_t flags;   /* Response flags: the client's RD bit, and RA. */
     uint8_t cookie[COOKIE_OPTION_LEN];
+    uint8_t address_len, address[16];
+    uint8_t subnet_len, subnet[4 + SUBNET_MAX]; /* The whole EDNS Client Subnet option, for local queries only. */
+};
+
+struct forward_zone { /* A delegated zone. */
+    struct dns_name cut;
+    size_t n_servers;
+    struct forward_server servers[FORWARD_ZONE_SERVERS];
+};
+
+struct forward_referral {
+    struct forward_zone zone;
+    size_t n_names;
+    struct dns_name names[FORWARD_GLUELESS]; /* Name servers whose addresses are unknown. */
+};
+
+/* For a reverse name, local data can replace an upstream's negative, failed or late response. */
+enum forward_fallback { FALLBACK_NONE, FALLBACK_AVAILABLE, FALLBACK_ACTIVE };
+
+struct forward_chase {
+    struct wheel_entry timer; /* In forward.chase_wheel. */
+    uint64_t deadline_ms;
+    enum forward_fallback fallback;
+    uint32_t n_restarts;
+    struct forward_query step; /* The current query. */
+    struct forward_build build;
+    struct forward_zone zone; /* Receives `step`, unless zone.cut is empty. */
+    bool is_finding_servers;  /* `step` looks up a name server of `referral`, which is needed for `delegated_name`. */
+    struct forward_referral referral;
+    struct dns_name delegated_name;
+    struct forward_prefix prefix; /* Describes `bytes`, the response so far. */
+    uint8_t bytes[FORWARD_CHAIN_MAX];
 };
 
 /* Failover state of a waiter, which joins one in-flight query for each cluster that it tries. */
@@ -47,7 +88,7 @@ struct forward_failover {
     uint8_t unanswered;         /* Bit i is set if cluster i has not responded. */
     bool name_exists;           /* The name exists in a remote cluster, possibly without an instance to serve. */
     bool is_outdated;           /* A reload has invalidated the cluster list. */
-    struct forward_query query; /* The client's original query. */
+    struct forward_query query; /* The query for the local name. */
 };
 
 struct forward_attempt {
@@ -96,6 +137,7 @@ struct forward_socket {
 };
 
 struct forward_upstream { /* Health and sockets of one upstream server. */
+    struct forward_server server;
     _Atomic uint32_t rtt_us, timeouts;
     _Atomic uint32_t errors, rcode; /* Consecutive error responses, and the RCODE of the latest. */
     uint32_t deviation_us;
@@ -115,7 +157,7 @@ struct forward {
     struct forward_callbacks callbacks;
     struct forward_options o;
     struct forward_counters counters;
-    struct wheel wheel;
+    struct wheel wheel, chase_wheel;
     struct map inflight, attempts;
     uint64_t key;
     uint32_t n_waiters, n_busy, n_used; /* Waiter slots: total, currently in use, and ever used. */
@@ -124,7 +166,10 @@ struct forward {
     _Atomic uint32_t loops;           /* Bit i is set if upstream i forwards queries back to this server. */
     _Atomic uint32_t usable;          /* Bit i is set if upstream i has ever returned a usable response. */
     struct forward_route probe_route; /* The route used by forwarding loop probes. */
+    struct forward_route zone_route;  /* The route of the latest query to a delegated zone. */
+    uint32_t public_servers;          /* Bit i is set if upstream i is a well-known public resolver. */
     struct forward_waiter *waiters;
+    struct forward_chase *chases;           /* Parallel to `waiters`. */
     struct forward_failover *failovers;     /* Parallel to `waiters`. */
     struct forward_inflight *pool;          /* Has n_waiters + FORWARD_PREFETCHES entries. */
     struct forward_inflight *free_inflight; /* Free list, linked by next_free. */
@@ -132,14 +177,24 @@ struct forward {
     struct forward_cache *cache;
     uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */
     uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */
+    uint8_t joined[DNS_TCP_MAX];  /* The result of a chase. */
     uint16_t usage[FORWARD_BUCKETS];
     uint16_t tcp_usage[FORWARD_BUCKETS + 1]; /* Open TCP sockets per client quota bucket. */
     struct forward_upstream upstreams[FORWARD_SERVERS_MAX];
     struct forward_socket sockets[FORWARD_SOCKETS_MAX];
 };
 
+static inline bool forward_route_is_root(const struct forward_route *r)
+{
+    return r == NULL || r->domain.len == 1;
+}
+
 /* ── upstream.c ── */
 
+/* Puts a server of unknown health into a slot that has no open attempts. */
+void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server);
+/* Returns the first of `servers` that is not down, or else the best one. */
+uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns the upstream that is expected to respond fastest. The bit mask `servers` must not be 0. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
 /* Returns an idle upstream that should receive a duplicate of the query to update its health, or -1 if none is due. */
@@ -187,12 +242,58 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uin
 void forward_complete(struct forward *f, struct forward_inflight *fl, uint8_t *packet, size_t len, uint64_t now_ms);
 /* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede` (-1 for none). */
 void forward_fail(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms);
-/* Returns the identical in-flight query if there is one, and otherwise starts a new one. */
-struct forward_inflight *forward_inflight_get(struct forward *f, const struct forward_query *query,
-                                              const struct forward_route *route, uint16_t bucket, uint64_t now_ms);
+/* Allocate and release a waiter. The result is NULL if no slot is free or the client has reached its quota. */
+struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
+void forward_waiter_free(struct forward *f, struct forward_waiter *w);
+/* Returns the identical in-flight query, or NULL. */
+struct forward_inflight *forward_inflight_find(const struct forward *f, const struct forward_query *q);
+/* Adds the waiter to the identical in-flight query if there is one, and otherwise to a new one. */
+void forward_waiter_join(struct forward *f, struct forward_waiter *w, const struct forward_query *query,
+                         const struct forward_route *route, uint64_t now_ms);
+/* Undoes forward_waiter_join. A query without waiters ends, or with `should_cache` continues in the background. */
+void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool should_cache);
+/* Adapts a response to one waiter: size limit, cookie, name case, flags and ID. Returns `packet` or f->copy. */
+uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len);
+/* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
+void forward_adapt_remote(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len);
+/* Prepares `q` in f->copy as a query for local data from the waiter's client. */
+struct forward_local forward_local_query(struct forward *f, const struct forward_waiter *w,
+                                         const struct forward_query *q);
 /* Starts a background query, unless an identical one is in flight or FORWARD_PREFETCHES is reached. */
 void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
                       uint64_t now_ms);
+
+/* ── submit.c ── */
+
+/* Writes a response that needs no upstream query to `out`, with ID 0. Returns its length, or 0 if there is none. If
+ * `route` is NULL, it is looked up when needed. */
+size_t forward_respond_now(struct forward *f, const struct forward_query *q, const struct forward_route *route,
+                           uint8_t *out, size_t limit, uint64_t now_ms);
+
+/* ── chase.c ── */
+
+/* Reconciles a response with the local domains. May change its RCODE. Returns true if a chase must complete it. */
+bool forward_chase_inspect(const struct forward *f, const struct forward_query *q, uint8_t *packet, size_t len);
+/* Starts a chase whose first step is the client's query. */
+void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forward_fallback fallback);
+/* Passes a response from `route` to any waiter. Returns the client's response and updates `*len`, or returns NULL if
+ * forward_chase_next must follow. Starts no query and preserves f->scratch, which other waiters may still need. */
+uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
+                              uint8_t *packet, size_t *len);
+/* Continue a chase or failover, and handle the timer of a chase. Both return the client's response, or NULL to wait. */
+uint8_t *forward_chase_next(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms);
+uint8_t *forward_chase_timeout(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms);
+
+/* ── delegation.c: `at` is the offset of the response's first record ── */
+
+/* Returns true and fills `out` if the response is a referral for `name`. */
+bool forward_referral_read(struct forward_referral *out, const struct dns_name *name, const uint8_t *packet, size_t len,
+                           size_t at);
+/* Adds the addresses that the response has for `name`. Returns true if there are any, or if the zone was full. */
+bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name *name, const uint8_t *packet,
+                                size_t len, size_t at);
+/* Returns the route to the zone's servers, valid until the next call, or NULL if none is available. */
+const struct forward_route *forward_zone_route(struct forward *f, const struct forward_zone *zone);
 
 /* ── loop.c ── */
 
@@ -214,10 +315,13 @@ void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms);
 void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
 /* Recognise a loop probe that this process has sent, and write its response to `out`, returning the length. */
 bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q);
-size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out);
+size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint8_t *out);
 
 /* ── failover.c ── */
 
+/* Starts a failover of `q` to `targets`, a possibly unaligned struct failover_list. */
+void forward_failover_begin(struct forward *f, struct forward_waiter *w, const struct forward_query *q,
+                            const void *targets);
 /* Tries the waiter's next cluster. Returns 0 if the waiter has joined an in-flight query, and otherwise the length of
  * its final response in f->copy. */
 size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms);

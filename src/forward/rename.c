@@ -4,11 +4,13 @@
 #include "forward/rename.h"
 
 #include "base/rng.h"
-#include "dns/wire.h"
+#include "forward/records.h"
+#include "forward/wire.h"
 
-#define NO_NAMES     UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
-#define OPT_RESERVE  64        /* Bytes reserved for a trailing OPT record and its options. */
-#define POINTERS_MAX 128       /* Compression pointers allowed per name: one for each possible label. */
+#define NO_NAMES    UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
+#define OPT_RESERVE 64        /* Bytes reserved for a trailing OPT record and its options. */
+
+enum { TYPE_MR = 9, TYPE_MINFO = 14, TYPE_RP = 17, TYPE_AFSDB = 18, TYPE_RT = 21 };
 
 struct rename_context {
     const struct forward_renaming *r;
@@ -17,35 +19,9 @@ struct rename_context {
     bool is_malformed;
     struct wire_writer out; /* out.failed means that the current record does not fit. */
     size_t opt_reserve;
-    const uint8_t *question; /* The question name in the output. */
-    size_t question_len;
+    const uint8_t *start;         /* The beginning of the output. */
+    size_t anchor_at, anchor_len; /* The name in the output that owner names are compressed against. */
 };
-
-/* Decompresses a name (RFC 1035 section 4.1.4). Each pointer must lead to a lower offset than the previous one, which
- * prevents loops. Their number is limited, or every record could cost a walk through the whole packet. */
-static void read_name(struct rename_context *j, struct dns_name *name)
-{
-    size_t at = j->at, bound = at, len = 0, resume_at = 0;
-    int pointers = 0;
-    for (uint8_t n = 1; n != 0;) {
-        n = at < j->len ? j->packet[at] : UINT8_MAX;
-        if (n >= 0xc0 && at + 1 < j->len && (wire_get16(j->packet + at) & DNS_POINTER_MAX) < bound &&
-            pointers++ < POINTERS_MAX) {
-            resume_at = resume_at != 0 ? resume_at : at + 2;
-            at = bound = wire_get16(j->packet + at) & DNS_POINTER_MAX;
-            continue;
-        }
-        if (n > DNS_LABEL_MAX || at + 1 + n > j->len || len + 1 + n > DNS_NAME_MAX) {
-            j->is_malformed = true;
-            return;
-        }
-        memcpy(name->wire + len, j->packet + at, 1U + n);
-        len += 1U + n;
-        at += 1U + n;
-    }
-    name->len = (uint8_t)len;
-    j->at = resume_at != 0 ? resume_at : at;
-}
 
 static void rename_one(struct rename_context *j, struct dns_name *name)
 {
@@ -67,24 +43,32 @@ static void read_renamed(struct rename_context *j, struct dns_name *name)
 {
     name->len = 1;
     name->wire[0] = 0;
-    read_name(j, name);
-    if (!j->is_malformed)
+    size_t next = forward_read_name(j->packet, j->len, j->at, name);
+    j->is_malformed |= next == 0;
+    j->at = next != 0 ? next : j->at;
+    if (!j->is_malformed && j->r->from != NULL)
         rename_one(j, name);
+}
+
+static void set_anchor(struct rename_context *j, size_t at)
+{
+    j->anchor_at = at;
+    j->anchor_len = dns_name_len(j->start + at, DNS_NAME_MAX);
 }
 
 static void put_owner(struct rename_context *j, const struct dns_name *name)
 {
-    const uint8_t *question = j->question;
+    const uint8_t *anchor = j->start + j->anchor_at;
     size_t at = 0, q = 0;
     while (name->wire[at] != 0 &&
-           (name->len - at != j->question_len - q || memcmp(name->wire + at, question + q, name->len - at) != 0))
-        if (name->len - at >= j->question_len - q)
+           (name->len - at != j->anchor_len - q || !forward_name_equal(name->wire + at, anchor + q, name->len - at)))
+        if (name->len - at >= j->anchor_len - q)
             at += 1U + name->wire[at];
         else
-            q += 1U + question[q];
+            q += 1U + anchor[q];
     wire_write(&j->out, name->wire, at);
     if (name->wire[at] != 0)
-        wire_write_u16(&j->out, (uint16_t)(0xc000 | (DNS_HEADER_LEN + q)));
+        wire_write_u16(&j->out, (uint16_t)(0xc000 | (j->anchor_at + q)));
     else
         wire_write_u8(&j->out, 0);
 }
@@ -92,15 +76,17 @@ static void put_owner(struct rename_context *j, const struct dns_name *name)
 /* Returns the offset of the first name in the RDATA of `type`, or NO_NAMES. Sets `*n` to the number of names. */
 static uint8_t names_at(uint16_t type, int *n)
 {
-    *n = type == DNS_SOA ? 2 : 1;
+    *n = type == DNS_SOA || type == TYPE_MINFO || type == TYPE_RP ? 2 : 1;
     switch (type) {
-    case DNS_NS:
-    case DNS_CNAME:
-    case DNS_SOA:
+    case DNS_NS ... TYPE_MR: /* Includes CNAME and SOA. */
+    case TYPE_MINFO:
+    case TYPE_RP:
     case DNS_PTR:
     case DNS_DNAME:
         return 0;
     case DNS_MX:
+    case TYPE_AFSDB:
+    case TYPE_RT:
         return 2;
     case DNS_SRV:
         return 6;
@@ -127,8 +113,8 @@ static void rewrite_rdata(struct rename_context *j, uint16_t type, size_t end)
         wire_write(&j->out, j->packet + j->at, end - j->at);
 }
 
-/* Writes a record's owner name, fixed fields and RDATA. */
-static void rewrite_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
+/* Writes a record's owner name, fixed fields and RDATA. Returns the RDATA in the output. */
+static const uint8_t *rewrite_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
 {
     uint8_t fixed[DNS_RR_FIXED];
     memcpy(fixed, j->packet + j->at, sizeof(fixed));
@@ -141,6 +127,7 @@ static void rewrite_fields(struct rename_context *j, const struct dns_name *owne
     rewrite_rdata(j, type, end);
     if (!j->out.failed)
         wire_put16(data - 2, (uint16_t)(j->out.at - data));
+    return data;
 }
 
 /* Rewrites the next record. Returns false if it is omitted from the output. */
@@ -157,12 +144,14 @@ static bool rewrite_record(struct rename_context *j)
     j->is_malformed |= end > j->len;
     if (j->is_malformed)
         return false;
-    rewrite_fields(j, &owner, type, end);
+    const uint8_t *data = rewrite_fields(j, &owner, type, end);
     j->at = end;
     size_t space = (size_t)(j->out.end - j->out.at);
     bool is_written = !j->out.failed && (type == DNS_OPT ? !j->r->has_no_opt : space >= j->opt_reserve);
     if (!is_written)
         j->out = before;
+    else if (type == DNS_CNAME && j->r->from == NULL && !j->is_malformed && j->out.at - j->start <= DNS_POINTER_MAX)
+        set_anchor(j, (size_t)(data - j->start)); /* The target owns the next records. */
     return is_written;
 }
 
@@ -192,12 +181,57 @@ size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, s
     if (j.out.failed)
         return 0;
     j.at += 4;
-    j.question = out + DNS_HEADER_LEN;
-    j.question_len = question.len;
+    j.start = out;
+    set_anchor(&j, DNS_HEADER_LEN);
     j.opt_reserve = wire_get16(packet + 10) > 0 && !r->has_no_opt ? OPT_RESERVE : 0;
     for (size_t count_at = 6; count_at <= 10; count_at += 2)
         rewrite_section(&j, count_at, out);
     return j.is_malformed ? 0 : (size_t)(j.out.at - out);
+}
+
+/* ── appending ── */
+
+static struct rename_context append_begin(const struct forward_renaming *r, const struct forward_prefix *p,
+                                          const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
+{
+    struct rename_context j = {
+        .r = r, .packet = packet, .len = len, .out = wire_writer(out + p->len, cap - p->len), .start = out};
+    j.at = DNS_HEADER_LEN + dns_name_len(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN) + 4;
+    set_anchor(&j, p->name_at);
+    return j;
+}
+
+bool forward_append_chain(struct forward_prefix *p, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
+                          size_t cap)
+{
+    const struct forward_renaming r = {.ttl_max_s = UINT32_MAX};
+    struct rename_context j = append_begin(&r, p, packet, len, out, cap);
+    for (uint16_t i = 0; i < n; i++)
+        if (!rewrite_record(&j) || j.is_malformed)
+            return false;
+    if (wire_get16(out + 6) == 0)
+        out[2] = packet[2] & DNS_AA >> 8; /* AA describes the first owner name (RFC 1035 section 4.1.1). */
+    wire_put16(out + 6, (uint16_t)(wire_get16(out + 6) + n));
+    *p = (struct forward_prefix){.len = (uint16_t)(j.out.at - out), .name_at = (uint16_t)j.anchor_at};
+    return true;
+}
+
+size_t forward_append_final(const struct forward_prefix *p, bool is_tcp, const uint8_t *packet, size_t len,
+                            uint8_t *out, size_t cap)
+{
+    const struct forward_renaming r = {.ttl_max_s = UINT32_MAX, .is_tcp = is_tcp};
+    size_t opt_len = forward_opt_len(packet, len);
+    if (p->len + opt_len > cap)
+        return 0;
+    struct rename_context j = append_begin(&r, p, packet, len, out, cap);
+    uint16_t n_chain = wire_get16(out + 6), kept = wire_get16(out + 2) & (DNS_AA | DNS_CD); /* AD no longer holds. */
+    wire_put16(out + 2, (uint16_t)(DNS_QR | kept | (wire_get16(packet + 2) & (DNS_TC | DNS_RCODE_MASK))));
+    j.opt_reserve = opt_len;
+    for (size_t count_at = 6; count_at <= 10; count_at += 2)
+        rewrite_section(&j, count_at, out);
+    bool is_denial_cut = wire_get16(out + 8) < wire_get16(packet + 8) && !forward_has_records(packet, len);
+    wire_put16(out + 6, (uint16_t)(wire_get16(out + 6) + n_chain));
+    return j.is_malformed || is_denial_cut ? 0 : (size_t)(j.out.at - out);
 }
 
 /* ── rotation ── */

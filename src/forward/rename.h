@@ -1,4 +1,5 @@
-/* Rewrites the names in a response, for example from a remote cluster's service.local to dc2.service.local.
+/* Rewrites the names in a response, for example from a remote cluster's service.local to dc2.service.local, or appends
+ * its records to another response.
  *
  * The input is untrusted. The packet is rebuilt, because renaming moves the targets of compression pointers. */
 #ifndef FORWARD_RENAME_H
@@ -25,5 +26,19 @@ size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, s
 /* Rotates the answer section of a forward_rename result to a random first record, because many clients share the cached
  * packet and use only that record. SRV records are chosen by weight within the first priority. */
 void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed);
+
+struct forward_prefix { /* Describes an unfinished response: a header, a question and a CNAME chain. */
+    uint16_t len;
+    uint16_t name_at; /* Offset of the uncompressed name at which the chain ends. */
+};
+
+/* Appends the first `n` answer records of `packet` to the unfinished response in `out`, and updates `p`. Returns false
+ * if they are malformed or exceed `cap`, which must be below DNS_POINTER_MAX. */
+bool forward_append_chain(struct forward_prefix *p, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
+                          size_t cap);
+/* Finishes the response in `out` with the RCODE (RFC 6604) and records of `packet`, omitting records as forward_rename
+ * does. Returns the length, or 0 if the packet is malformed or the chain leaves no room. */
+size_t forward_append_final(const struct forward_prefix *p, bool is_tcp, const uint8_t *packet, size_t len,
+                            uint8_t *out, size_t cap);
 
 #endif

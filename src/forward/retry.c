@@ -14,8 +14,9 @@
 #include "forward/rename.h"
 
 #define UNMATCHED_MAX 16
-#define BUSY_MS       50 /* Retry delay while no TCP socket is free. */
-#define ID_ATTEMPTS   16 /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
+#define BUSY_MS       50   /* Retry delay while no TCP socket is free. */
+#define ORDERED_MS    1000 /* How long a preferred upstream may take before the next one is queried. */
+#define ID_ATTEMPTS   16   /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
 static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id)
 {
@@ -162,15 +163,19 @@ void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64
             fl->untried = fl->servers;
             fl->round++;
         }
-        uint8_t server = forward_server_best(f, fl->untried, is_over_tcp(fl));
+        bool is_ordered = fl->route->is_ordered;
+        uint8_t server = (is_ordered ? forward_server_first : forward_server_best)(f, fl->untried, is_over_tcp(fl));
         fl->untried &= ~(UINT32_C(1) << server);
         fl->n_attempts++;
         if (!send_attempt(f, fl, server, now_ms))
             continue;
-        int due = fl->n_attempts == 1 ? forward_server_due(f, fl->untried, now_ms) : -1;
+        /* A later upstream of an ordered route may not know the name, so it must not race this one. */
+        uint32_t later = is_ordered ? fl->untried >> server << server : 0;
+        int due = fl->n_attempts == 1 ? forward_server_due(f, fl->untried & ~later, now_ms) : -1;
         if (due >= 0)
             (void)send_attempt(f, fl, (uint8_t)due, now_ms);
-        next_ms = now_ms + ((uint64_t)forward_server_rto_ms(f, server) << fl->round);
+        uint32_t ordered_ms = f->o.timeout_ms / 4 < ORDERED_MS ? f->o.timeout_ms / 4 : ORDERED_MS;
+        next_ms = now_ms + ((uint64_t)(later != 0 ? ordered_ms : forward_server_rto_ms(f, server)) << fl->round);
         break;
     }
     wheel_arm(&f->wheel, &fl->timer, next_ms < fl->deadline_ms ? next_ms : fl->deadline_ms);
@@ -302,7 +307,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         return;
     }
     counter_add(&f->counters.answered, 1);
-    if (!is_usable)
+    if (!is_usable && wire_get16(packet + 6) == 0) /* An error after a CNAME may concern only a local target. */
         forward_cache_failed(f->cache, &fl->query, rcode, now_ms);
     forward_cache_put(f->cache, &fl->query, packet, len, now_ms);
     forward_complete(f, fl, packet, len, now_ms);

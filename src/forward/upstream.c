@@ -37,6 +37,22 @@ static uint32_t load_errors(const struct forward_upstream *p)
     return atomic_load_explicit(&p->errors, memory_order_relaxed);
 }
 
+void forward_server_assign(struct forward *f, size_t slot, const struct forward_server *server)
+{
+    for (uint32_t sock = 0; sock < FORWARD_SOCKETS_MAX; sock++)
+        if (f->sockets[sock].is_open && f->sockets[sock].server == slot)
+            forward_socket_retire(f, sock);
+    struct forward_upstream *p = &f->upstreams[slot];
+    p->server = *server;
+    atomic_store_explicit(&p->rtt_us, 0, memory_order_relaxed);
+    atomic_store_explicit(&p->timeouts, 0, memory_order_relaxed);
+    atomic_store_explicit(&p->errors, 0, memory_order_relaxed);
+    p->deviation_us = p->tcp_timeouts = 0;
+    p->tried_ms = p->sent_ms = p->observed_ms = p->unreachable_ms = p->probed_ms = 0;
+    for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
+        p->sockets[k] = FORWARD_NO_SOCKET;
+}
+
 /* ── health ── */
 
 static uint32_t timeouts_for(const struct forward_upstream *p, bool is_tcp)
@@ -74,6 +90,14 @@ bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is
         sum += timeouts;
     }
     return sum > 1;
+}
+
+uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp)
+{
+    for (uint32_t rest = servers; rest != 0; rest &= rest - 1)
+        if (!forward_servers_are_down(f, rest & -rest, is_tcp))
+            return (uint8_t)__builtin_ctz(rest);
+    return forward_server_best(f, servers, is_tcp);
 }
 
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms)
@@ -194,7 +218,7 @@ static uint16_t socket_open(struct forward *f, uint8_t server, bool is_tcp, uint
     uint16_t sock = is_tcp ? FORWARD_TCP_FROM : 0;
     while (sock < FORWARD_SOCKETS_MAX && f->sockets[sock].is_open)
         sock++;
-    if (sock == FORWARD_SOCKETS_MAX || !f->callbacks.open(f->callbacks.arg, sock, &f->o.table.servers[server], is_tcp))
+    if (sock == FORWARD_SOCKETS_MAX || !f->callbacks.open(f->callbacks.arg, sock, &f->upstreams[server].server, is_tcp))
         return FORWARD_NO_SOCKET;
     struct forward_socket *p = &f->sockets[sock];
     *p = (struct forward_socket){

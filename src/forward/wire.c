@@ -89,7 +89,7 @@ void forward_case_restore(const struct forward_case *s, const struct forward_que
         packet[DNS_HEADER_LEN + i] = q->bytes[DNS_HEADER_LEN + i] ^ (uint8_t)((s->upper[i / 64] >> i % 64 & 1) << 5);
 }
 
-static bool is_same_name(const uint8_t *a, const uint8_t *b, size_t len)
+bool forward_name_equal(const uint8_t *a, const uint8_t *b, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         if (a[i] != b[i] && ((a[i] ^ b[i]) != 0x20 || !is_letter(a[i])))
@@ -105,7 +105,7 @@ bool forward_match_response(const struct forward_query *q, uint64_t seed, uint8_
     size_t name_len = forward_query_name_len(q);
     forward_query_mix_case(q, seed, sent);
     bool is_match = seed != 0 ? memcmp(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len) == 0
-                              : is_same_name(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len);
+                              : forward_name_equal(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len);
     if (!is_match || memcmp(packet + q->end - 4, q->bytes + q->end - 4, 4) != 0)
         return false;
     packet[3] |= DNS_RA;
@@ -130,6 +130,12 @@ static const uint8_t *find_opt(const uint8_t *packet, size_t len)
     for (uint32_t i = 0; i < n && !r.failed; i++)
         fixed = wire_take_record(&r, &rdata);
     return r.failed || r.at != r.end || fixed == NULL || wire_get16(fixed) != DNS_OPT ? NULL : fixed;
+}
+
+size_t forward_opt_len(const uint8_t *packet, size_t len)
+{
+    const uint8_t *opt = find_opt(packet, len);
+    return opt != NULL ? DNS_OPT_LEN + (size_t)wire_get16(opt + 8) : 0;
 }
 
 int forward_ede(const uint8_t *packet, size_t len)
@@ -177,7 +183,6 @@ static struct wire_writer begin_response(const struct forward_query *q, const st
 {
     uint16_t copied = wire_get16(q->bytes + 2) & (DNS_RD | DNS_CD);
     memcpy(out, q->bytes, q->end);
-    wire_put16(out, status->id);
     wire_put16(out + 2, (uint16_t)(DNS_QR | DNS_RA | copied | status->flags | status->rcode));
     wire_put16(out + 10, 0);
     return wire_writer(out + q->end, (size_t)DNS_UDP_MIN - q->end);
@@ -208,18 +213,6 @@ size_t forward_write_status(const struct forward_query *q, const struct forward_
 }
 
 /* ── locally served zones ── */
-
-enum local_zone_kind {
-    LOCAL_LOOPBACK, /* The apex and all names below it resolve to the loopback address. */
-    LOCAL_NXDOMAIN, /* The apex and all names below it are NXDOMAIN. */
-    LOCAL_PARENT,   /* Only the apex exists. NXDOMAIN there would hide served domains below it (RFC 8020). */
-    LOCAL_EMPTY,    /* An empty reverse zone, with records only at the apex. */
-};
-
-struct forward_local_zone {
-    enum local_zone_kind kind;
-    const char *domain; /* In wire format. The string's NUL is the root label. */
-};
 
 /* clang-format off */
 #define V4(labels) labels "\7in-addr\4arpa"
@@ -281,8 +274,10 @@ static bool has_local_tld(const uint8_t *exact, size_t len)
     return false;
 }
 
-const struct forward_local_zone *forward_local_find(const uint8_t *exact, size_t len, size_t *at)
+const struct forward_local_zone *forward_local_find(const struct forward_query *q, size_t *at)
 {
+    const uint8_t *exact = q->bytes + DNS_HEADER_LEN;
+    size_t len = forward_query_name_len(q);
     if (!has_local_tld(exact, len))
         return NULL;
     for (*at = 0; exact[*at] != 0; *at += (size_t)exact[*at] + 1)
@@ -292,8 +287,8 @@ const struct forward_local_zone *forward_local_find(const uint8_t *exact, size_t
     return NULL;
 }
 
-#define LOCAL_TTL_S   10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
-#define REVERSE_TTL_S 5     /* Short, because an instance may register with the address at any time. */
+#define LOCAL_TTL_S 10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
+#define EMPTY_TTL_S 5     /* Short, because an instance or an upstream that has the name may appear at any time. */
 
 static void write_loopback(struct wire_writer *w, uint16_t type)
 {
@@ -343,7 +338,7 @@ static bool is_partial(const struct forward_query *q, const struct forward_local
     return n < n_full;
 }
 
-size_t forward_write_local(const struct forward_query *q, uint16_t id, const struct forward_local_zone *zone, size_t at,
+size_t forward_write_local(const struct forward_query *q, const struct forward_local_zone *zone, size_t at,
                            uint8_t *out)
 {
     uint16_t type = wire_get16(q->bytes + q->end - 4), apex = (uint16_t)(0xc000 | (DNS_HEADER_LEN + at));
@@ -352,15 +347,14 @@ size_t forward_write_local(const struct forward_query *q, uint16_t id, const str
     bool has_apex = is_empty && at == 0 && (type == DNS_SOA || type == DNS_NS);
     bool exists =
         zone->kind == LOCAL_LOOPBACK || (at == 0 && zone->kind != LOCAL_NXDOMAIN) || (is_empty && is_partial(q, zone));
-    struct forward_status status = {
-        .id = id, .flags = FORWARD_AUTHORITATIVE, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
+    struct forward_status status = {.flags = FORWARD_AUTHORITATIVE, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
     struct wire_writer w = begin_response(q, &status, out);
     if (has_address)
         write_loopback(&w, type);
     else if (has_apex && type == DNS_NS)
-        write_ns(&w, apex, REVERSE_TTL_S);
+        write_ns(&w, apex, EMPTY_TTL_S);
     else
-        write_soa(&w, apex, is_empty ? REVERSE_TTL_S : LOCAL_TTL_S);
+        write_soa(&w, apex, zone->kind == LOCAL_LOOPBACK ? LOCAL_TTL_S : EMPTY_TTL_S);
     wire_put16(out + (has_address || has_apex ? 6 : 8), 1);
     return end(q, -1, out, &w);
 }

@@ -10,6 +10,7 @@
 
 #include "dns/name.h"
 #include "dns/query.h"
+#include "dns/wire.h"
 
 #define FORWARD_QUERY_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN)
 
@@ -22,6 +23,10 @@ struct forward_query {
 static inline uint8_t forward_query_name_len(const struct forward_query *q)
 {
     return (uint8_t)(q->end - DNS_HEADER_LEN - 4);
+}
+static inline uint16_t forward_query_type(const struct forward_query *q)
+{
+    return wire_get16(q->bytes + q->end - 4);
 }
 /* Builds the upstream query from the client's `packet` and its parsed form `q`. */
 void forward_query_make(struct forward_query *out, const struct parsed_query *q, const uint8_t *packet, bool is_tcp);
@@ -43,6 +48,22 @@ struct forward_case forward_case_save(const struct forward_query *q, const uint8
 /* Restores the client's case in the question of a response, and thus in all names that are compressed against it. */
 void forward_case_restore(const struct forward_case *s, const struct forward_query *q, uint8_t *packet);
 
+static inline bool forward_is_truncated(const uint8_t *packet)
+{
+    return (wire_get16(packet + 2) & DNS_TC) != 0;
+}
+static inline bool forward_is_address(uint16_t type, uint16_t rdata_len) /* True for a valid A or AAAA record. */
+{
+    return (type == DNS_A && rdata_len == 4) || (type == DNS_AAAA && rdata_len == 16);
+}
+static inline void forward_set_flags(uint8_t *packet, uint16_t flags) /* Replaces RD and RA. */
+{
+    wire_put16(packet + 2, (uint16_t)((wire_get16(packet + 2) & ~(DNS_RD | DNS_RA)) | flags));
+}
+/* Compares two names of `len` bytes, ignoring case. */
+bool forward_name_equal(const uint8_t *a, const uint8_t *b, size_t len);
+/* Returns the size of the OPT record that ends the response, or 0 if there is none. */
+size_t forward_opt_len(const uint8_t *packet, size_t len);
 /* Returns true and sets RA if `packet` is a response to the question of `q`. Unless `seed` is 0, the name must have
  * exactly the randomised case that was sent. */
 bool forward_match_response(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len);
@@ -59,17 +80,28 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
 /* forward_write_status writes a response without records and returns its length. `out` must hold DNS_UDP_MIN bytes. */
 enum forward_status_flags { FORWARD_TRUNCATED = DNS_TC, FORWARD_AUTHORITATIVE = DNS_AA };
 struct forward_status {
-    uint16_t id, rcode, flags;
+    uint16_t rcode, flags;
     int ede; /* Extended DNS Error code, or -1 for none. */
 };
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out);
 
-/* A zone that is answered locally instead of forwarded (RFC 6761, 6762, 6303, 7686). forward_local_find returns the
- * zone of the lower-case name `exact`, or NULL, and sets `*at` to the offset of the zone apex within the name. */
-struct forward_local_zone;
-const struct forward_local_zone *forward_local_find(const uint8_t *exact, size_t len, size_t *at);
+enum local_zone_kind {
+    LOCAL_LOOPBACK, /* The apex and all names below it resolve to the loopback address. */
+    LOCAL_NXDOMAIN, /* The apex and all names below it are NXDOMAIN. */
+    LOCAL_PARENT,   /* Only the apex exists. NXDOMAIN there would hide served domains below it (RFC 8020). */
+    LOCAL_EMPTY,    /* An empty reverse zone, with records only at the apex. */
+};
+
+struct forward_local_zone {
+    enum local_zone_kind kind;
+    const char *domain; /* In wire format. The string's NUL is the root label. */
+};
+
+/* Returns the special-use zone (RFC 6761, 6762, 6303, 7686) of the query name, or NULL. Sets `*at` to the offset of the
+ * zone apex within the name. These zones are answered locally instead of being sent to public resolvers. */
+const struct forward_local_zone *forward_local_find(const struct forward_query *q, size_t *at);
 /* Writes the response for a result of forward_local_find to `out` (DNS_UDP_MIN bytes). Returns its length. */
-size_t forward_write_local(const struct forward_query *q, uint16_t id, const struct forward_local_zone *zone, size_t at,
+size_t forward_write_local(const struct forward_query *q, const struct forward_local_zone *zone, size_t at,
                            uint8_t *out);
 
 #endif

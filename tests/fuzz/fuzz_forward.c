@@ -6,6 +6,8 @@
  *     bit 2   it is given the correct question section
  *     bit 3   the route has a remote_domain, so names in the response are rewritten
  *     bit 4   the upstream is a remote cluster that is queried for failover
+ *     bit 5   the name is local and delegated, so the response comes from the delegated server
+ *     bit 6   the name is a local alias of ftp.example, so the response is appended to a CNAME
  *
  * Each waiting client must get exactly one response that contains its original question. So must later clients, whether
  * or not the response was cached. */
@@ -27,7 +29,7 @@ struct fixture {
     uint16_t ids[2]; /* Message ids of the upstream queries: [0] for UDP, [1] for TCP. */
     uint32_t socket_ids[2], replies;
     uint64_t random;
-    bool is_tcp, is_cluster;
+    bool is_tcp, is_cluster, is_delegated, is_alias;
 };
 
 static bool on_open(void *arg, uint32_t socket_id, const struct forward_server *to, bool is_tcp)
@@ -55,10 +57,30 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     must(len >= 29 && memcmp(packet, client_query, 2) == 0 && memcmp(packet + 12, client_query + 12, 17) == 0);
 }
 
-static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+static bool is_client_name(const uint8_t *name)
 {
-    packet[2] |= DNS_QR >> 8;
-    return len;
+    return strcmp((const char *)name, "\3www\7example") == 0;
+}
+
+static size_t on_answer(void *arg, struct forward_local *q)
+{
+    static const uint8_t referral[] = "\xc0\14\0\2\0\1\0\0\0\5\0\2\xc0\14\xc0\14\0\1\0\1\0\0\0\5\0\4\12\0\0\1";
+    static const uint8_t alias[] = "\xc0\14\0\5\0\1\0\0\0\5\0\6\3ftp\xc0\20";
+    const struct fixture *w = arg;
+    q->packet[2] |= DNS_QR >> 8;
+    if (!(w->is_delegated || w->is_alias) || !is_client_name(q->packet + DNS_HEADER_LEN))
+        return q->len;
+    size_t len = (w->is_alias ? sizeof(alias) : sizeof(referral)) - 1;
+    memcpy(q->packet + 6, w->is_alias ? "\0\1\0\0\0\0" : "\0\0\0\1\0\1", 6);
+    memcpy(q->packet + 29, w->is_alias ? alias : referral, len);
+    return 29 + len;
+}
+
+/* Names whose first label has one byte are local too. */
+static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
+{
+    const struct fixture *w = arg;
+    return name[0] == 1 || ((w->is_delegated || w->is_alias) && is_client_name(name)) ? PLACE_LOCAL : PLACE_OUTSIDE;
 }
 
 static uint64_t on_random(void *arg)
@@ -77,6 +99,8 @@ static void receive(struct forward *f, const struct fixture *w, const uint8_t *d
         wire_put16(packet, w->ids[which]);
     if ((data[0] & 4) != 0 && len >= 29)
         memcpy(packet + 12, client_query + 12, 17);
+    if ((data[0] & 4) != 0 && len >= 29 && w->is_alias)
+        memcpy(packet + 13, "ftp", 3);
     forward_receive(f, w->socket_ids[which], packet, len, 2);
     free(packet);
 }
@@ -94,6 +118,8 @@ static bool send_query(struct forward *f, const struct fixture *w, bool is_tcp, 
                                 .len = sizeof(client_query),
                                 .cap = sizeof(packet),
                                 .is_tcp = is_tcp,
+                                .may_recurse = true,
+                                .is_partial = w->is_delegated || w->is_alias,
                                 .failover = w->is_cluster ? &failover : NULL,
                                 .address = {is_tcp ? NULL : &cookies, address, sizeof(address)}};
     size_t len = forward_submit(f, &q, now_ms, &waiter);
@@ -119,11 +145,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                                 .send = on_send,
                                                 .reply = on_reply,
                                                 .answer_locally = on_answer,
+                                                .locate = on_locate,
                                                 .random = on_random};
     struct forward *f;
     if (size == 0 || size - 1 > DNS_TCP_MAX)
         return 0;
     w.is_cluster = (data[0] & 16) != 0;
+    w.is_delegated = !w.is_cluster && (data[0] & 32) != 0;
+    w.is_alias = !w.is_cluster && (data[0] & 64) != 0;
     if ((data[0] & 24) != 0)
         o.table.routes[0] = (struct forward_route){
             .domain = example, .remote_domain = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};

@@ -298,6 +298,17 @@ static inline const struct snapshot_domain *find_domain(const struct snapshot *s
     return NULL;
 }
 
+bool snapshot_is_ancestor(const struct snapshot *snap, const uint8_t *exact, size_t len)
+{
+    for (size_t i = 0; i < snap->n_domains; i++) {
+        const struct dns_name *apex = &snap->domains[i].apex;
+        if (apex->len > len && memcmp(apex->wire + apex->len - len, exact, len) == 0 &&
+            is_label_start(apex->wire, apex->len - len))
+            return true;
+    }
+    return false;
+}
+
 bool snapshot_is_remote(const struct snapshot *snap, const uint8_t *exact, size_t len)
 {
     return find_domain(snap, snap->n_domains, snap->n_domains + snap->n_clusters, exact, len) != NULL;

@@ -138,6 +138,8 @@ void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t le
 
 /* Returns the local domain of a lower-case name, or NULL if the name is out of zone or in a remote cluster. */
 const struct snapshot_domain *snapshot_domain_of(const struct snapshot *snap, const uint8_t *exact, size_t len);
+/* Returns true if a local domain lies below the lower-case name. */
+bool snapshot_is_ancestor(const struct snapshot *snap, const uint8_t *exact, size_t len);
 /* Returns true if the lower-case name lies in the subdomain of a remote cluster. */
 bool snapshot_is_remote(const struct snapshot *snap, const uint8_t *exact, size_t len);
 

@@ -22,6 +22,7 @@ struct route_builder {
     const struct forwarding *forwarding;
     const struct sockets *sockets;
     struct forward_options *o;
+    const struct forward_table *previous;
     uint32_t servers; /* Bit mask of the upstreams of the current section. */
     uint32_t named;   /* Bit mask of the upstreams, in all sections, that are configured only by host name. */
 };
@@ -123,6 +124,29 @@ static void add_upstream(struct route_builder *g, const struct config_upstream *
         add_server(g, &server, false);
 }
 
+/* The default upstreams keep their order if they may know different names: if they come from a resolv.conf file, which
+ * the C library uses in order, or if only some of them are public resolvers. `t` holds no other servers yet. */
+static bool is_ordered(const struct config_forward *root, const struct forward_table *t)
+{
+    size_t n_public = 0;
+    for (size_t i = 0; i < t->n_servers; i++)
+        n_public += forward_server_is_public(&t->servers[i]);
+    return n_public < t->n_servers && (n_public > 0 || root->upstreams[0].file[0] != '\0');
+}
+
+/* Pointing the host's resolv.conf at this server removes the default upstreams from that file. */
+static void keep_previous(struct route_builder *g, const char *path)
+{
+    const struct forward_route *root = &g->previous->routes[0];
+    for (uint32_t rest = root->domain.len == 1 ? root->servers : 0; rest != 0; rest &= rest - 1)
+        add_server(g, &g->previous->servers[__builtin_ctz(rest)], false);
+    if (g->servers != 0)
+        log_event(LOG_LEVEL_WARN, "no_upstreams", "file", path, "reason",
+                  "this file lists no other server, so the previous upstreams stay in use until the next restart or "
+                  "upgrade; set [forward] upstreams",
+                  NULL);
+}
+
 /* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
 static void add_route(struct route_builder *g, const struct config_forward *section, uint32_t number)
 {
@@ -139,15 +163,19 @@ static void add_route(struct route_builder *g, const struct config_forward *sect
         has_host |= section->upstreams[i].host[0] != '\0';
         add_upstream(g, &section->upstreams[i]);
     }
+    if (number == 0 && g->servers == 0 && section->upstreams[0].file[0] != '\0')
+        keep_previous(g, section->upstreams[0].file);
     if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
                   "no upstream other than this server itself is available; set [forward] upstreams", NULL);
     }
-    o->table.routes[o->table.n_routes++] = (struct forward_route){.domain = section->domain,
-                                                                  .remote_domain = section->remote_domain,
-                                                                  .number = number,
-                                                                  .servers = g->servers,
-                                                                  .is_cluster = section->is_cluster};
+    o->table.routes[o->table.n_routes++] =
+        (struct forward_route){.domain = section->domain,
+                               .remote_domain = section->remote_domain,
+                               .number = number,
+                               .servers = g->servers,
+                               .is_cluster = section->is_cluster,
+                               .is_ordered = number == 0 && is_ordered(section, &o->table)};
 }
 
 static bool has_only_hosts(const struct config_forward *section)
@@ -228,7 +256,8 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
 static void update_options(struct forwarding *f)
 {
     const struct config_forward *c = forward_config(f->env->config);
-    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
+    const struct forward_table previous = f->options.table;
+    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options, .previous = &previous};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)

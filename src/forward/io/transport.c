@@ -18,6 +18,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/must.h"
@@ -258,13 +259,28 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     (void)sendmsg(w->fd, &h, MSG_DONTWAIT);
 }
 
-static size_t on_answer_locally(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+/* The item does not permit forwarding, so answer_batch returns partial responses as they are. */
+static size_t on_answer_locally(void *arg, struct forward_local *q)
 {
     const struct forwarder *f = arg;
-    const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = is_tcp};
-    struct answer_item item = {.packet = packet, .len = len, .cap = cap};
+    if (q->build.retries > 0 && !answer_is_built(q->build.seq, answer_reader_completed(f->reader)))
+        return 0;
+    const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = q->is_tcp, .retries = q->build.retries};
+    struct answer_item item = {.packet = q->packet, .len = q->len, .cap = q->cap, .client = q->client};
     answer_batch(f->reader, &rq, &item, 1);
+    q->build.seq = answer_reader_posted(f->reader);
+    q->build.retries += item.is_build_queued;
+    q->failover = item.failover;
     return item.len;
+}
+
+static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
+{
+    const struct forwarder *f = arg; /* A snapshot exists, because no query is forwarded before the first one. */
+    const struct snapshot *snap = atomic_load_explicit(&f->reader->db->snapshot, memory_order_acquire);
+    if (snapshot_domain_of(snap, name, len) != NULL)
+        return PLACE_LOCAL;
+    return snapshot_is_ancestor(snap, name, len) ? PLACE_ANCESTOR : PLACE_OUTSIDE;
 }
 
 static uint64_t on_random(void *arg)
@@ -301,6 +317,8 @@ static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint
                                 .is_tcp = is_tcp,
                                 .address = item->client,
                                 .has_no_ra = !item->is_ra,
+                                .may_recurse = item->out_of_zone == OUT_OF_ZONE_FORWARDED,
+                                .is_partial = item->is_partial,
                                 .failover = item->failover};
     uint32_t waiter;
     item->len = forward_submit(f->state, &q, now_ms, &waiter);
@@ -363,6 +381,7 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
                                                 .send = on_send,
                                                 .reply = on_reply,
                                                 .answer_locally = on_answer_locally,
+                                                .locate = on_locate,
                                                 .random = on_random};
     f->loop = loop;
     f->reader = reader;

@@ -11,7 +11,7 @@ import dns.reversename
 import pytest
 
 import hosts
-from upstream import ONCE, Upstream, found
+from upstream import ONCE, Upstream, failed
 from waiting import TIMEOUT_S
 
 PRINTS_NAME = "import socket, sys; print(socket.getnameinfo((sys.argv[1], 80), socket.NI_NAMEREQD)[0])"
@@ -31,19 +31,16 @@ def test_dig_x(server):
     assert s.dns.dig("-x", "10.0.0.5", "+short").split() == ["b.user-db.service.local."]
 
 
-def test_unregistered_addresses_are_nxdomain_or_forwarded(server):
-    with Upstream(found) as u:
+def test_registration_overrides_upstream_nxdomain(server):
+    with Upstream(failed("NXDOMAIN")) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
-        private = s.query(ptr("10.0.0.5"), "PTR")
-        assert private.rcode() == dns.rcode.NXDOMAIN and str(private.authority[0].name) == "10.in-addr.arpa."
-        assert private.authority[0].ttl <= 5  # short, because the address may be registered later
-        assert s.query(ptr("198.18.0.5"), "A").answer and len(u.queries) == 1
+        assert s.dns.rcode(ptr("10.0.0.5"), "PTR") == s.dns.rcode(ptr("198.18.0.5"), "PTR") == "NXDOMAIN"
+        assert len(u.queries) == 2
         for address in "10.0.0.5", "198.18.0.5":
             s.call("REGISTER", "web", address, 80, "ID", "a")
             for tcp in False, True:
                 assert s.query(ptr(address), "PTR", tcp=tcp).answer[0].to_text().endswith("PTR a.web.service.local.")
         assert s.query(ptr("10.0.0.5"), "PTR").rcode() == dns.rcode.NXDOMAIN
-        assert len(u.queries) == 1
 
 
 def test_http_query_matches_dig(server):

@@ -101,8 +101,6 @@ def test_local_names_are_not_forwarded(server):
         assert s.ask("web.service.local") == ["10.0.0.1"]
         assert s.dns.rcode("nobody.service.local") == "NXDOMAIN"
         assert s.ask("localhost") == ["127.0.0.1"] and s.ask("localhost", "AAAA") == ["::1"]
-        assert s.dns.rcode("printer.local") == "NXDOMAIN"
-        assert s.dns.rcode("2.0.0.10.in-addr.arpa", "PTR") == "NXDOMAIN"
         assert "ra" in flags(s.query("web.service.local"))
         assert not u.queries
 

@@ -469,7 +469,8 @@ static void unsynced_node_returns_servfail(void **state)
     build_web_query(true);
     assert_true(has_ede(send_udp(), EDE_NOT_READY));
     assert_int_equal(rcode(), DNS_SERVFAIL);
-    (void)send_with_policy("5.0.0.10.in-addr.arpa", OUT_OF_ZONE_FORWARDED);
+    assert_true(send_with_policy("5.0.0.10.in-addr.arpa", OUT_OF_ZONE_FORWARDED).forward_len > 0);
+    (void)send_with_policy("5.0.0.10.in-addr.arpa", OUT_OF_ZONE_PROHIBITED);
     assert_int_equal(rcode(), DNS_SERVFAIL);
     struct answer_item item = send_with_policy("www.example.com", OUT_OF_ZONE_FORWARDED);
     assert_int_equal(item.forward_len, query_len);

@@ -155,10 +155,8 @@ static void response_is_cached_under_the_cluster_name(void **state)
     assert_true(send_query("web.dc2.service.local") > 0);
     expect_response("web.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
     assert_int_equal(wire_get16(u.response + 2) & DNS_RD, DNS_RD);
-    /* Without failover, this is an ordinary .local name, which is never forwarded. */
-    assert_true(send_query("web.service.local") > 0);
-    assert_int_equal(wire_get16(u.response + 2) & DNS_RCODE_MASK, DNS_NXDOMAIN);
-    upstreams_expect(&u, "0 a\n20 web.service.local NOERROR\n");
+    assert_int_equal(send_query("web.service.local"), 0); /* Nothing is cached under the original name. */
+    upstreams_expect(&u, "0 a\n20 web.service.local NOERROR\n100 c\n");
 }
 
 static void queries_are_coalesced_per_cluster(void **state)

@@ -570,6 +570,8 @@ static void special_use_names_are_answered_locally(void **state)
         {".", DNS_NS, -1, 0, 0},
     };
     upstreams_init(&u, 1, 64);
+    memset(u.o.table.servers[0].address, 1, 4); /* 1.1.1.1 is a public resolver. */
+    forward_configure(u.forward, &u.o, u.now_ms);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         uint8_t packet[DNS_UDP_MAX];
         size_t len = upstreams_query(cases[i].name, cases[i].type, 1232, packet);

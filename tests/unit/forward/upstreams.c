@@ -78,13 +78,19 @@ static void on_response(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     u->n_responses++;
 }
 
-static size_t on_local_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+static size_t on_local_answer(void *arg, struct forward_local *q)
 {
     const struct upstreams *u = arg;
     record_event(arg, "own", "");
-    assert_int_equal(wire_get16(packet + 2) & DNS_RD, 0);
-    wire_put16(packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
-    return u->is_local_unbuilt ? 0 : len;
+    assert_true(u->may_recurse || (wire_get16(q->packet + 2) & DNS_RD) == 0);
+    wire_put16(q->packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
+    return u->is_local_unbuilt ? 0 : q->len;
+}
+
+static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
+{
+    const struct upstreams *u = arg;
+    return u->local_name != NULL && strcmp((const char *)name, u->local_name) == 0 ? PLACE_LOCAL : PLACE_OUTSIDE;
 }
 
 static uint64_t on_random(void *arg)
@@ -112,6 +118,7 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
                                                 .send = on_send,
                                                 .reply = on_response,
                                                 .answer_locally = on_local_answer,
+                                                .locate = on_locate,
                                                 .random = on_random};
     assert_int_equal(forward_new(&callbacks, outstanding, u->now_ms, &u->forward), 0);
     forward_configure(u->forward, &u->o, u->now_ms);
@@ -156,6 +163,8 @@ size_t upstreams_submit_packet(struct upstreams *u, const char *name, uint8_t *p
                                 .client = client,
                                 .is_tcp = is_tcp,
                                 .address = u->client,
+                                .may_recurse = u->may_recurse,
+                                .is_partial = u->is_partial,
                                 .failover = u->failover};
     len = forward_submit(u->forward, &q, u->now_ms, &waiter);
     if (len == 0 && waiter < 64)

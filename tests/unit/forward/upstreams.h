@@ -62,6 +62,8 @@ struct upstreams {
     bool is_quiet;                        /* Disables the event log. */
     uint16_t local_rcode;                 /* RCODE of the local response during failover. */
     bool is_local_unbuilt;                /* Simulates a local response that is not built yet. */
+    bool may_recurse, is_partial;         /* Copied to subsequent requests. */
+    const char *local_name;               /* The only local name, in wire format, or NULL. */
     struct cookie_client client;          /* Cookie secrets and client address for subsequent queries. */
     const struct failover_list *failover; /* If set, subsequent queries fail over to these clusters. */
 };

@@ -1,0 +1,186 @@
+"""A host in a company network, whose name server is BIND, before and after its resolv.conf points to rollcalld."""
+
+import ipaddress
+import os
+import random
+import subprocess
+
+import dns.flags
+import pytest
+
+import hosts
+from dns_client import DnsClient, flags
+from lone_host import LoneHost
+from upstream import ADDRESS, Upstream, failed, found
+from waiting import wait_until
+
+pytestmark = pytest.mark.third_party
+
+COMPANY, PUBLIC = "10.77.0.53", "8.8.8.8"
+SEARCH = "search corp.local svc.cluster.local example.com\n"
+DOMAINS = ("corp.local", "svc.cluster.local", "local", "example.com", "internal", "lan", "test", "home.arpa", "onion",
+           "invalid", "localhost", "localhost.example.com", "myservice.local", "service.local.example.com", "")
+NETWORKS = ("10.9.0.0/16", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "127.8.0.0/16",
+            "198.51.100.0/24", "198.18.0.0/15", "fd00::/8", "fe80::/64", "2001:db8::/32")
+OTHER_RECORDS = [
+    ("_ldap._tcp.dc._msdcs.corp.local", "SRV", "0 100 389 dc1.corp.local."), ("dc1.corp.local", "A", "10.8.0.1"),
+    ("corp.local", "MX", "5 dc1.corp.local."), ("corp.local", "TYPE65280", r"\# 2 0102"),
+    ("corp.local", "HTTPS", "1 . alpn=h2"), ("corp.local", "TXT", " ".join(["x" * 250] * 8)), ("local", "TXT", "a"),
+    ("legacy.local", "DNAME", "corp.local."), ("*.apps.corp.local", "A", "10.8.0.2"),
+    *(("large.corp.local", "A", f"10.8.1.{i}") for i in range(90))]
+APEX = f"$TTL 300\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A {COMPANY}\n"
+
+
+@pytest.fixture
+def host(tmp_path):
+    if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+        pytest.skip(reason)
+    lone = LoneHost(str(tmp_path))
+    for address in (COMPANY, PUBLIC, "fd77::53"):
+        lone.run("ip", "address", "add", address, "dev", "lo")
+    with lone:
+        yield lone
+    lone.close()
+
+
+def start_bind(host, folder, zones):
+    config = f"""options {{ directory "{folder}"; listen-on {{ {COMPANY}; }}; listen-on-v6 {{ fd77::53; }}; notify no;
+        pid-file none; session-keyfile none; dnssec-validation no; empty-zones-enable no; }}; controls {{ }};"""
+    for i, (name, text) in enumerate(zones.items()):
+        (folder / f"zone{i}").write_text(APEX + text)
+        config += f'zone "{name}" {{ type primary; file "zone{i}"; check-names ignore; }};'
+    (folder / "named.conf").write_text(config)
+    with open(folder / "named.log", "w") as log:
+        host.start("named", "-g", "-n", 1, "-c", folder / "named.conf", stdout=log, stderr=subprocess.STDOUT)
+    wait_until(lambda: " running\n" in (folder / "named.log").read_text())
+
+
+def generate(count):
+    """Returns the company's records, the names that resolve, and the addresses that have a name."""
+    rng = random.Random(count)
+    zone, names, addresses = list(OTHER_RECORDS), ["dc1", "dc1.legacy.local", "x.apps", "large"], []
+    for i in range(count):
+        name = f"h{i}.{DOMAINS[i % len(DOMAINS)]}".rstrip(".")
+        alias = f"c{i}.{rng.choice(DOMAINS)}".rstrip(".")
+        zone.append((alias, "CNAME", name + "."))
+        names += [name, alias.removesuffix(".corp.local").removesuffix(".example.com")]
+        for network in map(ipaddress.ip_network, rng.sample(NETWORKS, rng.randint(1, 3))):
+            address = network[rng.randrange(1, network.num_addresses - 1)]
+            zone.append((name, "A" if address.version == 4 else "AAAA", address))
+            if str(address) not in addresses:
+                addresses.append(str(address))
+                owner = address.reverse_pointer
+                if rng.random() < 0.2:  # A classless delegation (RFC 2317).
+                    owner = owner.replace(".", ".0/25.", 1)
+                    zone.append((address.reverse_pointer, "CNAME", owner + "."))
+                zone.append((owner, "PTR", name + "."))
+    return zone, names, addresses
+
+
+def lookups(host, keys):
+    """Returns glibc's results as a set of lines, because the order of addresses varies."""
+    by_getaddrinfo = {line.split()[0] for line in host.output("getent", "-A", "ahosts", *keys).splitlines()}
+    return by_getaddrinfo | {" ".join(line.split()) for line in host.output("getent", "hosts", *keys).splitlines()}
+
+
+def outcome(client, name, rdtype, **query):
+    response = client.query(name, rdtype, **query)
+    answer = {(r.name, data) for r in response.answer for data in r}
+    return "truncated" if "tc" in flags(response) else (response.rcode(), flags(response) - {"aa"}, answer)
+
+
+@pytest.mark.parametrize("count", [100, pytest.param(3000, marks=pytest.mark.soak)])
+def test_switch_changes_no_result(host, server, tmp_path, count):
+    zone, names, addresses = generate(count)
+    keys = [*names, *addresses, *(f"missing.{d}" for d in DOMAINS), "10.7.7.7"]
+    start_bind(host, tmp_path, {".": "".join(f"{name}. {rdtype} {data}\n" for name, rdtype, data in zone)})
+    resolv_conf = tmp_path / "resolv.conf"
+    resolv_conf.write_text(f"{SEARCH}nameserver {COMPANY}\nnameserver {PUBLIC}\n")
+    with Upstream(failed("NXDOMAIN"), PUBLIC, 53):
+        before = lookups(host, keys)
+        assert len(before) > len(names) + len(addresses)
+        s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
+        resolv_conf.write_text("nameserver 127.0.0.1\n")
+        s.wait_log("the previous upstreams stay in use")
+        for address in [a for a in addresses if a.startswith(("10.", "198.18.", "fd"))][:20]:
+            s.call("REGISTER", "web", address, 80)
+        for options in ("", "options use-vc\n", "options edns0 trust-ad\n"):
+            resolv_conf.write_text(f"{SEARCH}nameserver 127.0.0.1\n{options}")
+            for _ in range(2):  # The second pass uses the cache.
+                # A stalled machine can delay a PTR response beyond 300 ms, so only that difference gets another try.
+                after = lookups(host, keys)
+                if any(".web.service.local" in line for line in after):
+                    after = lookups(host, keys)
+                assert after ^ before == set()
+        for question in {(name, t) for name, rdtype, _ in OTHER_RECORDS for t in (rdtype, "ANY", "SOA", "DS")}:
+            for query in ({"want_dnssec": True, "payload": 1232}, {"tcp": True, "flags": dns.flags.CD | dns.flags.AD}):
+                assert outcome(s.dns, *question, **query) == outcome(DnsClient(f"{COMPANY}:53"), *question, **query)
+
+
+def test_private_names_are_withheld_from_public_resolvers(host, server):
+    with Upstream(found, PUBLIC, 53) as public, Upstream(found, COMPANY, 53):
+        for upstreams, rcode in ((PUBLIC, "NXDOMAIN"), (f"{PUBLIC},{COMPANY}", "NOERROR")):
+            s = server(options={"forward.upstreams": upstreams})
+            assert s.dns.rcode("dc1.corp.local") == s.dns.rcode("1.0.9.10.in-addr.arpa", "PTR") == rcode
+            assert s.ask("www.example.com") == [ADDRESS]
+        assert set(public.names()) == {"www.example.com."}
+
+
+DELEGATIONS = f"""$TTL 60
+glue NS ns.glue
+ns.glue A {COMPANY}
+sibling NS ns.glue
+static NS bind
+bind A {COMPANY}
+registered NS dns
+external NS missing.example.com.
+external NS ns.example.com.
+six NS six.example.com.
+nested NS other.glue
+partly NS ns.dead
+partly NS ns.example.com.
+dead NS ns.dead
+ns.dead A 10.77.0.99
+self NS ns.self
+ns.self A 127.0.0.1
+cycle NS ns.elcyc
+elcyc NS ns.cycle
+alias CNAME www.glue
+"""
+CHILD = f"""www A 192.0.2.1
+other A {COMPANY}
+up CNAME dns.service.local.
+out CNAME ns.example.com.
+deep NS ns.deep
+ns.deep A 10.77.0.54
+"""
+
+
+@pytest.mark.parametrize("options", ["", "options use-vc\n"], ids=["udp", "tcp"])
+def test_delegations_are_followed_for_stub_clients(host, server, tmp_path, options):
+    children = ("glue", "sibling", "static", "registered", "external", "six", "nested", "partly")
+    start_bind(host, tmp_path, {"example.com": "six AAAA fd77::53\nin CNAME www.glue.service.local.\n",
+                                **{f"{child}.service.local": CHILD for child in children}})
+    s = server(dns="127.0.0.1:53", files={"zone": DELEGATIONS},
+               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY})
+    s.call("REGISTER", "dns", COMPANY, 53)
+    (tmp_path / "resolv.conf").write_text(f"nameserver 127.0.0.1\nsearch service.local\noptions ndots:3\n{options}")
+    expected = {**{name: "192.0.2.1" for name in ("alias", "in.example.com.", *(f"www.{c}" for c in children))},
+                "up.glue": COMPANY, "out.glue": COMPANY, "www.deep.glue": ADDRESS}
+    with Upstream(found, "10.77.0.54", 53):
+        assert {name: host.output("getent", "-A", "ahostsv4", name).split(" ")[0] for name in expected} == expected
+    assert s.dns.rcode("missing.glue.service.local") == "NXDOMAIN"
+    assert s.ask("static.service.local", "NS") == ["ns.static.service.local."]
+    for child in ("dead", "self", "cycle"):
+        assert s.dns.rcode(f"www.{child}.service.local", tcp=bool(options)) == "SERVFAIL"
+    referral = s.query("www.glue.service.local", flags=0)
+    assert not referral.answer and str(referral.authority[0][0]) == "ns.glue.service.local."
+
+
+def test_more_delegated_servers_than_upstream_slots(host, server):
+    zone = "$TTL 60\n" + "".join(f"z{i} NS ns.z{i}\nns.z{i} A 10.77.0.{i}\n" for i in range(100, 140))
+    s = server(files={"zone": zone},
+               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
+    for i in range(100, 140):
+        with Upstream(found, f"10.77.0.{i}", 53):
+            assert s.ask(f"www.z{i}.service.local") == [ADDRESS]
