@@ -189,7 +189,8 @@ int nodes_proxy(struct cluster *c, const struct store_op *op)
     list_push(&c->proxied, &i->link);
     c->counts.proxied++;
     const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};
-    const struct proxy_request q = {.service = op->service, .id = op->id, .status = op->status, .note = op->note};
+    const struct proxy_request q = {
+        .service = op->service, .id = op->id, .status = op->status, .note = op->note, .check = op->check};
     c->deps.peers->vtable->request(c->deps.peers, &to, &q, PROXY_MS, on_proxy_reply, i);
     return 0;
 }

@@ -122,7 +122,7 @@ struct config {
         size_t n_listen;
         char *password_file;
         char *services_dir;     /* directory that contains the service files, or NULL */
-        char *services_address; /* default address of instances in service files; if NULL, each needs its own */
+        char *services_address; /* default address of instances in service files; if NULL, the host's address */
         bool insecure;
         struct registry_options options;
         uint32_t history;    /* number of changes retained for WATCH ... FROM */

@@ -147,7 +147,8 @@ static const struct option registry_options[] = {
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
      .sample = "10.0.0.5",
      .help = "Default address of the instances defined in service files: an IPv4 address, an IPv6 address, both "
-             "separated by a comma, or a host name. If empty, every definition must include an address."},
+             "separated by a comma, or a host name. If empty, the default is this host's first address that is neither "
+             "loopback nor link-local."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without a password. Any client that "
              "can connect can then register and deregister any instance."},

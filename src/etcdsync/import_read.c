@@ -75,7 +75,7 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
         char label[DNS_LABEL_MAX + 1] = "";
         n = slash != NULL ? (size_t)(slash - rest) - at : len - at;
         memcpy(label, rest + at, n < sizeof(label) ? n : 0);
-        if (!tag_is_label(label) || p->in.n_tags == KEY_TAGS_MAX || at + n > HOST_NAME_LEN_MAX) {
+        if (!tag_is_label(label) || p->in.n_tags == KEY_TAGS_MAX || at + n > TAG_NAME_MAX) {
             /* The last component is often just a unique string, such as 10.0.0.5:80, which clients do not query. */
             if (slash != NULL || label[0] == '*' || label[0] == '_' || tag_is_label(label))
                 p->warning =

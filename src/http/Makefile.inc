@@ -22,6 +22,7 @@ libhttp_a_SOURCES += \
 	src/http/consul/consul.h \
 	src/http/consul/draft.c \
 	src/http/consul/draft.h \
+	src/http/consul/external.c \
 	src/http/consul/filter.c \
 	src/http/consul/filter.h \
 	src/http/consul/health.c \

@@ -186,13 +186,14 @@ struct http_call {
     struct http_stream *stream;      /* body generator for HTTP_STREAM; owned by the call */
     /* For HTTP_EVENT. The caller sets its `request`, submits it with core_event, then calls http_event_release. */
     struct event event;
-    struct http_wait wait;       /* the condition to wait for after HTTP_WAIT */
-    unsigned step;               /* number of event results received so far */
-    const struct effect *result; /* result of the previous event; valid only while the handler runs */
-    bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */
-    bool is_timed_out;           /* the wait expired without a change */
-    bool is_synced;              /* for ?consistent: this node has caught up with earlier cluster writes */
-    void *state;                 /* handler data that persists between runs */
+    char check_number[sizeof("65535")]; /* storage for event.u.report.check */
+    struct http_wait wait;              /* the condition to wait for after HTTP_WAIT */
+    unsigned step;                      /* number of event results received so far */
+    const struct effect *result;        /* result of the previous event; valid only while the handler runs */
+    bool is_consul;                     /* the route is in http_consul_routes, so responses get Consul's headers */
+    bool is_timed_out;                  /* the wait expired without a change */
+    bool is_synced;                     /* for ?consistent: this node has caught up with earlier cluster writes */
+    void *state;                        /* handler data that persists between runs */
     void (*free_state)(void *state);
 };
 

@@ -323,6 +323,8 @@ void http_call_fini(struct http_call *call)
 
 void http_event_release(struct event *ev)
 {
-    if (ev->type == EVENT_REGISTER)
+    if (ev->type == EVENT_REGISTER) {
         spec_unref(ev->u.reg.desc);
+        spec_unref(ev->u.reg.base);
+    }
 }

@@ -45,6 +45,20 @@ int netconf_networks(void (*each)(void *arg, const struct config_network *networ
     return 0;
 }
 
+static void offer_address(void *arg, const struct config_network *network, const uint8_t *a)
+{
+    char *best = arg;
+    bool is_local = network->is_v6 ? a[0] == 0 || a[0] == 0xfe : a[0] == 127 || (a[0] == 169 && a[1] == 254);
+    if (!is_local && (best[0] == '\0' || (!network->is_v6 && strchr(best, ':') != NULL)))
+        inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, a, best, ADDRESS_TEXT_MAX);
+}
+
+char *netconf_host_address(char out[ADDRESS_TEXT_MAX])
+{
+    out[0] = '\0';
+    return netconf_networks(offer_address, out) == 0 && out[0] != '\0' ? out : strcpy(out, "127.0.0.1");
+}
+
 /* Adds an address to an order-independent hash. IPv6 link-local addresses are skipped, because every new container adds
  * one and they all belong to the same network. */
 static void add_to_digest(void *digest, const struct config_network *network, const uint8_t *address)

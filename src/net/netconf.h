@@ -12,6 +12,10 @@
 int netconf_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address),
                      void *arg) MUST_CHECK;
 
+/* Formats the address at which other hosts most likely reach this one: the first IPv4 address that is neither loopback
+ * nor link-local, else the first such IPv6 address, else 127.0.0.1. Returns `out`. */
+char *netconf_host_address(char out[ADDRESS_TEXT_MAX]);
+
 /* Returns a hash that changes when an address is added to or removed from the interfaces that are up. */
 uint64_t netconf_networks_digest(void);
 

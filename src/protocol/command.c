@@ -26,7 +26,7 @@
 static const struct command table[] = {
     {"RENEW", 3, 3, 0, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 7, COMMAND_NO_AUTH | COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
+    {"PASS", 5, 9, COMMAND_NO_AUTH | COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
      "runs a request proxied by another cluster node (internal)", command_pass},
     {"REGISTER", 4, ANY_NUMBER, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
@@ -34,7 +34,7 @@ static const struct command table[] = {
      "removes an instance; HOLD blocks re-registration of the id for that duration", command_deregister},
     {"DRAIN", 3, 4, 0, "<service> <id> [OFF]",
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
-    {"REPORT", 4, 5, 0, "<service> <id> PASSING|WARNING|CRITICAL [note]",
+    {"REPORT", 4, 7, 0, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},

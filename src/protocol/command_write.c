@@ -161,12 +161,15 @@ enum command_outcome command_report(struct command_call *call)
         enum check_status status;
     } statuses[] = {{"PASSING", CHECK_PASSING}, {"WARNING", CHECK_WARNING}, {"CRITICAL", CHECK_CRITICAL}};
 
+    if (call->argc > 5 && !command_is(&call->argv[call->argc - 2], "CHECK"))
+        return command_bad_arg(call, call->argc - 2, "CHECK");
     for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
         if (!command_is(&call->argv[3], statuses[i].name))
             continue;
         init_event(call, EVENT_REPORT);
         call->event.u.report.status = statuses[i].status;
-        call->event.u.report.note = call->argc > 4 ? call->argv[4].text : NULL;
+        call->event.u.report.note = call->argc == 5 || call->argc == 7 ? call->argv[4].text : NULL;
+        call->event.u.report.check = call->argc > 5 ? call->argv[call->argc - 1].text : NULL;
         return COMMAND_EVENT;
     }
     return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");

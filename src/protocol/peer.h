@@ -20,8 +20,9 @@ struct peer_address {
 
 struct proxy_request {
     const char *service, *id;
-    uint8_t status;   /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
-    const char *note; /* the REPORT's note, or NULL */
+    uint8_t status;    /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
+    const char *note;  /* the REPORT's note, or NULL */
+    const char *check; /* the check that the REPORT selects, or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

@@ -28,7 +28,7 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
     bool is_report = q->status != CHECK_NONE;
 
     (void)snprintf(digits, sizeof(digits), "%u", number);
-    resp_array(&w, !is_report ? 5 : q->note != NULL ? 7 : 6);
+    resp_array(&w, !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL));
     resp_text(&w, "PASS");
     resp_text(&w, digits);
     resp_text(&w, is_report ? "REPORT" : "RENEW");
@@ -38,6 +38,10 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
         resp_text(&w, check_status_name(q->status));
     if (is_report && q->note != NULL)
         resp_text(&w, q->note);
+    if (is_report && q->check != NULL) {
+        resp_text(&w, "CHECK");
+        resp_text(&w, q->check);
+    }
 }
 
 /* ── replies ── */

@@ -2,6 +2,7 @@
  * attributes need code here, because each has its own representation. */
 #include "registry/attribute.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -108,6 +109,31 @@ void attribute_add(struct spec_input *in, const struct attribute_lists *lists, e
     } else {
         *(const char **)(void *)((char *)in + attribute_table[id].input) = value;
     }
+}
+
+/* ── check IDs ── */
+
+const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k)
+{
+    char key[META_KEY_MAX + 1];
+    if (d->n_meta == 0)
+        return NULL;
+    *decimal_put(stpcpy(key, prefix), (uint16_t)(k + 1)) = '\0';
+    return spec_meta(d, key);
+}
+
+char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE])
+{
+    int len = snprintf(out, CHECK_ID_SIZE, "service:%.*s%s", CONSUL_ID_MAX, service_id, n > 1 ? ":" : "");
+    if (n > 1)
+        *decimal_put(out + len, (uint16_t)(k + 1)) = '\0';
+    return out;
+}
+
+const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE])
+{
+    const char *id = spec_check_meta(d, META_CHECK, k), *service_id = spec_meta(d, META_ID);
+    return id != NULL || service_id == NULL ? id : check_default_id(service_id, k, d->n_checks, buffer);
 }
 
 /* ── comparison ── */

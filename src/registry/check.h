@@ -11,9 +11,10 @@
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
 
 struct check_state {
-    enum check_status status; /* CHECK_NONE until the first result */
-    uint16_t rise, fall;      /* Current number of consecutive successes and failures. */
-    uint64_t since_ms;        /* Time of the last status change, on the lease clock. */
+    enum check_status status : 8; /* CHECK_NONE until the first result */
+    bool is_external;             /* The registration states the status (META_RESULT), which never expires. */
+    uint16_t rise, fall;          /* Current number of consecutive successes and failures. */
+    uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
     uint64_t expiry_ms;
     uint64_t history; /* Recent results, the newest in bit 0. A set bit is a success. */
@@ -34,5 +35,7 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 
 /* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);
+/* The inverse of check_status_name. Returns CHECK_NONE for NULL or an unknown name. */
+enum check_status check_status_parse(const char *name);
 
 #endif

@@ -72,7 +72,8 @@ void checks_restore(struct instance_checks *checks, enum instance_state state)
     static const enum check_status statuses[STATE_LOST + 1] = {
         [STATE_PASSING] = CHECK_PASSING, [STATE_WARNING] = CHECK_WARNING, [STATE_CRITICAL] = CHECK_CRITICAL};
     for (size_t i = 0; checks != NULL && i < checks->n; i++)
-        checks->states[i].status = statuses[state];
+        if (!checks->states[i].is_external)
+            checks->states[i].status = statuses[state];
 }
 
 /* ── states ── */
@@ -186,17 +187,39 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 
 /* ── REPORT and TTL check expiry ── */
 
-/* Returns whether check `i` is a TTL check that expires by `until_ms`. UINT64_MAX matches every TTL check. */
-static bool is_ttl_due(const struct entry *e, size_t i, uint64_t until_ms)
+/* The TTL checks to update: those with an index in [first, end) that expire by `until_ms` (UINT64_MAX for a REPORT). */
+struct ttl_selection {
+    size_t first, end;
+    uint64_t until_ms;
+};
+
+static bool is_ttl_due(const struct entry *e, size_t i, struct ttl_selection s)
 {
-    return e->pub.checks->specs[i].type == CHECK_TTL && e->pub.checks->states[i].expiry_ms <= until_ms;
+    const struct check_state *c = &e->pub.checks->states[i];
+    return i >= s.first && i < s.end && e->pub.checks->specs[i].type == CHECK_TTL && !c->is_external &&
+           c->expiry_ms <= s.until_ms;
 }
 
-static size_t count_ttl_due(const struct entry *e, uint64_t until_ms)
+/* A CheckID takes precedence over a number. */
+static struct ttl_selection select_reported(const struct entry *e, const char *check)
+{
+    struct ttl_selection s = {0, check == NULL ? SIZE_MAX : 0, UINT64_MAX};
+    char text[CHECK_ID_SIZE];
+    for (size_t i = 0; check != NULL && i < instance_n_checks(&e->pub); i++) {
+        const char *id = spec_check_id(e->pub.desc, i, text);
+        bool has_id = id != NULL && strcmp(id, check) == 0;
+        *decimal_put(text, (uint16_t)(i + 1)) = '\0';
+        if (has_id || (s.end == 0 && strcmp(text, check) == 0))
+            s = (struct ttl_selection){i, i + 1, UINT64_MAX};
+    }
+    return s;
+}
+
+static size_t count_ttl_due(const struct entry *e, struct ttl_selection s)
 {
     size_t n = 0;
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        n += is_ttl_due(e, i, until_ms);
+        n += is_ttl_due(e, i, s);
     return n;
 }
 
@@ -218,17 +241,17 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
-/* Sets the status of the TTL checks that expire by `until_ms` (UINT64_MAX for all). ERR_NOMEM changes nothing. */
-static int update_ttl_checks(struct entry *e, uint64_t until_ms, enum check_status status, const char *note,
+/* Sets the status of the selected TTL checks. ERR_NOMEM changes nothing. */
+static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
                              uint64_t now_ms)
 {
     char **notes;
-    int rc = copy_notes(note, count_ttl_due(e, until_ms), &notes);
+    int rc = copy_notes(note, count_ttl_due(e, s), &notes);
     if (rc != 0)
         return rc;
-    bool has_reported = until_ms == UINT64_MAX;
+    bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
-        if (!is_ttl_due(e, i, until_ms))
+        if (!is_ttl_due(e, i, s))
             continue;
         apply_result(e, i, status, true, notes[at++], now_ms);
         e->pub.checks->states[i].expiry_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
@@ -256,23 +279,29 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
 
 int checks_expire(struct entry *e, uint64_t now_ms)
 {
-    return count_ttl_due(e, now_ms) == 0
+    const struct ttl_selection due = {0, SIZE_MAX, now_ms};
+    return count_ttl_due(e, due) == 0
                ? 0
-               : update_ttl_checks(e, now_ms, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+               : update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
 }
 
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
+    const struct ttl_selection reported = select_reported(e, entry_is_registered(e) ? op->check : NULL);
     if (!entry_is_registered(e)) {
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
-    } else if (count_ttl_due(e, UINT64_MAX) == 0) {
+    } else if (op->check != NULL && count_ttl_due(e, reported) == 0) {
+        reply_error(r, out, op->request, ERR_BADARG,
+                    "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID or its position, counted from 1",
+                    e->pub.desc->id, op->check);
+    } else if (count_ttl_due(e, reported) == 0) {
         reply_error(r, out, op->request, ERR_BADARG,
                     "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
                     e->pub.desc->id);
     } else {
-        int rc = update_ttl_checks(e, UINT64_MAX, op->status, op->note, now_ms);
+        int rc = update_ttl_checks(e, reported, op->status, op->note, now_ms);
         if (rc != 0)
             return rc;
         op->state = flap_next_state(r, e, now_ms);

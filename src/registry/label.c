@@ -2,11 +2,14 @@
  * which `user_service` equals `User-Service`. The input is untrusted. */
 #include "registry/spec.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/ascii.h"
 
-#define LABEL_MAX 63 /* RFC 1035 section 2.3.4 */
+#define LABEL_MAX   63 /* RFC 1035 section 2.3.4 */
+#define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */
 
 char *label_fold(const char *in, char *out)
 {
@@ -60,6 +63,29 @@ int instance_id_check(const char *id, struct err *e)
                    "invalid id \"%.64s\": expected 1 to %d letters, digits and hyphens, beginning and ending with a "
                    "letter or digit",
                    id, INSTANCE_ID_MAX);
+}
+
+/* Uses unseeded FNV-1a, because every node and every release must derive the same ID. */
+static uint64_t stable_hash(const char *text)
+{
+    uint64_t h = UINT64_C(0xcbf29ce484222325);
+    for (; *text != '\0'; text++)
+        h = (h ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
+    return h;
+}
+
+char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1])
+{
+    size_t len = 0;
+    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
+        if (ascii_is_alnum(*at))
+            out[len++] = *at;
+        else if (len > 0 && out[len - 1] != '-')
+            out[len++] = '-';
+    while (len > 0 && out[len - 1] == '-')
+        len--;
+    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%s%012" PRIx64, len > 0 ? "-" : "", stable_hash(text) >> 16);
+    return out;
 }
 
 int region_name_check(const char *name, struct err *e)

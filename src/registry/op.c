@@ -45,10 +45,12 @@ static void op_clear(struct registry *r, struct op *op)
 {
     put_release(r, op);
     spec_unref(op->desc);
+    spec_unref(op->base);
     free(op->note);
+    free(op->check);
     binding_free(r, op->binding);
-    op->desc = NULL;
-    op->note = NULL;
+    op->desc = op->base = NULL;
+    op->note = op->check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
 }
@@ -103,6 +105,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;
     to->note = op->note;
+    to->check = op->check;
     if (op->kind == STORE_STATE)
         to->desc = i->desc;
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))

@@ -55,10 +55,12 @@ struct op {
     struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
     struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
-    bool no_takeover;               /* REGISTER fails if another node has this ID at a different endpoint. */
+    bool no_takeover;               /* For REGISTER: see struct event. */
+    struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     enum check_status status;       /* For REPORT: the reported status. */
     char *note;                     /* For REPORT: the sanitized note. Owned. */
+    char *check;                    /* For REPORT: see struct event. Owned. */
 
     /* The remaining members are used only in a cluster. */
     bool is_proxied;   /* Another node proxied this request here. */

@@ -86,13 +86,40 @@ static struct instance_spec *owner_for(const struct entry *e, struct instance_sp
     return desc->n_checks > 0 ? desc : service_of(e)->check_owner;
 }
 
-/* Returns the state of the entry's check that has the same text as `spec`, or NULL. */
-static struct check_state *same_check(const struct entry *e, const struct check_spec *spec)
+/* Returns the index of the entry's check that check `k` of `owner` continues, or -1. Checks are matched by CheckID if
+ * both have one. Otherwise the first check with the same text matches. */
+static int previous_check(const struct entry *e, const struct instance_spec *owner, size_t k)
 {
-    for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        if (strcmp(e->pub.checks->specs[i].text, spec->text) == 0)
-            return &e->pub.checks->states[i];
-    return NULL;
+    char a[CHECK_ID_SIZE], b[CHECK_ID_SIZE];
+    const char *id = spec_check_id(owner, k, a), *text = owner->more->checks[k].text;
+    size_t first = 0;
+    while (first < k && strcmp(owner->more->checks[first].text, text) != 0)
+        first++;
+    for (uint16_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        const char *old_id = id != NULL ? spec_check_id(e->pub.checks->owner, i, b) : NULL;
+        if (old_id != NULL ? strcmp(old_id, id) == 0 : first == k && strcmp(e->pub.checks->specs[i].text, text) == 0)
+            return i;
+    }
+    return -1;
+}
+
+/* Computes the state with which check `k` of `owner` starts. Returns the check that still owns out->output, or NULL. */
+static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *owner, size_t k,
+                                         uint64_t now_ms, struct check_state *out)
+{
+    const struct check_spec *spec = &owner->more->checks[k];
+    enum check_status result = check_status_parse(spec_check_meta(owner, META_RESULT, k));
+    int i = previous_check(e, owner, k);
+    check_begin(out, spec, now_ms);
+    if (result != CHECK_NONE)
+        *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
+    if (out->is_external || i < 0 || e->pub.checks->states[i].is_external)
+        return NULL;
+    uint64_t expiry_ms = out->expiry_ms;
+    *out = e->pub.checks->states[i];
+    if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0)
+        out->expiry_ms = expiry_ms;
+    return &e->pub.checks->states[i];
 }
 
 static bool has_same_checks(const struct instance_spec *a, const struct instance_spec *b)
@@ -110,12 +137,12 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
     enum instance_state state = STATE_PASSING;
     if (e->pub.is_draining)
         return STATE_DRAINING;
-    if (e->pub.owner != NULL && owner != NULL) /* Another node runs the checks, so they have no local state. */
-        return e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
-        const struct check_state *previous = same_check(e, &owner->more->checks[i]);
-        const struct check_state initial = {.status = owner->more->checks[i].initial};
-        enum instance_state one = check_health(previous != NULL ? previous : &initial);
+        struct check_state c;
+        (void)inherit_check(e, owner, i, now_ms, &c);
+        enum instance_state one = check_health(&c);
+        if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
+            one = e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
         if (one == STATE_STARTING)
             return STATE_STARTING;
         state = one > state ? one : state;
@@ -143,17 +170,12 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
     list_push(&e->pub.service->ordered, &e->pub.link);
 }
 
-/* Initializes the new checks. A check whose text is unchanged inherits its previous state. */
 static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
 {
     for (size_t i = 0; i < checks->n; i++) {
-        struct check_state *previous = same_check(e, &checks->specs[i]);
-        if (previous != NULL) {
-            checks->states[i] = *previous;
+        struct check_state *previous = inherit_check(e, checks->owner, i, now_ms, &checks->states[i]);
+        if (previous != NULL)
             previous->output = NULL; /* The new state now owns the string. */
-        } else {
-            check_begin(&checks->states[i], &checks->specs[i], now_ms);
-        }
     }
 }
 
@@ -217,6 +239,7 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     if (rc != 0)
         return rc;
     op->desc = spec_ref(ev->u.reg.desc);
+    op->base = ev->u.reg.base != NULL ? spec_ref(ev->u.reg.base) : NULL;
     op->no_takeover = ev->u.reg.no_takeover;
     if (ev->u.reg.session != 0)
         rc = binding_new(r, ev->u.reg.session, &op->binding);
@@ -308,6 +331,15 @@ void put_release(struct registry *r, struct op *op)
     op->checks = NULL;
 }
 
+/* Different ServiceIDs, such as Web_1 and web-1, can map to the same instance ID. */
+static bool is_other_instance(const struct entry *e, const struct instance_spec *desc)
+{
+    const char *old_id = entry_is_registered(e) ? spec_meta(e->pub.desc, META_ID) : NULL,
+               *id = spec_meta(desc, META_ID);
+    return (old_id != NULL && id != NULL && strcmp(old_id, id) != 0) ||
+           (e->pub.owner != NULL && !spec_same_endpoint(e->pub.desc, desc));
+}
+
 int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -321,9 +353,10 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
         op_free(r, op);
         return 0;
     }
-    if (op->no_takeover && e->pub.owner != NULL && !spec_same_endpoint(e->pub.desc, op->desc))
-        rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance on node %.100s", op->desc->id,
-                     e->pub.owner->name);
+    if (op->base != NULL && !(entry_is_registered(e) && spec_equal(e->pub.desc, op->base)))
+        rc = err_set(&x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", op->desc->id);
+    else if (op->no_takeover && is_other_instance(e, op->desc))
+        rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance", op->desc->id);
     else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
         rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
                      op->desc->id, (e->pub.deadline_ms - now_ms + 999) / 1000);

@@ -124,6 +124,9 @@ static int copy_arguments(struct op *op, const struct event *ev)
         op->is_draining = !ev->u.drain.off;
     else if (ev->type == EVENT_REPORT)
         op->status = ev->u.report.status;
+    if (ev->type == EVENT_REPORT && ev->u.report.check != NULL &&
+        (op->check = strndup(ev->u.report.check, CHECK_ID_SIZE)) == NULL)
+        return ERR_NOMEM;
     return ev->type == EVENT_REPORT ? check_output_copy(ev->u.report.note, &op->note) : 0;
 }
 

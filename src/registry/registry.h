@@ -221,7 +221,9 @@ struct event {
             struct instance_spec *desc; /* borrowed; the registry takes its own reference */
             uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
             bool is_imported;           /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
-            bool no_takeover;           /* Fail with ERR_MOVED if another node has this ID at another endpoint. */
+            bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
+            /* The spec that `desc` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
+            struct instance_spec *base;
         } reg;
         struct {
             uint64_t hash;
@@ -235,7 +237,8 @@ struct event {
         struct {
             enum check_status status;
             const char *note;
-        } report; /* note may be NULL */
+            const char *check; /* A CheckID or a number from 1, or NULL for all TTL checks. */
+        } report;              /* note may be NULL */
         struct {
             uint16_t check; /* Index into the instance's checks. */
             uint32_t epoch; /* Value of instance_checks.epoch when the probe started. */

@@ -27,6 +27,23 @@
 #define REGION_NAME_MAX      63
 #define REGION_ADDRESSES_MAX 16 /* Maximum number of region-specific (NAT) addresses per instance. */
 
+/* Metadata that holds the fields of a Consul definition that have no attribute. Consul reserves the same prefix. */
+#define META_CONSUL         "consul-"
+#define META_ID             "consul-id"         /* the ServiceID */
+#define META_TAGGED         "consul-address-"   /* + name: a tagged address, as "PORT ADDRESS" */
+#define META_NO_ADDRESS     "consul-no-address" /* the registration had neither an address nor a port */
+#define META_TAG_OVERRIDE   "consul-tag-override"
+#define META_WARNING_WEIGHT "consul-warning-weight"
+#define META_ZONE           "consul-zone"
+/* These keys end with the number of a check, from 1. */
+#define META_CHECK     "consul-check-" /* the CheckID, unless it is the default */
+#define META_CHECKNAME "consul-name-"
+#define META_NOTES     "consul-notes-"
+#define META_RESULT    "consul-result-"     /* the status of an external check; see check_state.is_external */
+#define META_OUTPUT    "consul-output-"     /* the output of an external check */
+#define CONSUL_ID_MAX  512                  /* bytes of a ServiceID or node name */
+#define CHECK_ID_SIZE  (CONSUL_ID_MAX + 32) /* buffer size for a CheckID, which may be derived from a ServiceID */
+
 struct meta {
     const char *key, *value;
 };
@@ -126,6 +143,12 @@ bool spec_equal_except_lease(const struct instance_spec *a, const struct instanc
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
 /* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
 const char *spec_meta(const struct instance_spec *d, const char *key);
+/* Like spec_meta, for a key that ends with the number of the check at index `k`. */
+const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k);
+/* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
+char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
+/* Returns a CheckID, which points into `d` or `buffer`, or NULL if only its text identifies the check. */
+const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE]);
 /* Compares only the addresses or host name, and the port. */
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
 /* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
@@ -150,6 +173,8 @@ int service_name_check(const char *name, struct err *e) MUST_CHECK;
 bool service_name_is_in_dns(const char *name);
 /* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
+/* Converts any string to an instance ID by replacing invalid characters and appending a hash. Returns `out`. */
+char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1]);
 /* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud
  * region names. Region names are compared after label_fold. */
 int region_name_check(const char *name, struct err *e) MUST_CHECK;

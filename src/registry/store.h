@@ -66,6 +66,7 @@ struct store_op {
     bool has_passed;     /* New instance->has_passed, replicated so that nodes agree on protection mode. */
     uint8_t status;      /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
     const char *note;    /* The note of a proxied REPORT, or NULL. */
+    const char *check;   /* The check that a proxied REPORT selects, or NULL. */
     /* The checks of an instance that became unhealthy, so that other nodes can show the reason. Otherwise NULL. */
     const struct instance_checks *checks;
 };

@@ -2,6 +2,8 @@
  * new attribute needs a row here only if Consul has a different name for it. */
 #include "servicefile/definition.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* ── items ── */
@@ -16,6 +18,16 @@ int definition_add(struct decoder *d, struct definition *def, enum attribute_id 
     def->last[id] = item;
     def->n_items++;
     return 0;
+}
+
+int definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
+                        const char *value)
+{
+    if (value == NULL)
+        return 0;
+    char *key = arena_alloc(&d->arena, strlen(prefix) + strlen(suffix) + 1);
+    return key != NULL ? definition_add(d, def, ATTRIBUTE_META, strcat(strcpy(key, prefix), suffix), value)
+                       : decoder_nomem(d);
 }
 
 int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out)
@@ -52,6 +64,68 @@ static int add_item(struct decoder *d, struct definition *def, const char *key, 
     return 0;
 }
 
+/* ── check identity ── */
+
+static size_t count_checks(const struct definition *def)
+{
+    size_t n = 0;
+    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next)
+        n++;
+    return n;
+}
+
+int definition_put_check(struct decoder *d, struct definition *def, const struct definition_check *c)
+{
+    struct definition_item *i = def->first[ATTRIBUTE_CHECK];
+    while (i != NULL && (i->check.id == NULL || strcmp(i->check.id, c->id) != 0))
+        i = i->next;
+    if (i == NULL && count_checks(def) >= DEFINITION_CHECKS_MAX)
+        return err_set(d->text.err, ERR_LIMIT, "%s: more than %d checks", d->text.label, DEFINITION_CHECKS_MAX);
+    if (i == NULL && definition_add(d, def, ATTRIBUTE_CHECK, NULL, NULL) != 0)
+        return ERR_NOMEM;
+    i = i != NULL ? i : def->last[ATTRIBUTE_CHECK];
+    i->value = c->spec;
+    i->check = *c;
+    return 0;
+}
+
+int definition_name_checks(struct decoder *d, struct definition *def, const char *service_id)
+{
+    char id[CHECK_ID_SIZE];
+    size_t k = 0, n = count_checks(def);
+    if (strlen(service_id) > CONSUL_ID_MAX)
+        return err_set(d->text.err, ERR_LIMIT, "%s: ID \"%.32s...\" has more than %d bytes", d->text.label, service_id,
+                       CONSUL_ID_MAX);
+    for (struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next, k++)
+        if (i->check.id == NULL && decoder_copy(d, check_default_id(service_id, k, n, id), &i->check.id) != 0)
+            return ERR_NOMEM;
+    return 0;
+}
+
+int definition_describe_checks(struct decoder *d, struct definition *def, const char *service_id)
+{
+    char id[CHECK_ID_SIZE], number[sizeof("65535")];
+    size_t k = 0, n = count_checks(def);
+    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next, k++) {
+        const struct definition_check *c = &i->check;
+        if (c->id != NULL && strlen(c->id) >= sizeof(id))
+            return err_set(d->text.err, ERR_LIMIT, "%s: CheckID \"%.32s...\" has more than %zu bytes", d->text.label,
+                           c->id, sizeof(id) - 1);
+        bool is_default =
+            c->id != NULL && service_id != NULL && strcmp(c->id, check_default_id(service_id, k, n, id)) == 0;
+        const struct meta rows[] = {{META_CHECK, is_default ? NULL : c->id},
+                                    {META_CHECKNAME, c->name},
+                                    {META_NOTES, c->notes},
+                                    {META_RESULT, c->result},
+                                    {META_OUTPUT, c->output}};
+        *decimal_put(number, (uint16_t)(k + 1)) = '\0';
+        for (size_t r = 0; r < FIELD_COUNT(rows); r++)
+            if (definition_add_meta(d, def, rows[r].key, number, rows[r].value) != 0)
+                return ERR_NOMEM;
+    }
+    return 0;
+}
+
 /* ── attributes ── */
 
 static int store_single(struct decoder *d, const struct field_value *v, void *target)
@@ -85,6 +159,8 @@ static int store_first_check(struct decoder *d, const struct field_value *v, voi
 {
     struct definition *def = target;
     struct definition_item *first = def->first[ATTRIBUTE_CHECK], *last = def->last[ATTRIBUTE_CHECK];
+    if (d->is_lenient && json_is_object(v->pos.value) && field_is_blank(&v->pos))
+        return 0;
     def->first[ATTRIBUTE_CHECK] = NULL;
     int rc = store_check(d, v, def);
     if (rc == 0 && first != NULL) {
@@ -120,7 +196,8 @@ static int store_element(struct decoder *d, struct field_value *v, struct defini
         return store_check(d, v, def);
     if (is_port && v->pos.key == NULL)
         return store_listed_port(d, v, def);
-    int rc = field_parse(d, is_port ? FIELD_NUMBER : FIELD_STRING, v);
+    v->text = ""; /* Consul reads a null tag or metadata value as "" */
+    int rc = d->is_lenient && json_is_null(v->pos.value) ? 0 : field_parse(d, is_port ? FIELD_NUMBER : FIELD_STRING, v);
     return rc == 0 ? add_item(d, def, v->pos.key, v) : rc;
 }
 
@@ -156,17 +233,74 @@ static int store_one(struct decoder *d, const struct field_value *v, void *targe
     return rc == 0 && value.text != NULL ? store_single(d, &value, target) : rc;
 }
 
+/* ── Consul's fields that have no attribute ── */
+
+static int store_as_meta(struct decoder *d, const struct field_value *v, void *def)
+{
+    return definition_add(d, def, ATTRIBUTE_META, v->field->option, v->text);
+}
+
+static int store_uint16(struct decoder *d, const struct field_value *v, void *target)
+{
+    if (v->text[strspn(v->text, "0123456789")] != '\0' || strtoul(v->text, NULL, 10) > UINT16_MAX)
+        return decoder_error(d, &v->pos, "invalid value %.32s: expected a number from 0 to 65535", v->text);
+    memcpy((char *)target + v->field->arg, v, sizeof(*v));
+    return 0;
+}
+
+static int store_tagged_address(struct decoder *d, const struct json_pos *p, struct definition *def)
+{
+    struct tagged_address {
+        struct field_value address, port;
+    } a = {.address.text = "", .port.text = "0"};
+    static const struct field rows[] = {
+        {"address", FIELD_STRING, .arg = offsetof(struct tagged_address, address)},
+        {"port", FIELD_NUMBER, store_uint16, .arg = offsetof(struct tagged_address, port)},
+    };
+    static const struct field_table table = {"a tagged address", rows, FIELD_COUNT(rows)};
+    char text[META_VALUE_MAX + 2]; /* a truncated value is still too long for spec_new */
+    const char *value;
+    if (p->key == NULL || !json_is_object(p->value))
+        return decoder_error(d, p, "expected \"NAME\": {\"address\": ADDRESS, \"port\": NUMBER}");
+    int rc = fields_decode(d, p, &table, &a);
+    snprintf(text, sizeof(text), "%s %s", a.port.text, a.address.text);
+    rc = rc == 0 ? decoder_copy(d, text, &value) : rc;
+    return rc == 0 ? definition_add_meta(d, def, META_TAGGED, p->key, value) : rc;
+}
+
+static int store_tagged_addresses(struct decoder *d, const struct field_value *v, void *def)
+{
+    if (!json_is_object(v->pos.value))
+        return decoder_error(d, &v->pos, "expected an object");
+    int rc = 0;
+    struct json_pos_iter w = json_pos_iter(&v->pos);
+    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);)
+        rc = store_tagged_address(d, &p, def);
+    return rc;
+}
+
+#define NO_MESH "Connect (the service mesh) is not supported; remove this key"
+
+/* Unlike other empty objects, "sidecar_service": {} requests something. */
+static int reject_connect(struct decoder *d, const struct field_value *v, void *def)
+{
+    bool is_set = !field_is_blank(&v->pos);
+    for (void *at = json_object_iter(v->pos.value); at != NULL; at = json_object_iter_next(v->pos.value, at))
+        is_set |= json_is_object(json_object_iter_value(at));
+    return is_set ? decoder_error(d, &v->pos, NO_MESH) : 0;
+}
+
 /* ── field tables ── */
 
 static const struct field weights_rows[] = {
     {"passing", FIELD_NUMBER, store_weight, .arg = ATTRIBUTE_WEIGHT},
-    {"warning", .type = FIELD_IGNORED},
+    {"warning", FIELD_NUMBER, store_uint16, .arg = offsetof(struct definition, warning_weight)},
 };
 static const struct field_table weights = {"weights", weights_rows, FIELD_COUNT(weights_rows)};
 
 static const struct field locality_rows[] = {
     {"region", FIELD_STRING, store_single, .arg = ATTRIBUTE_REGION},
-    {"zone", .type = FIELD_IGNORED},
+    {"zone", FIELD_STRING, store_as_meta, .option = META_ZONE},
 };
 static const struct field_table locality = {"locality", locality_rows, FIELD_COUNT(locality_rows)};
 
@@ -185,18 +319,24 @@ static const struct field service_rows[] = {
     {"weights", FIELD_OBJECT, .members = &weights, .hint = "{\"passing\": NUMBER}"},
     {"locality", FIELD_OBJECT, .members = &locality, .hint = "{\"region\": \"NAME\"}"},
     {"socket_path", FIELD_REJECTED, .hint = "Unix sockets are not supported; use an address and a port"},
-    {"namespace", .type = FIELD_IGNORED},
-    {"partition", .type = FIELD_IGNORED},
-    {"enable_tag_override", .type = FIELD_IGNORED},
-    {"tagged_addresses", .type = FIELD_IGNORED},
-    {"connect", .type = FIELD_IGNORED},
-    {"proxy", .type = FIELD_IGNORED},
-    {"kind", .type = FIELD_IGNORED},
+    DEFINITION_SCOPE("namespace"),
+    DEFINITION_SCOPE("partition"),
+    {"peer_name", FIELD_REJECTED, .hint = "cluster peering is not supported"},
+    {"enable_tag_override", FIELD_FLAG, store_as_meta, .option = META_TAG_OVERRIDE},
+    {"tagged_addresses", FIELD_ANY, .store = store_tagged_addresses},
+    {"connect", FIELD_ANY, .store = reject_connect},
+    {"proxy", FIELD_REJECTED, .hint = NO_MESH},
+    {"kind", FIELD_REJECTED, .fallback = "typical", .hint = NO_MESH},
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
 
 int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     static const struct field_table table = {"a service", service_rows, FIELD_COUNT(service_rows)};
-    return fields_decode(d, p, &table, def);
+    int rc = fields_decode(d, p, &table, def);
+    const char *warning = def->warning_weight.text;
+    if (rc != 0 || warning == NULL || strcmp(warning, "1") == 0 ||
+        (d->is_lenient && def->first[ATTRIBUTE_WEIGHT] == NULL))
+        return rc;
+    return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
 }

@@ -8,9 +8,18 @@
 #include "registry/spec.h"
 #include "servicefile/field.h"
 
+#define DEFINITION_CHECKS_MAX 64 /* no configuration allows more checks per instance */
+
+/* Field rows for the scopes of Consul Enterprise. */
+#define DEFINITION_SCOPE(key)                                                                                          \
+    {                                                                                                                  \
+        key, FIELD_REJECTED, .fallback = "default", .hint = "only the " key " \"default\" is supported"                \
+    }
+
 struct definition_check {
-    const char *spec;               /* in the syntax of registry/check_spec.h */
-    const char *id, *name, *status; /* NULL if not set; always NULL in strict mode */
+    const char *spec;                           /* in the syntax of registry/check_spec.h */
+    const char *id, *name, *notes, *service_id; /* NULL if not set */
+    const char *result, *output;                /* only for an external check (META_RESULT) */
 };
 
 /* A single attribute, or one item of a repeatable attribute. */
@@ -23,7 +32,7 @@ struct definition_item {
 
 /* A zeroed struct is an empty definition. */
 struct definition {
-    struct field_value name, address, port, lease, draining;
+    struct field_value name, address, port, lease, draining, warning_weight;
     struct definition_item *first[N_REGISTER_OPTIONS], *last[N_REGISTER_OPTIONS]; /* a list for each attribute */
     size_t n_items;
 };
@@ -35,6 +44,15 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
 /* Appends an attribute value that has no position in the JSON source. The strings are not copied. */
 int definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key,
                    const char *value) MUST_CHECK;
+/* Appends the metadata with the key `prefix` + `suffix`. Does nothing if `value`, which is not copied, is NULL. */
+int definition_add_meta(struct decoder *d, struct definition *def, const char *prefix, const char *suffix,
+                        const char *value) MUST_CHECK;
+/* Appends a check, or replaces the one with the same CheckID. */
+int definition_put_check(struct decoder *d, struct definition *def, const struct definition_check *c) MUST_CHECK;
+/* Gives Consul's default CheckID to the checks that have none. */
+int definition_name_checks(struct decoder *d, struct definition *def, const char *service_id) MUST_CHECK;
+/* Appends the metadata that describes the checks. CheckIDs that follow from `service_id` (may be NULL) are omitted. */
+int definition_describe_checks(struct decoder *d, struct definition *def, const char *service_id) MUST_CHECK;
 /* Allocates attribute lists in the decoder's arena, each large enough for all items of the definition. */
 int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out) MUST_CHECK;
 /* Builds the input for spec_new, without a lease. */

@@ -18,7 +18,7 @@
 struct check_fields {
     enum check_type type;
     const char *target; /* the spec after its scheme, or the duration of a TTL check */
-    struct field_value id, check_id, name;
+    struct field_value id, check_id, name, notes, service_id;
     struct field_value options[FIELDS_MAX]; /* in the order of check_rows */
     size_t n_options;
 };
@@ -128,9 +128,11 @@ static const struct field check_rows[] = {
     {"deregister_critical_service_after", FIELD_DURATION, store_remove, .option = "remove"},
     {"status", FIELD_STRING, store_option, .option = "initial"},
 
-    {"id", FIELD_STRING, .arg = offsetof(struct check_fields, id), .is_http_only = true},
-    {"check_id", FIELD_STRING, .arg = offsetof(struct check_fields, check_id), .is_http_only = true},
-    {"name", FIELD_STRING, .arg = offsetof(struct check_fields, name), .is_http_only = true},
+    {"id", FIELD_STRING, .arg = offsetof(struct check_fields, id)},
+    {"check_id", FIELD_STRING, .arg = offsetof(struct check_fields, check_id)},
+    {"notes", FIELD_STRING, .arg = offsetof(struct check_fields, notes)},
+    {"service_id", FIELD_STRING, .arg = offsetof(struct check_fields, service_id)},
+    {"name", FIELD_STRING, .arg = offsetof(struct check_fields, name)},
 
     {"args", FIELD_REJECTED, .hint = NO_COMMAND},
     {"script_args", FIELD_REJECTED, .hint = NO_COMMAND},
@@ -143,13 +145,11 @@ static const struct field check_rows[] = {
     {"alias_service", FIELD_REJECTED, .hint = NO_TYPE},
 
     {"h2ping_use_tls", .type = FIELD_IGNORED},
-    {"notes", .type = FIELD_IGNORED},
     {"type", .type = FIELD_IGNORED},
-    {"service_id", .type = FIELD_IGNORED},
     {"service_name", .type = FIELD_IGNORED},
     {"token", .type = FIELD_IGNORED},
-    {"namespace", .type = FIELD_IGNORED},
-    {"partition", .type = FIELD_IGNORED},
+    DEFINITION_SCOPE("namespace"),
+    DEFINITION_SCOPE("partition"),
 };
 
 static bool applies_to(const struct field *f, enum check_type type)
@@ -257,6 +257,8 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
     if (c.target == NULL)
         return decoder_error(d, p, TYPE_KEYS " is missing");
     out->id = c.check_id.text != NULL ? c.check_id.text : c.id.text;
+    out->notes = c.notes.text;
+    out->service_id = c.service_id.text;
     out->name = c.name.text;
     return write_spec(d, p, &c, &out->spec);
 }

@@ -92,9 +92,9 @@ static const struct field *find_field(const struct field_table *table, const cha
     return NULL;
 }
 
-static bool is_supported(const struct decoder *d, const struct field *f)
+static bool is_supported(const struct field *f)
 {
-    return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED && (d->is_lenient || !f->is_http_only);
+    return f->type != FIELD_IGNORED && f->type != FIELD_REJECTED;
 }
 
 static int unknown_key_error(struct decoder *d, const struct json_pos *p, const struct field_table *table)
@@ -102,7 +102,7 @@ static int unknown_key_error(struct decoder *d, const struct json_pos *p, const 
     struct nearest n;
     nearest_init(&n, p->key);
     for (size_t i = 0; i < table->n_rows; i++)
-        if (is_supported(d, &table->rows[i]))
+        if (is_supported(&table->rows[i]))
             nearest_offer(&n, table->rows[i].key);
     if (nearest_best(&n) != NULL)
         return decoder_error(d, p, "unknown key in %s; did you mean \"%s\"?", table->name, nearest_best(&n));
@@ -119,6 +119,14 @@ void field_warn_ignored(struct decoder *d, const struct field_value *v)
     json_pos_warn(&d->text, &v->pos, "\"%s\" is not supported and is ignored", v->pos.key);
 }
 
+bool field_is_blank(const struct json_pos *p)
+{
+    for (void *at = json_object_iter(p->value); at != NULL; at = json_object_iter_next(p->value, at))
+        if (!field_is_blank(&(struct json_pos){.value = json_object_iter_value(at)}))
+            return false;
+    return json_is_object(p->value) || json_pos_is_empty(p);
+}
+
 static bool is_set(const struct decoder *d, const struct field *f, const struct json_pos *p)
 {
     const char *text = json_string_value(p->value);
@@ -127,9 +135,9 @@ static bool is_set(const struct decoder *d, const struct field *f, const struct 
     /* In a file, "services": "" must be an error, or a broken template would remove all instances. */
     bool is_string = text != NULL && (f->type == FIELD_STRING || f->type == FIELD_DURATION);
     bool is_number = json_is_number(p->value) && (f->type == FIELD_NUMBER || f->type == FIELD_ANY);
-    if (is_supported(d, f) && (d->is_lenient ? is_number : !is_string))
+    if (is_supported(f) && (d->is_lenient ? is_number : !is_string))
         return true;
-    return !json_pos_is_empty(p);
+    return f->type == FIELD_REJECTED ? !field_is_blank(p) : !json_pos_is_empty(p);
 }
 
 static int decode_field(struct decoder *d, const struct field *f, const struct json_pos *p, void *target)
@@ -137,7 +145,7 @@ static int decode_field(struct decoder *d, const struct field *f, const struct j
     struct field_value v = {.field = f, .pos = *p};
     if (f->type == FIELD_REJECTED)
         return decoder_error(d, p, "%s", f->hint);
-    if (!is_supported(d, f)) {
+    if (!is_supported(f)) {
         field_warn_ignored(d, &v);
         return 0;
     }
@@ -163,7 +171,9 @@ int fields_decode(struct decoder *d, const struct json_pos *object, const struct
     struct json_pos_iter w = json_pos_iter(object);
     for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);) {
         const struct field *f = find_field(table, p.key);
-        if (d->is_lenient && (f == NULL || seen[f - table->rows] || !is_set(d, f, &p)))
+        if (f == NULL && d->skips_unknown != NULL && d->skips_unknown(d, &p))
+            continue;
+        if (d->is_lenient && (f == NULL ? field_is_blank(&p) : seen[f - table->rows] || !is_set(d, f, &p)))
             continue;
         if (f == NULL)
             return unknown_key_error(d, &p, table);

@@ -1,8 +1,9 @@
 /* Decodes JSON objects according to tables of fields.
  *
  * Strict mode is for files, which people write: unknown and repeated keys are errors, and ignored keys are warnings.
- * Lenient mode is for HTTP clients, which serialise whole structs: it skips such keys as well as false, [] and {}, and
- * accepts durations in nanoseconds. In both modes null means "not set", as does "" for a string or a duration.
+ * Lenient mode is for HTTP clients, which serialise whole structs: it skips repeated keys and any key that is false, []
+ * or {}, and accepts durations in nanoseconds. In both modes null means "not set", as does "" for a string or a
+ * duration.
  *
  * Functions that return int return 0, or ERR_BADARG, ERR_LIMIT or ERR_NOMEM with a message in decoder.text.err. */
 #ifndef SERVICEFILE_FIELD_H
@@ -17,7 +18,8 @@ struct decoder {
     struct json_source text;
     struct arena arena; /* decoded values point into this or into the JSON; the caller frees both */
     bool is_lenient;
-    const struct field *warned[FIELDS_MAX]; /* each ignored field is reported only once */
+    bool (*skips_unknown)(struct decoder *d, const struct json_pos *p); /* exempts unknown keys; may be NULL */
+    const struct field *warned[FIELDS_MAX];                             /* each ignored field is reported only once */
     size_t n_warned;
 };
 
@@ -48,8 +50,7 @@ struct field {
     const char *hint;     /* for error messages: why the field is rejected, or the expected form */
     const char *fallback; /* a string that is equivalent to omitting the field */
     const struct field_table *members;
-    bool is_http_only;    /* strict mode treats it as FIELD_IGNORED */
-    const char *option;   /* for check fields: the check spec option that the field sets */
+    const char *option;   /* the check spec option or the metadata key that the field sets */
     unsigned check_types; /* for check fields: bitmask of further check types that accept the field */
 };
 
@@ -67,6 +68,8 @@ int fields_decode(struct decoder *d, const struct json_pos *object, const struct
                   void *target) MUST_CHECK;
 /* Sets v->text and v->ms from the JSON scalar at v->pos. */
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
+/* Like json_pos_is_empty, but also true for an object whose members are all blank, such as an unset Go struct. */
+bool field_is_blank(const struct json_pos *p);
 /* Warns that a field is ignored, once per field and decoder. */
 void field_warn_ignored(struct decoder *d, const struct field_value *v);
 

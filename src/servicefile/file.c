@@ -2,6 +2,7 @@
  * and unique instances. definition.c decodes each definition, in strict mode. */
 #include "servicefile/file.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,6 +16,9 @@ struct service_reader {
     struct service_file *file;
     size_t cap; /* capacity of file->items */
     bool has_warned_remove;
+    /* The top-level checks. They have their own decoder, because the other one frees its strings after each service. */
+    struct decoder check_decoder;
+    struct definition top;
 };
 
 /* ── one instance ── */
@@ -43,7 +47,7 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
     for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
         for (const struct definition_item *item = def->first[id]; rc == 0 && item != NULL; item = item->next) {
             attribute_add(&in, &lists, id, item->key, item->value);
-            rc = validate_at(r, &in, &item->pos);
+            rc = validate_at(r, &in, item->pos.value != NULL ? &item->pos : &def->port.pos);
         }
     must(rc != 0);
     return rc;
@@ -83,7 +87,7 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
     for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
         r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
-            json_pos_warn(text, &check->pos,
+            json_pos_warn(text, check->pos.value != NULL ? &check->pos : &def->port.pos,
                           "automatic removal (deregister_critical_service_after) is ignored: "
                           "instances in service files are permanent");
     }
@@ -110,6 +114,71 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
     return 0;
 }
 
+/* ── Consul's IDs and top-level checks ── */
+
+static int read_top_check(struct service_reader *r, const struct json_pos *p)
+{
+    struct decoder *d = &r->check_decoder;
+    struct definition_check c = {.spec = NULL};
+    int rc = definition_decode_check(d, p, &c);
+    if (rc == 0 && c.service_id == NULL)
+        return decoder_error(d, p,
+                             "node checks are not supported; add \"service_id\", or move the check into a service");
+    c.id = c.id != NULL ? c.id : c.name;
+    if (rc == 0 && c.id == NULL)
+        return decoder_error(d, p, "\"id\" or \"name\" is missing");
+    rc = rc == 0 ? definition_add(d, &r->top, ATTRIBUTE_CHECK, NULL, c.spec) : rc;
+    if (rc == 0)
+        r->top.last[ATTRIBUTE_CHECK]->check = c;
+    return rc;
+}
+
+static int read_top_checks(struct decoder *d, const struct field_value *v, void *reader)
+{
+    if (!json_is_array(v->pos.value))
+        return json_pos_is_empty(&v->pos) ? 0 : read_top_check(reader, &v->pos);
+    int rc = 0;
+    struct json_pos_iter w = json_pos_iter(&v->pos);
+    for (struct json_pos p; rc == 0 && json_pos_next(&w, &p);)
+        rc = read_top_check(reader, &p);
+    return rc;
+}
+
+/* Moves the top-level checks of a service into its definition. */
+static int take_top_checks(struct service_reader *r, struct definition *def, const char *service_id)
+{
+    int rc = 0;
+    for (struct definition_item **at = &r->top.first[ATTRIBUTE_CHECK]; rc == 0 && *at != NULL;) {
+        if (strcmp((*at)->check.service_id, service_id) != 0) {
+            at = &(*at)->next;
+            continue;
+        }
+        rc = definition_name_checks(&r->decoder, def, service_id);
+        rc = rc == 0 ? definition_put_check(&r->decoder, def, &(*at)->check) : rc;
+        *at = (*at)->next;
+    }
+    return rc;
+}
+
+/* To save memory, the ServiceID is stored only if it is not a valid instance ID, or if heartbeats refer to it. */
+static int add_consul_ids(struct service_reader *r, struct definition *def)
+{
+    struct decoder *d = &r->decoder;
+    struct definition_item *id = def->first[ATTRIBUTE_ID];
+    const char *service_id = id != NULL ? id->value : def->name.text;
+    char label[INSTANCE_ID_MAX + 1];
+    bool is_stored = id != NULL && instance_id_check(service_id, NULL) != 0;
+    int rc = is_stored ? decoder_copy(d, instance_id_derive(service_id, label), &id->value) : 0;
+    rc = rc == 0 ? take_top_checks(r, def, service_id) : rc;
+    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; i != NULL; i = i->next)
+        is_stored |= !json_is_string(i->pos.value) && strncmp(i->value, "ttl ", strlen("ttl ")) == 0;
+    if (rc == 0 && is_stored)
+        rc = definition_name_checks(d, def, service_id);
+    service_id = is_stored ? service_id : NULL;
+    rc = rc == 0 ? definition_add_meta(d, def, META_ID, "", service_id) : rc;
+    return rc == 0 ? definition_describe_checks(d, def, service_id) : rc;
+}
+
 /* ── top-level forms ── */
 
 static int validate_name(struct decoder *d, const struct json_pos *p, const char *name)
@@ -127,6 +196,9 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
     if (rc == 0 && def.name.text == NULL)
         return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
     rc = rc == 0 ? validate_name(d, &def.name.pos, def.name.text) : rc;
+    if (def.port.text == NULL)
+        def.port = (struct field_value){.pos = v->pos, .text = "0"};
+    rc = rc == 0 ? add_consul_ids(reader, &def) : rc;
     return rc == 0 ? add_instance(reader, &v->pos, def.name.text, &def) : rc;
 }
 
@@ -156,6 +228,7 @@ static int read_named(struct decoder *d, const struct json_pos *p, struct servic
         rc = json_is_object(one.value) ? definition_decode(d, &one, &def) : decode_endpoint(d, &one, &def);
         if (rc == 0 && def.name.text != NULL)
             return decoder_error(d, &def.name.pos, "the enclosing key already sets the service name; remove this key");
+        rc = rc == 0 ? definition_describe_checks(d, &def, NULL) : rc;
         rc = rc == 0 ? add_instance(r, &one, p->key, &def) : rc;
     }
     return rc;
@@ -191,11 +264,57 @@ static const struct field file_rows[] = {
     {"service", FIELD_ANY, .store = read_service},
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
-    {"check", FIELD_REJECTED, .hint = "top-level checks are not supported; move the check into its service definition"},
-    {"checks", FIELD_REJECTED,
-     .hint = "top-level checks are not supported; move the check into its service definition"},
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
+
+static const struct field top_check_rows[] = {
+    {"check", FIELD_ANY, .store = read_top_checks},
+    {"checks", FIELD_ANY, .store = read_top_checks},
+};
+static const struct field_table top_check_table = {"a service file", top_check_rows, FIELD_COUNT(top_check_rows)};
+
+static bool is_top_level(struct decoder *d, const struct json_pos *p)
+{
+    return p->up->up == NULL;
+}
+
+/* Recognizes the settings of a Consul agent by their first word. A mistyped "services" must remain an error. */
+static bool skips_agent_setting(struct decoder *d, const struct json_pos *p)
+{
+    static const char words[] =
+        " acl addresses advertise alt audit auto autopilot bind bootstrap ca cache cert check client cloud config "
+        "connect data datacenter default disable discard discovery dns domain enable encrypt experiments gossip http "
+        "key leave license limits locality log max node non partition peering performance pid ports primary protocol "
+        "raft read reconnect recursor recursors rejoin reporting retry rpc segment segments serf server session skip "
+        "start statsd statsite syslog telemetry tls translate ui unix use verify watches xds ";
+    char word[32];
+    snprintf(word, sizeof(word), " %.*s ", (int)strcspn(p->key, "_"), p->key);
+    if (!is_top_level(d, p))
+        return false;
+    if (field_key_equals(p->key, "check") || field_key_equals(p->key, "checks"))
+        return true;
+    if (strstr(words, word) == NULL)
+        return false;
+    json_pos_warn(&d->text, p, "this setting of the Consul agent is ignored; see rollcalld.conf(5)");
+    return true;
+}
+
+/* Reads the top-level checks first, because they may follow the services that they belong to. */
+static int read_root(struct service_reader *r, const struct json_pos *root)
+{
+    r->check_decoder = (struct decoder){.text = r->decoder.text, .skips_unknown = is_top_level};
+    r->decoder.skips_unknown = skips_agent_setting;
+    int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
+    rc = rc == 0 ? fields_decode(&r->decoder, root, &file_table, r) : rc;
+    const struct definition_item *left = r->top.first[ATTRIBUTE_CHECK];
+    if (rc == 0 && left != NULL)
+        rc = decoder_error(&r->decoder, root,
+                           "check \"%.48s\": this file has no service with the ID \"%.48s\"; move the check to the "
+                           "file of its service",
+                           left->check.id, left->check.service_id);
+    arena_fini(&r->check_decoder.arena);
+    return rc;
+}
 
 /* ── whole file ── */
 
@@ -243,10 +362,16 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
+    const char *extension = strrchr(o->label, '.');
+    if (extension != NULL && strcmp(extension, ".hcl") == 0)
+        return err_set(e, ERR_BADARG,
+                       "%.100s: HCL is not supported; rewrite the file as JSON (see rollcall-services(5)), or move it "
+                       "away and run `consul services register FILE`",
+                       o->label);
     int rc = json_source_parse(&r.decoder.text, len, &root);
     if (rc != 0)
         return rc;
-    rc = fields_decode(&r.decoder, &root, &file_table, &r);
+    rc = read_root(&r, &root);
     if (rc == 0)
         rc = reject_duplicates(&r);
     if (rc != 0)

@@ -3,15 +3,24 @@
 
 #include "cli/cmd/table.h"
 
+const struct arg_row report_options[] = {
+    {1, 0, "check", "CHECK", "position (from 1) or ID of the check (default: all ttl checks)"},
+    {0, 0, NULL, NULL, NULL},
+};
+
 int cli_cmd_report(struct cli *cli, struct args *a)
 {
     struct reply r;
+    const char *check = NULL;
+    while (cli_next_option(cli, a) != NULL)
+        check = a->value;
     int status = cli_check_operands(cli, a, 3, 4);
     if (status != CLI_OK)
         return status;
-    const char *const argv[] = {"REPORT", a->operands[0], a->operands[1], a->operands[2],
-                                a->n_operands > 3 ? a->operands[3] : ""};
-    status = cli_request(cli, argv, a->n_operands > 3 ? 5 : 4, REPLY_TEXT, &r);
+    const char *const argv[] = {
+        "REPORT", a->operands[0], a->operands[1], a->operands[2], a->n_operands > 3 ? a->operands[3] : "",
+        "CHECK",  check};
+    status = cli_request(cli, argv, check != NULL ? 7 : a->n_operands > 3 ? 5 : 4, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
     printf(cli->is_json ? "{\"reported\":true}\n" : "reported\n");

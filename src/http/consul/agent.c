@@ -22,11 +22,12 @@ static void members(struct json *j, const struct instance *i)
     consul_tags(j, "Tags", i);
     consul_meta(j, "Meta", i, false);
     json_uint(j, "Port", i->desc->port);
-    json_text(j, "Address", consul_address(i, address));
+    /* Nomad registers a service without a port again and again unless its address is empty. */
+    json_text(j, "Address", spec_meta(i->desc, META_NO_ADDRESS) != NULL ? "" : consul_address(i, address));
     consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_weights(j, "Weights", i);
     consul_locality(j, i);
-    json_bool(j, "EnableTagOverride", false);
+    json_bool(j, "EnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
 }
 
 static void agent_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)

@@ -23,7 +23,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     consul_meta(j, "ServiceMeta", i, false);
     json_uint(j, "ServicePort", i->desc->port);
     json_text(j, "ServiceSocketPath", "");
-    json_bool(j, "ServiceEnableTagOverride", false);
+    json_bool(j, "ServiceEnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
     consul_proxy(j, "ServiceProxy", "ServiceConnect");
     json_uint(j, "CreateIndex", http_index(call->server, i->revision));
     json_uint(j, "ModifyIndex", http_index(call->server, i->revision));

@@ -5,31 +5,30 @@
 
 #include <stdio.h>
 
-static const struct check_spec *spec_at(const struct instance *i, uint16_t k)
-{
-    return i->checks != NULL ? &i->checks->specs[k] : &i->desc->more->checks[k];
-}
-
 /* A check without a result takes the instance's status: critical, unless saved health was restored after a restart. */
 static enum check_status status_at(const struct instance *i, uint16_t k)
 {
-    enum check_status status = i->checks != NULL ? i->checks->states[k].status : CHECK_NONE;
+    enum check_status status = k < instance_n_checks(i) ? i->checks->states[k].status
+                                                        : check_status_parse(spec_check_meta(i->desc, META_RESULT, k));
     return status != CHECK_NONE ? status : consul_instance_status(i);
 }
 
 static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
 {
-    char key[32];
-    const struct check_spec *spec = spec_at(i, k);
-    snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    const char *name = spec_meta(i->desc, key);
+    const struct check_spec *spec = http_check_spec(i, k);
+    const char *name = spec_check_meta(i->desc, META_CHECKNAME, k), *notes = spec_check_meta(i->desc, META_NOTES, k);
+    const char *output = k < instance_n_checks(i) ? i->checks->states[k].output : NULL;
+    output = output != NULL ? output : spec_check_meta(i->desc, META_OUTPUT, k);
     snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
              name != NULL ? name : i->service->name);
     http_check_id(i, k, out->id);
     out->status = status_at(i, k);
-    out->output = i->checks != NULL && i->checks->states[k].output != NULL ? i->checks->states[k].output : "";
-    out->notes = "";
-    out->type = spec->type == CHECK_HTTPS ? "http" : check_type_name(spec->type);
+    out->output = output != NULL ? output : "";
+    out->notes = notes != NULL ? notes : "";
+    out->type = spec->type == CHECK_HTTPS   ? "http"
+                : spec->type == CHECK_TLS   ? "tcp"
+                : spec->type == CHECK_GRPCS ? "grpc"
+                                            : check_type_name(spec->type);
 }
 
 /* Builds the synthetic critical check for an instance state that the real checks do not explain. */
@@ -37,7 +36,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     bool is_drained = i->is_draining || i->state == STATE_MAINTENANCE;
-    snprintf(out->id, sizeof(out->id), "%s:%.220s", is_drained ? "_service_maintenance" : "_service_state",
+    snprintf(out->id, sizeof(out->id), "%s:%.512s", is_drained ? "_service_maintenance" : "_service_state",
              http_service_id(i, id));
     snprintf(out->name, sizeof(out->name), "%s", is_drained ? "Service Maintenance Mode" : "Service State");
     out->status = CHECK_CRITICAL;

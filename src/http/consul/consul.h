@@ -38,6 +38,8 @@ void consul_node_members(struct json *j, const struct http_server *s, const stru
 void consul_node_meta(struct json *j, const char *key, const struct instance *i);
 void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i);
 
+/* Returns the address of an instance's external node. The string points into the spec or `buffer`. */
+const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
 /* Formats the instance's first address, because Consul supports only one. Returns `out`. */
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
 /* These write an instance's tags, tagged addresses, user metadata and weights. */
@@ -45,7 +47,7 @@ void consul_tags(struct json *j, const char *key, const struct instance *i);
 void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i);
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty);
 void consul_weights(struct json *j, const char *key, const struct instance *i);
-void consul_locality(struct json *j, const struct instance *i); /* writes nothing without a region attribute */
+void consul_locality(struct json *j, const struct instance *i); /* writes nothing without a region or zone */
 /* Writes placeholder service mesh objects under the two given keys. */
 void consul_proxy(struct json *j, const char *proxy, const char *connect);
 /* Writes an instance as the service object of the catalog and health endpoints. */
@@ -96,8 +98,9 @@ consul_handler consul_agent_services, consul_agent_service, consul_agent_checks,
     consul_agent_health_id;                                                          /* agent.c */
 consul_handler consul_agent_self, consul_agent_members, consul_leader, consul_peers; /* status.c */
 /* register.c */
-consul_handler consul_register, consul_check_register, consul_check_deregister, consul_catalog_register;
+consul_handler consul_register, consul_check_register, consul_check_deregister;
+consul_handler consul_catalog_register, consul_catalog_deregister; /* external.c */
 consul_handler consul_deregister, consul_maintenance, consul_check_pass, consul_check_warn, consul_check_fail,
-    consul_check_update, consul_catalog_deregister; /* change.c */
+    consul_check_update; /* change.c */
 
 #endif

@@ -2,9 +2,8 @@
 #include "http/consul/draft.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
-
-#include "base/duration.h"
 
 #define DECODE_FAILED "Request decode failed"
 
@@ -20,16 +19,10 @@ json_t *consul_member(const json_t *object, const char *key)
 int consul_text(const json_t *object, const char *key, const char **out, struct err *e)
 {
     const json_t *value = consul_member(object, key);
-    *out = json_string_value(value);
-    return value == NULL || *out != NULL ? 0 : err_set(e, ERR_BADARG, DECODE_FAILED ": %s: expected a string", key);
-}
-
-enum check_status consul_read_status(const char *text)
-{
-    return strcmp(text, "passing") == 0    ? CHECK_PASSING
-           : strcmp(text, "warning") == 0  ? CHECK_WARNING
-           : strcmp(text, "critical") == 0 ? CHECK_CRITICAL
-                                           : CHECK_NONE;
+    *out = json_string_length(value) > 0 ? json_string_value(value) : NULL;
+    return value == NULL || json_is_string(value)
+               ? 0
+               : err_set(e, ERR_BADARG, DECODE_FAILED ": %s: expected a string", key);
 }
 
 void consul_draft_init(struct consul_draft *d)
@@ -44,60 +37,29 @@ void consul_draft_fini(struct consul_draft *d)
 
 /* ── checks ── */
 
-static bool is_duplicate(const struct consul_draft *d, size_t index, const char *spec)
+int consul_draft_add_check(struct consul_draft *d, const struct definition_check *c)
 {
-    for (size_t i = 0; i < d->n_checks; i++)
-        if (i != index && strcmp(d->checks[i].spec, spec) == 0)
-            return true;
-    return false;
-}
-
-/* Consul identifies a check by its ID, but the registry by its spec. To keep equal checks apart, this adds
- * milliseconds to the interval or TTL, which starts at `period` in the spec. */
-static int make_unique(struct consul_draft *d, size_t index, const char *period)
-{
-    char text[DURATION_TEXT_MAX], unique[CHECK_SPEC_TEXT_MAX + DURATION_TEXT_MAX];
-    const char *spec = d->checks[index].spec;
-    int len = (int)strcspn(period, " ");
-    uint64_t ms;
-    snprintf(text, sizeof(text), "%.*s", len, period);
-    if (!is_duplicate(d, index, spec) || duration_parse(text, &ms) != 0)
-        return 0; /* spec_new reports an invalid duration */
-    do
-        snprintf(unique, sizeof(unique), "%.*s%s%s", (int)(period - spec), spec, duration_format(++ms, text),
-                 period + len);
-    while (is_duplicate(d, index, unique));
-    return decoder_copy(&d->decoder, unique, &d->checks[index].spec);
-}
-
-static int too_many_checks(struct consul_draft *d)
-{
-    return err_set(&d->error, ERR_LIMIT, "more than %d checks", DRAFT_CHECKS_MAX);
-}
-
-static int add_check(struct consul_draft *d, const struct definition_check *c)
-{
-    bool is_ttl = strncmp(c->spec, "ttl ", strlen("ttl ")) == 0;
-    const char *prefix = is_ttl ? "ttl " : " interval=", *period = strstr(c->spec, prefix);
-    if (period == NULL)
+    if (strncmp(c->spec, "ttl ", strlen("ttl ")) != 0 && strstr(c->spec, " interval=") == NULL)
         return err_set(&d->error, ERR_BADARG, "Invalid check: Interval must be > 0 for HTTP, TCP and GRPC checks");
-    if (is_ttl && c->status != NULL && (d->initial = consul_read_status(c->status)) == CHECK_NONE)
-        return err_set(&d->error, ERR_BADARG, "Status for checks must 'passing', 'warning', 'critical'");
-    size_t i = 0;
-    while (i < d->n_checks && (c->id == NULL || d->checks[i].id == NULL || strcmp(d->checks[i].id, c->id) != 0))
-        i++;
-    if (i == DRAFT_CHECKS_MAX)
-        return too_many_checks(d);
-    d->n_checks += i == d->n_checks;
-    d->checks[i] = (struct draft_check){.spec = c->spec, .id = c->id, .name = c->name};
-    return make_unique(d, i, period + strlen(prefix));
+    return definition_put_check(&d->decoder, &d->definition, c);
 }
 
-int consul_draft_add_check(struct consul_draft *d, json_t *json)
+static int copy_checks(struct consul_draft *d, const char *without)
 {
-    struct definition_check check;
-    int rc = definition_decode_check(&d->decoder, &(struct json_pos){.value = json}, &check);
-    return rc == 0 ? add_check(d, &check) : rc;
+    const struct instance_spec *from = d->old->desc;
+    char id[HTTP_ID_MAX];
+    int rc = 0;
+    for (uint16_t k = 0; rc == 0 && k < from->n_checks; k++) {
+        struct definition_check c = {.spec = from->more->checks[k].text,
+                                     .name = spec_check_meta(from, META_CHECKNAME, k),
+                                     .notes = spec_check_meta(from, META_NOTES, k),
+                                     .result = spec_check_meta(from, META_RESULT, k),
+                                     .output = spec_check_meta(from, META_OUTPUT, k)};
+        rc = decoder_copy(&d->decoder, http_check_id(d->old, k, id), &c.id);
+        if (rc == 0 && (without == NULL || strcmp(id, without) != 0))
+            rc = definition_put_check(&d->decoder, &d->definition, &c);
+    }
+    return rc;
 }
 
 /* ── from a request ── */
@@ -106,110 +68,113 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
 {
     struct definition *def = &d->definition;
     int rc = consul_text(json, name_key, &d->service, &d->error);
-    if (rc == 0 && (d->service == NULL || d->service[0] == '\0'))
+    if (rc == 0 && d->service == NULL)
         return err_set(&d->error, ERR_BADARG, "Missing service name");
     rc = rc == 0 ? definition_decode(&d->decoder, &(struct json_pos){.value = json}, def) : rc;
     if (rc == 0 && (def->lease.ms != 0 || def->draining.text != NULL))
         return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
     for (const struct definition_item *i = def->first[ATTRIBUTE_META]; rc == 0 && i != NULL; i = i->next)
-        if (http_meta_is_reserved(i->key))
+        if (i->pos.value != NULL && http_meta_is_reserved(i->key))
             return err_set(&d->error, ERR_BADARG, "Invalid Service Meta: the key '%.64s' is reserved", i->key);
-    for (const struct definition_item *i = def->first[ATTRIBUTE_CHECK]; rc == 0 && i != NULL; i = i->next)
-        rc = add_check(d, &i->check);
+    d->service_id = def->first[ATTRIBUTE_ID] != NULL ? def->first[ATTRIBUTE_ID]->value : d->service;
+    def->port.text = def->port.text != NULL ? def->port.text : "0";
+    rc = rc == 0 ? service_name_check(d->service, &d->error) : rc;
+    return rc == 0 ? definition_name_checks(&d->decoder, def, d->service_id) : rc;
+}
+
+/* An instance of another cluster node counts only if it has the same endpoint. It then moves to this node. */
+static const struct instance *find_old(const struct consul_draft *d, const struct http_server *server)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (d->node != NULL)
+        return http_ids_on_node(server->ids, d->node, d->service_id);
+    const struct instance *i = http_ids_service(server->ids, d->service_id);
+    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
+        return NULL;
+    bool is_same_endpoint = strcmp(spec_address(i->desc, address), d->definition.address.text) == 0 &&
+                            i->desc->port == strtoul(d->definition.port.text, NULL, 10);
+    return i->owner == NULL || is_same_endpoint ? i : NULL;
+}
+
+/* The existing checks come first, so that repeating a registration yields an equal spec and needs no write. */
+int consul_draft_merge(struct consul_draft *d, const struct http_server *server, const char *address,
+                       bool replaces_checks)
+{
+    struct definition *def = &d->definition;
+    const struct definition_item *requested = def->first[ATTRIBUTE_CHECK];
+    bool is_bare = d->node == NULL && def->address.text == NULL && strcmp(def->port.text, "0") == 0;
+    int rc = definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", is_bare ? ATTRIBUTE_FLAG_SET : NULL);
+    def->address.text = def->address.text != NULL ? def->address.text : address;
     def->first[ATTRIBUTE_CHECK] = NULL;
-    d->service_id = def->first[ATTRIBUTE_ID] != NULL ? def->first[ATTRIBUTE_ID]->value : NULL;
+    d->old = find_old(d, server);
+    if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(server->deps->registry, d->old) == NULL)
+        rc = copy_checks(d, NULL);
+    for (; rc == 0 && requested != NULL; requested = requested->next)
+        rc = consul_draft_add_check(d, &requested->check);
     return rc;
 }
 
 /* ── from a registered instance ── */
 
-static int copy_check(struct consul_draft *d, const struct instance *i, uint16_t k)
+/* Returns true for the metadata keys that consul_draft_build writes. */
+static bool is_rebuilt(const char *key)
 {
-    char key[META_KEY_MAX], id[HTTP_ID_MAX];
-    if (d->n_checks == DRAFT_CHECKS_MAX)
-        return too_many_checks(d);
-    struct draft_check *c = &d->checks[d->n_checks++];
-    snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    *c = (struct draft_check){i->desc->more->checks[k].text, .name = spec_meta(i->desc, key), .is_registered = true};
-    return decoder_copy(&d->decoder, http_check_id(i, k, id), &c->id);
+    static const char *const prefixes[] = {META_CHECK, META_CHECKNAME, META_NOTES, META_RESULT, META_OUTPUT};
+    for (size_t i = 0; i < FIELD_COUNT(prefixes); i++)
+        if (strncmp(key, prefixes[i], strlen(prefixes[i])) == 0)
+            return true;
+    return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0;
 }
 
 static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
 {
     struct attribute_item item;
-    attribute_get(d->registered, id, k, &item);
-    if (id == ATTRIBUTE_META && http_meta_is_reserved(item.key))
+    attribute_get(d->old->desc, id, k, &item);
+    if (id == ATTRIBUTE_CHECK || (id == ATTRIBUTE_META && is_rebuilt(item.key)))
         return 0;
     int rc = decoder_copy(&d->decoder, item.value, &item.value);
     return rc == 0 ? definition_add(&d->decoder, &d->definition, id, item.key, item.value) : rc;
 }
 
-int consul_draft_copy(struct consul_draft *d, const struct instance *i)
+int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without)
 {
-    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
-    d->registered = i->desc;
+    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")], service_id[HTTP_ID_MAX];
+    d->old = i;
+    d->is_copy = true;
     d->service = i->service->name;
-    d->service_id = spec_meta(i->desc, META_ID);
     d->node = spec_meta(i->desc, META_NODE);
     snprintf(port, sizeof(port), "%u", i->desc->port);
     int rc = decoder_copy(&d->decoder, spec_address(i->desc, address), &d->definition.address.text);
     rc = rc == 0 ? decoder_copy(&d->decoder, port, &d->definition.port.text) : rc;
+    rc = rc == 0 ? decoder_copy(&d->decoder, http_service_id(i, service_id), &d->service_id) : rc;
     ATTRIBUTE_FOREACH (id)
         for (uint16_t k = 0; rc == 0 && k < attribute_count(i->desc, id); k++)
-            rc = id == ATTRIBUTE_CHECK ? copy_check(d, i, k) : copy_item(d, id, k);
-    return rc;
+            rc = copy_item(d, id, k);
+    return rc == 0 ? copy_checks(d, without) : rc;
 }
 
 /* ── building the instance spec ── */
 
-static bool has_default_id(const struct consul_draft *d, size_t check)
+int consul_draft_build(struct consul_draft *d, const struct http_server *server, struct instance_spec **out)
 {
-    char default_id[2 * HTTP_ID_MAX], number[24] = "";
-    const char *service_id = d->service_id != NULL && d->service_id[0] != '\0' ? d->service_id : d->service;
-    if (d->n_checks > 1)
-        snprintf(number, sizeof(number), ":%zu", check + 1);
-    snprintf(default_id, sizeof(default_id), "service:%s%s", service_id, number);
-    return d->checks[check].id == NULL || strcmp(default_id, d->checks[check].id) == 0;
-}
-
-/* Does nothing if `value` is NULL. */
-static int add_meta(struct consul_draft *d, const char *key, const char *value)
-{
-    if (value == NULL)
-        return 0;
-    int rc = decoder_copy(&d->decoder, key, &key);
-    return rc == 0 ? definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, key, value) : rc;
-}
-
-static int build_check(struct consul_draft *d, size_t i)
-{
-    char key[META_KEY_MAX];
-    snprintf(key, sizeof(key), META_CHECK "%zu", i + 1);
-    int rc = has_default_id(d, i) ? 0 : add_meta(d, key, d->checks[i].id);
-    snprintf(key, sizeof(key), META_CHECKNAME "%zu", i + 1);
-    rc = rc == 0 ? add_meta(d, key, d->checks[i].name) : rc;
-    return rc == 0 ? definition_add(&d->decoder, &d->definition, ATTRIBUTE_CHECK, NULL, d->checks[i].spec) : rc;
-}
-
-int consul_draft_build(struct consul_draft *d, const struct http_server *server, const char *address,
-                       struct instance_spec **out)
-{
+    struct definition *def = &d->definition;
     struct spec_input in;
     char label[INSTANCE_ID_MAX + 1];
-    const char *meta_id = d->service_id, *id = d->registered != NULL ? d->registered->id : NULL;
-    if (id == NULL || d->id_suffix != NULL)
-        id =
-            http_instance_id(d->service, d->service_id, d->id_suffix != NULL ? d->id_suffix : d->node, label, &meta_id);
-    int rc = add_meta(d, META_ID, meta_id);
-    rc = rc == 0 ? add_meta(d, META_NODE, d->node) : rc;
-    for (size_t i = 0; rc == 0 && i < d->n_checks; i++)
-        rc = build_check(d, i);
-    rc = rc == 0 ? definition_input(&d->decoder, &d->definition, &in) : rc;
+    const char *meta_id, *suffix = d->id_suffix != NULL ? d->id_suffix : d->node;
+    const char *id = http_instance_id(d->service, d->service_id, suffix, label, &meta_id);
+    bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
+    if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && d->id_suffix == NULL))
+        id = d->old->desc->id;
+    meta_id = d->is_copy ? spec_meta(d->old->desc, META_ID) : meta_id;
+    /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to tell checks apart. */
+    bool needs_ids = meta_id == NULL && def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
+    int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
+    rc = rc == 0 ? definition_add_meta(&d->decoder, def, META_NODE, "", d->node) : rc;
+    rc = rc == 0 ? definition_describe_checks(&d->decoder, def, needs_ids ? NULL : d->service_id) : rc;
+    rc = rc == 0 ? definition_input(&d->decoder, def, &in) : rc;
     if (rc != 0)
         return rc;
     in.id = id;
-    in.address = in.address != NULL ? in.address : address;
-    in.port = in.port != NULL ? in.port : "0";
-    in.lease_ms = d->registered != NULL ? d->registered->lease_ms : 0;
+    in.lease_ms = d->is_copy ? d->old->desc->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
 }

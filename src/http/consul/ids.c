@@ -9,17 +9,13 @@
  * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
 #include "http/consul/ids.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/ascii.h"
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
-
-#define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */
 
 enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
 
@@ -50,8 +46,7 @@ static bool has_prefix(const char *text, const char *prefix)
 
 bool http_meta_is_reserved(const char *key)
 {
-    return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0 || has_prefix(key, META_CHECK) ||
-           has_prefix(key, META_CHECKNAME);
+    return has_prefix(key, META_CONSUL);
 }
 
 /* Classifies a metadata pair. Returns false if its key is not indexed. */
@@ -263,28 +258,47 @@ struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
     return e != NULL ? e->instance : find_implicit(ids, service_id);
 }
 
-struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
 {
     char id[HTTP_ID_MAX];
-    const struct consul_id_entry *e = find(ids, ENTRY_CHECK, check_id);
-    if (e != NULL) {
-        *check = e->check;
-        return e->instance;
-    }
+    for (*check = 0; i != NULL && *check < http_n_checks(i); ++*check)
+        if (strcmp(http_check_id(i, *check, id), check_id) == 0)
+            return true;
+    return false;
+}
+
+/* Default CheckIDs are not indexed, because they contain the ServiceID. */
+static struct instance *find_default_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+{
+    char id[HTTP_ID_MAX];
     if (!has_prefix(check_id, "service:") || strlen(check_id) >= sizeof(id))
         return NULL;
-    struct instance *i = http_ids_service(ids, check_id + strlen("service:"));
-    for (int is_numbered = 0; is_numbered < 2; is_numbered++) {
-        for (uint16_t k = 0; i != NULL && k < http_n_checks(i); k++) {
-            if (strcmp(http_check_id(i, k, id), check_id) == 0) {
-                *check = k;
-                return i;
-            }
-        }
-        const char *number = strrchr(check_id, ':');
-        snprintf(id, sizeof(id), "%.*s", (int)(number - check_id), check_id);
-        i = strlen(id) > strlen("service:") ? http_ids_service(ids, id + strlen("service:")) : NULL;
-    }
+    char *number = strrchr(strcpy(id, check_id + strlen("service:")), ':');
+    struct instance *i = http_ids_service(ids, id);
+    if (http_has_check(i, check_id, check))
+        return i;
+    if (number != NULL)
+        *number = '\0';
+    i = http_ids_service(ids, id);
+    return http_has_check(i, check_id, check) ? i : NULL;
+}
+
+struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+{
+    const struct consul_id_entry *e = find(ids, ENTRY_CHECK, check_id);
+    struct instance *i = find_default_check(ids, check_id, check);
+    if (e == NULL || (i != NULL && distance(i) < distance(e->instance)))
+        return i;
+    *check = e->check;
+    return e->instance;
+}
+
+struct instance *http_ids_node_check(struct http_ids *ids, const char *node, const char *check_id)
+{
+    uint16_t check;
+    for (struct consul_id_entry *e = lookup(ids, ENTRY_NODE, node); e != NULL; e = next_entry(e))
+        if (http_has_check(e->instance, check_id, &check))
+            return e->instance;
     return NULL;
 }
 
@@ -298,7 +312,7 @@ struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
 
 uint16_t http_n_checks(const struct instance *i)
 {
-    return i->checks != NULL ? i->checks->n : i->desc->n_checks;
+    return i->desc->n_checks > 0 ? i->desc->n_checks : instance_n_checks(i);
 }
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
@@ -311,41 +325,19 @@ char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
     return out;
 }
 
+const struct check_spec *http_check_spec(const struct instance *i, uint16_t check)
+{
+    return i->desc->n_checks > 0 ? &i->desc->more->checks[check] : &i->checks->specs[check];
+}
+
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
 {
-    char key[32], service_id[HTTP_ID_MAX];
-    snprintf(key, sizeof(key), META_CHECK "%u", check + 1U);
-    const char *id = spec_meta(i->desc, key);
-    if (id != NULL)
-        snprintf(out, HTTP_ID_MAX, "%s", id);
-    else if (http_n_checks(i) > 1)
-        snprintf(out, HTTP_ID_MAX, "service:%.230s:%u", http_service_id(i, service_id), check + 1U);
-    else
-        snprintf(out, HTTP_ID_MAX, "service:%.240s", http_service_id(i, service_id));
+    char service_id[HTTP_ID_MAX];
+    const char *id = spec_check_meta(i->desc, META_CHECK, check);
+    if (id == NULL)
+        return check_default_id(http_service_id(i, service_id), check, http_n_checks(i), out);
+    snprintf(out, HTTP_ID_MAX, "%s", id);
     return out;
-}
-
-/* Uses unseeded FNV-1a, because every node and every release must derive the same ID. */
-static uint64_t stable_hash(const char *text)
-{
-    uint64_t h = UINT64_C(0xcbf29ce484222325);
-    for (; *text != '\0'; text++)
-        h = (h ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
-    return h;
-}
-
-/* Converts a string to a DNS label by replacing invalid characters with '-' and appending a hash. */
-static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
-{
-    size_t len = 0;
-    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
-        if (ascii_is_alnum(*at))
-            out[len++] = *at;
-        else if (len > 0 && out[len - 1] != '-')
-            out[len++] = '-';
-    while (len > 0 && out[len - 1] == '-')
-        len--;
-    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%s%012" PRIx64, len > 0 ? "-" : "", stable_hash(text) >> 16);
 }
 
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
@@ -357,20 +349,19 @@ const char *http_instance_id(const char *service, const char *service_id, const 
         service_id = service;
     *meta_id = service_id;
     if (strlen(service_id) >= HTTP_ID_MAX || len >= HTTP_ID_MAX)
-        return NULL; /* the registry will reject the overlong value */
+        return NULL; /* the caller rejects the overlong value */
     if (strcmp(label_fold(service, a), label_fold(service_id, b)) == 0)
         return NULL;
     if (node != NULL) { /* include the node name, because another node may use the same ServiceID */
-        snprintf(qualified, sizeof(qualified), "%s:%.254s", service_id, node);
-        make_label(qualified, out);
-        return out;
+        snprintf(qualified, sizeof(qualified), "%s:%.*s", service_id, CONSUL_ID_MAX, node);
+        return instance_id_derive(qualified, out);
     }
-    if (strncmp(a, b, len) == 0 && service_id[len] == ':' && instance_id_check(service_id + len + 1, NULL) == 0) {
+    if (strncmp(service, service_id, len) == 0 && service_id[len] == ':' && strchr(service_id + len, '_') == NULL &&
+        instance_id_check(service_id + len + 1, NULL) == 0) {
         *meta_id = NULL;
         return strcpy(out, service_id + len + 1);
     }
     if (instance_id_check(service_id, NULL) == 0)
         return strcpy(out, service_id);
-    make_label(service_id, out);
-    return out;
+    return instance_id_derive(service_id, out);
 }

@@ -15,12 +15,10 @@
 #include "core/core.h"
 #include "registry/registry.h"
 
-#define HTTP_ID_MAX    255 /* bytes of a ServiceID or CheckID, NUL included */
-#define META_ID        "consul-id"
-#define META_NODE      "consul-node"       /* metadata key for an external node, one without an agent */
-#define META_CHECK     "consul-check-"     /* key prefix for a CheckID, followed by the check's number (from 1) */
-#define META_CHECKNAME "consul-name-"      /* key prefix for a check's Name, followed by the check's number */
-#define META_NODE_META "consul-node-meta-" /* key prefix for the metadata of an external node */
+#define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
+#define META_NODE         "consul-node"         /* metadata key for an external node, one without an agent */
+#define META_NODE_ADDRESS "consul-node-address" /* that node's address, if the instance has another */
+#define META_NODE_META    "consul-node-meta-"   /* key prefix for that node's metadata */
 
 struct http_ids;
 
@@ -35,11 +33,16 @@ struct instance *http_ids_on_node(struct http_ids *ids, const char *node, const 
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id);
 /* Finds an instance by CheckID and sets *check to the index of that check. Returns NULL if not found. */
 struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check);
+/* Returns the instance of an external node that has this CheckID, or NULL. */
+struct instance *http_ids_node_check(struct http_ids *ids, const char *node, const char *check_id);
 /* Returns the newest instance of an external node (META_NODE), or NULL. */
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
 
 /* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);
+const struct check_spec *http_check_spec(const struct instance *i, uint16_t check); /* check < http_n_checks */
+/* Returns whether `i`, which may be NULL, has this CheckID, and sets *check to the index of that check. */
+bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check);
 /* These format the Consul ServiceID and CheckID of an instance, and return `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX]);
@@ -48,7 +51,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
                              char out[INSTANCE_ID_MAX + 1], const char **meta_id);
 
-/* Returns true for the META_* keys above, which Consul clients cannot set or see. */
+/* Returns true for keys that start with META_CONSUL, which Consul clients cannot set or see. */
 bool http_meta_is_reserved(const char *key);
 
 #endif

@@ -121,15 +121,18 @@ static void node_tagged_addresses(struct json *j, const char *address)
     json_close(j, '}');
 }
 
+const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])
+{
+    const char *address = spec_meta(i->desc, META_NODE_ADDRESS);
+    return address != NULL ? address : consul_address(i, buffer);
+}
+
 void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i)
 {
     char id[CONSUL_NODE_ID_MAX], address[ADDRESS_TEXT_MAX];
     const char *name = consul_node_name(s, i), *at = s->node_address;
-    if (name != s->node) {
-        spec_address(i->desc, address);
-        address[strcspn(address, ",")] = '\0';
-        at = address;
-    }
+    if (name != s->node)
+        at = consul_node_address(i, address);
     consul_node_id(name, id);
     json_text(j, "ID", id);
     json_text(j, "Node", name);
@@ -143,13 +146,24 @@ void consul_node_members(struct json *j, const struct http_server *s, const stru
 
 void consul_node_meta(struct json *j, const char *key, const struct instance *i)
 {
-    if (is_external(i)) {
-        json_text(j, key, NULL);
-        return;
+    bool is_open = !is_external(i);
+    if (is_open) {
+        json_open(j, key, '{');
+        json_text(j, "consul-network-segment", "");
     }
-    json_open(j, key, '{');
-    json_text(j, "consul-network-segment", "");
-    json_close(j, '}');
+    for (uint16_t k = 0; i != NULL && k < i->desc->n_meta; k++) {
+        const struct meta *m = &i->desc->more->meta[k];
+        if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
+            continue;
+        if (!is_open)
+            json_open(j, key, '{');
+        is_open = true;
+        json_text_named(j, m->key + strlen(META_NODE_META), m->value);
+    }
+    if (is_open)
+        json_close(j, '}');
+    else
+        json_text(j, key, NULL);
 }
 
 void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
@@ -177,9 +191,19 @@ char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
     return spec_target(i->desc, NULL, out);
 }
 
+static void tagged_address(struct json *j, const char *meta_key, const char *address, uint16_t port)
+{
+    json_name(j, meta_key + strlen(META_TAGGED));
+    json_open(j, NULL, '{');
+    json_text(j, "Address", address);
+    json_uint(j, "Port", port);
+    json_close(j, '}');
+}
+
 void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i)
 {
-    static const char *const names[2][2] = {{"lan_ipv4", "wan_ipv4"}, {"lan_ipv6", "wan_ipv6"}};
+    static const char *const names[2][2] = {{META_TAGGED "lan_ipv4", META_TAGGED "wan_ipv4"},
+                                            {META_TAGGED "lan_ipv6", META_TAGGED "wan_ipv6"}};
     char text[ADDRESS_TEXT_MAX];
     char *comma = strchr(spec_address(i->desc, text), ',');
     if (comma != NULL)
@@ -187,11 +211,15 @@ void consul_tagged_addresses(struct json *j, const char *key, const struct insta
     json_open(j, key, '{');
     for (int wan = 0; wan < 2 && !i->desc->has_host; wan++) {
         for (const char *at = text; at != NULL; at = at == text && comma != NULL ? comma + 1 : NULL) {
-            json_open(j, names[strchr(at, ':') != NULL][wan], '{');
-            json_text(j, "Address", at);
-            json_uint(j, "Port", i->desc->port);
-            json_close(j, '}');
+            const char *name = names[strchr(at, ':') != NULL][wan];
+            if (spec_meta(i->desc, name) == NULL)
+                tagged_address(j, name, at, i->desc->port);
         }
+    }
+    for (uint16_t k = 0; k < i->desc->n_meta; k++) {
+        const struct meta *m = &i->desc->more->meta[k];
+        if (strncmp(m->key, META_TAGGED, strlen(META_TAGGED)) == 0 && strchr(m->value, ' ') != NULL)
+            tagged_address(j, m->key, strchr(m->value, ' ') + 1, (uint16_t)strtoul(m->value, NULL, 10));
     }
     json_close(j, '}');
 }
@@ -217,17 +245,20 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
     json_uint(j, "Passing", i->desc->weight);
-    json_uint(j, "Warning", 1);
+    const char *warning = spec_meta(i->desc, META_WARNING_WEIGHT);
+    json_uint(j, "Warning", warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1);
     json_close(j, '}');
 }
 
 void consul_locality(struct json *j, const struct instance *i)
 {
-    const char *region = attribute_text(i->desc, ATTRIBUTE_REGION);
-    if (region == NULL)
+    const char *region = attribute_text(i->desc, ATTRIBUTE_REGION), *zone = spec_meta(i->desc, META_ZONE);
+    if (region == NULL && zone == NULL)
         return;
     json_open(j, "Locality", '{');
-    json_text(j, "Region", region);
+    json_text(j, "Region", region != NULL ? region : "");
+    if (zone != NULL)
+        json_text(j, "Zone", zone);
     json_close(j, '}');
 }
 
@@ -256,7 +287,7 @@ void consul_service(struct json *j, const char *key, const struct http_server *s
     consul_meta(j, "Meta", i, true);
     json_uint(j, "Port", i->desc->port);
     consul_weights(j, "Weights", i);
-    json_bool(j, "EnableTagOverride", false);
+    json_bool(j, "EnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
     consul_locality(j, i);
     consul_proxy(j, "Proxy", "Connect");
     json_uint(j, "CreateIndex", http_index(s, i->revision));

@@ -90,7 +90,8 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
     return rc;
 }
 
-/* Chooses the advertised address: services_address, else a specific non-loopback listener, else 127.0.0.1. */
+/* Chooses the advertised address: services_address, else a specific non-loopback listener, else the host's
+ * address. A server that listens only on loopback advertises 127.0.0.1. */
 static void set_address(struct http_state *s)
 {
     const struct config *c = s->env->config;
@@ -105,6 +106,8 @@ static void set_address(struct http_state *s)
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             const struct config_listen *at = &lists[i]->at[k];
+            if (listen_is_wildcard(at))
+                (void)netconf_host_address(s->address);
             if (!listen_is_wildcard(at) && !config_listen_is_local(at)) {
                 inet_ntop(at->is_v6 ? AF_INET6 : AF_INET, at->address, s->address, sizeof(s->address));
                 return;

@@ -16,7 +16,7 @@
 
 #define STREAM_BLOCK      2048  /* libmicrohttpd's buffer size per stream */
 #define STREAM_BUDGET     16384 /* bytes that a stream generates per pump call */
-#define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; any registration fits */
+#define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; most registrations fit */
 #define BODIES_MAX        (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
 #define RESPONSE_SMALL    65536               /* responses up to this size are exempt from RESPONSES_MAX */
 #define SUSPEND_TIMEOUT_S 3600U               /* any nonzero value works; see suspend_until_done */

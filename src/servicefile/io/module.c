@@ -14,6 +14,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "core/core.h"
+#include "net/netconf.h"
 #include "servicefile/io/watch.h"
 #include "store/options.h"
 
@@ -75,11 +76,12 @@ static void log_warnings(struct buf *warnings)
 static int parse(struct services *v, const char *name, const char *text, size_t len, struct service_file *out,
                  struct buf *warnings, struct err *e)
 {
+    char host[ADDRESS_TEXT_MAX];
+    const char *address = v->env->config->registry.services_address;
     const struct service_file_options o = {
         .label = name,
         .limits = &v->env->config->registry.options.limits,
-        .address = v->env->config->registry.services_address,
-        .address_option = "[registry] services_address",
+        .address = address != NULL ? address : netconf_host_address(host),
     };
     return service_file_parse(text, len, &o, out, warnings, e);
 }

@@ -36,10 +36,12 @@
 
 /* ── reading ── */
 
+/* HCL files are included so that the parser reports them. */
 static int is_service_file(const struct dirent *d)
 {
-    size_t len = strlen(d->d_name);
-    return d->d_name[0] != '.' && len > 5 && strcmp(d->d_name + len - 5, ".json") == 0;
+    const char *extension = strrchr(d->d_name, '.');
+    return d->d_name[0] != '.' && extension != NULL &&
+           (strcmp(extension, ".json") == 0 || strcmp(extension, ".hcl") == 0);
 }
 
 static int compare_names(const struct dirent **a, const struct dirent **b)

@@ -317,8 +317,8 @@ def test_import_reports_rejected_lines_and_continues(server):
 @pytest.mark.parametrize("text, message", [
     ("", ":1: invalid JSON"),
     ("[]", ":1: "),
-    ('{"services": [\n{"name": "web", "address": "10.0.0.1", "port": 80},\n{"name": "web", "address": "10.0.0.2"}]}',
-     ':3: services[1]: "port" is missing'),
+    ('{"services": [\n{"name": "web", "address": "10.0.0.1", "port": 80},\n{"address": "10.0.0.2"}]}',
+     ':3: services[1]: "name" is missing'),
     ('{"services": [\n{"name": "web",\n "address": "10.0.0.1", "prot": 80}]}', ':3: services[0].prot: unknown key'),
     ('{"services": {"web": [\n\n"10.0.0.1:70000"]}}', ":3: "),
 ])

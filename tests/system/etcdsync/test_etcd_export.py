@@ -36,6 +36,7 @@ def test_each_format_is_exported_and_not_reimported(server):
                             "store.type": "sqlite",
                             "store.path": "{folder}/registry.db", "dns.ttl": "5s"})
         assert s.ask("db.service.local", "A") == ["10.0.0.3"]
+        s.call("REGISTER", "main.db", "10.0.0.66", "80")  # a name with a dot is not exported
         s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a")
         wait_for(etcd, {**db, **WEB_A})
         s.restart()

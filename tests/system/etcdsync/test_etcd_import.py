@@ -98,6 +98,17 @@ def test_invalid_value_is_logged_once(importer, etcd):
     assert len(lines) == 1 and "/svc/web/a" in lines[0] and "a number from 0 to 65535" in lines[0]
 
 
+def test_skydns_key_is_served_or_reported(importer, etcd):
+    host = {"host": "10.0.0.1"}
+    for key, value in ("web/eu/r1/x", host), ("web/*", host), ("a.web", host), ("txt", {"text": "hi"}):
+        etcd.ctl("put", f"/skydns/local/service/{key}", json.dumps(value))
+    s = importer()
+    s.wait_log("import_skipped", count=3)
+    assert s.call("INFO", "import")["import_skipped"] == 3
+    for name in "eu.web", "r1.eu.web", "x.r1.eu.web":
+        assert s.ask(f"{name}.service.local", "A") == ["10.0.0.1"]
+
+
 def test_imported_instance_is_health_checked(importer, etcd):
     s = importer("[service web]\ncheck = tcp://:1 interval=100ms timeout=100ms fall=1\n")
     etcd.ctl("put", "/svc/web/a", "127.0.0.1:80")

@@ -113,6 +113,7 @@ def test_each_reply_has_consuls_status_headers_keys_and_types(server):
         path = target.partition("?")[0]
         if "index=25" in target or "index=21" in target:  # recorded indexes; blocking is tested elsewhere
             target = re.sub(r"index=\d+&wait=\w+", f"index={index}&wait=10ms", target)
+        body = body and body.replace("10.0.1.2", "127.0.1.2")  # keeps the probes of this instance on loopback
         got_status, got_headers, got = ask(connection, method, target, body)
         index = got_headers.get("x-consul-index", index)
         found = [] if got_status == status else [f"status {got_status}, not {status}: {got}"]

@@ -57,7 +57,7 @@ def test_filtered_stream_ignores_other_services(server):
     assert count(s, "http_waiting") == 1
     s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a")
     assert brief(stream.next()) == ("change", "my_web", "a", "none", "passing")
-    assert ask(s, "GET", "/v1/events?service=a.b")[0] == 400
+    assert ask(s, "GET", "/v1/events?service=a:b")[0] == 400
 
 
 def test_stream_reports_protection_mode(server):

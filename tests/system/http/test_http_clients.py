@@ -46,7 +46,7 @@ def test_python_registers_and_dns_finds_it(client):
 def test_python_without_a_port_and_without_an_address(client):
     assert client.agent.service.register("cron")
     service = client.agent.services()["cron"]
-    assert (service["Port"], service["Address"]) == (0, "127.0.0.1")
+    assert (service["Port"], service["Address"]) == (0, "")
     assert client.agent.service.register("cron", port=9)  # the same ServiceID: it is replaced
     assert [s["ServicePort"] for s in client.catalog.service("cron")[1]] == [9]
 

@@ -122,11 +122,11 @@ def test_config_check_rejects_invalid_files(site):
     s = site({"web.json": text(web=[A])})
     command = [*s.command, "-t"]
     assert subprocess.run(command, capture_output=True, timeout=TIMEOUT_S).returncode == 0
-    (s.services / "b.json").write_text('{"services": [\n{"name": "x"}]}')
+    (s.services / "b.json").write_text('{"services": [\n{"port": 80}]}')
     (s.services / "z.json").write_text(text(web=[A]))
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 1
-    assert "b.json:2: services[0]: \"address\" is missing" in done.stderr
+    assert "b.json:2: services[0]: \"name\" is missing" in done.stderr
     assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True,
                           timeout=TIMEOUT_S).returncode == 0
     assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is already defined in web.json:1" in done.stderr

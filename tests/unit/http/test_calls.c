@@ -153,7 +153,7 @@ static void locality_maps_to_region(void **state)
     assert_string_equal(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION),
                         "eu"); /* Adding a check preserves the region. */
     assert_int_equal(http_fetch(&f, "GET /v1/agent/service/w", ""), 200);
-    assert_contains(&f, "\"Locality\":{\"Region\":\"eu\"}");
+    assert_contains(&f, "\"Locality\":{\"Region\":\"eu\",\"Zone\":\"EU-1\"}");
     assert_int_equal(
         http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
     assert_null(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION));
@@ -175,7 +175,7 @@ static void catalog_deregisters_only_the_named_service(void **state)
     assert_int_equal(registry_service(f.registry, "web")->n_registered, 3); /* Service IDs are scoped per node. */
     assert_int_equal(http_fetch(&f, "PUT /v1/catalog/register", nodes[0]), 200);
     assert_int_equal(registry_service(f.registry, "web")->n_registered, 3);
-    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"CheckID\":\"service:x\"}"), 400);
+    assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"CheckID\":\"service:x\"}"), 200);
     assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"c\",\"ServiceID\":\"x\"}"), 200);
     assert_int_equal(registry_service(f.registry, "web")->n_registered, 3);
     assert_int_equal(http_fetch(&f, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"ServiceID\":\"x\"}"), 200);
@@ -319,7 +319,7 @@ static void history_requires_read_permission(void **state)
     assert_contains(&f, "[{\"severity\":\"critical\",\"event\":\"service_down\",\"service\":\"web\",\"id\":null,");
     assert_omits(&f, "disk");
     assert_int_equal(http_fetch(&f, "GET /v1/history?count=x", ""), 400);
-    assert_int_equal(http_fetch(&f, "GET /v1/history?service=a.b", ""), 400);
+    assert_int_equal(http_fetch(&f, "GET /v1/history?service=a:b", ""), 400);
     http_fixture_fini(&f);
 }
 

@@ -113,8 +113,10 @@ static const struct {
     {CHECK("'TTL':'9s','Interval':'0s','SuccessBeforePassing':0,'FailuresBeforeCritical':0"), "CHECK ttl 9s"},
 
     {"'SocketPath':'/run/web'", "!SocketPath: Unix sockets are not supported"},
-    {"'Namespace':'team'", ""},
-    {"'Partition':'team'", ""},
+    {"'Namespace':'team'", "!only the"},
+    {"'Partition':'team'", "!only the"},
+    {"'Colour':'red'", "!unknown key"},
+    {"'Checks':[{'TTL':'1s'},{'TTL':'1s'}]", "CHECK ttl 1s, CHECK ttl 1s"},
     {"'Weights':7", "!Weights: expected {"},
     {"'Weight':0", "!from 1 to 65535"},
     {"'Weight':1,'Weights':{'Passing':2}", "!Weights.Passing: the weight is already set"},
@@ -156,14 +158,13 @@ static void file_and_http_differ_as_documented(void **state)
     static const struct {
         const char *members, *from_file, *from_http;
     } rows[] = {
-        {"'Colour':'red'", "!unknown key", ""},
+        {"'Colour':''", "!unknown key", ""},
         {"'TAGS':null,'Tags':['a'],'tags':['b']", "!duplicate key: equivalent to", "TAG a"},
         {CHECK(""), "!is missing", ""},
         {"'Weights':{'Passing':0,'Warning':0}", "!from 1 to 65535", ""},
         {CHECK("'TTL':9000000000"), "!expected a string", "CHECK ttl 9s"},
         {CHECK("'TCP':':9'"), "CHECK tcp://:9 mode=consul", "!Interval must be > 0"},
         {"'Check':'script:backup'", "CHECK script:backup", "!Check: expected an object"},
-        {"'Checks':[{'TTL':'1s'},{'TTL':'1s'}]", "!twice", "CHECK ttl 1s, CHECK ttl 1001ms"},
         {"'Lease':'1m'", "", "!not supported"},
         {"'Draining':true", "", "!not supported"},
         {"'Meta':{'consul-id':'x'}", "", "!reserved"},
@@ -187,7 +188,7 @@ static void adding_a_check_keeps_all_attributes(void **state)
              "'RegionAddresses':{'us':'192.0.2.1'}," PROBE("'TCP':':9','FailuresBeforeCritical':4"));
     expect_from_request(&f, "PUT /v1/agent/service/register", service, PRESERVED "ADDR us=192.0.2.1");
     expect_from_request(&f, "PUT /v1/agent/check/register", check,
-                        PRESERVED "CHECK tcp://:9 interval=5001ms fall=4 mode=consul, ADDR us=192.0.2.1");
+                        PRESERVED "CHECK tcp://:9 interval=5s fall=4 mode=consul, ADDR us=192.0.2.1");
     http_fixture_fini(&f);
 }
 

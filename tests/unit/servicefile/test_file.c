@@ -112,7 +112,7 @@ static const char consul_file[] =
 
 static void consul_definitions_are_read(void **state)
 {
-    accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 "
+    accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 consul-id=r1 "
                          "(https://:5000/h interval=90s timeout=1500ms insecure=yes mode=consul) "
                          "(tcp://10.0.0.7:8000 fall=4 mode=consul) (ttl 90s)\n");
     accepts("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
@@ -135,7 +135,7 @@ static void http_api_key_spellings_are_accepted(void **state)
             " \"Weights\": {\"Passing\": 3, \"Warning\": 0}, \"EnableTagOverride\": false, \"Meta\": {},"
             " \"Check\": {\"HTTP\": \"http://:1/\", \"Header\": {}, \"TLSSkipVerify\": false,"
             " \"FailuresBeforeCritical\": 2}}}",
-            "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2 mode=consul)\n");
+            "1: a x 1.1.1.1 1 w3 p0 consul-warning-weight=0 (http://:1/ fall=2 mode=consul)\n");
 }
 
 static void extension_keys_are_read(void **state)
@@ -213,19 +213,18 @@ static void leases_are_read_only_when_allowed(void **state)
 
 static void ignored_keys_warn_once(void **state)
 {
-    accepts_with(
-        "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n\"connect\": {\"native\": true},"
-        " \"check\": {\"name\": \"n\", \"tcp\": \":1\", \"deregister_critical_service_after\": \"90m\"}},\n"
-        "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"connect\": {\"native\": true}, \"weights\": "
-        "{\"warning\": 2},"
-        " \"check\": \"tcp://:1 remove=1m\"}]}",
-        NULL, false,
-        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=90m mode=consul)\n3: b 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 "
-        "remove=1m)\n",
-        "web.json:2: services[0].connect: \"connect\" is not supported and is ignored\nweb.json:2: "
-        "services[0].check.name: \"name\" is not supported and is ignored\nweb.json:2: services[0].check: automatic "
-        "removal (deregister_critical_service_after) is ignored: instances in service files are permanent\nweb.json:3: "
-        "services[1].weights.warning: \"warning\" is not supported and is ignored\n");
+    accepts_with("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n\"token\": \"t\","
+                 " \"check\": {\"name\": \"n\", \"tcp\": \":1\", \"deregister_critical_service_after\": \"90m\"}},\n"
+                 "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"token\": \"t\", \"weights\": "
+                 "{\"warning\": 2},"
+                 " \"check\": \"tcp://:1 remove=1m\"}]}",
+                 NULL, false,
+                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 consul-name-1=n (tcp://:1 remove=90m mode=consul)\n3: b 1-1-1-1-1 "
+                 "1.1.1.1 1 w1 p0 consul-warning-weight=2 (tcp://:1 "
+                 "remove=1m)\n",
+                 "web.json:2: services[0].token: \"token\" is not supported and is ignored\nweb.json:2: "
+                 "services[0].check: automatic "
+                 "removal (deregister_critical_service_after) is ignored: instances in service files are permanent\n");
 }
 
 /* ── invalid files ── */
@@ -257,10 +256,9 @@ static void invalid_structure_is_rejected(void **state)
     rejects("{\"service\": \"\"}", "web.json:1: service: expected an object; use \"services\" for a list");
     rejects("{\"services\": 1}", "web.json:1: services: expected a list of services, or {\"NAME\": [instances]}");
     rejects("{\n\"servics\": []}", "web.json:2: servics: unknown key in a service file; did you mean \"service\"?");
-    rejects("{\"datacenter\": \"x\"}",
-            "web.json:1: datacenter: unknown key in a service file; see rollcall-services(5)");
+    rejects("{\"colour\": \"x\"}", "web.json:1: colour: unknown key in a service file; see rollcall-services(5)");
     rejects("{\"check\": {\"tcp\": \":1\"}}",
-            "web.json:1: check: top-level checks are not supported; move the check into its service definition");
+            "web.json:1: check: node checks are not supported; add \"service_id\", or move the check into a service");
     rejects("{\"services\": {\"a:b\": []}}",
             "web.json:1: services.a:b: invalid service \"a:b\": expected 1 to 62 letters, digits, '-', '_' and '.', "
             "beginning and ending with a letter or digit");
@@ -281,8 +279,8 @@ static void invalid_instances_are_rejected(void **state)
             "web.json:2: services[0]: \"name\" is missing from the service definition");
     rejects("{\"service\": {\"name\": \"a\", \"port\": 1}}",
             "web.json:1: service: \"address\" is missing; add it, or set a default with [registry] services_address");
-    rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\"}}",
-            "web.json:1: service: \"port\" is missing; expected a number from 0 to 65535");
+    rejects("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\"}]}}",
+            "web.json:1: services.a[0]: \"port\" is missing; expected a number from 0 to 65535");
     rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\",\n\"port\": \"80a\"}}",
             "web.json:2: service.port: invalid port \"80a\": expected a number from 0 to 65535");
     rejects("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
@@ -290,8 +288,6 @@ static void invalid_instances_are_rejected(void **state)
     rejects("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
             "web.json:2: service.address: invalid address \"10.0\": expected an IPv4 address, an IPv6 address, both as "
             "v4,v6, or a host name");
-    rejects(ONE("\"id\": \"a:1\""), "web.json:3: services[0].id: invalid id \"a:1\": expected 1 to 63 letters, digits "
-                                    "and hyphens, beginning and ending with a letter or digit");
     rejects(ONE("\"tags\": [\"x\",\n\"a\\tb\"]"),
             "web.json:4: services[0].tags[1]: invalid tag \"a?b\": expected up to 4096 printable bytes");
     rejects(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: expected a list of strings");

@@ -19,7 +19,7 @@ static const char good[] =
     " \"meta\": {\"k\": \"v\"}, \"ports\": {\"http\": 1}, \"check\": \"tcp://:1\","
     " \"checks\": [{\"ttl\": \"1m30s\"}]}]}}";
 static const char bad[] =
-    "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\", \"tcp\"]}]}}";
+    "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\", \"\\t\"]}]}}";
 
 static void *jansson_malloc(size_t size)
 {
