@@ -58,13 +58,17 @@ static uint64_t since_s(uint64_t now_ms, uint64_t then_ms)
     return now_ms > then_ms ? (now_ms - then_ms) / MS_PER_S : 0;
 }
 
+/* Lists the checks that another node runs too, without results, because backups and exports are built from LIST. */
 static void write_checks(struct resp_writer *w, const struct instance *i, uint64_t now_ms)
 {
-    resp_array(w, instance_n_checks(i));
-    for (size_t n = 0; n < instance_n_checks(i); n++) {
-        const struct check_state *c = &i->checks->states[n];
+    const struct check_state unknown = {.since_ms = now_ms};
+    bool is_local = instance_n_checks(i) > 0;
+    size_t n_checks = is_local ? instance_n_checks(i) : i->desc->n_checks;
+    resp_array(w, n_checks);
+    for (size_t n = 0; n < n_checks; n++) {
+        const struct check_state *c = is_local ? &i->checks->states[n] : &unknown;
         resp_map(w, 5);
-        resp_field_text(w, "check", i->checks->specs[n].text);
+        resp_field_text(w, "check", (is_local ? i->checks->specs : i->desc->more->checks)[n].text);
         resp_field_text(w, "from", i->desc->n_checks > 0 ? "instance" : "service");
         resp_field_text(w, "status", check_status_name(c->status));
         resp_field_int(w, "since", since_s(now_ms, c->since_ms));

@@ -192,9 +192,8 @@ def test_long_quoted_check_is_preserved(server, cluster, t):
     s.cli("backup", s.path("backup.json"))
     c[0].cli("restore", s.path("backup.json"))
     c.wait_answer("web", ["127.0.0.1"])
-    c[0].stop()
     for node in s, static, c[1]:
-        wait_until(lambda: [entry["check"] for entry in instance(node, "web", "a")["checks"]] == [spec])
+        assert [entry["check"] for entry in instance(node, "web", "a")["checks"]] == [spec]
     assert {r.body for r in t.requests} == {b'a  \\n\n"\0'}
 
 

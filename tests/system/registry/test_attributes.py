@@ -91,6 +91,6 @@ def test_cluster(server, cluster):
     register(c[0])
     wait_until(lambda: c[1].call("LIST", "web"))
     assert listed(c[1]) == {**listed(s), "owner": "n0"}
-    # `ls` queries the owner, but a backup shows what this node read from etcd. Only the owner lists the checks.
+    # `ls` queries the owner, but a backup shows what this node read from etcd.
     [replica], [expected] = (json.loads(node.cli("backup", "-").stdout)["services"] for node in (c[1], s))
-    assert {**replica, "checks": None} == {**expected, "checks": None}
+    assert replica == expected
