@@ -16,7 +16,7 @@
 #define DIGITS             "0123456789"
 #define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
 #define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
-#define TYPE_USAGE         "http(s)://..., tcp://..., tls://..., udp://..., grpc(s)://..., script:NAME or \"ttl DURATION\""
+#define TYPE_USAGE         "http(s)://, tcp://, tls://, udp://, grpc(s)://, script:NAME or \"ttl DURATION\""
 
 enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4 };
 

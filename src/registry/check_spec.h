@@ -84,7 +84,7 @@ size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_
 bool check_statuses_contain(const char *set, unsigned status);
 /* Returns the length of the "user:password@" at the start of a URL's authority, or 0 if there is none. */
 size_t check_userinfo_len(const char *authority);
-/* Renders the start of a valid spec for logs, alerts and errors, without credentials, headers and body. Returns `out`. */
+/* Renders the start of a valid spec for logs, alerts and errors, without credentials, headers and body. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */

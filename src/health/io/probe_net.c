@@ -206,7 +206,7 @@ static int shard_of(struct probe_net *n, const struct probe_request *r, struct c
     return rc;
 }
 
-/* Sends the current request. Consul connects anew for each probe, and so notices a target that no longer accepts
+/* Sends the current request. Consul reconnects for each probe, and so notices a target that no longer accepts
  * connections. A resumed TLS session would likewise hide an expired certificate. Returns 0 or ERR_NOMEM. */
 static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {

@@ -88,7 +88,7 @@ int request_redirect(struct probe_request *r, long status, const char *location)
     return set_url(r, location, CURLU_URLENCODE | CURLU_ALLOW_SPACE);
 }
 
-/* Decodes the URL's credentials into `plain`, and encodes them as a header (RFC 7617). Both are "" if there are none. */
+/* Decodes the URL's credentials into `plain`, and encodes them as a header (RFC 7617). Both may be empty. */
 static bool get_credentials(const struct check_spec *spec, char plain[CHECK_SPEC_TEXT_MAX], char header[HEADER_MAX])
 {
     const char *scheme_end = strstr(spec->text, "://");
