@@ -74,10 +74,12 @@ struct forward_local forward_local_query(struct forward *f, const struct forward
                                          const struct forward_query *q)
 {
     memcpy(f->copy, q->bytes, q->len);
+    wire_put16(f->copy, w->id);
     return (struct forward_local){.packet = f->copy,
                                   .len = forward_add_option(f->copy, q->len, sizeof(f->copy), w->subnet, w->subnet_len),
                                   .cap = sizeof(f->copy),
                                   .is_tcp = q->is_tcp,
+                                  .path = w->path,
                                   .client = {.address = w->address, .len = w->address_len}};
 }
 

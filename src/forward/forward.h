@@ -14,6 +14,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "answer/answer.h"
 #include "base/err.h"
 #include "base/metrics.h"
 #include "dns/cookie.h"
@@ -44,6 +45,7 @@ struct forward_local { /* A query for local data. */
     size_t len, cap;
     bool is_tcp;
     struct cookie_client client;
+    struct answer_path path;
     struct forward_build { /* Zero at first. The callback updates it, and needs it back when the query is repeated. */
         uint32_t seq;
         uint8_t retries;
@@ -102,7 +104,8 @@ struct forward_request {
     uint64_t client; /* Keyed hash of the client's address. */
     bool is_tcp;
     struct cookie_client address; /* Used to compute the response cookie and to select local records. */
-    bool has_no_ra;               /* Clear RA, because this client's out-of-zone queries are not forwarded. */
+    struct answer_path path;
+    bool has_no_ra;   /* Clear RA, because this client's out-of-zone queries are not forwarded. */
     bool may_recurse; /* The client may use forwarding, so CNAMEs and referrals are followed if it sets RD. */
     bool is_partial;  /* See answer_item.is_partial. */
     /* The clusters to query in order (a struct failover_list, possibly unaligned), or NULL for normal forwarding. If no

@@ -47,6 +47,7 @@ struct forward_waiter {
     bool may_recurse; /* The client may use forwarding and has set RD. */
     uint16_t flags;   /* Response flags: the client's RD bit, and RA. */
     uint8_t cookie[COOKIE_OPTION_LEN];
+    struct answer_path path;
     uint8_t address_len, address[16];
     uint8_t subnet_len, subnet[4 + SUBNET_MAX]; /* The whole EDNS Client Subnet option, for local queries only. */
 };

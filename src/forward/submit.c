@@ -95,6 +95,7 @@ static void waiter_init(struct forward_waiter *w, const struct submission *s)
     w->has_cookie = wants_cookie(req, &s->q);
     if (w->has_cookie)
         cookie_write_option(&req->address, s->q.cookie, w->cookie);
+    w->path = req->path;
     w->address_len = req->address.len;
     if (w->address_len > 0)
         memcpy(w->address, req->address.address, w->address_len);

@@ -266,7 +266,7 @@ static size_t on_answer_locally(void *arg, struct forward_local *q)
     if (q->build.retries > 0 && !answer_is_built(q->build.seq, answer_reader_completed(f->reader)))
         return 0;
     const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = q->is_tcp, .retries = q->build.retries};
-    struct answer_item item = {.packet = q->packet, .len = q->len, .cap = q->cap, .client = q->client};
+    struct answer_item item = {.packet = q->packet, .len = q->len, .cap = q->cap, .client = q->client, .path = q->path};
     answer_batch(f->reader, &rq, &item, 1);
     q->build.seq = answer_reader_posted(f->reader);
     q->build.retries += item.is_build_queued;
@@ -316,6 +316,7 @@ static struct waiter *submit(struct forwarder *f, struct answer_item *item, uint
                                 .client = client,
                                 .is_tcp = is_tcp,
                                 .address = item->client,
+                                .path = item->path,
                                 .has_no_ra = !item->is_ra,
                                 .may_recurse = item->out_of_zone == OUT_OF_ZONE_FORWARDED,
                                 .is_partial = item->is_partial,

@@ -35,6 +35,7 @@ OUTSIDE = {
     "remote": ["CNAME api.dc2.service.local."],
     "spare": ["CNAME api.service.local."],
     "new": ["CNAME new.service.local."],
+    "pool": ["CNAME pool.service.local."],
     "near": ["CNAME near.service.local."],
     "big": [f"A 192.0.2.{i}" for i in range(29)],  # Fits in 512 bytes only without a chain.
     "four": [*(f"A 192.0.2.{i}" for i in range(4)), *(f"AAAA 2001:db8::{i}" for i in range(4)), SIGNATURE.format("A")],
@@ -135,6 +136,14 @@ def test_local_records_are_selected_for_the_client(daemon):
         relayed = daemon.query("near.example.com", use_edns=0, options=[dns.edns.ECSOption(f"127.{n}.0.0", 24)])
         assert records(direct, "A") == records(relayed, "A") == [f"10.0.{n}.1"]
         assert relayed.options[0].scopelen >= 16
+
+
+def test_alias_shares_the_rotation_of_its_service(daemon):
+    for address in ("127.0.0.2", "127.0.0.9", "127.0.3.1", "127.7.0.1"):
+        daemon.call("REGISTER", "pool", address, 80)
+    names = ["pool.example.com", "pool.example.com", "pool.service.local"] * 8
+    answers = [tuple(daemon.ask(name)) for name in names]
+    assert len(set(answers)) == 4 and answers == answers[:4] * 6
 
 
 def test_signatures_and_additional_addresses_are_kept(daemon):
