@@ -85,8 +85,6 @@ bool forward_chase_inspect(const struct forward *f, const struct forward_query *
             protect_ancestor(f, q, packet);
         return false;
     }
-    if (len >= q->end + 4U && wire_get32(packet + q->end) == ((0xc000U | DNS_HEADER_LEN) << 16 | forward_query_type(q)))
-        return false; /* The first record answers the question. */
     const uint8_t *name = q->bytes + DNS_HEADER_LEN;
     bool is_local = f->callbacks.locate(f->callbacks.arg, name, forward_query_name_len(q)) == PLACE_LOCAL;
     return read_chain(f, is_local ? NULL : forward_route_find(&f->o.table, name, forward_query_name_len(q)), NULL,

@@ -61,8 +61,10 @@ static size_t respond_unforwarded(struct forward *f, const struct forward_query 
     return respond_error(q, DNS_REFUSED, EDE_NOT_AUTHORITATIVE, out);
 }
 
-size_t forward_respond_now(struct forward *f, const struct forward_query *q, const struct forward_route *route,
-                           uint8_t *out, size_t limit, uint64_t now_ms)
+/* Inlined into forward_submit, where it serves every cache hit. */
+__attribute__((always_inline)) inline size_t forward_respond_now(struct forward *f, const struct forward_query *q,
+                                                                 const struct forward_route *route, uint8_t *out,
+                                                                 size_t limit, uint64_t now_ms)
 {
     struct forward_cached cached;
     size_t len = forward_cache_get(f->cache, q, now_ms, out, limit, &cached);
@@ -189,6 +191,14 @@ static void restore_question(const struct submission *s, const uint8_t *question
     memcpy(s->req->packet + DNS_HEADER_LEN, question + DNS_HEADER_LEN, s->q.name_len);
 }
 
+/* Recognises the usual response, whose first record answers the question, without parsing it. */
+static bool is_complete(const struct parsed_query *q, const uint8_t *packet, size_t len)
+{
+    const uint8_t *first = packet + q->end;
+    return len >= q->end + 4U && wire_get16(packet + 6) > 0 &&
+           wire_get32(first) == ((0xc000U | DNS_HEADER_LEN) << 16 | q->type);
+}
+
 size_t forward_submit(struct forward *f, const struct forward_request *req, uint64_t now_ms, uint32_t *waiter)
 {
     struct submission s; /* Too large to zero for every query. */
@@ -203,7 +213,7 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
     s.fallback = reverse_is_arpa(s.q.exact, s.q.name_len) ? fallback_of(f, &s) : FALLBACK_NONE;
     size_t len = req->failover == NULL && !req->is_partial && s.fallback == FALLBACK_NONE ? respond_directly(f, &s) : 0;
     restore_question(&s, question);
-    if (len == 0 || forward_chase_inspect(f, &s.query, req->packet, len)) {
+    if (len == 0 || (!is_complete(&s.q, req->packet, len) && forward_chase_inspect(f, &s.query, req->packet, len))) {
         struct forward_waiter *w = forward_waiter_new(f, (uint16_t)(req->client % FORWARD_BUCKETS));
         if (w != NULL) {
             *waiter = (uint32_t)(w - f->waiters);

@@ -174,6 +174,11 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 {
 }
 
+static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
+{
+    return PLACE_OUTSIDE;
+}
+
 static uint64_t on_random(void *arg)
 {
     return rng_u64(&rng);
@@ -182,8 +187,12 @@ static uint64_t on_random(void *arg)
 /* Primes the forwarder's cache with a one-address response to the row's query. */
 static void fill_cache(const struct row *row)
 {
-    static const struct forward_callbacks callbacks = {
-        .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .random = on_random};
+    static const struct forward_callbacks callbacks = {.open = on_open,
+                                                       .close = on_close,
+                                                       .send = on_send,
+                                                       .reply = on_reply,
+                                                       .locate = on_locate,
+                                                       .random = on_random};
     static const struct forward_options o = {.table.n_servers = 1,
                                              .table.n_routes = 1,
                                              .timeout_ms = 4000,
