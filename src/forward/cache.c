@@ -70,7 +70,7 @@ struct cache_key {
     uint8_t bytes[KEY_MAX];
 };
 
-static void key_make(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
+static inline void key_make(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
 {
     size_t name_len = forward_query_name_len(q);
     bool has_opt = q->len > q->end;
@@ -83,8 +83,8 @@ static void key_make(const struct forward_cache *c, const struct forward_query *
     key->hash = hash_bytes(key->bytes, key->len, c->key);
 }
 
-static struct cache_entry *entry_find(const struct forward_cache *c, const struct forward_query *q,
-                                      struct cache_key *key)
+__attribute__((always_inline)) static inline struct cache_entry *
+entry_find(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
 {
     key_make(c, q, key);
     for (struct map_node *n = map_first(&c->entries, key->hash); n != NULL; n = map_next(n)) {
@@ -252,7 +252,7 @@ static uint16_t ttl_at(const uint8_t *ttls, size_t i)
 }
 
 /* Only the RDATA moves, so compression pointers stay valid. Signatures ignore the order (RFC 4034 section 6.3). */
-static void rotate_addresses(struct cache_entry *e, uint8_t *out)
+__attribute__((noinline)) static void rotate_addresses(struct cache_entry *e, uint8_t *out)
 {
     const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len + (size_t)e->first_address * 2;
     e->rotation = (uint16_t)((e->rotation + 1) % e->n_addresses);
@@ -284,11 +284,12 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
 {
     struct cache_key key;
     struct cache_entry *e = entry_find(c, q, &key);
-    uint64_t hash = failure_hash(q, &key);
-    const struct failure *failure = &c->failures[hash % FAILURE_SLOTS];
-    *cached = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->expiry_ms,
-                                      .failed_rcode =
-                                          failure->hash == hash && now_ms < failure->expiry_ms ? failure->rcode : 0};
+    *cached = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->expiry_ms};
+    if (e == NULL || cached->is_stale) {
+        uint64_t hash = failure_hash(q, &key);
+        const struct failure *failure = &c->failures[hash % FAILURE_SLOTS];
+        cached->failed_rcode = failure->hash == hash && now_ms < failure->expiry_ms ? failure->rcode : 0;
+    }
     if (e == NULL)
         return 0;
     uint64_t failed_ms = e->failed_ms[q->is_tcp];

@@ -135,7 +135,8 @@ static enum forward_fallback fallback_of(const struct forward *f, const struct s
 
 /* Starts the work of a new waiter. `len` is the length of a partial response in the request's buffer, or 0. Returns as
  * forward_submit does. */
-static size_t waiter_start(struct forward *f, struct forward_waiter *w, const struct submission *s, size_t len)
+__attribute__((noinline)) static size_t waiter_start(struct forward *f, struct forward_waiter *w,
+                                                     const struct submission *s, size_t len)
 {
     const struct forward_request *req = s->req;
     uint8_t *response = NULL;
@@ -179,8 +180,10 @@ static size_t respond_directly(struct forward *f, struct submission *s)
     if (route != NULL && route->is_cluster)
         s->query.bytes[2] &= (uint8_t) ~(DNS_RD >> 8);
     size_t len = forward_respond_now(f, &s->query, route, s->req->packet, response_limit(s->req, &s->q), s->now_ms);
-    if (len > 0 && route != NULL)
+    if (len > 0 && route != NULL) {
         forward_adapt_remote(f, route, s->req->packet, len);
+        forward_set_flags(s->req->packet, response_flags(s));
+    }
     return len;
 }
 
@@ -221,8 +224,8 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
         }
         len = respond_overloaded(f, &s);
         restore_question(&s, question);
+        forward_set_flags(req->packet, response_flags(&s));
     }
-    forward_set_flags(req->packet, response_flags(&s));
     if (!wants_cookie(req, &s.q))
         return len;
     cookie_write_option(&req->address, s.q.cookie, cookie);
