@@ -19,6 +19,8 @@ libdns_a_SOURCES = \
 	src/dns/wire.h \
 	src/dns/zone.c \
 	src/dns/zone.h \
+	src/dns/zone_rdata.c \
+	src/dns/zone_rdata.h \
 	src/dns/zone_record.h \
 	src/dns/zone_set.c \
 	src/dns/zone_text.c \

@@ -1,28 +1,27 @@
-/* The zone file parser. zone_text.c splits the file into logical lines, each a directive or a record. This file parses
- * the owner, TTL, class and type, and passes the RDATA to ldns. zone_set.c then checks the records for consistency and
- * groups them into RRsets.
- *
- * ldns is too permissive: it wraps large numbers (`MX 70000` becomes 4464), treats quotes as part of a name and
- * truncates data of the wrong length. The fields are therefore validated before ldns parses them, and the wire format
- * afterwards. The generic RDATA syntax of RFC 3597 (`\# 4 0a000001`) is parsed without ldns. */
+/* The zone file parser. zone_text.c splits a file into logical lines, each a directive or a record. This file handles
+ * the directives and a record's owner, TTL and class, and zone_rdata.c converts the RDATA. zone_set.c then checks the
+ * records for consistency and groups them into RRsets. */
 #include "dns/zone.h"
 
-#include <ldns/ldns.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/buf.h"
+#include "dns/zone_rdata.h"
 #include "dns/zone_record.h"
 #include "dns/zone_text.h"
 #include "dns/zone_type.h"
 
-#define RDATA_MAX     65535
-#define LDNS_TEXT_MAX 65000 /* ldns silently truncates longer input at LDNS_MAX_PACKETLEN. */
-#define WORD_ARGS(w)  (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s". */
+#define INCLUDE_DEPTH_MAX 16
+#define INCLUDES_MAX      10000 /* Files that include others repeatedly could otherwise take exponential time. */
 
 struct zone_parser {
-    const char *file_name;
+    const struct zone_source *source;
+    const char *file_name;             /* The current file; owned by `records`. */
+    size_t depth, n_includes, n_bytes; /* Nesting of $INCLUDE, and totals of all files so far. */
     struct err *e;
     size_t line;          /* Line number of the current record. */
     struct dns_name apex; /* In lower case. */
@@ -37,192 +36,42 @@ struct zone_parser {
 
 static int no_memory(const struct zone_parser *l)
 {
-    return err_set(l->e, ERR_NOMEM, "%.80s: %s", l->file_name, err_string(ERR_NOMEM));
+    return err_set(l->e, ERR_NOMEM, "%.80s: %s", l->source->file_name, err_string(ERR_NOMEM));
 }
 
-/* ── names ── */
-
-static bool is_absolute(const char *text, size_t len)
+/* Adds the file and line to the result of a function from zone_rdata.h. */
+static int locate(const struct zone_parser *l, int rc, const struct err *reason)
 {
-    size_t n_backslashes = 0;
-    if (len == 0 || text[len - 1] != '.')
-        return false;
-    while (n_backslashes + 1 < len && text[len - 2 - n_backslashes] == '\\')
-        n_backslashes++;
-    return n_backslashes % 2 == 0;
+    if (rc == ERR_NOMEM)
+        return no_memory(l);
+    return rc != 0 ? PARSE_ERROR(l, "%s", reason->text) : 0;
 }
 
-/* Parses a name: `@`, absolute with a final dot, or relative to the origin. */
 static int read_name(const struct zone_parser *l, const struct zone_word *w, struct dns_name *out)
 {
-    char text[DNS_NAME_TEXT_MAX];
     struct err reason;
-    if (zone_word_is(w, "@")) {
-        *out = l->origin;
-        return 0;
-    }
-    if (w->len >= sizeof(text))
-        return PARSE_ERROR(l, "the name exceeds 255 bytes");
-    if (w->at[0] == '"')
-        return PARSE_ERROR(l, "a domain name must not be quoted: %.*s", WORD_ARGS(w));
-    memcpy(text, w->at, w->len);
-    text[w->len] = '\0';
-    if (dns_name_parse(text, out, &reason) != 0)
-        return PARSE_ERROR(l, "%s", reason.text);
-    if (is_absolute(text, w->len))
-        return 0;
-    size_t head = (size_t)out->len - 1;
-    if (head + l->origin.len > DNS_NAME_MAX)
-        return PARSE_ERROR(l, "name '%.*s' with its origin exceeds 255 bytes", WORD_ARGS(w));
-    memcpy(out->wire + head, l->origin.wire, l->origin.len);
-    out->len = (uint8_t)(head + l->origin.len);
-    return 0;
+    return locate(l, zone_name_parse(w, &l->origin, out, &reason), &reason);
 }
-
-/* ── types ── */
 
 static int read_type(const struct zone_parser *l, const struct zone_word *w, uint16_t *type)
 {
-    char text[32] = "";
-    uint64_t number = 0;
-    if (w->len < sizeof(text))
-        memcpy(text, w->at, w->len);
-    struct zone_word digits = {w->at + 4, w->len > 4 ? w->len - 4 : 0};
-    if (strncasecmp(text, "TYPE", 4) == 0 && zone_word_number(&digits, UINT16_MAX, &number) != 0)
-        return PARSE_ERROR(l, "invalid record type '%.*s': expected TYPE0 to TYPE65535", WORD_ARGS(w));
-    *type = digits.len > 0 && number != 0 ? (uint16_t)number : (uint16_t)ldns_get_rr_type_by_name(text);
-    if (*type == 0)
-        return PARSE_ERROR(l, "unknown record type '%.*s'; the syntax is: [name] [TTL] [IN] TYPE data", WORD_ARGS(w));
+    struct err reason;
+    if (zone_type_parse(w, type, &reason) != 0)
+        return PARSE_ERROR(l, "%s; the syntax is: [name] [TTL] [IN] TYPE data", reason.text);
     if (zone_type_is_meta(*type))
         return PARSE_ERROR(l, "type '%.*s' is only valid in queries, not in zone data", WORD_ARGS(w));
-    const struct zone_type *row = zone_type_find(*type);
-    return row != NULL && row->error != NULL ? PARSE_ERROR(l, "%s", row->error) : 0;
-}
-
-/* ── RDATA ── */
-
-/* Validates the numbers and names in RDATA text, up to the first field that may span several words. */
-static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d, const char *data)
-{
-    struct zone_word w;
-    uint64_t number;
-    uint32_t period_s;
-    for (size_t i = 0; i < ldns_rr_descriptor_maximum(d) && zone_word_next(&data, &w); i++) {
-        uint64_t max = 0;
-        switch (ldns_rr_descriptor_field_type(d, i)) {
-        case LDNS_RDF_TYPE_INT8:
-            max = UINT8_MAX;
-            break;
-        case LDNS_RDF_TYPE_INT16:
-            max = UINT16_MAX;
-            break;
-        case LDNS_RDF_TYPE_INT32:
-            max = UINT32_MAX;
-            break;
-        case LDNS_RDF_TYPE_PERIOD:
-            if (zone_word_ttl(&w, &period_s) != 0)
-                return PARSE_ERROR(l,
-                                   "invalid time '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                                   WORD_ARGS(&w));
-            break;
-        case LDNS_RDF_TYPE_DNAME:
-            if (w.at[0] == '"')
-                return PARSE_ERROR(l, "a domain name must not be quoted: %.*s", WORD_ARGS(&w));
-            break;
-        case LDNS_RDF_TYPE_STR:
-        case LDNS_RDF_TYPE_TAG:
-        case LDNS_RDF_TYPE_A:
-        case LDNS_RDF_TYPE_AAAA:
-        case LDNS_RDF_TYPE_CERT_ALG:
-        case LDNS_RDF_TYPE_ALG:
-            break;
-        default:
-            return 0; /* This field may span several words, so later fields cannot be located. */
-        }
-        if (max != 0 && zone_word_number(&w, max, &number) != 0)
-            return PARSE_ERROR(l, "invalid number '%.*s': expected 0 to %llu", WORD_ARGS(&w), (unsigned long long)max);
-    }
     return 0;
 }
 
-/* Parses generic RDATA (RFC 3597 section 5): a length and hexadecimal bytes. `data` starts after the `\#`. */
-static int read_generic(const struct zone_parser *l, const char *data, struct buf *rdata)
+static int read_ttl(const struct zone_parser *l, const struct zone_word *w, uint32_t *ttl_s)
 {
-    struct zone_word w;
-    uint64_t len;
-    if (!zone_word_next(&data, &w) || zone_word_number(&w, RDATA_MAX, &len) != 0)
-        return PARSE_ERROR(l, "\\# must be followed by the RDATA length, 0 to 65535");
-    unsigned byte = 1; /* Accumulates hex digits after a sentinel bit, which exceeds 0xff after two digits. */
-    for (; *data != '\0'; data++) {
-        static const char hex[] = "0123456789abcdef";
-        const char *digit = strchr(hex, *data >= 'A' && *data <= 'F' ? *data | 0x20 : *data);
-        if (*data == ' ')
-            continue;
-        if (digit == NULL)
-            return PARSE_ERROR(l, "invalid hexadecimal digit '%c'", *data);
-        byte = byte << 4 | (unsigned)(digit - hex);
-        if (byte > 0xff) {
-            buf_putc(rdata, (char)byte);
-            byte = 1;
-        }
-    }
-    if (!rdata->failed && (rdata->len != len || byte != 1))
-        return PARSE_ERROR(l, "\\# declares %llu bytes, but the data has %zu%s", (unsigned long long)len, rdata->len,
-                           byte != 1 ? " and a half" : "");
+    if (zone_word_ttl(w, ttl_s) != 0)
+        return PARSE_ERROR(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                           WORD_ARGS(w));
+    if (*ttl_s > INT32_MAX)
+        *ttl_s = 0; /* RFC 2181 section 8 */
     return 0;
 }
-
-static int rdata_error(const struct zone_parser *l, uint16_t type, const char *reason)
-{
-    const struct zone_type *row = zone_type_find(type);
-    char name[16];
-    snprintf(name, sizeof(name), "TYPE%u", type);
-    const ldns_rr_descriptor *d = ldns_rr_descript(type);
-    const char *type_name = d->_name != NULL ? d->_name : name;
-    if (row != NULL)
-        return PARSE_ERROR(l, "invalid %s record data (%s); example: %s", type_name, reason, row->example);
-    return PARSE_ERROR(l, "invalid %s record data: %s", type_name, reason);
-}
-
-/* Parses RDATA with ldns, by wrapping it in a record with a dummy owner, TTL and class. */
-static ldns_status parse_data(const struct zone_parser *l, uint16_t type, const char *data, ldns_rr **rr)
-{
-    struct buf text;
-    ldns_rdf *origin = ldns_rdf_new_frm_data(LDNS_RDF_TYPE_DNAME, l->origin.len, l->origin.wire);
-    ldns_status status = LDNS_STATUS_MEM_ERR;
-    buf_init(&text, 0);
-    buf_printf(&text, ". 0 IN TYPE%u %s", type, data);
-    if (origin != NULL && !text.failed)
-        status = ldns_rr_new_frm_str(rr, buf_cstr(&text), 0, origin, NULL);
-    ldns_rdf_deep_free(origin);
-    buf_fini(&text);
-    return status;
-}
-
-static int read_data(const struct zone_parser *l, uint16_t type, const char *data, struct buf *rdata)
-{
-    struct zone_word w;
-    const char *rest = data;
-    if (zone_word_next(&rest, &w) && zone_word_is(&w, "\\#"))
-        return read_generic(l, rest, rdata);
-    if (strlen(data) > LDNS_TEXT_MAX)
-        return rdata_error(l, type, "over 65000 characters");
-    int rc = check_fields(l, ldns_rr_descript(type), data);
-    if (rc != 0)
-        return rc;
-    ldns_rr *rr = NULL;
-    ldns_status status = parse_data(l, type, data, &rr);
-    if (status == LDNS_STATUS_MEM_ERR)
-        return no_memory(l);
-    if (status != LDNS_STATUS_OK)
-        return rdata_error(l, type, ldns_get_errorstr_by_id(status));
-    for (size_t i = 0; i < ldns_rr_rd_count(rr); i++)
-        buf_append(rdata, ldns_rdf_data(ldns_rr_rdf(rr, i)), ldns_rdf_size(ldns_rr_rdf(rr, i)));
-    ldns_rr_free(rr);
-    return 0;
-}
-
-/* ── lines ── */
 
 static int check_owner_name(const struct zone_parser *l, uint16_t type)
 {
@@ -234,6 +83,10 @@ static int check_owner_name(const struct zone_parser *l, uint16_t type)
         return PARSE_ERROR(l, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
                            dns_name_text(l->apex.wire, apex));
     bool is_apex = dns_name_is_equal(&owner, &l->apex);
+    if (type == DNS_NS && owner.wire[0] == 1 && owner.wire[1] == '*') /* RFC 4592 section 4.2 */
+        return PARSE_ERROR(l, "cannot delegate the wildcard '%.80s'; delegate each name", text);
+    if (type == DNS_DS && is_apex)
+        return PARSE_ERROR(l, "the DS record of '%.80s' belongs in the parent zone", text);
     if (type == DNS_SOA && !is_apex)
         return PARSE_ERROR(l, "the SOA record must be at the apex '%.80s', not at '%.80s'",
                            dns_name_text(l->apex.wire, apex), text);
@@ -260,10 +113,8 @@ static int read_head(const struct zone_parser *l, const char **at, uint32_t *ttl
                 return PARSE_ERROR(l, "class %.*s is not supported; use IN", WORD_ARGS(&w));
             has_class = true;
         } else if (!has_ttl && w.at[0] >= '0' && w.at[0] <= '9') {
-            if (zone_word_ttl(&w, ttl_s) != 0)
-                return PARSE_ERROR(l,
-                                   "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                                   WORD_ARGS(&w));
+            if (read_ttl(l, &w, ttl_s) != 0)
+                return ERR_FORMAT;
             has_ttl = true;
         } else {
             return read_type(l, &w, type);
@@ -286,7 +137,7 @@ static int read_record(struct zone_parser *l, const char *text)
         return PARSE_ERROR(l, "the first record needs an owner name ('@' is the zone apex)");
     }
 
-    struct zone_record record = {.owner = l->owner, .ttl_s = l->ttl_s, .line = l->line};
+    struct zone_record record = {.owner = l->owner, .ttl_s = l->ttl_s, .file = l->file_name, .line = l->line};
     int rc = read_head(l, &at, &record.ttl_s, &record.type);
     if (rc == 0)
         rc = check_owner_name(l, record.type);
@@ -294,44 +145,88 @@ static int read_record(struct zone_parser *l, const char *text)
         return rc;
 
     struct buf rdata;
-    buf_init(&rdata, RDATA_MAX);
-    rc = read_data(l, record.type, at, &rdata);
-    if (rc == 0 && rdata.failed)
-        rc = rdata.len == RDATA_MAX ? rdata_error(l, record.type, "over 65535 bytes") : no_memory(l);
-    const uint8_t *wire = (const uint8_t *)buf_cstr(&rdata);
-    if (rc == 0 && !zone_rdata_is_valid(record.type, wire, rdata.len))
-        rc = rdata_error(l, record.type, "inconsistent lengths or a duplicate key");
+    struct err reason;
+    buf_init(&rdata, 0);
+    rc = locate(l, zone_rdata_parse(record.type, at, &l->origin, &rdata, &reason), &reason);
     record.len = (uint16_t)rdata.len;
-    if (rc == 0 && zone_records_add(&l->records, &record, wire) != 0)
+    if (rc == 0 && zone_records_add(&l->records, &record, buf_cstr(&rdata)) != 0)
         rc = no_memory(l);
     buf_fini(&rdata);
     return rc;
 }
 
+static int read_file(struct zone_parser *l, const char *name, const char *text, size_t len);
+
+/* Reads the file `name`, which is absolute or relative to the directory of the file `base`. */
+static int fetch(const struct zone_parser *l, const char *base, struct zone_word name, char path[PATH_MAX],
+                 struct buf *text, struct err *e)
+{
+    const char *slash = name.at[0] != '/' ? strrchr(base, '/') : NULL;
+    int directory_len = slash != NULL ? (int)(slash + 1 - base) : 0;
+    if (snprintf(path, PATH_MAX, "%.*s%.*s", directory_len, base, (int)name.len, name.at) >= PATH_MAX)
+        return err_set(e, ERR_LIMIT, "the path is too long");
+    return l->source->read(path, text, e);
+}
+
+/* BIND and NSD resolve all relative paths against one directory, and Knot DNS against that of the including file. */
+static int include_file(struct zone_parser *l, struct zone_word name)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    struct err reason;
+    buf_init(&text, ZONE_TEXT_MAX);
+    int rc = fetch(l, l->source->file_name, name, path, &text, &reason);
+    if (rc == ERR_NOTFOUND)
+        rc = fetch(l, l->file_name, name, path, &text, &reason);
+    if (rc == 0 && (++l->n_includes > INCLUDES_MAX || l->n_bytes + text.len > ZONE_TEXT_MAX))
+        rc = err_set(&reason, ERR_LIMIT, "the zone exceeds %d included files or 64 MiB", INCLUDES_MAX);
+    rc = rc == 0 ? read_file(l, path, buf_cstr(&text), text.len) : locate(l, rc, &reason);
+    buf_fini(&text);
+    return rc;
+}
+
+/* The origin and the owner name are restored afterwards (RFC 1035 section 5.1), but $TTL stays in effect. */
+static int read_include(struct zone_parser *l, const char *at)
+{
+    struct zone_word name, origin, more;
+    const struct zone_parser outer = *l;
+    if (!zone_word_next(&at, &name) || (zone_word_next(&at, &origin) && zone_word_next(&at, &more)))
+        return PARSE_ERROR(l, "the syntax is: $INCLUDE file [origin]");
+    if (l->source->read == NULL)
+        return PARSE_ERROR(l, "$INCLUDE is only allowed in files");
+    if (l->depth++ == INCLUDE_DEPTH_MAX)
+        return PARSE_ERROR(l, "$INCLUDE %.*s forms a loop or is nested more than %d levels deep", WORD_ARGS(&name),
+                           INCLUDE_DEPTH_MAX);
+    int rc = origin.len > 0 ? read_name(l, &origin, &l->origin) : 0;
+    if (rc == 0)
+        rc = include_file(l, zone_word_unquote(name));
+    l->depth = outer.depth;
+    l->file_name = outer.file_name;
+    l->origin = outer.origin;
+    if (outer.has_owner)
+        l->owner = outer.owner;
+    return rc;
+}
+
 static int read_directive(struct zone_parser *l, const char *at)
 {
+    char apex[DNS_NAME_TEXT_MAX];
     struct zone_word name, value, more;
     zone_word_next(&at, &name);
     if (zone_word_is(&name, "$INCLUDE"))
-        return PARSE_ERROR(l, "$INCLUDE is not supported; put the records into this file");
+        return read_include(l, at);
     if (zone_word_is(&name, "$GENERATE"))
-        return PARSE_ERROR(l, "$GENERATE is not supported; list each record");
+        return PARSE_ERROR(
+            l,
+            "$GENERATE is not supported; expand it with: named-compilezone -k ignore -i none -o NEW_FILE %s ZONE_FILE",
+            dns_name_text(l->apex.wire, apex));
     bool is_ttl = zone_word_is(&name, "$TTL");
     if (!is_ttl && !zone_word_is(&name, "$ORIGIN"))
-        return PARSE_ERROR(l, "unknown directive %.*s; only $TTL and $ORIGIN are supported", WORD_ARGS(&name));
+        return PARSE_ERROR(l, "unknown directive %.*s; only $TTL, $ORIGIN and $INCLUDE are supported",
+                           WORD_ARGS(&name));
     if (!zone_word_next(&at, &value) || zone_word_next(&at, &more))
         return PARSE_ERROR(l, "%.*s requires exactly one value", WORD_ARGS(&name));
-    if (!is_ttl) {
-        struct dns_name origin;
-        int rc = read_name(l, &value, &origin);
-        if (rc == 0)
-            l->origin = origin;
-        return rc;
-    }
-    if (zone_word_ttl(&value, &l->ttl_s) != 0)
-        return PARSE_ERROR(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
-                           WORD_ARGS(&value));
-    return 0;
+    return is_ttl ? read_ttl(l, &value, &l->ttl_s) : read_name(l, &value, &l->origin);
 }
 
 static int read_lines(struct zone_parser *l, struct zone_text *t)
@@ -349,22 +244,28 @@ static int read_lines(struct zone_parser *l, struct zone_text *t)
     return rc != 0 ? zone_error(l->e, l->file_name, t->error_line, "%s", t->error) : 0;
 }
 
-int zone_parse(const char *text, size_t len, const char *file_name, const struct dns_name *apex, uint32_t default_ttl,
-               struct zone **out, struct err *e)
+static int read_file(struct zone_parser *l, const char *name, const char *text, size_t len)
 {
     struct zone_text t;
-    struct zone_parser *l = calloc(1, sizeof(*l));
-    if (l == NULL)
-        return err_set(e, ERR_NOMEM, "%.80s: %s", file_name, err_string(ERR_NOMEM));
-    *l = (struct zone_parser){.file_name = file_name, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
-    dns_name_fold_exact(&l->apex);
-    zone_records_init(&l->records);
+    l->file_name = zone_records_add_file(&l->records, name);
+    if (l->file_name == NULL)
+        return no_memory(l);
+    l->n_bytes += len;
     zone_text_init(&t, text, len);
     int rc = read_lines(l, &t);
-    if (rc == 0)
-        rc = zone_records_build(&l->records, &l->apex, file_name, out, e);
     zone_text_fini(&t);
-    zone_records_fini(&l->records);
-    free(l);
+    return rc;
+}
+
+int zone_parse(const struct zone_source *source, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
+               struct err *e)
+{
+    struct zone_parser l = {.source = source, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
+    dns_name_fold_exact(&l.apex);
+    zone_records_init(&l.records);
+    int rc = read_file(&l, source->file_name, source->text, source->len);
+    if (rc == 0)
+        rc = zone_records_build(&l.records, &l.apex, source->file_name, out, e);
+    zone_records_fini(&l.records);
     return rc;
 }

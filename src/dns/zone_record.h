@@ -18,18 +18,23 @@ struct zone_record {
     uint32_t ttl_s;
     size_t wire_at;       /* Offset of the RDATA in zone_records.wire. */
     const uint8_t *rdata; /* Points into zone_records.wire; set by zone_records_build. */
+    const char *file;     /* From zone_records_add_file. */
     size_t line;
+    size_t order; /* Position among the records of all files; set by zone_records_add. */
 };
 
 struct zone_records {
     struct zone_record *items; /* owned */
     size_t n, cap;
-    struct buf wire; /* Concatenated RDATA of all records. */
+    struct buf wire;              /* Concatenated RDATA of all records. */
+    struct zone_file_name *files; /* owned */
 };
 
 /* Initializes an empty list. zone_records_fini frees its contents. */
 void zone_records_init(struct zone_records *r);
 void zone_records_fini(struct zone_records *r);
+/* Returns a copy of a file name that lives as long as the list, or NULL if memory runs out. */
+const char *zone_records_add_file(struct zone_records *r, const char *name);
 /* Appends a copy of the record and its RDATA. Returns 0 or ERR_NOMEM. */
 int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata) MUST_CHECK;
 /* Merges duplicates, checks the CNAME and SOA rules, and builds the zone, which takes over r->wire. `apex` is in lower

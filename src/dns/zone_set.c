@@ -1,20 +1,26 @@
-/* Groups records into RRsets and checks the rules that involve several records: a CNAME with other data, a second SOA,
- * and CNAME loops or long chains.
+/* Groups records into RRsets and checks the rules that involve several records: a CNAME with other data, a second SOA
+ * or DNAME, and the size of an RRset.
  *
  * Records are sorted by owner (ignoring case), type and RDATA, which makes duplicates adjacent. Each RRset is then
  * restored to file order. Lookups use binary search. */
 #include "dns/zone_record.h"
 
 #include <stdarg.h>
+#include <ldns/ldns.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
 #include "base/list.h"
+#include "dns/zone_type.h"
 
-#define CNAME_LINKS_MAX 8 /* Maximum length of a CNAME chain. */
-#define FILE_NAME_MAX   80
+#define FILE_NAME_MAX 80
+
+struct zone_file_name {
+    struct zone_file_name *next;
+    char text[];
+};
 
 /* A zone with the memory that backs it. Callers see only the `zone` member. */
 struct zone_store {
@@ -43,8 +49,22 @@ void zone_records_init(struct zone_records *r)
     buf_init(&r->wire, 0);
 }
 
+const char *zone_records_add_file(struct zone_records *r, const char *name)
+{
+    struct zone_file_name *file = malloc(sizeof(*file) + strlen(name) + 1);
+    if (file == NULL)
+        return NULL;
+    file->next = r->files;
+    r->files = file;
+    return strcpy(file->text, name);
+}
+
 void zone_records_fini(struct zone_records *r)
 {
+    for (struct zone_file_name *next; r->files != NULL; r->files = next) {
+        next = r->files->next;
+        free(r->files);
+    }
     free(r->items);
     buf_fini(&r->wire);
 }
@@ -60,6 +80,7 @@ int zone_records_add(struct zone_records *r, const struct zone_record *record, c
     if (r->wire.failed)
         return ERR_NOMEM;
     r->items[r->n] = *record;
+    r->items[r->n].order = r->n;
     r->items[r->n++].wire_at = wire_at;
     return 0;
 }
@@ -86,16 +107,17 @@ static int compare_sets(const struct zone_record *a, const struct zone_record *b
     return order != 0 ? order : (a->type > b->type) - (a->type < b->type);
 }
 
+/* Names in RDATA are compared without regard to case (RFC 4343). */
 static int compare_rdata(const struct zone_record *a, const struct zone_record *b)
 {
     if (a->len != b->len)
         return a->len < b->len ? -1 : 1;
-    return a->len != 0 ? memcmp(a->rdata, b->rdata, a->len) : 0;
+    return zone_rdata_compare(a->type, a->rdata, b->rdata, a->len);
 }
 
-static int by_line(const void *a, const void *b)
+static int by_order(const void *a, const void *b)
 {
-    size_t x = ((const struct zone_record *)a)->line, y = ((const struct zone_record *)b)->line;
+    size_t x = ((const struct zone_record *)a)->order, y = ((const struct zone_record *)b)->order;
     return (x > y) - (x < y);
 }
 
@@ -104,7 +126,7 @@ static int by_set_and_rdata(const void *a, const void *b)
     int order = compare_sets(a, b);
     if (order == 0)
         order = compare_rdata(a, b);
-    return order != 0 ? order : by_line(a, b);
+    return order != 0 ? order : by_order(a, b);
 }
 
 /* Returns the index after the last record of the RRset that starts at `from`. */
@@ -132,46 +154,54 @@ static void sort_and_deduplicate(struct zone_records *r)
     r->n = n_unique;
     for (size_t from = 0, end; from < r->n; from = end) {
         end = set_end(r, from);
-        qsort(r->items + from, end - from, sizeof(r->items[0]), by_line);
+        qsort(r->items + from, end - from, sizeof(r->items[0]), by_order);
     }
+}
+
+/* RFC 2181 section 10.1 and RFC 4035 section 2.5 */
+static bool is_allowed_with_cname(uint16_t type)
+{
+    return type == LDNS_RR_TYPE_RRSIG || type == LDNS_RR_TYPE_NSEC || type == LDNS_RR_TYPE_SIG ||
+           type == LDNS_RR_TYPE_KEY;
 }
 
 /* Checks the CNAME and SOA rules for one owner name, whose records are items[from, end). */
 static int check_owner(const struct zone_records *r, size_t from, size_t end, const struct dns_name *apex,
-                       const char *file_name, struct err *e)
+                       struct err *e)
 {
     char text[DNS_NAME_TEXT_MAX];
     const struct zone_record *cname = NULL, *other = NULL;
     for (size_t i = from; i < end; i++) {
         const struct zone_record *at = &r->items[i];
-        if (at->type == DNS_SOA && i > from && r->items[i - 1].type == DNS_SOA)
-            return zone_error(e, file_name, at->line, "duplicate SOA record (the first is on line %zu)",
-                              r->items[i - 1].line);
+        if ((at->type == DNS_SOA || at->type == DNS_DNAME) && i > from && r->items[i - 1].type == at->type)
+            return zone_error(e, at->file, at->line, "duplicate %s record (the first is on line %zu)",
+                              at->type == DNS_SOA ? "SOA" : "DNAME", r->items[i - 1].line);
         if (at->type == DNS_CNAME && cname == NULL)
             cname = at;
-        else
+        else if (!is_allowed_with_cname(at->type))
             other = at;
     }
     if (cname == NULL)
         return 0;
     dns_name_text(cname->owner.wire, text);
+    const struct zone_record *later = other != NULL && other->order > cname->order ? other : cname;
     if (other != NULL)
         return zone_error(
-            e, file_name, cname->line > other->line ? cname->line : other->line,
+            e, later->file, later->line,
             "'%.80s' has a CNAME and other data (lines %zu and %zu); a CNAME must be the only record of its name", text,
             cname->line, other->line);
     if (compare_owners(&cname->owner, apex) == 0)
-        return zone_error(e, file_name, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
+        return zone_error(e, cname->file, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
     return 0;
 }
 
-static int check_owners(const struct zone_records *r, const struct dns_name *apex, const char *file_name, struct err *e)
+static int check_owners(const struct zone_records *r, const struct dns_name *apex, struct err *e)
 {
     for (size_t from = 0, end; from < r->n; from = end) {
         for (end = from + 1; end < r->n; end++)
             if (compare_owners(&r->items[from].owner, &r->items[end].owner) != 0)
                 break;
-        int rc = check_owner(r, from, end, apex, file_name, e);
+        int rc = check_owner(r, from, end, apex, e);
         if (rc != 0)
             return rc;
     }
@@ -180,7 +210,7 @@ static int check_owners(const struct zone_records *r, const struct dns_name *ape
 
 /* Checks that each RRset fits in one TCP response with the header, the longest possible question and an OPT record.
  * Owner names count as compression pointers. */
-static int check_sizes(const struct zone_records *r, const char *file_name, struct err *e)
+static int check_sizes(const struct zone_records *r, struct err *e)
 {
     enum { ROOM = DNS_TCP_MAX - DNS_HEADER_LEN - (DNS_NAME_MAX + 4) - DNS_OPT_LEN, RR_HEAD = 2 + 10 };
     char text[DNS_NAME_TEXT_MAX];
@@ -191,7 +221,7 @@ static int check_sizes(const struct zone_records *r, const char *file_name, stru
             used = 0;
         used += RR_HEAD + (size_t)at->len;
         if (used > ROOM)
-            return zone_error(e, file_name, at->line,
+            return zone_error(e, at->file, at->line,
                               "RRset too large: '%.80s' needs %zu bytes for type %u, but a DNS message has room for %d",
                               dns_name_text(at->owner.wire, text), used, at->type, ROOM);
     }
@@ -215,7 +245,6 @@ static void fill_sets(struct zone_store *s, const struct zone_records *r)
             .owner = r->items[from].owner,
             .type = r->items[from].type,
             .ttl = r->items[from].ttl_s,
-            .line = r->items[from].line,
             .n = end - from,
             .rdata = s->rdata + from,
         };
@@ -246,48 +275,6 @@ static struct zone_store *store_new(struct zone_records *r, const struct dns_nam
     return s;
 }
 
-/* Returns the CNAME RRset at the target of the CNAME `set`, searching all zones, or NULL. */
-static const struct zone_rrset *next_link(const struct zone *const *zones, size_t n, const struct zone_rrset *set)
-{
-    struct dns_name target = {.len = (uint8_t)set->rdata[0].len};
-    memcpy(target.wire, set->rdata[0].wire, target.len);
-    const struct zone_rrset *next = NULL;
-    for (size_t i = 0; i < n && next == NULL; i++)
-        next = zones[i] != NULL ? zone_find(zones[i], &target, DNS_CNAME) : NULL;
-    return next;
-}
-
-static int check_chain(const struct zone *const *zones, size_t n, const struct zone_rrset *first, const char *file_name,
-                       struct err *e)
-{
-    char text[DNS_NAME_TEXT_MAX];
-    const struct zone_rrset *at = first;
-    for (size_t links = 1; (at = next_link(zones, n, at)) != NULL; links++) {
-        dns_name_text(first->owner.wire, text);
-        if (at == first)
-            return zone_error(e, file_name, first->line, "the CNAME of '%.80s' forms a loop", text);
-        if (links == CNAME_LINKS_MAX)
-            return zone_error(
-                e, file_name, first->line,
-                "the CNAME chain of '%.80s' has more than %d links or forms a loop; point it at the final name", text,
-                CNAME_LINKS_MAX);
-    }
-    return 0;
-}
-
-int zone_check_cname_chains(const struct zone *const *zones, const char *const *file_names, size_t n, struct err *e)
-{
-    for (size_t i = 0; i < n; i++) {
-        for (size_t k = 0; zones[i] != NULL && k < zones[i]->n; k++) {
-            const struct zone_rrset *set = &zones[i]->rrsets[k];
-            int rc = set->type == DNS_CNAME ? check_chain(zones, n, set, file_names[i], e) : 0;
-            if (rc != 0)
-                return rc;
-        }
-    }
-    return 0;
-}
-
 int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *file_name, struct zone **out,
                        struct err *e)
 {
@@ -296,19 +283,14 @@ int zone_records_build(struct zone_records *r, const struct dns_name *apex, cons
         r->items[i].rdata = (const uint8_t *)buf_cstr(&r->wire) + r->items[i].wire_at;
     if (r->n > 0)
         sort_and_deduplicate(r);
-    int rc = check_owners(r, apex, file_name, e);
+    int rc = check_owners(r, apex, e);
     if (rc == 0)
-        rc = check_sizes(r, file_name, e);
+        rc = check_sizes(r, e);
     if (rc != 0)
         return rc;
     struct zone_store *s = store_new(r, apex);
     if (s == NULL)
         return err_set(e, ERR_NOMEM, "%.80s: %s", file_name, err_string(ERR_NOMEM));
-    rc = zone_check_cname_chains(&(const struct zone *){&s->zone}, &file_name, 1, e);
-    if (rc != 0) {
-        zone_free(&s->zone);
-        return rc;
-    }
     *out = &s->zone;
     return 0;
 }

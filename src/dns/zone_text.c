@@ -8,8 +8,6 @@
 #include <string.h>
 #include <strings.h>
 
-#define TTL_MAX 2147483647u
-
 void zone_text_init(struct zone_text *t, const char *text, size_t len)
 {
     *t = (struct zone_text){.at = text, .end = text + len, .line = 1};
@@ -46,28 +44,29 @@ static void skip_comment(struct zone_text *t)
 }
 
 /* Copies a backslash and the character that it escapes. */
-static int take_escape(struct zone_text *t)
+static int take_escape(struct zone_text *t, bool is_quoted)
 {
     buf_putc(&t->record, *t->at++);
-    if (peek(t) == '\n' || peek(t) == '\r')
+    if (t->at == t->end || (!is_quoted && (*t->at == '\n' || *t->at == '\r')))
         return syntax_error(t, t->line,
                             "a line ends with a backslash; use parentheses to continue a record on the next line");
+    t->line += *t->at == '\n';
     buf_putc(&t->record, *t->at++);
     return 0;
 }
 
-/* Copies a quoted string. The opening quote must start a word or follow the '=' of key="value". */
+/* Copies a quoted string. It is a word of its own, unless it is the value in key="value". */
 static int take_quoted(struct zone_text *t)
 {
     const struct buf *r = &t->record;
     if (r->len > 0 && r->data[r->len - 1] != ' ' && r->data[r->len - 1] != '=')
-        return syntax_error(t, t->line, "a quote inside a word must be escaped as \\\"");
+        buf_putc(&t->record, ' ');
     buf_putc(&t->record, *t->at++);
     while (peek(t) != '"') {
         if (peek(t) == '\n')
             return syntax_error(t, t->line, "a quoted string is not closed on its line");
         if (*t->at == '\\') {
-            int rc = take_escape(t);
+            int rc = take_escape(t, true);
             if (rc != 0)
                 return rc;
         } else {
@@ -75,14 +74,8 @@ static int take_quoted(struct zone_text *t)
         }
     }
     buf_putc(&t->record, *t->at++);
-    if (!is_space(peek(t)) && strchr("\n;()", peek(t)) == NULL)
-        return syntax_error(t, t->line, "missing space after a closing quote; escape a quote inside a string as \\\"");
+    buf_putc(&t->record, ' ');
     return 0;
-}
-
-static bool is_control(char c)
-{
-    return ((unsigned char)c < 0x20 && !is_space(c) && c != '\n') || c == 0x7f;
 }
 
 /* Reads one logical line and consumes its terminating newline. */
@@ -99,7 +92,7 @@ static int take_line(struct zone_text *t)
         if (c == ';') {
             skip_comment(t);
         } else if (c == '\\') {
-            rc = take_escape(t);
+            rc = take_escape(t, false);
         } else if (c == '"') {
             rc = take_quoted(t);
         } else if (c == '(') {
@@ -124,13 +117,13 @@ static int take_line(struct zone_text *t)
     return rc;
 }
 
-/* Rejects control characters other than whitespace. They could truncate strings or be invisible in names. */
+/* Rejects NUL bytes, which would truncate a logical line. */
 static int check_bytes(struct zone_text *t)
 {
     size_t line = t->line;
     for (const char *p = t->at; p < t->end; p++) {
-        if (is_control(*p))
-            return syntax_error(t, line, "invalid control character; escape it as \\DDD in names and strings");
+        if (*p == '\0')
+            return syntax_error(t, line, "invalid NUL byte; the file must be ASCII or UTF-8 text");
         line += *p == '\n';
     }
     return 0;
@@ -170,6 +163,11 @@ bool zone_word_next(const char **at, struct zone_word *w)
     w->len = (size_t)(p - w->at);
     *at = p;
     return w->len > 0;
+}
+
+struct zone_word zone_word_unquote(struct zone_word w)
+{
+    return w.len >= 2 && w.at[0] == '"' ? (struct zone_word){w.at + 1, w.len - 2} : w;
 }
 
 bool zone_word_is(const struct zone_word *w, const char *text)
@@ -219,12 +217,12 @@ int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s)
         while (i + digits.len < w->len && w->at[i + digits.len] >= '0' && w->at[i + digits.len] <= '9')
             digits.len++;
         uint64_t n;
-        if (zone_word_number(&digits, TTL_MAX, &n) != 0)
+        if (zone_word_number(&digits, UINT32_MAX, &n) != 0)
             return ERR_BADARG;
         i += digits.len;
         uint64_t unit_s = i < w->len ? ttl_unit_s(w->at[i++]) : 1;
         total += n * unit_s;
-        if (unit_s == 0 || total > TTL_MAX)
+        if (unit_s == 0 || total > UINT32_MAX)
             return ERR_BADARG;
     }
     *ttl_s = (uint32_t)total;

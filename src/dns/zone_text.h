@@ -10,7 +10,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#define ZONE_LINE_MAX (160 * 1024) /* holds 64 KiB of rdata in hexadecimal */
+#define ZONE_LINE_MAX (300 * 1024) /* Holds 64 KiB of RDATA as \DDD escapes. */
 
 struct zone_text {
     const char *at, *end; /* Remaining input; borrowed and not NUL-terminated. */
@@ -25,7 +25,7 @@ struct zone_text {
 void zone_text_init(struct zone_text *t, const char *text, size_t len);
 void zone_text_fini(struct zone_text *t);
 /* Reads the next non-empty logical line into t->record and returns 1, or 0 at the end. Returns ERR_NOMEM, or ERR_FORMAT
- * with t->error for unbalanced parentheses or quotes, control characters, or a line over ZONE_LINE_MAX. */
+ * with t->error for unbalanced parentheses or quotes, NUL bytes, or a line over ZONE_LINE_MAX. */
 int zone_text_next(struct zone_text *t) MUST_CHECK;
 
 /* A token of a logical line, with its quotes and escapes intact. Not NUL-terminated. */
@@ -34,11 +34,14 @@ struct zone_word {
     size_t len;
 };
 
+#define WORD_ARGS(w) (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s" in a message. */
+
+/* Returns the word without its enclosing quotes, if it has any. */
+struct zone_word zone_word_unquote(struct zone_word w);
 /* Reads the next word and advances `*at`. Returns false at the end of the line. */
 bool zone_word_next(const char **at, struct zone_word *w);
 bool zone_word_is(const struct zone_word *w, const char *text); /* Case-insensitive comparison. */
-/* Parses a TTL such as "300" or "1h30m" (units w, d, h, m, s). Returns ERR_BADARG if it is invalid or above 2^31-1 (RFC
- * 2181 section 8). */
+/* Parses a TTL such as "300" or "1h30m" (units w, d, h, m, s). Returns ERR_BADARG if it is invalid or above 2^32-1. */
 int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s) MUST_CHECK;
 /* Parses an unsigned decimal number. Returns ERR_BADARG if it is invalid or above `max`. */
 int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out) MUST_CHECK;

@@ -1,46 +1,89 @@
-/* The known record types, with sample RDATA for error messages or the reason for rejecting them, and validation of the
- * wire format that response building relies on. Unlisted types are accepted as opaque data. */
+/* The fields of each record type, which come from ldns with a few corrections, and validation of the wire format that
+ * response building and clients rely on. Unknown types are accepted as opaque data. */
 #include "dns/zone_type.h"
+
+#include <ctype.h>
+#include <ldns/ldns.h>
+#include <strings.h>
 
 #include "dns/name.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 
-static const struct zone_type zone_types[] = {
-    {DNS_A, "10.0.0.5", NULL},
-    {DNS_AAAA, "2001:db8::5", NULL},
-    {DNS_CNAME, "www", NULL},
-    {DNS_NS, "ns1.example.com.", NULL},
-    {DNS_PTR, "host.example.com.", NULL},
-    {DNS_MX, "10 mail", NULL},
-    {DNS_TXT, "\"v=spf1 -all\"", NULL},
-    {DNS_SRV, "0 1 8080 host", NULL},
-    {DNS_CAA, "0 issue \"ca.example.net\"", NULL},
-    {DNS_SOA, "ns hostmaster 1 1h 10m 7d 5", NULL},
-    {64, "1 host alpn=h2", NULL},
-    {65, "1 . alpn=h2 port=8443", NULL},
-    {DNS_DNAME, "example.com.", NULL},
-    {24, NULL, "DNSSEC records are not supported; remove SIG"},
-    {25, NULL, "DNSSEC records are not supported; remove KEY"},
-    {30, NULL, "DNSSEC records are not supported; remove NXT"},
-    {DNS_DS, "12345 13 2 HEX-DIGEST", NULL},
-    {46, NULL, "DNSSEC records are not supported; remove RRSIG"},
-    {47, NULL, "DNSSEC records are not supported; remove NSEC"},
-    {48, NULL, "DNSSEC records are not supported; remove DNSKEY"},
-    {50, NULL, "DNSSEC records are not supported; remove NSEC3"},
-    {51, NULL, "DNSSEC records are not supported; remove NSEC3PARAM"},
-    {59, NULL, "DNSSEC records are not supported; remove CDS"},
-    {60, NULL, "DNSSEC records are not supported; remove CDNSKEY"},
-    {63, NULL, "DNSSEC records are not supported; remove ZONEMD"},
-    {32769, NULL, "DNSSEC records are not supported; remove DLV"},
+static const struct {
+    uint16_t type;
+    const char *text;
+} examples[] = {
+    {DNS_A, "10.0.0.5"},
+    {DNS_AAAA, "2001:db8::5"},
+    {DNS_CNAME, "www"},
+    {DNS_DNAME, "example.com."},
+    {DNS_NS, "ns1.example.com."},
+    {DNS_PTR, "host.example.com."},
+    {DNS_MX, "10 mail"},
+    {DNS_TXT, "\"v=spf1 -all\""},
+    {DNS_SRV, "0 1 8080 host"},
+    {DNS_CAA, "0 issue \"ca.example.net\""},
+    {DNS_SOA, "ns hostmaster 1 1h 10m 7d 5"},
+    {64, "1 host alpn=h2"},
+    {65, "1 . alpn=h2 port=8443"},
 };
 
-const struct zone_type *zone_type_find(uint16_t type)
+#define FIELDS_MAX 5
+#define F(name)    LDNS_RDF_TYPE_##name
+
+/* Types for which the description in ldns differs from what BIND and NSD accept. */
+static const struct layout {
+    uint16_t type;
+    size_t min_fields;
+    ldns_rdf_type fields[FIELDS_MAX];
+} layouts[] = {
+    {LDNS_RR_TYPE_NSAP_PTR, 1, {F(DNAME)}},
+    {LDNS_RR_TYPE_KEY, 4, {F(INT16), F(INT8), F(ALG), F(B64)}},
+    {LDNS_RR_TYPE_SINK, 3, {F(INT8), F(INT8), F(INT8), F(B64)}},
+    {LDNS_RR_TYPE_IPSECKEY, 4, {F(INT8), F(INT8), F(INT8), F(IPSECKEY), F(B64)}},
+    {LDNS_RR_TYPE_TLSA, 4, {F(INT8), F(INT8), F(INT8), F(HEX)}},
+    {LDNS_RR_TYPE_SMIMEA, 4, {F(INT8), F(INT8), F(INT8), F(HEX)}},
+    {LDNS_RR_TYPE_CSYNC, 2, {F(INT32), F(INT16), F(NSEC)}},
+};
+
+static const struct layout *find_layout(uint16_t type)
 {
-    for (size_t i = 0; i < sizeof(zone_types) / sizeof(zone_types[0]); i++)
-        if (zone_types[i].type == type)
-            return &zone_types[i];
+    for (size_t i = 0; i < sizeof(layouts) / sizeof(layouts[0]); i++)
+        if (layouts[i].type == type)
+            return &layouts[i];
     return NULL;
+}
+
+uint16_t zone_type_by_name(const char *name)
+{
+    /* AVC is a build option of ldns. */
+    return (uint16_t)(strcasecmp(name, "AVC") == 0 ? LDNS_RR_TYPE_AVC : ldns_get_rr_type_by_name(name));
+}
+
+const char *zone_type_example(uint16_t type)
+{
+    for (size_t i = 0; i < sizeof(examples) / sizeof(examples[0]); i++)
+        if (examples[i].type == type)
+            return examples[i].text;
+    return "";
+}
+
+unsigned zone_type_field(uint16_t type, size_t index)
+{
+    const struct layout *layout = find_layout(type);
+    if (layout != NULL)
+        return index < FIELDS_MAX ? layout->fields[index] : F(NONE);
+    const ldns_rr_descriptor *d = ldns_rr_descript(type == LDNS_RR_TYPE_AVC ? DNS_TXT : type);
+    return index < ldns_rr_descriptor_maximum(d) ? ldns_rr_descriptor_field_type(d, index) : F(NONE);
+}
+
+size_t zone_type_min_fields(uint16_t type)
+{
+    const struct layout *layout = find_layout(type);
+    if (layout != NULL)
+        return layout->min_fields;
+    return zone_type_field(type, 0) == F(UNKNOWN) ? 1 : ldns_rr_descriptor_minimum(ldns_rr_descript(type));
 }
 
 bool zone_type_is_meta(uint16_t type)
@@ -48,75 +91,107 @@ bool zone_type_is_meta(uint16_t type)
     return type == 0 || type == DNS_OPT || (type >= 128 && type <= 255);
 }
 
-/* Returns whether the data consists of one or more complete character-strings (RFC 1035 section 3.3). */
-static bool is_strings(struct wire_reader *r)
+/* ── SvcParams (RFC 9460 sections 2.2, 7 and 8) ── */
+
+static bool has_key(struct wire_reader params, int32_t key)
 {
-    do {
-        wire_take(r, wire_u8(r));
-    } while (!r->failed && r->at < r->end);
-    return !r->failed;
+    for (; !params.failed && params.at < params.end; wire_take(&params, wire_u16(&params)))
+        if (wire_u16(&params) == key)
+            return true;
+    return false;
 }
 
-/* Returns whether the SvcParam keys are in strictly ascending order (RFC 9460 section 2.2). */
-static bool has_ascending_keys(struct wire_reader *r)
+static bool is_valid_param(struct wire_reader params, int32_t key, const uint8_t *value, size_t len)
 {
-    int32_t last = -1;
-    while (!r->failed && r->at < r->end) {
-        int32_t key = wire_u16(r);
-        wire_take(r, wire_u16(r));
-        if (key <= last)
-            return false;
-        last = key;
-    }
-    return !r->failed;
-}
-
-static void skip_name(struct wire_reader *r)
-{
-    size_t len = dns_name_len(r->at, (size_t)(r->end - r->at));
-    r->failed |= len == 0;
-    wire_take(r, len);
-}
-
-bool zone_rdata_is_valid(uint16_t type, const uint8_t *wire, size_t len)
-{
-    struct wire_reader r = wire_reader(wire, len);
-    switch (type) {
-    case DNS_A:
-        return len == 4;
-    case DNS_AAAA:
-        return len == 16;
-    case DNS_MX:
-        wire_take(&r, 2);
-        skip_name(&r);
-        break;
-    case DNS_SRV:
-        wire_take(&r, 6);
-        skip_name(&r);
-        break;
-    case DNS_SOA:
-        skip_name(&r);
-        skip_name(&r);
-        wire_take(&r, 20);
-        break;
-    case DNS_CNAME:
-    case DNS_DNAME:
-    case DNS_NS:
-    case DNS_PTR:
-        skip_name(&r);
-        break;
-    case 64: /* SVCB */
-    case 65: /* HTTPS */
-        wire_take(&r, 2);
-        skip_name(&r);
-        return has_ascending_keys(&r);
-    case DNS_TXT:
-        return is_strings(&r);
-    case DNS_CAA: /* RFC 8659: flags, a tag of 1 to 255 bytes, the value */
-        wire_take(&r, 1);
-        return len >= 3 && wire_take(&r, wire_u8(&r)) != NULL && wire[1] > 0;
+    enum { MANDATORY, ALPN, NO_DEFAULT_ALPN, PORT, IPV4HINT, ECH, IPV6HINT };
+    struct wire_reader r = wire_reader(value, len);
+    switch (key) {
+    case MANDATORY:
+        for (int32_t last = MANDATORY, listed; !r.failed && r.at < r.end; last = listed)
+            if ((listed = wire_u16(&r)) <= last || !has_key(params, listed))
+                return false;
+        return len > 0 && !r.failed;
+    case ALPN:
+        while (!r.failed && r.at < r.end && *r.at != 0)
+            wire_take(&r, wire_u8(&r));
+        return len > 0 && !r.failed && r.at == r.end;
+    case NO_DEFAULT_ALPN:
+        return len == 0 && has_key(params, ALPN);
+    case PORT:
+        return len == 2;
+    case IPV4HINT:
+    case IPV6HINT:
+        return len > 0 && len % (key == IPV4HINT ? 4 : 16) == 0;
     default:
         return true;
     }
-    return !r.failed && r.at == r.end;
+}
+
+static const char *check_params(struct wire_reader params)
+{
+    struct wire_reader r = params;
+    for (int32_t last = -1, key; r.at < r.end; last = key) {
+        key = wire_u16(&r);
+        size_t len = wire_u16(&r);
+        const uint8_t *value = wire_take(&r, len);
+        if (r.failed || !is_valid_param(params, key, value, len))
+            return "a parameter has an invalid value or requires another parameter";
+        if (key <= last)
+            return "a parameter is repeated or out of order";
+    }
+    return NULL;
+}
+
+/* ── fields ── */
+
+/* Returns the length of the field at `at`. The result exceeds `left`, the remaining length, if the field is invalid. */
+static size_t field_len(unsigned field, const uint8_t *at, size_t left)
+{
+    static const uint8_t fixed[] = {
+        [F(INT8)] = 1,  [F(ALG)] = 1,    [F(INT16)] = 2,  [F(CERT_ALG)] = 2, [F(TYPE)] = 2,
+        [F(INT32)] = 4, [F(TIME)] = 4,   [F(PERIOD)] = 4, [F(A)] = 4,        [F(EUI48)] = 6,
+        [F(EUI64)] = 8, [F(ILNP64)] = 8, [F(AAAA)] = 16,  [F(LOC)] = 16,
+    };
+    switch (field) {
+    case F(NONE):
+        return SIZE_MAX;
+    case F(DNAME):
+        return dns_name_len(at, left) != 0 ? dns_name_len(at, left) : SIZE_MAX;
+    case F(STR):
+    case F(NSEC3_SALT):
+        return left > 0 ? 1u + at[0] : SIZE_MAX;
+    case F(TAG):
+    case F(NSEC3_NEXT_OWNER):
+        return left > 0 && at[0] > 0 ? 1u + at[0] : SIZE_MAX;
+    case F(APL):
+        return left >= 4 ? 4u + (at[3] & 0x7f) : SIZE_MAX;
+    default:
+        return field < sizeof(fixed) && fixed[field] != 0 ? fixed[field] : left;
+    }
+}
+
+const char *zone_rdata_check(uint16_t type, const uint8_t *wire, size_t len)
+{
+    for (size_t i = 0; len > 0 || i < zone_type_min_fields(type); i++) {
+        unsigned field = zone_type_field(type, i);
+        if (field == F(SVCPARAMS))
+            return check_params(wire_reader(wire, len));
+        size_t n = field_len(field, wire, len);
+        if (n > len)
+            return "the length does not match the fields of the type";
+        wire += n;
+        len -= n;
+    }
+    return NULL;
+}
+
+int zone_rdata_compare(uint16_t type, const uint8_t *a, const uint8_t *b, size_t len)
+{
+    int order = 0;
+    for (size_t i = 0, at = 0; order == 0 && at < len; i++) {
+        unsigned field = zone_type_field(type, i);
+        for (size_t end = at + field_len(field, a + at, len - at); order == 0 && at < end; at++)
+            order = field == F(DNAME) ? tolower(a[at]) - tolower(b[at]) : a[at] - b[at];
+    }
+    return order;
 }

@@ -6,17 +6,19 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct zone_type {
-    uint16_t type;
-    const char *example; /* Sample RDATA for error messages, or NULL for an unsupported type. */
-    const char *error;   /* Error message if the type is not allowed in zone files, otherwise NULL. */
-};
-
-/* Returns the rules for a type, or NULL if it has none and its RDATA is treated as opaque. */
-const struct zone_type *zone_type_find(uint16_t type);
+/* Returns the type with this mnemonic, ignoring case, or 0. */
+uint16_t zone_type_by_name(const char *name);
+/* Returns sample RDATA for error messages, or "". */
+const char *zone_type_example(uint16_t type);
+/* Returns the format of an RDATA field as an ldns_rdf_type, which is LDNS_RDF_TYPE_NONE after the last field. */
+unsigned zone_type_field(uint16_t type, size_t index);
+/* Returns the number of fields that are not optional. */
+size_t zone_type_min_fields(uint16_t type);
 /* Returns whether this is a reserved, query or meta type, which cannot appear in a zone (RFC 6895 section 3.1). */
 bool zone_type_is_meta(uint16_t type);
-/* Returns whether wire-format RDATA is well formed for its type. Always true for opaque types. */
-bool zone_rdata_is_valid(uint16_t type, const uint8_t *wire, size_t len);
+/* Returns NULL if wire-format RDATA is well formed for its type or the type is unknown, otherwise a static message. */
+const char *zone_rdata_check(uint16_t type, const uint8_t *wire, size_t len);
+/* Compares well-formed RDATA of equal length like memcmp, but ignores the case of names. */
+int zone_rdata_compare(uint16_t type, const uint8_t *a, const uint8_t *b, size_t len);
 
 #endif

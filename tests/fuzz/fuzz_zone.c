@@ -21,13 +21,23 @@ static void check_rrset(const struct zone *z, const struct zone_rrset *set)
         must(set->n == 1 && dns_name_len(set->rdata[0].wire, set->rdata[0].len) == set->rdata[0].len);
 }
 
+/* The file "z" includes itself, and a path with a slash does not exist. */
+static int read_included(const char *path, struct buf *text, struct err *e)
+{
+    if (strchr(path, '/') != NULL)
+        return err_set(e, ERR_NOTFOUND, "no such file");
+    buf_puts(text, strcmp(path, "z") == 0 ? "$INCLUDE z a\n" : " TXT x\n$ORIGIN b\n@ A 10.0.0.1\n");
+    return 0;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const struct dns_name apex = {.len = 15, .wire = "\7service\5local"};
     struct zone *z = NULL;
     struct err e = {.text = ""};
-    if (zone_parse((const char *)data, size, "z", &apex, 5, &z, &e) != 0) {
-        must(z == NULL && strncmp(e.text, "z:", 2) == 0);
+    if (zone_parse(&(struct zone_source){(const char *)data, size, "z", read_included}, &apex, 5, &z, &e) != 0) {
+        must(z == NULL &&
+             (strncmp(e.text, "z:", 2) == 0 || (memchr(data, '$', size) != NULL && strchr(e.text, ':') != NULL)));
         return 0;
     }
     for (size_t i = 0; i < z->n; i++)

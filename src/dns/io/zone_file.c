@@ -3,10 +3,9 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/buf.h"
-
-#define ZONE_FILE_MAX (64u << 20)
 
 static int read_file(const char *path, struct buf *text, struct err *e)
 {
@@ -22,7 +21,7 @@ static int read_file(const char *path, struct buf *text, struct err *e)
         buf_append(text, chunk, n);
         if (ferror(f))
             rc = err_set(e, ERR_IO, "%.160s: %s", path, strerror(errno));
-        else if (text->failed && text->len + n > ZONE_FILE_MAX)
+        else if (text->failed && text->len + n > ZONE_TEXT_MAX)
             rc = err_set(e, ERR_LIMIT, "%.160s: the zone file exceeds 64 MiB", path);
         else if (text->failed)
             rc = err_set(e, ERR_NOMEM, "%.160s: %s", path, err_string(ERR_NOMEM));
@@ -31,13 +30,25 @@ static int read_file(const char *path, struct buf *text, struct err *e)
     return rc;
 }
 
+/* Opening a FIFO would block the control thread. */
+static int read_included(const char *path, struct buf *text, struct err *e)
+{
+    struct stat status;
+    if (stat(path, &status) != 0)
+        return err_set(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, "cannot include %.160s: %s", path, strerror(errno));
+    if (!S_ISREG(status.st_mode))
+        return err_set(e, ERR_IO, "cannot include %.160s: not a regular file", path);
+    return read_file(path, text, e);
+}
+
 int zone_load(const char *path, const struct dns_name *apex, uint32_t default_ttl, struct zone **out, struct err *e)
 {
     struct buf text;
-    buf_init(&text, ZONE_FILE_MAX);
+    buf_init(&text, ZONE_TEXT_MAX);
     int rc = read_file(path, &text, e);
     if (rc == 0)
-        rc = zone_parse(buf_cstr(&text), text.len, path, apex, default_ttl, out, e);
+        rc = zone_parse(&(struct zone_source){buf_cstr(&text), text.len, path, read_included}, apex, default_ttl, out,
+                        e);
     buf_fini(&text);
     return rc;
 }

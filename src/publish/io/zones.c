@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/log.h"
 
 static int no_memory(struct err *e)
 {
@@ -57,6 +58,9 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         int rc = zone_load(c->dns.zone_files[i], &apex, c->dns.policy.ttl_s, &n->zones[i], e);
         if (rc != 0)
             return rc;
+        if (zone_find(n->zones[i], &apex, DNS_RRSIG) != NULL)
+            log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", c->dns.zone_files[i], "impact",
+                      "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
         if (reserve_zone(n, n->zones[i]) != 0)
             return no_memory(e);
     }
@@ -129,10 +133,7 @@ int zones_load(const struct config *c, struct zones *out, struct err *e)
             return rc;
         }
     }
-    int rc = zone_check_cname_chains((const struct zone *const *)out->zones, (const char *const *)c->dns.zone_files,
-                                     c->dns.n_domains, e);
-    if (rc == 0)
-        rc = load_clusters(c, out, e);
+    int rc = load_clusters(c, out, e);
     if (rc != 0)
         zones_fini(out);
     return rc;

@@ -177,7 +177,7 @@ static struct zone *parse_zone(const char *text, const struct dns_name *apex)
 {
     struct zone *z = NULL;
     struct err e;
-    if (text != NULL && zone_parse(text, strlen(text), "zone", apex, 300, &z, &e) != 0)
+    if (text != NULL && zone_parse(&(struct zone_source){text, strlen(text), "zone", NULL}, apex, 300, &z, &e) != 0)
         dns_fixture_fail(e.text, __LINE__);
     return z;
 }

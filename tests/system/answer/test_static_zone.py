@@ -109,9 +109,8 @@ def test_zone_file_error_includes_the_line_number(server):
         server(files={"zone": "$TTL 60\nx A 192.0.2\n"}, options={"dns.zone_file": "{folder}/zone"})
 
 
-def test_cname_loop_across_two_files_is_rejected(server):
+def test_cname_loop_across_two_files_ends(server):
     files = {"one": "a A 10.0.0.1\nround CNAME round.corp.example.\n", "two": "round CNAME round.service.local.\n"}
-    with pytest.raises(rollcall_server.ServerError,
-                       match="one:2: the CNAME of 'round.service.local.' forms a loop"):
-        server(files=files, options={"dns.domain": "service.local, corp.example",
+    s = server(files=files, options={"dns.domain": "service.local, corp.example",
                                      "dns.zone_file": "{folder}/one, {folder}/two"})
+    assert s.ask("round.service.local") == [] and s.ask("a.service.local") == ["10.0.0.1"]

@@ -57,7 +57,7 @@ static int load(const char *text, struct zone **out, struct err *e)
     struct dns_name apex;
     assert_int_equal(dns_name_parse("service.local", &apex, NULL), 0);
     *out = NULL;
-    return zone_parse(text, strlen(text), "z", &apex, 5, out, e);
+    return zone_parse(&(struct zone_source){text, strlen(text), "z", NULL}, &apex, 5, out, e);
 }
 
 static void failed_zone_load_does_not_leak(void **state)

@@ -135,7 +135,7 @@ static struct zone *zone_of(const char *text)
     struct zone *z = NULL;
     struct err e;
     assert_int_equal(dns_name_parse("service.local", &apex, NULL), 0);
-    assert_int_equal(zone_parse(text, strlen(text), "zone", &apex, 300, &z, &e), 0);
+    assert_int_equal(zone_parse(&(struct zone_source){text, strlen(text), "zone", NULL}, &apex, 300, &z, &e), 0);
     return z;
 }
 
