@@ -39,6 +39,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \
 	src/cli/doctor/lookup.c \
+	src/cli/doctor/search.c \
 	src/cli/doctor/server.c \
 	src/cli/doctor/snippet.c \
 	src/cli/doctor/snippet.h \

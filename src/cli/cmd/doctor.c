@@ -29,7 +29,7 @@ static const struct {
     {"dns", doctor_dns, true},        {"nsswitch", doctor_nsswitch, false},
     {"hosts", doctor_hosts, false},   {"resolv.conf", doctor_resolv, true},
     {"nscd", doctor_nscd, false},     {"forwarding", doctor_forwarding, true},
-    {"lookup", doctor_lookup, true},
+    {"search", doctor_search, true},  {"lookup", doctor_lookup, true},
 };
 
 /* On a terminal, shows the name of the running check until its first finding overwrites it. */
@@ -99,6 +99,9 @@ static int print_snippet(struct doctor *d, const char *name)
         status = cli_usage(d->cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
     } else if (doctor_find_server(d, &e) != 0) {
         status = cli_fail_err(&e);
+    } else if (d->address[0] == '\0') {
+        status =
+            cli_fail(CLI_REFUSED, "rollcalld listens for DNS only on loopback addresses; add another to [dns] listen");
     } else if (!is_sole_server || (status = prepare_resolv_conf(d)) == CLI_OK) {
         doctor_advise(d, name);
         status = cli_print(&d->advice);

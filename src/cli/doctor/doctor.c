@@ -28,9 +28,15 @@ static const char *const state_names[] = {"ok", "warning", "error"};
 
 void doctor_advise(struct doctor *d, const char *snippet)
 {
-    char config[PATH_MAX];
-    const struct snippet_values v = {.domain = d->domain, .address = d->address, .port = d->port, .config = config};
+    char config[PATH_MAX], search[DOCTOR_SEARCH_MAX];
+    struct snippet_server nodes[DOCTOR_NODES_MAX];
+    const struct snippet_values v = {.domain = d->domain,
+                                     .search = search,
+                                     .servers = nodes,
+                                     .n_servers = doctor_find_nodes(d, nodes),
+                                     .config = config};
     struct buf text;
+    doctor_search_list(d, search);
     doctor_config_path(d, config);
     buf_init(&text, 0);
     must(snippet_find(snippet, &text));
@@ -176,7 +182,7 @@ bool doctor_is_listening(const struct doctor *d, const char *path)
 
 int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
 {
-    q.port = q.address == NULL ? d->port : "53";
+    q.port = q.address == NULL ? d->port : q.port != NULL ? q.port : "53";
     q.address = q.address == NULL ? d->address : q.address;
     q.class = q.class == 0 ? DNS_IN : q.class;
     q.timeout_ms = d->cli->client.timeout_ms;

@@ -15,12 +15,15 @@
 #include "cli/cli.h"
 #include "cli/doctor/dns_query.h"
 #include "cli/doctor/host_files.h"
+#include "cli/doctor/snippet.h"
 #include "dns/proto.h"
 #include "dns/resolv_conf.h"
 
 #define DOCTOR_NAME_MAX   256
 #define DOCTOR_PORT_MAX   8
 #define DOCTOR_LISTEN_MAX 1024
+#define DOCTOR_NODES_MAX  15 /* CoreDNS accepts no more upstreams */
+#define DOCTOR_SEARCH_MAX 1536
 #define DOCTOR_FILE_MAX   65536
 
 enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_ERROR };
@@ -63,6 +66,11 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
 
 /* Sets d->domain, d->service and d->address from the command line and the server. Errors are those of client_call. */
 int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
+/* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
+ * about a node that is omitted. */
+size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX]);
+/* Gets the host's search domains, followed by the service domain unless it is one of them. */
+void doctor_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);
 
 /* Opens a system file under --root for reading. Returns NULL on failure. */
 FILE *doctor_open(const struct doctor *d, const char *path);
@@ -70,7 +78,7 @@ FILE *doctor_open(const struct doctor *d, const char *path);
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX]);
 /* Returns true if a process listens on the Unix socket at `path` under --root. */
 bool doctor_is_listening(const struct doctor *d, const char *path);
-/* Calls dns_query for port 53 of q.address, or for rollcalld's DNS listener if q.address is NULL. */
+/* Calls dns_query for q.address (by default on port 53), or for rollcalld's DNS listener if q.address is NULL. */
 int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e) MUST_CHECK;
 /* Returns true if the name server (rollcalld if NULL) resolves the service domain's SOA. Otherwise sets `cause`, with
  * ERR_NOAUTH if this host is not allowed to query and ERR_UNAVAILABLE if the server is still starting. */
@@ -99,6 +107,7 @@ void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not ove
 void doctor_resolv(struct doctor *d);     /* checks that the host's name servers resolve the service domain */
 void doctor_nscd(struct doctor *d);       /* warns if nscd caches host lookups */
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
+void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
 void doctor_lookup(struct doctor *d);     /* compares the result of getaddrinfo with the server's response */
 
 #endif

@@ -164,6 +164,8 @@ static void advise_for(struct doctor *d, const char *server, const struct err *c
 
 void doctor_advise_search(struct doctor *d)
 {
+    char search[DOCTOR_SEARCH_MAX];
+    doctor_search_list(d, search);
     if (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0)
         buf_printf(&d->advice,
                    "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n"
@@ -174,7 +176,7 @@ void doctor_advise_search(struct doctor *d)
     else if (d->resolv.is_from_networkmanager)
         doctor_advise(d, "networkmanager");
     else
-        buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", d->domain);
+        buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", search);
 }
 
 static void check_options(struct doctor *d)

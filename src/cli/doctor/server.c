@@ -21,12 +21,13 @@ static bool is_under(const char *name, const char *domain)
 static void find_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     char row[32], domain[DOCTOR_NAME_MAX] = "";
-    for (unsigned i = 0; i == 0 || domain[0] != '\0'; i++) {
+    for (unsigned i = 0;; i++) {
         snprintf(row, sizeof(row), "domain_%u", i);
         server_info_field(buf_cstr(&d->info), row, domain, sizeof(domain));
+        if (i > 0 && domain[0] == '\0')
+            return;
         if (i == 0 || strcasecmp(domain, preferred) == 0 ||
-            (preferred[0] == '\0' && domain[0] != '\0' && d->requested_name != NULL &&
-             is_under(d->requested_name, domain)))
+            (preferred[0] == '\0' && d->requested_name != NULL && is_under(d->requested_name, domain)))
             strcpy(out, domain);
     }
 }
@@ -119,6 +120,45 @@ int doctor_find_server(struct doctor *d, struct err *e)
         choose_service(d, &c);
     client_close(&c);
     return rc;
+}
+
+/* Asks the node that an item of INFO cluster describes for its DNS listener. */
+static bool find_node(const struct doctor *d, const char *item, struct snippet_server *out)
+{
+    char address[INFO_ITEM_TEXT_MAX], name[INFO_ITEM_TEXT_MAX];
+    struct client_options options = d->cli->client;
+    struct doctor node = {.cli = d->cli};
+    struct err e = {.text = "it is down or has no DNS listener that this host can reach"};
+    struct client c;
+    options.server = info_item_text(item, "address", address);
+    client_init(&c, &options);
+    buf_init(&node.info, 0);
+    if (info_item_number(item, "live") && fetch_info(&c, &node.info, &e) == 0)
+        choose_address(&node, &c);
+    client_close(&c);
+    buf_fini(&node.info);
+    strcpy(out->address, node.address);
+    strcpy(out->port, node.port);
+    if (node.address[0] == '\0')
+        fprintf(stderr, "rollcall: the configuration omits node %s: %s\n", info_item_text(item, "name", name), e.text);
+    return node.address[0] != '\0';
+}
+
+size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX])
+{
+    char row[32], item[DOCTOR_LISTEN_MAX];
+    size_t n = 1;
+    strcpy(out[0].address, d->address);
+    strcpy(out[0].port, d->port);
+    for (unsigned i = 0; n < DOCTOR_NODES_MAX; i++) {
+        snprintf(row, sizeof(row), "node%u", i);
+        server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
+        if (item[0] == '\0')
+            break;
+        if (!info_item_number(item, "self") && find_node(d, item, &out[n]))
+            n++;
+    }
+    return n;
 }
 
 /* Searches the host's name servers for rollcalld, in case -s is incorrect or this host is only a DNS client. */

@@ -9,8 +9,15 @@
 
 #include "base/buf.h"
 
+struct snippet_server {
+    char address[64], port[8];
+};
+
 struct snippet_values {
-    const char *domain, *address, *port;
+    const char *domain;
+    const char *search; /* the host's search list, including `domain`, separated by spaces */
+    const struct snippet_server *servers;
+    size_t n_servers;   /* at least 1 */
     const char *config; /* path of the server's configuration file */
 };
 
@@ -18,7 +25,8 @@ struct snippet_values {
 bool snippet_find(const char *name, struct buf *out);
 /* Appends the names of all snippets, separated by commas. */
 void snippet_names(struct buf *out);
-/* Appends `text`, replacing its placeholders with the values in `v`. */
+/* Appends `text`, replacing its placeholders with the values in `v`. Outside comments, it lists every server,
+ * except those on a port that the format cannot express. */
 void snippet_fill(const char *text, const struct snippet_values *v, struct buf *out);
 
 struct snippet {

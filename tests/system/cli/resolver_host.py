@@ -73,7 +73,8 @@ controls {{ }};
 include "INCLUDES";
 """),
 }
-ARGUMENTS = {"unbound": ["-d", "-c"], "dnsmasq": ["--keep-in-foreground", "-C"], "named": ["-g", "-c"]}
+ARGUMENTS = {"unbound": ["-d", "-c"], "dnsmasq": ["--keep-in-foreground", "-C"], "named": ["-g", "-c"],
+             "coredns": ["-conf"]}
 
 
 def public_dns(query):
@@ -123,9 +124,10 @@ class ResolverHost(LoneHost):
         with open(os.path.join(self.folder, "log"), "ab") as log:
             return self.start(name, *args, stdout=log, stderr=log)
 
-    def start_resolver(self, name, includes="", excepted=""):
-        """Starts unbound, dnsmasq or named on 127.0.0.2. `excepted` extends BIND's validate-except list."""
-        file, text = MAIN[name]
+    def start_resolver(self, name, includes="", excepted="", main=None):
+        """Starts unbound, dnsmasq or named on 127.0.0.2. `excepted` extends BIND's validate-except list, and `main`
+        replaces the main configuration."""
+        file, text = (f"{name}.conf", main) if main else MAIN[name]
         text = text.replace("INCLUDES",
                             self.write("includes", includes)).replace("FOLDER",
                                                                       self.folder).replace("EXCEPTED", excepted)
@@ -135,9 +137,10 @@ class ResolverHost(LoneHost):
         assert process.poll() is None, self.log()
         return process
 
-    def start_resolved(self, has_dhcp=False):
+    def start_resolved(self, has_dhcp=False, unsigned="example.org\nlocal\n"):
         """Starts systemd-resolved. Its upstream comes from simulated DHCP, or from a file in
-        run/systemd/resolved.conf.d, which is equivalent to the directory in /etc."""
+        run/systemd/resolved.conf.d, which is equivalent to the directory in /etc. `unsigned` replaces the default
+        negative trust anchors."""
         dns = f"DNS={UPSTREAM}\n"
         if has_dhcp:
             number = self.output("cat", "/sys/class/net/eth0/ifindex").strip()
@@ -145,7 +148,8 @@ class ResolverHost(LoneHost):
                        f"ADMIN_STATE=configured\nOPER_STATE=routable\n{dns}LLMNR=no\nMDNS=no\n")
         self.write("run/systemd/resolved.conf.d/world.conf",
                    f"[Resolve]\n{'FallbackDNS=' if has_dhcp else dns}\nDNSSEC=yes\n")
-        self.write("run/dnssec-trust-anchors.d/world.negative", "example.org\nlocal\n")
+        if unsigned:
+            self.write("run/dnssec-trust-anchors.d/world.negative", unsigned)
         process = self.start_logged("systemd-resolved")
         self.write("resolv.conf", "nameserver 127.0.0.53\n")
         wait_until(lambda: process.poll() is not None or self.resolve(EXTERNAL) == [ADDRESS],

@@ -13,7 +13,10 @@ static char filled[4096];
 
 static const char *fill(const char *text, const char *address, const char *port)
 {
-    const struct snippet_values v = {.domain = "svc.internal", .address = address, .port = port, .config = "/opt/conf"};
+    struct snippet_server server;
+    const struct snippet_values v = {"svc.internal", "svc.internal", &server, 1, "/opt/conf"};
+    strcpy(server.address, address);
+    strcpy(server.port, port);
     struct buf out;
     buf_init(&out, 0);
     snippet_fill(text, &v, &out);
@@ -63,11 +66,25 @@ static void every_snippet_is_fully_substituted(void **state)
     assert_false(snippet_find("bin", &text));
 }
 
+static void servers_and_search_domains_are_listed(void **state)
+{
+    static const struct snippet_server servers[] = {{"10.0.0.1", "53"}, {"::2", "54"}, {"10.0.0.3", "53"}};
+    const struct snippet_values v = {"s", "corp s", servers, 3, ""};
+    struct buf out;
+    buf_init(&out, 0);
+    snippet_fill("# 127.0.0.1\nservers=127.0.0.1\nsearches=service.local\nserver=/service.local/127.0.0.1#53\n", &v,
+                 &out);
+    assert_string_equal(buf_cstr(&out), "# 10.0.0.1\nservers=10.0.0.1,10.0.0.3\nsearches=corp,s\n"
+                                        "server=/s/10.0.0.1#53\nserver=/s/::2#54\nserver=/s/10.0.0.3#53\n");
+    buf_fini(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(port_syntax_of_each_resolver_is_preserved),
         cmocka_unit_test(every_snippet_is_fully_substituted),
+        cmocka_unit_test(servers_and_search_domains_are_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

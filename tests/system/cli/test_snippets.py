@@ -1,0 +1,230 @@
+"""The output of `rollcall doctor --snippet` with real resolvers that validate under a signed root.
+
+Like the real root, the test root proves that `local` and `internal` do not exist. A resolver that has cached this proof
+may apply it to the service domain (RFC 8020 and RFC 8198)."""
+
+import os
+import pathlib
+import re
+import signal
+import time
+
+import dns.flags
+import dns.message
+import dns.name
+import dns.query
+import dns.rrset
+import pytest
+
+import hosts
+from cluster import Cluster
+from resolver_host import EXTERNAL, MAIN, SERVICE_ADDRESS, UPSTREAM, ResolverHost
+from tools import Tool
+from upstream import ADDRESS, Upstream, silent
+from waiting import TIMEOUT_S, sometimes, wait_until
+
+pytestmark = [pytest.mark.third_party,
+              pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
+                                 reason=f"needs root: {hosts.skip_reason()}")]
+
+ROOT = f"""$TTL 3600
+@ SOA ns.example.org. admin 1 1h 1h 1w 1h
+@ NS ns.example.org.
+ns.example.org A {UPSTREAM}
+{EXTERNAL} A {ADDRESS}
+forged.example.org A 192.0.2.1
+"""
+PRIVATE = {"corp.local": ("dc1", "A", "192.0.2.9"), "10.in-addr.arpa": ("1.0.9", "PTR", "dc1.corp.local.")}
+NODES = ["10.77.0.11", "10.77.0.12", "10.77.0.13"]
+COREDNS = pytest.param("coredns", marks=pytest.mark.interop)
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    """Returns NSD's configuration file and the fields of the root's DS record."""
+    folder = tmp_path_factory.mktemp("root")
+    config = f'server:\n ip-address: 127.0.0.3\n zonesdir: "{folder}"\n xfrdir: "{folder}"\n rrl-ratelimit: 0\n'
+    config += "".join(f' {key}: ""\n' for key in ("username", "database", "pidfile", "xfrdfile", "zonelistfile"))
+    config += 'zone:\n name: "."\n zonefile: "db."\n'
+    (folder / "db.").write_text(ROOT)
+    (folder / "nsd.conf").write_text(config + "remote-control:\n control-enable: no\n")
+    key = Tool("ldns-keygen").run("-a", "ECDSAP256SHA256", "-k", ".", cwd=folder).stdout.strip()
+    Tool("ldns-signzone").accepts("-o", ".", "-i", "20200101", "-f", folder / "signed", folder / "db.", folder / key)
+    (folder / "db.").write_text((folder / "signed").read_text().replace("192.0.2.1", "192.0.2.66"))
+    return folder / "nsd.conf", (folder / f"{key}.ds").read_text().split()[3:7]
+
+
+def private_response(query, zone):
+    label, rdtype, rdata = PRIVATE[zone]
+    record = dns.rrset.from_text(f"{label}.{zone}.", 60, "IN", rdtype, rdata)
+    response = dns.message.make_response(query, recursion_available=True)
+    response.flags |= dns.flags.AA
+    if (query.question[0].name, query.question[0].rdtype) == (record.name, record.rdtype):
+        response.answer.append(record)
+    else:
+        response.authority.append(dns.rrset.from_text(f"{zone}.", 60, "IN", "SOA", ". . 1 1 1 1 60"))
+    return response
+
+
+def relay(query):
+    """Acts as the company's resolver, and as the root server for queries without the RD flag. NSD cannot also serve
+    the private zones, because it would no longer deny that `local` exists."""
+    for zone in PRIVATE:
+        if query.question[0].name.is_subdomain(dns.name.from_text(zone)):
+            return private_response(query, zone)
+    response = dns.query.tcp(query, "127.0.0.3", timeout=TIMEOUT_S)
+    if query.flags & dns.flags.RD:
+        response.flags = response.flags & ~dns.flags.AA | dns.flags.RA
+    return response
+
+
+@pytest.fixture
+def host(server, tmp_path, root, request):
+    domain = getattr(request, "param", "service.local")
+    h = ResolverHost(tmp_path, server, options={"forward.upstreams": UPSTREAM, "dns.domain": domain})
+    request.addfinalizer(h.close)
+    h.domain, h.anchor = domain, root[1]
+    nsd = h.start_logged("nsd", "-d", "-c", root[0])
+    wait_until(lambda: "nsd started" in h.log(), what="NSD has started")
+    h.public_dns.behave = relay
+    yield h
+    h.public_dns.behave = silent
+    nsd.terminate()  # SIGKILL would leave its child processes running.
+    nsd.wait()
+
+
+def snippet(host, name, server=None):
+    s = server or host.server
+    return host.output(s.client, "-s", f"{s.registry_host}:{s.registry_port}", "doctor", "--snippet", name)
+
+
+def main_configuration(program, anchor, is_iterative):
+    """Returns a configuration that trusts the test root and sends the private zones to the upstream."""
+    if program == "coredns":
+        return f". {{\n bind 127.0.0.2\n cache\n forward . {UPSTREAM}\n}}\nimport INCLUDES\n"
+    text = MAIN[program][1]
+    if program == "dnsmasq":
+        text = re.sub(r"20326.*", ",".join(anchor), text)
+        return text.replace("server=/example.org/", f"server=/{'/'.join(PRIVATE)}/") + "rebind-domain-ok=/corp.local/\n"
+    if program == "named":
+        text = text.replace("auto;", "yes; empty-zones-enable no;")
+        text = text.replace('"example.org";', "".join(f'"{name}";' for name in PRIVATE))
+        text += "".join(f'zone "{name}" {{ type forward; forward only; forwarders {{ {UPSTREAM}; }}; }};\n'
+                        for name in PRIVATE)
+        return text + 'trust-anchors {{ . static-ds {} {} {} "{}"; }};\n'.format(*anchor)
+    text = re.sub(r'20326[^"]*', " ".join(anchor), text)
+    text = text.replace('domain-insecure: "example.org"', "unblock-lan-zones: yes")
+    for name in PRIVATE:
+        text += f"server:\n domain-insecure: {name}\nforward-zone:\n name: {name}\n forward-addr: {UPSTREAM}\n"
+        text += " forward-no-cache: yes\n"
+    return text.replace("forward-", "stub-") if is_iterative else text
+
+
+def install(host, name, lines, is_iterative=False):
+    """Installs a snippet as its comments describe. Returns the resolver's process, if there is one."""
+    if name == "resolv":
+        host.write("nsswitch.conf", "passwd: files\n" + snippet(host, "nsswitch"))
+        host.write("resolv.conf", lines)
+        return None
+    if name == "networkmanager":
+        process = host.start_network_manager()
+        host.write("networkmanager/rollcall.conf", lines)
+        process.send_signal(signal.SIGHUP)
+        written = pathlib.Path(host.folder, "run/NetworkManager/resolv.conf")
+        host.write("resolv.conf", wait_until(lambda: written.exists() and written.read_text()))
+        return process
+    if name == "resolved":
+        host.write("run/dnssec-trust-anchors.d/root.positive", f". IN DS {' '.join(host.anchor)}\n")
+        host.write("run/systemd/resolved.conf.d/corp.conf", "[Resolve]\nDomains=corp.local\n")
+        host.write("run/systemd/resolved.conf.d/zz-rollcall.conf", lines)
+        return host.start_resolved(unsigned=None)
+    if name == "coredns":
+        lines = lines.replace("{\n", "{\n bind 127.0.0.2\n", 1)
+    program = "named" if name == "bind" else name
+    return host.start_resolver(program, lines, " ".join(re.findall(r"validate-except { (.*?) };", lines)),
+                               main_configuration(program, host.anchor, is_iterative))
+
+
+def assert_other_names_resolve(host):
+    assert host.resolve(EXTERNAL) == [ADDRESS]
+    assert host.resolve("dc1.corp.local") == ["192.0.2.9"]
+    assert host.output("getent", "hosts", "10.9.0.1").split() == ["10.9.0.1", "dc1.corp.local"]
+
+
+@pytest.mark.parametrize("host", ["service.local", "service.internal"], indirect=True)
+@pytest.mark.parametrize("name", ["unbound", "unbound-iterative", "bind", "dnsmasq", "resolved", "resolv",
+                                  "networkmanager", COREDNS])
+def test_services_resolve_after_a_signed_denial(host, name):
+    name, _, mode = name.partition("-")
+    install(host, name, snippet(host, name), is_iterative=bool(mode))
+    tld = host.domain.split(".")[1]
+    for i, absent in enumerate([f"printer.{tld}.", f"{tld}.", f"absent.{host.domain}."]):
+        host.server.call("REGISTER", f"new{i}", SERVICE_ADDRESS, 80, "TTL", 0)
+        assert host.resolve(absent) == []
+        assert host.resolve(f"new{i}.{host.domain}") == [SERVICE_ADDRESS], absent
+    assert_other_names_resolve(host)
+    if name in ("unbound", "bind", "dnsmasq", "resolved"):
+        assert host.resolve("forged.example.org") == []
+    else:  # These do not validate, but must pass signatures to a client that does.
+        anchor = host.write("anchor", 'trust-anchors {{ . static-ds {} {} {} "{}"; }};\n'.format(*host.anchor))
+        assert "; fully validated" in host.output("delv", "-a", anchor, EXTERNAL)
+
+
+def test_reverse_zone_through_unbound_keeps_other_names(host):
+    """Follows "Reverse lookups" in contrib/resolver/README.md."""
+    lines = snippet(host, "unbound")
+    lines += lines.replace("service.local", "10.in-addr.arpa").replace("stub-", "forward-")
+    main = main_configuration("unbound", host.anchor, False).replace("10.in-addr.arpa", "168.192.in-addr.arpa")
+    host.start_resolver("unbound", lines, main=main)
+    assert_other_names_resolve(host)
+    assert "web.service.local" in host.output("getent", "hosts", SERVICE_ADDRESS)
+
+
+@pytest.mark.parametrize("name", ["resolv", "networkmanager"])
+def test_search_domains_are_kept(host, name):
+    host.write("resolv.conf", f"nameserver {UPSTREAM}\nsearch example.org corp.local\n")
+    install(host, name, snippet(host, name))
+    assert [host.resolve(short) for short in ("www", "dc1", "web")] == [[ADDRESS], ["192.0.2.9"], [SERVICE_ADDRESS]]
+
+
+@pytest.fixture
+def nodes(host):
+    with host:
+        c = Cluster(nodes=0, options={"forward.upstreams": UPSTREAM, "registry.insecure": "yes"})
+        try:
+            c.start()
+            for i, address in enumerate(NODES):
+                c.add(f"n{i}", dns=f"{address}:53", registry=f"{address}:0")
+            c[2].call("REGISTER", "db", "10.77.0.98", 80, "TTL", 0)
+            c.wait_answer("db", ["10.77.0.98"])
+            yield c
+        finally:
+            errors = c.stop()
+            c.clean()
+    assert not errors
+
+
+@pytest.mark.parametrize("names", [("resolv", "networkmanager", "unbound", "bind", "dnsmasq", "resolved"),
+                                   pytest.param(("coredns",), marks=pytest.mark.interop)], ids=["debian", "coredns"])
+def test_lookups_survive_the_loss_of_the_first_node(host, nodes, names):
+    def resolves():
+        return host.resolve("db.service.local") == ["10.77.0.98"]
+
+    def resolves_before_the_default_timeout():
+        start = time.monotonic()
+        return resolves() and time.monotonic() - start < 5
+
+    snippets = {name: snippet(host, name, nodes[0]) for name in names}
+    nodes[0].stop()
+    with Upstream(silent, NODES[0], 53):
+        for name, lines in snippets.items():
+            assert all(address in lines for address in NODES), lines
+            process = install(host, name, lines)
+            if name in ("resolv", "networkmanager"):
+                sometimes(resolves_before_the_default_timeout)
+            else:
+                wait_until(resolves, what=name)
+            if process:
+                process.kill()
+                process.wait()
+    assert "omits node n0" in snippet(host, "resolv", nodes[1])
