@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/utf8.h"
 #include "http/consul/consul.h"
 #include "http/http.h"
 #include "http/origin.h"
@@ -86,7 +87,11 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
-    buf_puts(&call->response->body, text);
+    for (const char *at = text; *at != '\0';) { /* a quoted value may be invalid UTF-8, or cut inside a character */
+        size_t len = utf8_char_len((const uint8_t *)at, strlen(at));
+        buf_append(&call->response->body, at, len);
+        at += len > 0 ? len : 1;
+    }
     return HTTP_RESPONDED;
 }
 
