@@ -421,9 +421,11 @@ def test_openapi_description_matches_the_routes(server):
             status, headers, _ = ask(s, sent, path.replace("{", "").replace("}", ""))
             if method.lower() in operations:
                 assert status != 405, (method, path)
-                assert status != 404 or "x-consul-index" in headers or headers["content-length"] not in ("0", no_path), \
-                    (method, path)
+                assert status != 404 or "x-consul-index" in headers \
+                    or headers["content-length"] not in ("0", no_path), (method, path)
                 assert {p["name"] for p in operations[method.lower()]["parameters"] if p["in"] == "path"} == \
                     {part[1:-1] for part in path.split("/") if part.startswith("{")}
+            elif path.startswith(("/v1/kv/", "/v1/query")):  # Consul's key-value writes and prepared queries
+                assert status == 501, (method, path)
             else:
                 assert status == 405 and method not in headers["allow"].split(","), (method, path)
