@@ -164,7 +164,9 @@ static void write_explanation(struct json *j, const struct query *q, const struc
     else if (match->n_at_address == 0)
         json_text(j, NULL, explain_rcode(rcode));
     if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
-        json_text(j, NULL, "The name has no record of this type.");
+        json_text(j, NULL,
+                  (wire_get16(q->packet + 2) & DNS_AA) != 0 ? "The name has no record of this type."
+                                                            : "The name is delegated to other name servers.");
     if (q->flags == 0)
         json_text(j, NULL, "DNS queries for this name fail over to other clusters.");
     json_close(j, ']');
