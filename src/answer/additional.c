@@ -15,7 +15,7 @@ static void find_target(struct response *resp, bool accepts_glue, struct selecti
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
     if (d == NULL)
         return;
-    struct match m = match_name(resp, d);
+    struct name_match m = match_name(resp, d);
     if (m.kind == MATCH_NODE)
         sel->node = m.node;
     else if (m.kind == MATCH_CUT && accepts_glue)

@@ -121,8 +121,8 @@ __attribute__((noinline)) static void put_options(struct response *resp)
         put_ede(resp, resp->ede, resp->ede_len);
     if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
         put_ede(resp, ede_stale, sizeof(ede_stale));
-    if ((resp->q->extras & QUERY_NSID) != 0)
-        response_put_nsid(resp);
+    if ((resp->q->extras & QUERY_NSID) != 0 && !resp->item->is_refused)
+        resp->at += answer_nsid(resp->reader, resp->at, (size_t)(resp->limit - resp->at));
     if ((resp->q->extras & QUERY_NARROWED) != 0)
         put_ede(resp, resp->narrowed_ede, 4U + wire_get16(resp->narrowed_ede + 2));
     wire_put16(options - 2, (uint16_t)(resp->at - options));

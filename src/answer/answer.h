@@ -79,6 +79,9 @@ static inline bool answer_is_built(uint32_t request_seq, uint32_t completed)
     return (int32_t)(completed - request_seq) >= 0;
 }
 
+/* Writes the NSID option (RFC 5001). Returns its length, or 0 if it exceeds `cap` bytes or has_chaos is not set. */
+size_t answer_nsid(const struct answer_reader *r, uint8_t *out, size_t cap);
+
 /* Answers n <= ANSWER_BATCH queries on the reader's thread. Batching overlaps the memory latency of the lookups. */
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n);
 

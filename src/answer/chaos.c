@@ -24,30 +24,29 @@ static const struct chaos_name *chaos_find(const struct parsed_query *q)
     return NULL;
 }
 
-static bool may_identify(const struct response *resp)
+static bool may_identify(const struct snapshot *snap)
 {
-    return resp->snapshot != NULL && !resp->item->is_refused &&
-           atomic_load_explicit(&resp->snapshot->has_chaos, memory_order_relaxed);
+    return snap != NULL && atomic_load_explicit(&snap->has_chaos, memory_order_relaxed);
 }
 
-void response_put_nsid(struct response *resp)
+size_t answer_nsid(const struct answer_reader *r, uint8_t *out, size_t cap)
 {
-    if (!may_identify(resp))
-        return;
-    size_t len = strnlen(resp->snapshot->server_id, CHAOS_TEXT_MAX);
-    struct wire_writer w = wire_writer(resp->at, (size_t)(resp->limit - resp->at));
+    const struct snapshot *snap = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
+    if (!may_identify(snap))
+        return 0;
+    size_t len = strnlen(snap->server_id, CHAOS_TEXT_MAX);
+    struct wire_writer w = wire_writer(out, cap);
     wire_write_u16(&w, DNS_OPTION_NSID);
     wire_write_u16(&w, (uint16_t)len);
-    wire_write(&w, resp->snapshot->server_id, len);
-    if (!w.failed)
-        resp->at = w.at;
+    wire_write(&w, snap->server_id, len);
+    return w.failed ? 0 : (size_t)(w.at - out);
 }
 
 void answer_chaos(struct response *resp)
 {
     const struct chaos_name *name = chaos_find(resp->q);
     bool is_text = resp->q->type == DNS_TXT || resp->q->type == DNS_ANY;
-    if (name == NULL || !is_text || !may_identify(resp)) {
+    if (name == NULL || !is_text || !may_identify(resp->snapshot)) {
         resp->rcode = DNS_REFUSED;
         return;
     }

@@ -28,7 +28,7 @@ static bool has_static_set(const struct answer_node *node, uint16_t type)
 }
 
 /* With MATCH_MISSING, `at` locates the next closer name: the missing child of the closest encloser. */
-static struct match descend(const struct response *resp, const struct snapshot_domain *d)
+static struct name_match descend(const struct response *resp, const struct snapshot_domain *d)
 {
     const struct parsed_query *q = resp->q;
     uint8_t labels[DNS_NAME_MAX / 2];
@@ -38,13 +38,13 @@ static struct match descend(const struct response *resp, const struct snapshot_d
     for (size_t at = apex_at;; at = labels[--n]) {
         const struct answer_node *node = match_suffix(resp, at);
         if (node == NULL)
-            return (struct match){MATCH_MISSING, NULL, at};
+            return (struct name_match){MATCH_MISSING, NULL, at};
         if (at != apex_at && has_static_set(node, DNS_NS) && (at != 0 || q->type != DNS_DS))
-            return (struct match){MATCH_CUT, node, at};
+            return (struct name_match){MATCH_CUT, node, at};
         if (n == 0)
-            return (struct match){MATCH_NODE, node, 0};
+            return (struct name_match){MATCH_NODE, node, 0};
         if (has_static_set(node, DNS_DNAME))
-            return (struct match){MATCH_DNAME, node, at};
+            return (struct name_match){MATCH_DNAME, node, at};
     }
 }
 
@@ -62,14 +62,15 @@ static const struct answer_node *find_wildcard(const struct response *resp, size
     return find(resp, loose, exact, 2 + len);
 }
 
-struct match match_name(const struct response *resp, const struct snapshot_domain *d)
+struct name_match match_name(const struct response *resp, const struct snapshot_domain *d)
 {
-    struct match m = d->has_cuts || d->has_wildcards ? descend(resp, d) : (struct match){.kind = MATCH_MISSING};
+    struct name_match m =
+        d->has_cuts || d->has_wildcards ? descend(resp, d) : (struct name_match){.kind = MATCH_MISSING};
     if (m.kind != MATCH_MISSING)
         return m;
     m.node = match_suffix(resp, 0); /* Also after a descent, because a PTR name may have no parent. */
     if (m.node == NULL && response_needs_build(resp, d))
-        return (struct match){.kind = MATCH_UNCACHED};
+        return (struct name_match){.kind = MATCH_UNCACHED};
     if (m.node == NULL && d->has_wildcards)
         m.node = find_wildcard(resp, m.at);
     m.kind = m.node != NULL ? MATCH_NODE : MATCH_MISSING;

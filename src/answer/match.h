@@ -13,7 +13,7 @@ enum match_kind {
     MATCH_DNAME,    /* `node` has a DNAME and is above the name. */
 };
 
-struct match {
+struct name_match {
     enum match_kind kind;
     const struct answer_node *node;
     size_t at; /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
@@ -21,7 +21,7 @@ struct match {
 
 /* Looks up the name in resp->q, which lies in the domain `d`. A DS query for a zone cut gives MATCH_NODE, because the
  * parent zone is authoritative for that type (RFC 4035 section 3.1.4.1). */
-struct match match_name(const struct response *resp, const struct snapshot_domain *d);
+struct name_match match_name(const struct response *resp, const struct snapshot_domain *d);
 /* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
 const struct answer_node *match_suffix(const struct response *resp, size_t at);
 /* Returns true if a delegation or DNAME takes precedence over the node of the name in resp->q. Needs only the `reader`,

@@ -125,7 +125,7 @@ bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n)
 }
 
 /* Writes the NS or DNAME RRset of the matched ancestor of the name at `name_at`. */
-static void put_ancestor(struct response *resp, const struct match *m, size_t name_at, uint16_t type)
+static void put_ancestor(struct response *resp, const struct name_match *m, size_t name_at, uint16_t type)
 {
     struct selection sel = {.node = m->node};
     response_use_node(resp->reader, &sel);
@@ -133,7 +133,7 @@ static void put_ancestor(struct response *resp, const struct match *m, size_t na
     response_put_set(resp, &sel, (uint16_t)(0xc000 | compress_skip(resp->packet, name_at, m->at)));
 }
 
-static void put_referral(struct response *resp, const struct match *m, size_t name_at)
+static void put_referral(struct response *resp, const struct name_match *m, size_t name_at)
 {
     uint16_t n_answers = resp->n_answers;
     put_ancestor(resp, m, name_at, DNS_NS);
@@ -145,7 +145,7 @@ static void put_referral(struct response *resp, const struct match *m, size_t na
 }
 
 /* Writes the DNAME, unless the chain has used it before. */
-static void put_dname(struct response *resp, const struct match *m, struct chain *c)
+static void put_dname(struct response *resp, const struct name_match *m, struct chain *c)
 {
     c->dnames[c->n] = m->node;
     for (size_t i = 0; i < c->n; i++)
@@ -155,7 +155,7 @@ static void put_dname(struct response *resp, const struct match *m, struct chain
 }
 
 /* Synthesises the CNAME for a name below a DNAME (RFC 6672 section 3.2). Returns true if it must be followed. */
-static bool put_substitution(struct response *resp, const struct match *m, size_t name_at)
+static bool put_substitution(struct response *resp, const struct name_match *m, size_t name_at)
 {
     const struct response_template *tmpl = node_template(m->node);
     const uint8_t *dname = template_at(tmpl, template_groups(tmpl, template_find(tmpl, DNS_DNAME))->ring);
@@ -184,7 +184,7 @@ static bool put_substitution(struct response *resp, const struct match *m, size_
 /* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
 static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
 {
-    const struct match m = match_name(resp, d);
+    const struct name_match m = match_name(resp, d);
     const uint8_t *link = resp->at;
     struct selection sel = {.node = m.node};
     switch (m.kind) {

@@ -135,8 +135,6 @@ void answer_node(struct response *resp, const struct selection *sel);
 void answer_search(struct response *resp, const struct snapshot_domain *d);
 /* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);
-/* Appends the NSID option (RFC 5001) if it fits and the client could also query id.server. */
-void response_put_nsid(struct response *resp);
 /* Answers a class CH query, or sets REFUSED. */
 void answer_chaos(struct response *resp);
 

@@ -162,6 +162,13 @@ void forward_adapt_remote(struct forward *f, const struct forward_route *r, uint
         forward_rename_rotate(packet, len, f->callbacks.random(f->callbacks.arg));
 }
 
+size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, size_t limit)
+{
+    uint8_t option[DNS_UDP_MIN];
+    size_t n = f->callbacks.nsid != NULL ? f->callbacks.nsid(f->callbacks.arg, option, sizeof(option)) : 0;
+    return len + n <= limit ? forward_add_option(packet, len, limit, option, n) : len;
+}
+
 uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len)
 {
     const struct forward_query *q = &w->query;
@@ -170,12 +177,12 @@ uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w,
         *len = forward_write_status(q, &status, f->copy);
         packet = f->copy;
     }
-    if (w->has_cookie) { /* Add the cookie to a copy, because other waiters share the packet. */
-        if (packet != f->copy)
-            memcpy(f->copy, packet, *len);
-        packet = f->copy;
+    if ((w->has_cookie || w->wants_nsid) && packet != f->copy) /* Other waiters share the packet. */
+        packet = memcpy(f->copy, packet, *len);
+    if (w->wants_nsid)
+        *len = forward_add_nsid(f, packet, *len, w->limit);
+    if (w->has_cookie)
         *len = forward_add_option(packet, *len, sizeof(f->copy), w->cookie, sizeof(w->cookie));
-    }
     forward_case_restore(&w->name_case, q, packet);
     forward_set_flags(packet, w->flags);
     wire_put16(packet, w->id);

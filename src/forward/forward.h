@@ -66,6 +66,8 @@ struct forward_callbacks {
     size_t (*answer_locally)(void *arg, struct forward_local *query);
     /* Classifies a lower-case name in wire format. The subdomains of remote clusters are outside. */
     enum forward_place (*locate)(void *arg, const uint8_t *name, size_t len);
+    /* Writes the NSID option as answer_nsid does. May be NULL. */
+    size_t (*nsid)(void *arg, uint8_t *out, size_t cap);
     /* Returns cryptographically secure random bits, for query IDs and socket selection. */
     uint64_t (*random)(void *arg);
 };

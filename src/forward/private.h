@@ -41,7 +41,7 @@ struct forward_waiter {
     uint16_t id, limit;
     uint16_t bucket;
     struct forward_case name_case;
-    bool has_cookie;
+    bool has_cookie, wants_nsid;
     bool is_failover; /* Cross-cluster failover: its state is in forward.failovers. */
     bool is_chase;    /* The response has several sources: its state is in forward.chases. */
     bool may_recurse; /* The client may use forwarding and has set RD. */
@@ -253,7 +253,9 @@ void forward_waiter_join(struct forward *f, struct forward_waiter *w, const stru
                          const struct forward_route *route, uint64_t now_ms);
 /* Undoes forward_waiter_join. A query without waiters ends, or with `should_cache` continues in the background. */
 void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool should_cache);
-/* Adapts a response to one waiter: size limit, cookie, name case, flags and ID. Returns `packet` or f->copy. */
+/* Adds this server's NSID to a response if the result has at most `limit` bytes. Returns the new length. */
+size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, size_t limit);
+/* Adapts a response to one waiter: size limit, options, name case, flags and ID. Returns `packet` or f->copy. */
 uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len);
 /* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
 void forward_adapt_remote(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len);

@@ -94,6 +94,7 @@ static void waiter_init(struct forward_waiter *w, const struct submission *s)
     w->may_recurse = req->may_recurse && (w->flags & DNS_RD) != 0;
     w->name_case = forward_case_save(&s->query, req->packet);
     w->limit = (uint16_t)response_limit(req, &s->q);
+    w->wants_nsid = (s->q.extras & QUERY_NSID) != 0;
     w->has_cookie = wants_cookie(req, &s->q);
     if (w->has_cookie)
         cookie_write_option(&req->address, s->q.cookie, w->cookie);
@@ -226,6 +227,8 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
         restore_question(&s, question);
         forward_set_flags(req->packet, response_flags(&s));
     }
+    if ((s.q.extras & QUERY_NSID) != 0)
+        len = forward_add_nsid(f, req->packet, len, response_limit(req, &s.q));
     if (!wants_cookie(req, &s.q))
         return len;
     cookie_write_option(&req->address, s.q.cookie, cookie);

@@ -9,7 +9,7 @@
 void pub_serial_update(struct publisher *p, uint64_t mono_ms)
 {
     uint64_t wall_ms = p->serial.offset_ms + mono_ms;
-    if (p->serial.is_outdated || wall_ms >= p->serial.time_ms + REFRESH_MS) {
+    if (p->serial.is_time && (p->serial.is_outdated || wall_ms >= p->serial.time_ms + REFRESH_MS)) {
         uint64_t next_ms = p->serial.time_ms + atomic_exchange(&p->db->is_serial_used, false);
         p->serial.time_ms = wall_ms > next_ms ? wall_ms : next_ms;
         p->serial.is_outdated = false;

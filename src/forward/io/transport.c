@@ -283,6 +283,12 @@ static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)
     return snapshot_is_ancestor(snap, name, len) ? PLACE_ANCESTOR : PLACE_OUTSIDE;
 }
 
+static size_t on_nsid(void *arg, uint8_t *out, size_t cap)
+{
+    const struct forwarder *f = arg;
+    return answer_nsid(f->reader, out, cap);
+}
+
 static uint64_t on_random(void *arg)
 {
     struct forwarder *f = arg;
@@ -383,6 +389,7 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
                                                 .reply = on_reply,
                                                 .answer_locally = on_answer_locally,
                                                 .locate = on_locate,
+                                                .nsid = on_nsid,
                                                 .random = on_random};
     f->loop = loop;
     f->reader = reader;

@@ -210,6 +210,7 @@ int dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_option
         .ns_v6 = ns_v6,
         .n_ns_v6 = 1,
         .regions = o->regions,
+        .serial_clock = o->serial_clock,
         .answer = {.is_ra_always = o->has_ra, .has_chaos = !o->no_chaos, .version = "rollcall 0", .server_id = "node1"},
         .clusters = &cluster,
         .n_clusters = o->cluster != NULL,

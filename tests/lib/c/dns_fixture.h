@@ -31,6 +31,7 @@ struct dns_fixture_options {
      * services. */
     uint8_t failover;
     struct regions_options regions;
+    const struct loop_time *serial_clock; /* See struct publish_options. */
 };
 
 struct test_instance {

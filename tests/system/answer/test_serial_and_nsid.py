@@ -57,6 +57,17 @@ def test_nsid_is_the_server_id(server, tcp):
     assert nsid(s.query(s.name("web"), use_edns=0)) == []
 
 
+def test_forwarded_responses_have_the_nsid_too(server):
+    upstream = server(options={"dns.domain": "example.org", "dns.chaos": "no"})
+    s = server(files={"zone": "alias CNAME ns.example.org.\n"},
+               options={"dns.zone_file": "{folder}/zone", "forward.upstreams": f"127.0.0.1:{upstream.dns.port}"})
+    (server_id,) = nsid(s.query(s.domain, **NSID))
+    for name in ("ns.example.org", "ns.example.org", s.name("alias")):
+        response = s.query(name, **NSID)
+        assert nsid(response) == [server_id] and response.answer[-1][0].address == "127.0.0.1"
+        assert nsid(s.query(name, use_edns=0)) == []
+
+
 @pytest.mark.parametrize("options", [{"dns.chaos": "no"}, {"dns.allow": "192.0.2.0/24"}])
 def test_nsid_is_withheld_like_the_server_id(server, options):
     assert nsid(server(options=options).query("service.local", **NSID)) == []

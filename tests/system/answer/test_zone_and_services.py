@@ -3,6 +3,7 @@ test_zone_peers.py covers purely static zones. Queries have RD=0, so that the se
 
 import dns.message
 import dns.rcode
+import http_client
 import pytest
 from dns_client import additional, flags, records
 
@@ -131,3 +132,7 @@ def test_newer_types_are_not_compressed(daemon, name, rdtype):
 def test_chains_end_after_16_links(daemon):
     assert ask(daemon, "c0") == ["192.0.2.16"]
     assert len(records(query(daemon, "x.grow", tcp=True), "CNAME")) == 16
+
+
+def test_http_query_explains_a_referral(daemon):
+    assert "is delegated" in http_client.ask(daemon, "GET", "/v1/query?name=x.sub.service.local")[2]

@@ -194,6 +194,27 @@ static void apex_has_soa_and_ns(void **state)
     assert_non_null(strstr(resolve("service.local", DNS_SOA), expected));
 }
 
+static void assert_serial(const char *expected)
+{
+    dns_fixture_flush(&fixture);
+    assert_non_null(strstr(resolve("service.local", DNS_SOA), expected));
+}
+
+static void serial_grows_without_outrunning_the_clock(void **state)
+{
+    const struct loop_time clock = {.mono_ms = fixture.now_ms + DNS_FIXTURE_LAG_MS, .wall_us = 7000000};
+    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.serial_clock = &clock}), 0);
+    assert_serial(" 7000 ");
+    for (uint16_t port = 1; port < 10; port++) {
+        dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .port = port});
+        dns_fixture_flush(&fixture);
+    }
+    fixture.now_ms += 600000000;
+    assert_serial(" 7001 ");
+    fixture.now_ms += 10000000; /* More than a week has now passed. */
+    assert_serial(" 610007000 ");
+}
+
 static void cname_chains_are_followed(void **state)
 {
     struct dns_fixture_options o = {
@@ -229,6 +250,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(ns_address_comes_from_zone_file, setup, teardown),
         cmocka_unit_test_setup_teardown(configured_empty_service_follows_on_empty_policy, setup, teardown),
         cmocka_unit_test_setup_teardown(apex_has_soa_and_ns, setup, teardown),
+        cmocka_unit_test_setup_teardown(serial_grows_without_outrunning_the_clock, setup, teardown),
         cmocka_unit_test_setup_teardown(cname_chains_are_followed, setup, teardown),
     };
     return cmocka_run_group_tests_name("answer", tests, NULL, NULL);
