@@ -77,13 +77,14 @@ void publisher_free(struct publisher *p)
 /* ── registry effects ── */
 
 /* Returns true if the change can alter a response. A state change does if it affects which instances are served, or
- * which are starting (reported in the EDE text), or if the service is in protection mode. */
+ * which are starting (reported in the EDE text) or an SRV weight, or if the service is in protection mode. */
 static bool is_visible(const struct effect *x)
 {
     enum instance_state old_state = x->u.change.old_state, new_state = x->u.change.new_state;
     return x->u.change.kind != CHANGE_STATE ||
            instance_state_is_served(old_state) != instance_state_is_served(new_state) ||
-           (old_state == STATE_STARTING) != (new_state == STATE_STARTING) || x->u.change.service->is_protected;
+           (old_state == STATE_STARTING) != (new_state == STATE_STARTING) || x->u.change.service->is_protected ||
+           spec_meta(x->u.change.new_desc, META_WARNING_WEIGHT) != NULL;
 }
 
 static void request_sync(struct publisher *p, struct pub_service *s)

@@ -125,6 +125,13 @@ static void add_addresses(struct publisher *p, const struct pub_name *n, const s
     p->work += (v4->n + v6->n) / 2; /* The cost of sorting. */
 }
 
+static uint16_t warning_weight(const struct instance_spec *d)
+{
+    const char *text = spec_meta(d, META_WARNING_WEIGHT);
+    uint16_t weight = text != NULL ? (uint16_t)strtoul(text, NULL, 10) : d->weight;
+    return weight > 0 ? weight : 1; /* The rotation schedule needs positive weights. */
+}
+
 static void add_srv_record(struct publisher *p, const struct pub_member *m, const struct dns_name *suffix,
                            uint32_t ttl_s)
 {
@@ -140,10 +147,10 @@ static void add_srv_record(struct publisher *p, const struct pub_member *m, cons
     if (rr == NULL)
         return;
     rr->priority = d->priority;
-    rr->weight = d->weight;
+    rr->weight = m->instance->state == STATE_WARNING ? warning_weight(d) : d->weight;
     uint8_t head[7];
     wire_put16(head, d->priority);
-    wire_put16(head + 2, d->weight);
+    wire_put16(head + 2, (uint16_t)rr->weight);
     wire_put16(head + 4, m->port);
     head[6] = (uint8_t)id_len;
     buf_append(&p->source.bytes, head, sizeof(head));

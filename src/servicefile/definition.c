@@ -335,8 +335,9 @@ int definition_decode(struct decoder *d, const struct json_pos *p, struct defini
     static const struct field_table table = {"a service", service_rows, FIELD_COUNT(service_rows)};
     int rc = fields_decode(d, p, &table, def);
     const char *warning = def->warning_weight.text;
-    if (rc != 0 || warning == NULL || strcmp(warning, "1") == 0 ||
-        (d->is_lenient && def->first[ATTRIBUTE_WEIGHT] == NULL))
+    const struct definition_item *passing = def->first[ATTRIBUTE_WEIGHT];
+    if (rc != 0 || warning == NULL ||
+        (passing == NULL ? d->is_lenient : strcmp(passing->value, "1") == 0 && strcmp(warning, "1") == 0))
         return rc;
     return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
 }

@@ -173,6 +173,14 @@ def test_names_do_not_capture_each_other(server):
     assert addresses(s, "b.db") == ["10.0.0.1"]
 
 
+def test_warning_weight_applies_to_srv_records(server):
+    s = server()
+    register(s, "web", Weights={"Passing": 10, "Warning": 1}, Check=TTL)
+    for verb, weight in ("pass", 10), ("warn", 1), ("pass", 10):
+        put(s, f"agent/check/{verb}/service:web")
+        assert s.query("web.service.local", "SRV").answer[0][0].weight == weight
+
+
 def test_protocol_reports_to_one_check(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0, "CHECK", "ttl 1h", "CHECK", "ttl 2h")

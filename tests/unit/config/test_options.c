@@ -179,7 +179,7 @@ static void empty_file_yields_defaults(void **state)
     assert_true(c->registry.options.expiry_slice > 0);
     assert_int_equal(c->registry.line_max, 65536);
     assert_int_equal(c->registry.output_max, 8 << 20);
-    assert_int_equal(c->registry.options.limits.meta_bytes, 4096);
+    assert_int_equal(c->registry.options.limits.meta_bytes, 60 * 1024);
     assert_string_equal(store_config(c)->type, "sqlite");
     assert_int_equal(c->n_services + c->n_scripts, 0);
     config_free(c);

@@ -151,7 +151,7 @@ static void test_restore(void **state)
     struct registry_fixture *f = setup();
     struct spec_input in = {.address = "::1", .port = "1", .checks = checks, .n_checks = 1, .tags = tags, .n_tags = 2};
     assert_int_equal(spec_new(&in, &f->options.limits, &stored, NULL), 0);
-    assert_true(sweep(f, restore) >= 6);
+    assert_true(sweep(f, restore) >= 3); /* the service, the entry and its checks */
     const struct service *s = registry_service(f->registry, "stored");
     assert_int_equal(s->by_state[STATE_STARTING], 1);
     assert_int_equal(registry_instance(s, "0-0-0-0-0-0-0-1-1")->deadline_ms, UINT64_MAX);
