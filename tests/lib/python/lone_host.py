@@ -51,11 +51,11 @@ class LoneHost(Namespace):
         tool = Tool(name)
         return [*self.wrapper, tool.program, *map(str, args)], tool.env
 
-    def start(self, name, *args, **kw):
+    def start(self, name, *args, stdin=subprocess.DEVNULL, **kw):
         """Starts a program in the background. close() kills it."""
         command, env = self._command(name, args)
         with self:
-            process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, **kw)
+            process = subprocess.Popen(command, env=env, stdin=stdin, **kw)
         self.started.append(process)
         return process
 
