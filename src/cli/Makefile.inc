@@ -31,6 +31,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/table.c \
 	src/cli/cmd/table.h \
 	src/cli/cmd/watch.c \
+	src/cli/doctor/balance.c \
 	src/cli/doctor/dns_query.c \
 	src/cli/doctor/dns_query.h \
 	src/cli/doctor/doctor.c \
@@ -41,6 +42,8 @@ libcli_a_SOURCES = \
 	src/cli/doctor/lookup.c \
 	src/cli/doctor/search.c \
 	src/cli/doctor/server.c \
+	src/cli/doctor/shares.c \
+	src/cli/doctor/shares.h \
 	src/cli/doctor/snippet.c \
 	src/cli/doctor/snippet.h \
 	src/cli/export/catalog.c \

@@ -69,7 +69,8 @@ const struct cli_command cli_commands[] = {
      NULL, cli_cmd_notify},
     {"doctor", "[OPTIONS] [NAME]", "diagnose service name resolution on this host and suggest fixes",
      "Checks the server, /etc/nsswitch.conf, /etc/resolv.conf and the resolvers listed there, then resolves NAME\n"
-     "(default: a registered service). Nothing is modified. The exit status is 1 if a check reports an error.\n",
+     "(default: a registered service). If NAME is given, also compares the results of many lookups with the weights.\n"
+     "Nothing is modified. The exit status is 1 if a check reports an error.\n",
      doctor_options, cli_cmd_doctor},
     {NULL, NULL, NULL, NULL, NULL, NULL},
 };

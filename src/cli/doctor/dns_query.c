@@ -51,7 +51,7 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
         ldns_rdf_deep_free(owner);
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     }
-    ldns_pkt_set_id(query, (uint16_t)clock_mono_ms());
+    ldns_pkt_set_random_id(query); /* Unbound derives the order of records from the ID */
     ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
     uint8_t *wire = NULL;
     size_t len = 0;

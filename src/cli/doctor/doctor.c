@@ -100,6 +100,8 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
     json_text(&j, "check", d->check);
     json_text(&j, "state", state_names[state]);
     json_text(&j, "message", message);
+    if (d->shares != NULL)
+        shares_write_json(d->shares, &j);
     if (fix->file != NULL)
         json_text(&j, "file", fix->file);
     if (fix->lines[0] != '\0')
@@ -117,6 +119,8 @@ static void write_text(const struct doctor *d, enum doctor_state state, const ch
                CHECK_WIDTH, d->check);
     screen_text(out, message);
     buf_putc(out, '\n');
+    if (d->shares != NULL)
+        shares_write_text(d->shares, STATE_WIDTH, out);
     if (fix->file != NULL)
         buf_printf(out, "%*s in %s:\n", STATE_WIDTH, "", fix->file);
     for (const char *at = fix->lines; *at != '\0'; at += strcspn(at, "\n"), at += *at == '\n')

@@ -16,6 +16,7 @@
 #include "cli/doctor/dns_query.h"
 #include "cli/doctor/host_files.h"
 #include "cli/doctor/snippet.h"
+#include "cli/doctor/shares.h"
 #include "dns/proto.h"
 #include "dns/resolv_conf.h"
 
@@ -25,6 +26,9 @@
 #define DOCTOR_NODES_MAX  15 /* CoreDNS accepts no more upstreams */
 #define DOCTOR_SEARCH_MAX 1536
 #define DOCTOR_FILE_MAX   65536
+
+#define RESOLVED_STUB "127.0.0.53"
+#define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n"
 
 enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_ERROR };
 
@@ -39,9 +43,12 @@ struct doctor {
     struct buf info;                                         /* the server's INFO reply; empty if not fetched */
     bool is_server_local;                                    /* the server runs on this host */
     struct resolv_conf resolv;
+    bool uses_resolved, uses_nscd; /* the C library sends lookups to this daemon, regardless of resolv.conf */
+    bool is_name_resolved;         /* the C library resolves `service` correctly */
 
     const char *check; /* name of the running check */
     struct buf advice;
+    const struct shares *shares; /* printed with each finding, or NULL */
     size_t n_findings;
     enum doctor_state worst;
     bool has_output_failed;
@@ -96,6 +103,13 @@ void doctor_query_version(const struct doctor *d, const char *address, char out[
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */
 bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX]);
+/* Returns the service's label in d->service, such as "web" in "v2.web.service.local". It is stored in `buffer`. */
+const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME_MAX]);
+/* Calls getaddrinfo and initializes `out` with one address per line; a line that starts with '!' is an error message.
+ * With `is_sample`, repeats the call and lists only the first address of each result. */
+void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, struct buf *out);
+/* Returns true if a sample of `n` requests that began at `start_ms` should continue. */
+bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms);
 
 /* ── checks ── */
 
@@ -109,5 +123,6 @@ void doctor_nscd(struct doctor *d);       /* warns if nscd caches host lookups *
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
 void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
 void doctor_lookup(struct doctor *d);     /* compares the result of getaddrinfo with the server's response */
+void doctor_balance(struct doctor *d);    /* compares the results of many lookups with the weights */
 
 #endif

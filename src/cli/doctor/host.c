@@ -9,7 +9,6 @@
 
 #include "cli/server_info.h"
 
-#define RESOLVED_STUB   "127.0.0.53"
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
 
@@ -60,7 +59,8 @@ void doctor_nsswitch(struct doctor *d)
                       "the `%s` module tries multicast DNS first for .local names, which delays lookups",
                       path.slow_module);
     }
-    if (path.outcome == NSS_RESOLVE)
+    d->uses_resolved = path.outcome == NSS_RESOLVE;
+    if (d->uses_resolved)
         check_resolved(d);
     else if (path.slow_module[0] == '\0')
         doctor_report(d, DOCTOR_OK, "the `hosts:` line uses DNS for %s", q.name);
@@ -240,7 +240,8 @@ void doctor_nscd(struct doctor *d)
 {
     if (!doctor_is_listening(d, NSCD_SOCKET) || !caches_hosts(d))
         return;
-    buf_printf(&d->advice, "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n");
+    d->uses_nscd = true;
+    buf_puts(&d->advice, NSCD_ADVICE);
     doctor_report(d, DOCTOR_WARNING,
                   "nscd caches host lookups, including negative results, so programs may see stale service addresses");
 }

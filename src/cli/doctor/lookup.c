@@ -16,10 +16,20 @@
 
 #include "base/io/clock.h"
 
+/* Three samples should fit in the shortest TTL, so that they see at most one change in a cache. */
+#define SAMPLE_MS  250
+#define SAMPLE_MIN 100
+#define SAMPLE_MAX 1000
+
 /* ── lookup through libc ── */
 
+bool doctor_needs_sample(const struct doctor *d, unsigned n, uint64_t start_ms)
+{
+    return n < SAMPLE_MAX && clock_mono_ms() - start_ms < (n < SAMPLE_MIN ? d->cli->client.timeout_ms : SAMPLE_MS);
+}
+
 /* Runs in the child. Writes one address per line to `fd`, or '!' followed by an error message. */
-static _Noreturn void look_up(const char *name, int fd)
+static void look_up(const char *name, bool is_first_only, int fd)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *found = NULL;
@@ -27,10 +37,11 @@ static _Noreturn void look_up(const char *name, int fd)
     int failure = getaddrinfo(name, NULL, &hints, &found);
     if (failure != 0)
         dprintf(fd, "!%s\n", gai_strerror(failure));
-    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next)
+    for (const struct addrinfo *at = found; at != NULL; at = is_first_only ? NULL : at->ai_next)
         if (getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0)
             dprintf(fd, "%s\n", text);
-    _exit(0);
+    if (failure == 0)
+        freeaddrinfo(found);
 }
 
 static void read_lines(int fd, uint64_t end_ms, struct buf *out)
@@ -50,7 +61,7 @@ static void read_lines(int fd, uint64_t end_ms, struct buf *out)
     }
 }
 
-static void resolve_with_libc(const struct doctor *d, const char *name, struct buf *out)
+void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, struct buf *out)
 {
     int pipe_fds[2];
     buf_init(out, 0);
@@ -58,9 +69,13 @@ static void resolve_with_libc(const struct doctor *d, const char *name, struct b
         buf_printf(out, "!%s\n", strerror(errno));
         return;
     }
+    uint64_t start_ms = clock_mono_ms();
     pid_t pid = fork();
-    if (pid == 0)
-        look_up(name, pipe_fds[1]);
+    if (pid == 0) {
+        for (unsigned n = 0; n == 0 || (is_sample && doctor_needs_sample(d, n, start_ms)); n++)
+            look_up(name, is_sample, pipe_fds[1]);
+        _exit(0);
+    }
     close(pipe_fds[1]);
     read_lines(pipe_fds[0], clock_mono_ms() + d->cli->client.timeout_ms, out);
     close(pipe_fds[0]);
@@ -73,7 +88,8 @@ static void resolve_with_libc(const struct doctor *d, const char *name, struct b
 
 /* ── lookup at the server ── */
 
-/* Fetches all addresses of the name, over TCP to avoid truncation. `reason` explains an empty result. */
+/* Fetches the addresses of the name, over TCP to avoid truncation. For a service, only the SRV response has them all.
+ * `reason` explains an empty result. */
 static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
     static const uint16_t types[] = {DNS_SRV, DNS_A, DNS_AAAA};
@@ -103,6 +119,13 @@ static void add_addresses(const struct reply *r, struct buf *out)
         add_addresses(&r->items[i], out);
 }
 
+const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME_MAX])
+{
+    snprintf(buffer, DOCTOR_NAME_MAX, "%.*s", (int)(strlen(d->service) - strlen(d->domain) - 1), d->service);
+    const char *dot = strrchr(buffer, '.');
+    return dot != NULL ? dot + 1 : buffer;
+}
+
 /* Accepts the address of every served instance. An intermediate resolver may be in another region and therefore receive
  * different instances than this host does. */
 static void add_served(const struct doctor *d, struct buf *expected)
@@ -113,11 +136,9 @@ static void add_served(const struct doctor *d, struct buf *expected)
     struct reply list = {.type = REPLY_NULL};
     if (d->info.len == 0)
         return; /* only DNS is available, as with --dns */
-    snprintf(name, sizeof(name), "%.*s", (int)(strlen(d->service) - strlen(d->domain) - 1), d->service);
-    const char *dot = strrchr(name, '.'); /* skips a leading tag label */
     client_init(&c, &d->cli->client);
     if (client_open(&c, NULL) == 0 &&
-        client_call(&c, (const char *const[]){"LIST", dot != NULL ? dot + 1 : name}, 2, &list, NULL) == 0) {
+        client_call(&c, (const char *const[]){"LIST", doctor_service_label(d, name)}, 2, &list, NULL) == 0) {
         for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
             for (size_t k = 0;
                  reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
@@ -147,7 +168,7 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
 {
     enum doctor_state severity = is_short ? DOCTOR_WARNING : DOCTOR_ERROR;
     struct buf resolved;
-    resolve_with_libc(d, name, &resolved);
+    doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
     (void)buf_cstr(&resolved);
     const char *unexpected = resolved.failed ? "!out of memory" : find_unexpected((char *)resolved.data, expected);
@@ -185,8 +206,8 @@ void doctor_lookup(struct doctor *d)
         doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
     } else {
         add_served(d, &expected);
-        bool is_ok = check_lookup(d, d->service, &expected, false);
-        if (is_ok && d->requested_name != NULL && strchr(d->requested_name, '.') == NULL)
+        d->is_name_resolved = check_lookup(d, d->service, &expected, false);
+        if (d->is_name_resolved && d->requested_name != NULL && strchr(d->requested_name, '.') == NULL)
             (void)check_lookup(d, d->requested_name, &expected, true);
     }
     buf_fini(&expected);

@@ -1,0 +1,100 @@
+/* Other clients advance the server's rotation too, so the doctor must treat its lookups as a random sample. */
+#include "cli/doctor/shares.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define TEXT_ROWS_MAX 20
+/* The limit of the chi-squared statistic. Sampling error contributes about 1 per row. */
+#define CHI_SQUARED_BASE    20.0
+#define CHI_SQUARED_PER_ROW 1.5
+
+void shares_add(struct shares *s, enum shares_column column, const char *address, unsigned count)
+{
+    size_t i = 0;
+    while (i < s->n && strcmp(s->rows[i].address, address) != 0)
+        i++;
+    if (i == SHARES_MAX)
+        return;
+    if (i == s->n)
+        snprintf(s->rows[s->n++].address, sizeof(s->rows[0].address), "%s", address);
+    s->rows[i].counts[column] += count;
+    s->totals[column] += count;
+}
+
+void shares_clear(struct shares *s, enum shares_column column)
+{
+    for (size_t i = 0; i < s->n; i++)
+        s->rows[i].counts[column] = 0;
+    s->totals[column] = 0;
+}
+
+static double fraction(const struct shares *s, size_t row, enum shares_column column)
+{
+    return s->totals[column] > 0 ? (double)s->rows[row].counts[column] / s->totals[column] : 0;
+}
+
+bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference)
+{
+    unsigned size = s->totals[sample];
+    double excess = -CHI_SQUARED_BASE;
+    if (s->totals[reference] == 0 || (reference != SHARES_CONFIGURED && s->totals[reference] < size))
+        size = s->totals[reference];
+    for (size_t i = 0; i < s->n; i++) {
+        double a = size * fraction(s, i, sample), b = size * fraction(s, i, reference);
+        if (a + b > 0)
+            excess += (a - b) * (a - b) / (a + b) - CHI_SQUARED_PER_ROW;
+    }
+    return excess > 0;
+}
+
+bool shares_is_constant(const struct shares *s, enum shares_column column)
+{
+    for (size_t i = 0; i < s->n; i++)
+        if (s->rows[i].counts[SHARES_CONFIGURED] > 0 && s->rows[i].counts[column] == s->totals[column])
+            return true;
+    return false;
+}
+
+bool shares_mix_weights(const struct shares *s)
+{
+    const unsigned *previous = NULL;
+    for (size_t i = 0; i < s->n; i++) {
+        const unsigned *counts = s->rows[i].counts;
+        if (counts[SHARES_BEFORE] == 0 || counts[SHARES_LOOKUPS] == 0 || counts[SHARES_AFTER] == 0)
+            continue;
+        if (previous != NULL && previous[SHARES_CONFIGURED] != counts[SHARES_CONFIGURED])
+            return true;
+        previous = counts;
+    }
+    return false;
+}
+
+void shares_write_text(const struct shares *s, int indent, struct buf *out)
+{
+    buf_printf(out, "%*s CONFIGURED  OBSERVED  ADDRESS\n", indent, "");
+    for (size_t i = 0; i < s->n && i < TEXT_ROWS_MAX; i++)
+        buf_printf(out, "%*s %9.1f%% %8.1f%%  %s\n", indent, "", 100 * fraction(s, i, SHARES_CONFIGURED),
+                   100 * fraction(s, i, SHARES_OBSERVED), s->rows[i].address);
+    if (s->n > TEXT_ROWS_MAX)
+        buf_printf(out, "%*s --json lists all %zu addresses.\n", indent, "", s->n);
+}
+
+static void write_percent(struct json *j, const char *key, double share)
+{
+    char text[16];
+    json_raw(j, key, text, (size_t)snprintf(text, sizeof(text), "%.2f", 100 * share));
+}
+
+void shares_write_json(const struct shares *s, struct json *j)
+{
+    json_open(j, "shares", '[');
+    for (size_t i = 0; i < s->n; i++) {
+        json_open(j, NULL, '{');
+        json_text(j, "address", s->rows[i].address);
+        write_percent(j, "configured", fraction(s, i, SHARES_CONFIGURED));
+        write_percent(j, "observed", fraction(s, i, SHARES_OBSERVED));
+        json_close(j, '}');
+    }
+    json_close(j, ']');
+}

@@ -1,0 +1,45 @@
+/* Counts how often each address of a service comes first, and compares such samples. Performs no I/O. */
+#ifndef CLI_DOCTOR_SHARES_H
+#define CLI_DOCTOR_SHARES_H
+
+#include <netinet/in.h>
+
+#include "base/buf.h"
+#include "base/json.h"
+
+#define SHARES_MAX 4096 /* addresses; more than a DNS message can hold */
+
+enum shares_column {
+    SHARES_CONFIGURED, /* the weights */
+    SHARES_SERVER,     /* responses from rollcalld */
+    SHARES_LOOKUPS,    /* results of getaddrinfo in the current round */
+    SHARES_BEFORE,     /* responses from the host's name server before those lookups */
+    SHARES_AFTER,      /* the same, after those lookups */
+    SHARES_OBSERVED,   /* results of getaddrinfo in all rounds */
+    SHARES_COLUMNS,
+};
+
+/* A zeroed table is empty. */
+struct shares {
+    size_t n;
+    unsigned totals[SHARES_COLUMNS];
+    struct shares_row {
+        char address[INET6_ADDRSTRLEN];
+        unsigned counts[SHARES_COLUMNS];
+    } rows[SHARES_MAX];
+};
+
+/* Adds to the count of an address. Ignores a new address if the table is full. */
+void shares_add(struct shares *s, enum shares_column column, const char *address, unsigned count);
+void shares_clear(struct shares *s, enum shares_column column);
+/* Returns true if the proportions of two columns differ by far more than sampling error; false if one is empty. */
+bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference);
+/* Returns true if one configured address has the whole count of the column. */
+bool shares_is_constant(const struct shares *s, enum shares_column column);
+/* Returns true if addresses with different weights came first throughout the current round. */
+bool shares_mix_weights(const struct shares *s);
+/* These write the configured and the observed percentages, as a table or as the member "shares". */
+void shares_write_text(const struct shares *s, int indent, struct buf *out);
+void shares_write_json(const struct shares *s, struct json *j);
+
+#endif
