@@ -1,11 +1,12 @@
 /* The zone file format: the names that rollcalld currently serves, for use in another name server.
  *
  *     NAME, TAG.NAME             A, AAAA, SRV
+ *     all.NAME, all.TAG.NAME     CNAME, because the names above already have all addresses
  *     ID.NAME                    A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
  *     _NAME._tcp, _NAME._udp     SRV
  *     _PORT._tcp.NAME            SRV with the named port; also with _udp
  *
- * rollcalld treats '_' as '-' in these names, so the zone has both spellings. An ID takes precedence over a tag.
+ * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is "all", ID, tag.
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
@@ -13,11 +14,22 @@
 #include <string.h>
 
 #include "cli/export/format.h"
+#include "dns/srv_weights.h"
 
-#define SOA_REFRESH 60
-#define SOA_RETRY   10
-#define SOA_EXPIRE  86400
-#define OWNER_MAX   (2 * FORMAT_TEXT_MAX + 32)
+#define SOA_REFRESH   60
+#define SOA_RETRY     10
+#define SOA_EXPIRE    86400
+#define NAME_TEXT_MAX 253 /* Characters in a name without the final dot (RFC 1035 section 2.3.4). */
+#define OWNER_MAX     (2 * FORMAT_TEXT_MAX + 32)
+
+/* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
+struct member {
+    char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
+    const char *original;             /* the tag as registered, or NULL for a port */
+    const struct instance_spec *desc;
+    size_t order;
+    uint16_t port;
+};
 
 /* ── records ── */
 
@@ -44,12 +56,29 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
     free(addresses);
 }
 
+/* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct instance_spec *d, uint16_t port)
+                      const struct instance_spec *const *descs, const struct member *ports, size_t n)
 {
     char id[INSTANCE_ID_MAX + 1];
-    buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s.%s\n", owner, d->priority, d->weight, port, label_fold(d->id, id),
-               s->folded);
+    struct srv_weights all = {0};
+    for (size_t i = 0; i < n; i++)
+        srv_weights_add(&all, descs[i]->weight);
+    for (size_t i = 0; i < n; i++)
+        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s.%s\n", owner, descs[i]->priority,
+                   srv_weights_scale(&all, descs[i]->weight), ports != NULL ? ports[i].port : descs[i]->port,
+                   label_fold(descs[i]->id, id), s->folded);
+}
+
+static bool name_fits(const struct format_run *f, size_t owner_len)
+{
+    return owner_len + 1 + strlen(f->options->domain) <= NAME_TEXT_MAX;
+}
+
+static void write_complete_alias(struct format_run *f, const char *owner)
+{
+    if (name_fits(f, strlen("all.") + strlen(owner)))
+        buf_printf(f->out, "all.%s\tIN\tCNAME\t%s\n", owner, owner);
 }
 
 static void write_all(struct format_run *f, const struct catalog_service *s, const char *owner,
@@ -57,8 +86,7 @@ static void write_all(struct format_run *f, const struct catalog_service *s, con
 {
     write_addresses(f, owner, members, n, false);
     write_addresses(f, owner, members, n, true);
-    for (size_t i = 0; i < n; i++)
-        write_srv(f, s, owner, members[i], members[i]->port);
+    write_srv(f, s, owner, members, NULL, n);
 }
 
 /* Escapes the contents of a quoted character-string, using \DDD for unprintable bytes (RFC 1035 section 5.1). */
@@ -93,15 +121,6 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
 
 /* ── groups ── */
 
-/* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
-struct member {
-    char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
-    const char *original;             /* the tag as registered, or NULL for a port */
-    const struct instance_spec *desc;
-    size_t order;
-    uint16_t port;
-};
-
 static int compare_members(const void *a, const void *b)
 {
     const struct member *x = a, *y = b;
@@ -127,7 +146,7 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct me
     size_t n = 0;
     for (size_t i = 0; i < d->n_tags; i++) {
         const char *tag = d->more->tags[i];
-        if (!tag_is_label(tag) || is_id(s, label_fold(tag, out[n].name)))
+        if (!tag_is_name(tag) || is_id(s, label_fold(tag, out[n].name)))
             continue;
         out[n].original = tag;
         out[n].desc = d;
@@ -163,14 +182,16 @@ struct group_kind {
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
                       const struct instance_spec *const *descs, size_t n)
 {
+    if (label_is_all(owner) || !name_fits(f, strlen(owner)))
+        return;
     write_all(f, s, owner, descs, n);
+    write_complete_alias(f, owner);
 }
 
 static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
                        const struct instance_spec *const *descs, size_t n)
 {
-    for (size_t i = 0; i < n; i++)
-        write_srv(f, s, owner, m[i].desc, m[i].port);
+    write_srv(f, s, owner, descs, m, n);
 }
 
 /* Writes the records of GROUP.NAME, and repeats them under the original spelling if that contains '_'. */
@@ -222,10 +243,11 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     char owner[OWNER_MAX];
     static const char *const protocols[] = {"._tcp", "._udp"};
     write_all(f, s, name, descs, s->n);
+    if (s->n > 0)
+        write_complete_alias(f, name);
     for (size_t p = 0; p < 2; p++) {
         strcat(strcat(strcpy(owner, "_"), name), protocols[p]);
-        for (size_t i = 0; i < s->n; i++)
-            write_srv(f, s, owner, descs[i], descs[i]->port);
+        write_srv(f, s, owner, descs, NULL, s->n);
     }
 }
 
@@ -234,9 +256,11 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     char owner[OWNER_MAX];
     label_fold(d->id, owner);
     strcat(strcat(owner, "."), s->folded);
+    f->n_instances++;
+    if (label_is_all(owner))
+        return;
     write_all(f, s, owner, &d, 1);
     write_txt(f, owner, d);
-    f->n_instances++;
 }
 
 static void service(struct format_run *f, const struct catalog_service *s)

@@ -141,11 +141,12 @@ def test_prometheus_gets_a_list_of_groups(server):
 
 
 def test_exported_zone_matches_dns_responses(server):
-    s = server(domain="example.internal", options={"dns.domain": "example.internal"})
+    s = server(domain="example.internal", options={"dns.domain": "example.internal", "dns.answer": "all"})
     fill(s)
+    s.call("REGISTER", "web", "10.0.0.9", 80, "TAG", "v1.2", "TAG", "all", "TAG", ".".join(["x" * 60] * 4), "WEIGHT", 9)
     zone = export(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
     names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
-             "six.user-service")
+             "six.user-service", "v1.2.web")
     z = dns.zone.from_text(zone, origin="example.internal.", relativize=False)
     for name in names:
         for kind in ("A", "AAAA", "SRV", "TXT"):
@@ -153,6 +154,7 @@ def test_exported_zone_matches_dns_responses(server):
             texts = sorted(r.to_text() for r in ours) if ours is not None else []
             theirs = [t.replace(".user_service.", ".user-service.") for t in s.ask(f"{name}.example.internal", kind)]
             assert texts == sorted(theirs), (name, kind)
+    assert z.get_rdataset("all.web.example.internal.", "CNAME")[0].to_text() == "web.example.internal."
     assert z.get_rdataset("example.internal.", "SOA")[0].mname.to_text() == "ns.elsewhere."
 
 
