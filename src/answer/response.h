@@ -73,6 +73,7 @@ struct selection {
  * only prefetches to have no effect and removes calls to it. */
 __attribute__((always_inline)) static inline void prefetch_lines(const void *at, unsigned n)
 {
+#pragma GCC unroll 8
     for (unsigned i = 0; i < n; i++)
         __builtin_prefetch((const void *)((uintptr_t)at + 64 * (uintptr_t)i));
 }

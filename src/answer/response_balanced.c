@@ -38,32 +38,26 @@ static uint32_t next_index(const struct response *resp, const struct selection *
         .transaction = path->port != 0 ? rrset | (uint32_t)path->port << 16 | wire_get16(resp->packet) : 0,
         .counter = &sel->positions[set->position],
         .wrap = set->wrap,
+        .step = set->step,
         .family = set->position,
     };
     return rotation_next(&resp->reader->rotation, &q);
 }
 
-/* Inlined for each record length, so that a copy is one or two instructions. */
-static inline void copy_records(uint8_t *to, const uint8_t *ring, const uint16_t *members, uint32_t n, size_t rr_len)
+/* Copies runs of records from the ring, and returns how many of the `*n_selected` records fit. */
+static uint32_t put_runs(struct response *resp, const struct balance_query *b, const struct balance_run *run,
+                         uint32_t n_runs, uint32_t *n_selected)
 {
-    for (uint32_t i = 0; i < n; i++)
-        memcpy(to + i * rr_len, ring + members[i] * rr_len, rr_len);
-}
-
-/* Writes n records: the listed members or, if `members` is NULL, consecutive ones. Returns the number that fit. */
-static uint32_t put_members(struct response *resp, const struct balance_query *b, const uint16_t *members, uint32_t n)
-{
-    const uint8_t *ring = b->addresses - RR_FIXED;
-    if (n * b->stride > response_room(resp))
-        n = (uint32_t)(response_room(resp) / b->stride);
-    if (members == NULL)
-        memcpy(resp->at, ring + b->first * b->stride, n * b->stride);
-    else if (b->set->len == 4)
-        copy_records(resp->at, ring, members, n, RR_FIXED + 4);
-    else
-        copy_records(resp->at, ring, members, n, RR_FIXED + 16);
-    resp->at += n * b->stride;
-    return n;
+    uint32_t written = 0;
+    for (*n_selected = 0; n_runs > 0; n_runs--, run++) {
+        size_t n = run->n * b->stride <= response_room(resp) ? run->n : response_room(resp) / b->stride;
+        uint8_t *to = resp->at;
+        resp->at += n * b->stride;
+        written += (uint32_t)n;
+        *n_selected += run->n;
+        memcpy(to, b->addresses - RR_FIXED + run->first * b->stride, n * b->stride);
+    }
+    return written;
 }
 
 uint32_t response_put_balanced(struct response *resp, const struct selection *sel, uint32_t *n_selected)
@@ -87,12 +81,11 @@ uint32_t response_put_balanced(struct response *resp, const struct selection *se
         if (scope > q->subnet[SUBNET_SCOPE_AT])
             q->subnet[SUBNET_SCOPE_AT] = scope;
     }
-    uint16_t *members = resp->reader->selected;
-    uint32_t n_listed = balance_select(&b, members), n = n_listed != 0 ? n_listed : b.max;
-    if (n < set->n) {
+    struct balance_run *runs = resp->reader->selected;
+    uint32_t written = put_runs(resp, &b, runs, balance_select(&b, runs), n_selected);
+    if (*n_selected < set->n) {
         q->extras |= QUERY_NARROWED;
         resp->narrowed_ede = (const uint8_t *)&b.set->members[b.set->n];
     }
-    *n_selected = n;
-    return put_members(resp, &b, n_listed != 0 ? members : NULL, n);
+    return written;
 }

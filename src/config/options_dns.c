@@ -183,7 +183,8 @@ static const struct option dns_options[] = {
     {"dns", "client_subnet_from", &option_clients, AT(dns.client_subnet_from), .value = "", .sample = "10.0.0.53",
      .help = "Resolvers whose EDNS Client Subnet option is trusted. For their queries, that subnet determines the "
              "client's region instead of the source address. The keyword local means this host and its directly "
-             "connected networks. If empty, no resolver is trusted."},
+             "connected networks. If empty, no resolver is trusted. Load balancing within a region uses the option "
+             "from any resolver."},
 };
 
 const struct config_section dns_section = {

@@ -100,14 +100,6 @@ static void collect_regional(struct publisher *p, struct candidates *c, uint8_t 
     }
 }
 
-static uint64_t coprime_step(uint64_t n)
-{
-    uint64_t step = n * 618 / 1000;
-    while (step > 1 && wrr_gcd(step, n) != 1)
-        step--;
-    return step > 1 ? step : 1;
-}
-
 /* Chooses a slot by the service's order policy. Each candidate has weight / divisor slots. */
 static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
@@ -126,7 +118,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
     uint64_t k = c->name->pick++;
     if (c->are_weights_equal)
         return k % slots;
-    return (k % slots) * coprime_step(slots) % slots;
+    return (k % slots) * wrr_step(slots) % slots;
 }
 
 static const struct instance *instance_at(const struct candidates *c, uint64_t slot)

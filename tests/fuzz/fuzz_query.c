@@ -5,6 +5,7 @@
 #include "tests/fuzz/harness.h"
 
 #include <ldns/ldns.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,6 +31,7 @@ static struct dns_fixture *get_fixture(void)
     };
     static const struct dns_fixture_options o = {
         .failover = 1,
+        .policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_BALANCED},
         .zones = {"www IN CNAME web\nold IN CNAME db\n@ IN MX 10 mail\nmail IN A 192.0.2.1\n"
                   "@ MX 20 web\n*.a CNAME web\n*.l CNAME x.l\ns NS n.s\ns NS web\nn.s A 192.0.2.2\n"
                   "d DNAME service.local.\ng DNAME grows.with.each.link.g\n"},
@@ -39,16 +41,17 @@ static struct dns_fixture *get_fixture(void)
     dns_fixture_init(&s, &o);
     must(atexit(free_fixture) == 0);
     for (unsigned i = 0; i < 30; i++) {
-        char id[16] = {'n', (char)('a' + i % 26), (char)('a' + i / 26)};
+        char id[16] = {'n', (char)('a' + i % 26), (char)('a' + i / 26)}, address[48];
+        snprintf(address, sizeof(address), "10.0.%u.%u,2001:db8::%u", i % 5, i + 1, i + 1);
         dns_fixture_add(&s, i % 3 == 0 ? "user_service" : "web",
                         &(struct test_instance){.id = id,
-                                                .address = i % 2 == 0 ? "10.0.0.1,2001:db8::1" : "10.0.0.2",
+                                                .address = i % 2 == 0 ? address : "10.0.0.2",
                                                 .weight = 1 + i % 4,
                                                 .priority = i % 2,
                                                 .region = i % 3 == 0   ? NULL
                                                           : i % 2 == 0 ? "a"
                                                                        : "b",
-                                                .tags = {"blue"},
+                                                .tags = {"blue", "v1.2"},
                                                 .ports = {{"http", "8080"}},
                                                 .meta = {{"k", "v"}}});
     }

@@ -116,24 +116,24 @@ void balance_set_init(struct balance_set *set, struct balance_input *inputs)
 
 /* ── selection ── */
 
-struct match {       /* The relation of an address to the nearest source address. */
+struct proximity {   /* The relation of an address to the nearest source address. */
     int bits;        /* Length of the common prefix, or -1 if there is no source. */
     int subnet_bits; /* The address is in the source's subnet if `bits` is at least this. */
 };
 
-static inline struct match match_host(const struct balance_host *host, struct balance_address a, size_t len)
+static inline struct proximity match_host(const struct balance_host *host, struct balance_address a, size_t len)
 {
     const struct balance_source *s = host->sources[len == 16];
     uint32_t n = host->n[len == 16];
     if (n == 0)
-        return (struct match){-1, 0};
+        return (struct proximity){-1, 0};
     while (n > 2) { /* The nearest source is one of the two that enclose the address. */
         uint32_t half = (n - 1) / 2;
         s += is_below(a, s[half].address) ? 0 : half;
         n -= half;
     }
     int lower = common_bits(a, s->address), upper = common_bits(a, s[n - 1].address);
-    return lower > upper ? (struct match){lower, s->subnet_bits} : (struct match){upper, s[n - 1].subnet_bits};
+    return lower > upper ? (struct proximity){lower, s->subnet_bits} : (struct proximity){upper, s[n - 1].subnet_bits};
 }
 
 struct location {
@@ -148,7 +148,7 @@ static inline struct location locate(const struct balance_host *host, const stru
     struct location at = {.is_local = true, .kind = kind_of(c->address, c->len)};
     if (at.kind == KIND_LOOPBACK)
         return at;
-    struct match m = match_host(host, c->address, c->len);
+    struct proximity m = match_host(host, c->address, c->len);
     at.is_local = m.bits == ADDRESS_BITS && c->known_bits == 8 * c->len;
     at.subnet_bits = m.bits >= m.subnet_bits && c->known_bits >= m.subnet_bits ? m.subnet_bits : SUBNET_BITS_MIN;
     return at;
@@ -160,56 +160,78 @@ static inline struct balance_address address_of(const struct balance_query *q, u
 }
 
 /* If the client's source address for this member is unknown, assumes the worst case, in which no other member ties. */
-__attribute__((always_inline)) static inline struct match match_member(const struct balance_query *q,
-                                                                       struct location at, uint32_t i)
+__attribute__((always_inline)) static inline struct proximity match_member(const struct balance_query *q,
+                                                                           struct location at, uint32_t i)
 {
     struct balance_address a = address_of(q, i);
     if (at.is_local)
         return match_host(q->host, a, q->set->len);
     int bits = common_bits(a, q->client.address);
     bool is_known = q->client.len == q->set->len && at.kind == q->set->members[i].kind && bits < q->client.known_bits;
-    return (struct match){is_known ? bits : ADDRESS_BITS, at.subnet_bits};
+    return (struct proximity){is_known ? bits : ADDRESS_BITS, at.subnet_bits};
 }
 
-/* Returns the cyclic successor of member i among the members that share more than `bits` bits with it. */
-static inline uint32_t next_member(const struct balance_member *members, uint32_t i, int bits)
+/* Returns the first of the members that share more than `bits` bits with member i. */
+static inline uint32_t class_start(const struct balance_set *set, uint32_t i, int bits)
 {
-    if (members[i].next_bits > bits)
-        return i + 1;
-    while (i > 0 && members[i - 1].next_bits > bits)
-        i--;
-    return i;
+    if (bits < set->common_bits)
+        return 0;
+    const struct balance_member *m = set->members + i;
+    while (m > set->members && m[-1].next_bits > bits)
+        m--;
+    return (uint32_t)(m - set->members);
 }
 
-/* Selects from all IPv4 addresses outside the client's subnets, which tie whatever their prefix. */
-static uint32_t select_routed(const struct balance_query *q, struct location at, struct match m, uint16_t *out)
+/* Selects a window of the members that share more than `bits` bits with the first one. */
+static inline uint32_t select_window(const struct balance_query *q, int bits, struct balance_run *out)
+{
+    const struct balance_member *m = q->set->members + q->first;
+    size_t n = bits < q->set->common_bits ? q->max : 1;
+    while (n < q->max && m[n - 1].next_bits > bits)
+        n++;
+    out[0] = (struct balance_run){(uint16_t)q->first, (uint16_t)n};
+    if (n == q->max)
+        return 1;
+    uint32_t start = class_start(q->set, q->first, bits), before = q->first - start;
+    out[1] = (struct balance_run){(uint16_t)start, (uint16_t)(before < q->max - n ? before : q->max - n)};
+    return 1U + (before > 0);
+}
+
+/* Like select_window, but skips the members that are too light. If `is_routed`, the class consists of all IPv4
+ * addresses outside the client's subnets, which tie whatever their prefix. */
+static inline uint32_t select_filtered(const struct balance_query *q, struct location at, struct proximity m,
+                                       bool is_routed, struct balance_run *out)
 {
     const struct balance_member *members = q->set->members;
-    uint32_t n = 1;
-    for (uint32_t i = q->first, next; n < q->max && (next = next_member(members, i, -1)) != q->first; i = next) {
-        if (members[i].next_bits <= m.bits)
-            m = match_member(q, at, next);
-        if (m.bits < m.subnet_bits && members[next].weight > q->level)
-            out[n++] = (uint16_t)next;
+    const int bits = is_routed ? -1 : m.bits;
+    struct balance_run *run = out;
+    *run = (struct balance_run){(uint16_t)q->first, 1};
+    for (uint32_t i = q->first, end = i + 1, left = q->max - 1; left > 0;) {
+        int shared = members[i].next_bits;
+        i = shared > bits ? i + 1 : class_start(q->set, i, bits);
+        if (i == q->first)
+            break;
+        if (is_routed && shared <= m.bits)
+            m = match_member(q, at, i);
+        if (members[i].weight <= q->level || (is_routed && m.bits >= m.subnet_bits))
+            continue;
+        if (i != end)
+            *++run = (struct balance_run){(uint16_t)i, 0};
+        run->n++;
+        end = i + 1;
+        left--;
     }
-    return n;
+    return (uint32_t)(run - out) + 1;
 }
 
-uint32_t balance_select(const struct balance_query *q, uint16_t *out)
+uint32_t balance_select(const struct balance_query *q, struct balance_run *out)
 {
     const struct balance_set *set = q->set;
     struct location at = locate(q->host, &q->client);
-    struct match m = match_member(q, at, q->first);
-    if (m.bits < set->common_bits && q->level < set->min_weight)
-        return 0;
-    out[0] = (uint16_t)q->first;
-    if (set->is_v4_only && m.bits < m.subnet_bits && m.bits >= set->common_bits)
-        return select_routed(q, at, m, out);
-    uint32_t n = 1;
-    for (uint32_t i = q->first; n < q->max && (i = next_member(set->members, i, m.bits)) != q->first;)
-        if (set->members[i].weight > q->level)
-            out[n++] = (uint16_t)i;
-    return n;
+    struct proximity m = match_member(q, at, q->first);
+    if (m.bits >= set->common_bits && m.bits < m.subnet_bits && set->is_v4_only)
+        return select_filtered(q, at, m, true, out);
+    return q->level < set->min_weight ? select_window(q, m.bits, out) : select_filtered(q, at, m, false, out);
 }
 
 uint8_t balance_scope(const struct balance_query *q)

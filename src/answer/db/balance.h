@@ -93,11 +93,14 @@ struct balance_query {
     uint32_t max;   /* Maximum number of members to select: 1 to BALANCE_MAX, and at most set->n. */
 };
 
-/* Stores the members of the response in `out`, starting with q->first, and returns their number. Returns 0 instead if
- * all members are interchangeable: the response is then q->max consecutive members, wrapping around.
+struct balance_run { /* Consecutive members. Member 0 follows the last one. */
+    uint16_t first, n;
+};
+
+/* Stores the members of the response in `out`, starting with q->first. Returns the number of runs: 1 to q->max.
  *
  * Averaged over a rotation, the time does not depend on the size of the set. */
-uint32_t balance_select(const struct balance_query *q, uint16_t *out);
+uint32_t balance_select(const struct balance_query *q, struct balance_run *out);
 /* Returns how many leading bits of the client's address the selection depends on (RFC 7871 section 7.2.1). The result
  * is the same for every q->first; otherwise a cache would give the members with a wider scope to more clients. */
 uint8_t balance_scope(const struct balance_query *q);

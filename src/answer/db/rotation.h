@@ -1,6 +1,7 @@
 /* A worker's rotation positions for recent clients. With only one counter per name, two clients that query in turn
  * would each receive every second instance. The table is direct-mapped. A client that is new, or whose entry was
- * overwritten, continues from the name's counter. */
+ * overwritten, starts one large step after the previous new client. Adjacent starts would make clients that fill their
+ * connection pools together use nearly the same instances. */
 #ifndef ANSWER_DB_ROTATION_H
 #define ANSWER_DB_ROTATION_H
 
@@ -22,8 +23,8 @@ struct rotation_clients {
 struct rotation_query {
     uint64_t client;      /* Hash of the RRset, the client's address and the server address that it queried. */
     uint64_t transaction; /* Identifies the name, the source port and the message ID; 0 if unknown. */
-    uint32_t *counter;    /* The RRset's position for all clients. */
-    uint32_t wrap;        /* See template_set.wrap. */
+    uint32_t *counter;    /* The position of the RRset's next new client. */
+    uint32_t wrap, step;  /* See struct template_set. */
     uint8_t family;       /* 0 for A, 1 for AAAA. */
 };
 
@@ -48,9 +49,11 @@ static inline uint32_t rotation_next(struct rotation_clients *r, const struct ro
         *c = (struct rotation_client){tag, recent->index + 1};
         return recent->index;
     }
-    uint32_t shared = rotation_advance(q->counter, q->wrap);
-    if (c->tag != tag)
-        *c = (struct rotation_client){tag, shared};
+    if (c->tag != tag) {
+        *c = (struct rotation_client){tag, *q->counter};
+        uint64_t next = (uint64_t)*q->counter + q->step;
+        *q->counter = (uint32_t)(next < q->wrap ? next : next - q->wrap);
+    }
     uint32_t index = rotation_advance(&c->position, q->wrap);
     *recent = (struct rotation_recent){q->transaction, q->client, index, ROTATION_COPIES};
     return index;

@@ -67,7 +67,7 @@ struct answer_reader {
     /* Indexed by rotation id. The control thread allocates a chunk before it publishes an id in that chunk. */
     rotation_position *chunks[ROTATION_CHUNKS];
     struct rotation_clients rotation;
-    uint16_t selected[BALANCE_MAX]; /* Scratch space for balance_select. */
+    struct balance_run selected[BALANCE_MAX]; /* Scratch space for balance_select. */
     struct build_queue build_queue;
     bool needs_wakeup; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
 } __attribute__((aligned(64)));

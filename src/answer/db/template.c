@@ -263,7 +263,10 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->shape = TEMPLATE_PICKED;
     else
         set->shape = set->n_groups == 1 && set->rr_len != 0 ? TEMPLATE_RUN : TEMPLATE_RUNS;
+    uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
+    set->wrap = UINT32_MAX - UINT32_MAX % period;
     if (source->balance_len > 0) {
+        set->step = (uint32_t)wrr_step(period);
         set->shape = TEMPLATE_BALANCED;
         set->balance = offset_in(layout, layout->words);
         memcpy(layout->words, p->source->bytes.data + source->balance, source->balance_len);
@@ -271,8 +274,6 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
     }
     if (source->is_standby)
         set->shape = TEMPLATE_STANDBY;
-    uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
-    set->wrap = UINT32_MAX - UINT32_MAX % period;
 }
 
 static int template_fill(const struct template_plan *p, struct response_template **out)

@@ -68,6 +68,7 @@ struct template_set {
     uint32_t ttl_s;
     uint32_t groups;  /* Offset of the array of priority groups in the template. */
     uint32_t balance; /* For TEMPLATE_BALANCED, the offset of a balance_set that is followed by an EDE option. */
+    uint32_t step;    /* For TEMPLATE_BALANCED, the wrr_step of the first group's cycle length. */
 };
 
 /* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed

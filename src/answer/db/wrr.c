@@ -20,6 +20,14 @@ uint64_t wrr_gcd(uint64_t a, uint64_t b)
     return a;
 }
 
+uint64_t wrr_step(uint64_t n)
+{
+    uint64_t step = n * 618 / 1000;
+    while (step > 1 && wrr_gcd(step, n) != 1)
+        step--;
+    return step > 1 ? step : 1;
+}
+
 static int remainder_compare(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;

@@ -23,5 +23,7 @@ int wrr_init(struct wrr_schedule *s, const uint32_t *weights, uint32_t n) MUST_C
 void wrr_fini(struct wrr_schedule *s);
 /* Returns the greatest common divisor; gcd(n, 0) is n. */
 uint64_t wrr_gcd(uint64_t a, uint64_t b);
+/* Returns a step near 0.618 n that is coprime with n. Its multiples visit all n slots and stay evenly spread. */
+uint64_t wrr_step(uint64_t n);
 
 #endif

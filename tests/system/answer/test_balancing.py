@@ -1,8 +1,18 @@
 """Load balancing, observed through DNS queries. With a single worker the distribution is exact."""
 
+import contextlib
+import os
+import random
+import socket
 from collections import Counter
 
+import dns.message
+import dns.query
 import pytest
+
+import hosts
+from lone_host import LoneHost
+from waiting import wait_until
 
 
 def first_of(s, name, rdtype, n):
@@ -62,12 +72,74 @@ def test_update_keeps_the_rotation_index(server):
     assert set(seen.values()) == {10}
 
 
-@pytest.mark.parametrize("mode,count", [("one", 1), ("all", 20), ("subset", 8)])
+@pytest.mark.parametrize("mode,count", [("one", 1), ("all", 20), ("subset", 8), ("balanced", 8)])
 def test_answer_modes(server, mode, count):
     s = server(config=f"[service web]\nanswer = {mode}\n")
     for i in range(20):
-        s.call("REGISTER", "web", f"10.0.0.{i + 1}", 80)
+        s.call("REGISTER", "web", f"198.51.100.{i + 1}", 80)
     assert len(s.ask("web.service.local")) == count
+    assert len(s.ask("all.web.service.local")) == 20
+
+
+def test_narrowed_response_names_the_complete_set(server):
+    s = server()
+    for i in range(200):
+        s.call("REGISTER", "web", f"127.0.0.{i + 1}", 80, "TAG", "v1.2" if i < 20 else "old")
+    for name, count in (("web.service.local", 200), ("v1.2.web.service.local", 20)):
+        assert f"(balanced subset of all.{name}" in s.dns.dig(name)
+        assert "EDE" not in s.dns.dig(f"all.{name}")
+        assert len(set(s.dns.dig("+noedns", "+short", f"all.{name}").split())) == count  # retries over TCP, like glibc
+
+
+@pytest.mark.parametrize("listen", ["0.0.0.0:0", "127.0.0.1:0, 127.0.0.2:0, 127.0.0.3:0"])
+def test_copies_of_a_query_receive_the_same_address(server, listen):
+    """musl sends each query to all name servers from one socket, and any of the responses may arrive first."""
+    s = server(dns=listen, options={"server.workers": 1})
+    for i in (1, 2, 3):
+        s.call("REGISTER", "web", f"198.51.100.{i}", 80)
+    ports = [int(address.rsplit(":", 1)[1]) for address in s.ready["dns"]] * 3
+    seen = Counter()
+    for number in range(30):
+        query = dns.message.make_query("web.service.local", "A", id=number)
+        with socket.socket(type=socket.SOCK_DGRAM) as sock:
+            sock.setblocking(False)
+            firsts = {dns.query.udp(query, f"127.0.0.{i + 1}", 60, ports[i], sock=sock).answer[0][0]
+                      for i in random.sample(range(3), 3)}
+        assert len(firsts) == 1
+        seen.update(firsts)
+    assert list(seen.values()) == [10, 10, 10]
+
+
+def test_local_clients_stay_balanced_when_the_host_joins_a_subnet(server, tmp_path):
+    addresses = [f"172.16.0.{i}" for i in (21, 22, 23, 24)]
+    if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(LoneHost(str(tmp_path))) as host:
+        (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        host.run("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth1")
+        host.run("ip", "address", "add", "fd00::20/64", "dev", "eth0")  # glibc sorts only on a host with IPv6
+        with host:
+            s = server(dns="127.0.0.1:53", options={"server.workers": 1}, through=host.wrapper)
+            for address in addresses:
+                s.call("REGISTER", "web", address, 80)
+
+        def resolve():
+            return [line.split()[0] for line in host.output("getent", "ahostsv4", s.name("web")).splitlines()]
+
+        assert set(resolve()) == set(addresses)
+        host.run("ip", "address", "add", "172.16.0.20/24", "dev", "eth0")
+        wait_until(lambda: set(resolve()) < set(addresses))
+        assert sorted(resolve()[0] for _ in addresses) == addresses
+
+
+def test_srv_weights_keep_their_ratio_when_divided_by_256(server):
+    s = server()
+    for registered, published in (([10, 10], [10, 10]), ([10, 90], [2560, 23040]), ([1, 255], [256, 65280]),
+                                  ([100, 900], [256, 2304]), ([512, 1024], [512, 1024]), ([301, 600], [32809, 65400]),
+                                  ([1, 65535], [1, 65535])):
+        for i, weight in enumerate(registered):
+            s.call("REGISTER", "web", f"198.51.100.{i + 1}", 80, "WEIGHT", weight)
+        assert sorted(int(record.split()[1]) for record in s.ask("web.service.local", "SRV")) == published
 
 
 def test_order_fixed(server):

@@ -153,3 +153,34 @@ def test_out_of_zone_names_are_refused(daemon, name):
 def test_question_case_is_preserved(daemon):
     for text in ("uSeR_sErViCe.SERVICE.local", "ABSENT.service.LOCAL", "example.COM"):
         assert daemon.query(text, "A").question[0].name.to_text() == text + "."
+
+
+def test_dotted_tag_and_its_parents(server):
+    s = server(options={"dns.on_empty": "nxdomain"})
+    s.call("REGISTER", "web", "10.0.0.2", 80, "TAG", "3", "CHECK", "ttl 1h")  # starting
+    assert s.dns.rcode(f"3.web.{D}") == "NXDOMAIN"
+    too_long = ".".join(["x" * 60] * 4)
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TAG", "V1.2.3", "TAG", "x..y", "TAG", "z.", "TAG", too_long)
+    for name in ("3.web", "2.3.web"):  # A resolver that minimises query names stops at NXDOMAIN (RFC 9156).
+        assert (s.dns.rcode(f"{name}.{D}"), s.ask(f"{name}.{D}")) == ("NOERROR", [])
+    assert s.ask(f"all.v1.2.3.web.{D}") == s.ask(f"v1.2.3.web.{D}") == ["10.0.0.1"]
+    for name in (r"v1\.2\.3.web", "v2.2.3.web", "all.2.3.web", "y.web", "z.web", "all.a.web", "all.all.web"):
+        assert s.dns.rcode(f"{name}.{D}") == "NXDOMAIN", name
+    s.call("DEREGISTER", "web", "a")
+    for name in ("2.3.web", "v1.2.3.web", "all.v1.2.3.web"):
+        assert s.dns.rcode(f"{name}.{D}") == "NXDOMAIN", name
+
+
+@pytest.mark.parametrize("service", ["web", "all"])
+def test_precedence_is_all_then_id_then_tag(server, service):
+    s = server()
+    s.call("REGISTER", service, "10.0.0.1", 80, "ID", "all", "TAG", "b", "TAG", "x", "TAG", "v.c")
+    s.call("REGISTER", service, "10.0.0.2", 80, "ID", "b", "TAG", "all", "TAG", "all.x")
+    s.call("REGISTER", service, "10.0.0.3", 80, "ID", "c", "TAG", "v.all")
+    expected = {"all": "123", "b": "2", "all.x": "1", "c": "3", "v.c": "1", "v.all": "3", "all.all": "1"}
+    for name, numbers in expected.items():
+        assert sorted(s.ask(f"{name}.{service}.{D}")) == [f"10.0.0.{n}" for n in numbers], name
+    s.call("DEREGISTER", service, "b")
+    assert s.ask(f"b.{service}.{D}") == s.ask(f"all.x.{service}.{D}") == ["10.0.0.1"]
+    s.call("DEREGISTER", service, "all")
+    assert s.ask(f"all.{service}.{D}") == s.ask(f"{service}.{D}") == ["10.0.0.3"]

@@ -35,7 +35,8 @@ def daemon(server):
     return s
 
 
-def ask(s, client, *args, name="web.service.local"):
+def ask(s, client, *args, name="all.web.service.local"):
+    """Queries the complete name by default, because a balanced response depends on this host's subnets."""
     return set(s.dns.dig("-b", client, name, "A", "+short", *args).split())
 
 
@@ -43,6 +44,7 @@ def test_clients_get_instances_of_their_region(daemon):
     for args in ([], ["+tcp"]):
         for client, expected in LOCAL.items():
             assert ask(daemon, client, *args) == expected
+            assert set() < ask(daemon, client, *args, name="web.service.local") <= expected
         assert ask(daemon, NO_REGION, *args) == {"10.1.0.1", "10.2.0.1", "192.168.0.2", "10.3.0.1"}
     assert ask(daemon, US, name="us2.web.service.local") == {"198.51.100.2"}
     assert ask(daemon, EU, name="us2.web.service.local") == {"192.168.0.2"}

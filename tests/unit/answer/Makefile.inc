@@ -7,7 +7,8 @@ unit_tests += \
 	tests/unit/answer/test_differential \
 	tests/unit/answer/test_edge_cases \
 	tests/unit/answer/test_failover \
-	tests/unit/answer/test_rrl
+	tests/unit/answer/test_rrl \
+	tests/unit/answer/test_shares
 
 tests_unit_answer_db_test_wrr_SOURCES = tests/unit/answer/db/test_wrr.c $(heap)
 tests_unit_answer_db_test_wrr_LDFLAGS = $(WRAP_HEAP)
@@ -18,3 +19,5 @@ tests_unit_answer_test_differential_SOURCES = tests/unit/answer/test_differentia
 	tests/unit/answer/reference_private.h $(dns_fixture)
 tests_unit_answer_test_edge_cases_SOURCES = tests/unit/answer/test_edge_cases.c $(dns_fixture)
 tests_unit_answer_test_failover_SOURCES = tests/unit/answer/test_failover.c $(dns_fixture)
+tests_unit_answer_test_shares_SOURCES = tests/unit/answer/test_shares.c \
+	tests/unit/answer/sorters.c tests/unit/answer/sorters.h $(dns_fixture)

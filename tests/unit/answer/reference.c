@@ -340,7 +340,7 @@ static void read_query(const uint8_t *query, size_t len, struct ref_query *q)
     q->has_keepalive = ref_get16(opt + 9) >= 4 && ref_get16(opt + 11) == 11;
 }
 
-static void put_opt(struct encoder *o, const struct ref_model *w, const struct ref_query *q, int ede, const char *text)
+static void put_opt(struct encoder *o, const struct ref_model *w, const struct ref_query *q)
 {
     uint8_t *opt = o->bytes + o->len;
     memset(opt, 0, 11);
@@ -354,16 +354,23 @@ static void put_opt(struct encoder *o, const struct ref_model *w, const struct r
         ref_put16(opt + 15, w->keepalive);
         len = 6;
     }
-    if (ede >= 0 && o->len + 11 + len + 6 + strlen(text) <= o->limit) {
-        ref_put16(opt + 11 + len, 15);
-        ref_put16(opt + 13 + len, (unsigned)(2 + strlen(text)));
-        ref_put16(opt + 15 + len, (unsigned)ede);
-        memcpy(opt + 17 + len, text, strlen(text));
-        len += 6 + strlen(text);
-    }
     ref_put16(opt + 9, (unsigned)len);
     o->len += 11 + len;
     o->ar++;
+}
+
+/* Appends an EDE, if it fits, to the OPT record at offset `opt_at`. */
+static void put_ede(struct encoder *o, size_t opt_at, int ede, const char *text)
+{
+    uint8_t *at = o->bytes + o->len;
+    if (ede < 0 || o->len + 6 + strlen(text) > o->limit)
+        return;
+    ref_put16(at, 15);
+    ref_put16(at + 2, (unsigned)(2 + strlen(text)));
+    ref_put16(at + 4, (unsigned)ede);
+    memcpy(at + 6, text, strlen(text));
+    o->len += 6 + strlen(text);
+    ref_put16(o->bytes + opt_at + 9, (unsigned)(o->len - opt_at - 11));
 }
 
 static const char *compare(const struct encoder *o, const uint8_t *response, size_t len)
@@ -387,7 +394,7 @@ struct verifier {
     size_t response_len;
     struct encoder *o;
     int ede;
-    char ede_text[64];
+    char ede_text[64], subset_text[2 * NAME_CAP];
     unsigned rcode;
 };
 
@@ -430,6 +437,7 @@ static const char *verify_name(struct verifier *j, struct ref_set *set)
         if (links == LINKS_MAX && set->has_cname)
             return NULL;
         j->ede = set->ede;
+        strcpy(j->subset_text, set->subset_text);
         snprintf(j->ede_text, sizeof(j->ede_text), "%s", set->ede_text);
         if (set->n > 0) {
             size_t at = j->o->len;
@@ -481,8 +489,12 @@ const char *reference_verify(const struct ref_model *w, const uint8_t *query, si
         if (failure != NULL)
             return failure;
     }
-    if (q.has_opt)
-        put_opt(&o, w, &q, j.ede, j.ede_text);
+    if (q.has_opt) {
+        size_t opt_at = o.len;
+        put_opt(&o, w, &q);
+        put_ede(&o, opt_at, j.ede, j.ede_text);
+        put_ede(&o, opt_at, j.subset_text[0] != '\0' ? 0 : -1, j.subset_text);
+    }
     uint16_t flags = ref_get16(query + 2);
     ref_put16(o.bytes + 2, 0x8000 | (flags & 0x0110) | (is_authoritative ? 0x0400 : 0) | (o.tc ? 0x0200 : 0) | j.rcode);
     ref_put16(o.bytes + 6, o.an);

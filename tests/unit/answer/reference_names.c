@@ -253,6 +253,16 @@ static int by_priority(const void *a, const void *b)
     return x->priority < y->priority ? -1 : x->priority > y->priority;
 }
 
+/* The model's weights are below 256, so unequal ones are always multiplied by 256. */
+static void scale_srv_weights(struct ref_set *set)
+{
+    bool weights_differ = false;
+    for (size_t i = 0; i < set->n; i++)
+        weights_differ |= set->rrs[i].weight != set->rrs[0].weight;
+    for (size_t i = 0; i < set->n && weights_differ; i++)
+        ref_put16(set->rrs[i].rdata + 2, (uint16_t)(256 * set->rrs[i].weight));
+}
+
 static bool find_form(const struct ref_model *w, enum form form, const char *domain, const char *loose, uint16_t type,
                       struct ref_set *set)
 {
@@ -280,12 +290,17 @@ static bool find_form(const struct ref_model *w, enum form form, const char *dom
         return false;
     set->is_dynamic = set->name_exists = true;
     bool is_address = type == T_A || type == T_AAAA;
+    if (type == T_SRV)
+        scale_srv_weights(set);
     if (type == T_SRV && set->n > 1)
         /* Relies on glibc's qsort() being a stable merge sort. */
         qsort(set->rrs, set->n, sizeof(set->rrs[0]), by_priority);
     set->n_expected = is_address && form != F_ID && w->policy.max_answers != 0 && w->policy.max_answers < set->n
                           ? w->policy.max_answers
                           : set->n;
+    if (set->n_expected == 1 && set->n > 1 && w->policy.order != REF_FIXED)
+        snprintf(set->subset_text, sizeof(set->subset_text), "balanced subset of all.%.*s%s.",
+                 (int)(strlen(loose) - strlen(domain)), loose, domain);
     if (form != F_ID && served == 0) {
         set->ede = starting == n ? 14 : 0;
         snprintf(set->ede_text, sizeof(set->ede_text), starting == n ? "%u starting" : "%u registered, 0 served", n);

@@ -49,7 +49,8 @@ struct ref_set {
     bool has_cname;
     char target[NAME_CAP];
     char ede_text[64];
-    int ede; /* Extended DNS Error code, or -1 for none. */
+    char subset_text[2 * NAME_CAP]; /* Text of the EDE that names the complete set, or empty. */
+    int ede;                        /* Extended DNS Error code, or -1 for none. */
     bool has_records;
 };
 
