@@ -31,10 +31,16 @@ CHANGING = {
     "a10k-changes": ("A x 10, names at random, while 10,000 instances change and 10,000 leases are renewed per second",
                      "a10k"),
 }
+# key: (title, instance addresses, addresses per response). The load generator runs on this host, at 127.0.0.1.
+BALANCED = {
+    "balanced": ("A x 8 of 10, answer = balanced", [f"198.51.100.{i}" for i in range(1, 11)], 8),
+    "narrowed": ("A x 5 of 10, narrowed for a client in the instances' subnet",
+                 [f"127.0.0.{first + i}" for first in (8, 16) for i in range(5)], 5),
+}
 PACED = {f"{key}, {share} %": (key, share) for key in ("a1", "srv1") for share in (5, 50)}  # % of peak throughput
 DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 10000, "large": 100000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 50, "large": 100}
-SCENARIOS = [*PLAIN, *CHANGING, "regions", "paced", "million"]
+SCENARIOS = [*PLAIN, *BALANCED, *CHANGING, "regions", "paced", "million"]
 REGIONS = {"home": "127.0.0.0/8, 10.0.0.0/16", "north": "10.1.0.0/16", "south": "10.2.0.0/16", "west": "10.3.0.0/16"}
 
 
@@ -46,6 +52,7 @@ class Bench:
         self.skipped = []
         self.results = {}  # (scenario, server) -> [slice]
         self.regional = None  # rollcalld with regions
+        self.balanced = {}  # scenario -> rollcalld with answer = balanced
         self.rates = {}
 
     def wants(self, key):
@@ -105,6 +112,17 @@ class Bench:
             address = f"10.{i % len(REGIONS)}.0.{i}"
             self.regional.call(f"REGISTER {names.service(0)} {address} {names.PORT} TTL 24h")
         self.generators["a1"].warm(self.regional)
+
+    def start_balanced(self, key):
+        _, addresses, count = BALANCED[key]
+        server = self.balanced[key] = self.keep(servers.Rollcalld(self.args.build, {"dns.answer": "balanced"}))
+        for address in addresses:
+            server.call(f"REGISTER {names.service(0)} {address} {names.PORT} TTL 24h")
+        path = os.path.join(self.folder, key)
+        names.write_services(path, 1, ["A"], count)
+        self.generators[key] = self.keep(servers.Generator(self.args.build, path))
+        self.sizes[key] = {"rollcalld": self.generators[key].warm(server)}
+        self.echoes[key] = self.keep(self.echo(self.sizes[key]["rollcalld"]))
 
     def start_million(self):
         """Starts a separate large server, to compare queries for all its names with queries for one service."""
@@ -179,6 +197,7 @@ class Bench:
             plain += [key for key in dict.fromkeys(key for key, _ in PACED.values()) if key not in plain]
         slices = len(plain) * (len(args.servers)) + sum(self.wants(c) for c in (*CHANGING, "regions"))
         slices += len(PACED) * len(args.servers) * self.wants("paced") + 3 * self.wants("million")
+        slices += 2 * sum(map(self.wants, BALANCED))
         self.progress.plan(args.pairs * slices * (args.seconds + 0.02) + len(plain) + args.services / 20000)
         if self.wants("million"):
             self.progress.plan(args.large / 20000 + args.large / 5000)
@@ -186,6 +205,8 @@ class Bench:
             self.start_servers()
         for key in plain:
             self.start_plain(key)
+        for key in filter(self.wants, BALANCED):
+            self.start_balanced(key)
         if self.wants("regions"):
             self.start_regions()
         if self.wants("million"):
@@ -204,6 +225,10 @@ class Bench:
             if key == "a1" and self.wants("regions"):  # Run right after the baseline to limit noise.
                 self.progress.step(f"{self.where}: regions", cost)
                 self.saturate("regions", "rollcalld", self.regional, "a1")
+        for key, balanced in self.balanced.items():
+            for name, server in (("echo", self.echoes[key]), ("rollcalld", balanced)):
+                self.progress.step(f"{self.where}: {key}, {name}", cost)
+                self.saturate(key, name, server, key)
         for key in filter(self.wants, CHANGING):
             self.progress.step(f"{self.where}: {key}", cost)
             self.changing(key)

@@ -4,7 +4,7 @@ from statistics import median
 
 import machine
 import report
-from answers import CHANGING, MIX_PER_S, PACED, PLAIN
+from answers import BALANCED, CHANGING, MIX_PER_S, PACED, PLAIN
 from servers import Gdnsd
 
 
@@ -81,6 +81,8 @@ def goals(bench):
 
     add("CPU per query, A x 10, relative to echo", ("a1", "rollcalld"), ("a1", "echo"), 1.05)
     add("CPU per query, SRV x 10 with additional, relative to echo", ("srv1", "rollcalld"), ("srv1", "echo"), 1.05)
+    for key, (what, _, _) in BALANCED.items():
+        add(f"CPU per query, {what}, relative to echo", (key, "rollcalld"), (key, "echo"), 1.05)
     add("CPU per query, A x 10, relative to gdnsd", ("a1", "rollcalld"), ("a1", "gdnsd"), 1.00)
     services = f"{bench.args.services:,} names relative to one name"
     add(f"A x 10, {services}", ("a10k", "rollcalld"), ("a1", "rollcalld"), 1.15)
@@ -112,6 +114,8 @@ def text(bench):
         if (key, "rollcalld") in bench.results:
             parts.append("### " + what.format(services=args.services) + f" (`{key}`)")
             parts.append(plain_table(bench, key, ("echo", *bench.servers)))
+    for key in bench.balanced:
+        parts += [f"### {BALANCED[key][0]} (`{key}`)", plain_table(bench, key, ("echo", "rollcalld"))]
     if (changing := changing_table(bench)) is not None:
         parts += [f"### With {MIX_PER_S:,} registry requests per second: half renewals, half changes", changing]
     if (paced := paced_table(bench)) is not None:

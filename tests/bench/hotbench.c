@@ -5,11 +5,13 @@
  *
  * measured() contains only the processing of one batch; tests/bench/instructions counts its instructions under
  * callgrind. Keys, seeds and order are fixed, so every run executes the same instructions. */
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
+#include "answer/db/balance.h"
 #include "base/must.h"
 #include "base/rng.h"
 #include "dns/wire.h"
@@ -27,6 +29,9 @@ struct row {
     bool is_out_of_zone; /* Query an out-of-zone name that is in the forwarder's cache. */
     bool has_regions;    /* Use four regions with n_instances each. All clients are in one region. */
     bool has_spillover;  /* Half of the instances in the clients' region are unhealthy. */
+    const char *client;  /* If set, use answer = balanced, and query from this address instead of 127.0.0.1. */
+    bool has_weights;    /* The instances have the weights 1, 2, 3, 1 and so on. */
+    bool is_scattered;   /* Each instance is in a different subnet. */
 };
 
 static const struct row rows[] = {
@@ -55,6 +60,13 @@ static const struct row rows[] = {
     {"a-10-regions", .n_instances = 10, .type = DNS_A, .has_edns = true, .has_regions = true},
     {"srv-10-regions", .n_instances = 10, .type = DNS_SRV, .has_edns = true, .has_regions = true},
     {"a-10-spilling", .n_instances = 10, .type = DNS_A, .has_edns = true, .has_regions = true, .has_spillover = true},
+    {"a-10-balanced", .n_instances = 10, .type = DNS_A, .has_edns = true, .client = "192.0.2.1"},
+    {"a-10-narrowed", .n_instances = 10, .type = DNS_A, .has_edns = true, .client = "10.0.0.12"},
+    {"a-10-narrowed-local", .n_instances = 10, .type = DNS_A, .has_edns = true, .client = "127.0.0.1"},
+    {"a-10-weighted", .n_instances = 10, .type = DNS_A, .has_edns = true, .client = "192.0.2.1", .has_weights = true},
+    {"a-10-scattered", .n_instances = 10, .type = DNS_A, .has_edns = true, .client = "127.0.0.1", .is_scattered = true},
+    {"a-200-narrowed", .n_instances = 200, .type = DNS_A, .has_edns = true, .client = "10.0.0.12"},
+    {"aaaa-10-narrowed", .n_instances = 10, .type = DNS_AAAA, .has_edns = true, .client = "2001:db8::c"},
     {"random-a-edns", .n_services = 10000, .n_instances = 2, .type = DNS_A, .has_edns = true},
     {"random-srv-edns", .n_services = 10000, .n_instances = 2, .type = DNS_SRV, .has_edns = true},
     {"huge-a-edns", .n_services = 100000, .n_instances = 10, .type = DNS_A, .has_edns = true},
@@ -116,10 +128,15 @@ static void populate_regions(const struct row *row)
 static void populate(const struct row *row)
 {
     dns_fixture_init(
-        &fixture,
-        &(struct dns_fixture_options){
-            .regions = regions(row),
-            .policy = {.ttl_s = 5, .answer = ANSWER_ALL, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA}});
+        &fixture, &(struct dns_fixture_options){.regions = regions(row),
+                                                .policy = {.ttl_s = 5,
+                                                           .max_answers = 8,
+                                                           .answer = row->client != NULL ? ANSWER_BALANCED : ANSWER_ALL,
+                                                           .order = ORDER_ROTATE,
+                                                           .on_empty = ON_EMPTY_NODATA}});
+    const struct balance_source host[] = {{balance_address((uint8_t[]){127, 0, 0, 1}, 4), 8, false},
+                                          {balance_address((uint8_t[]){10, 0, 0, 13}, 4), 24, false}};
+    must(answer_db_set_host(fixture.answer_db, host, 2) == 0);
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], id[16], address[32];
         service_name(row, s, service);
@@ -127,8 +144,13 @@ static void populate(const struct row *row)
             populate_regions(row);
         for (uint32_t i = 0; i < row->n_instances && !row->has_regions; i++) {
             snprintf(id, sizeof(id), "node-%02u", i);
-            snprintf(address, sizeof(address), "10.%u.%u.%u", s / 256 % 256, s % 256, i % 256);
-            dns_fixture_add(&fixture, service, &(struct test_instance){.id = id, .address = address});
+            snprintf(address, sizeof(address), "10.%u.%u.%u", s / 256 % 256, (row->is_scattered ? i : s) % 256,
+                     i % 256);
+            if (row->client != NULL && row->type == DNS_AAAA)
+                snprintf(address, sizeof(address), "2001:db8::%x", i);
+            dns_fixture_add(
+                &fixture, service,
+                &(struct test_instance){.id = id, .address = address, .weight = row->has_weights ? 1 + i % 3 : 1});
         }
     }
     must(dns_fixture_flush(&fixture) == 0);
@@ -219,7 +241,10 @@ static void fill_cache(const struct row *row)
 static void prepare(struct bench *b)
 {
     static const struct cookies cookies = {.secrets = {.n = 1}};
-    static const uint8_t address[] = {127, 0, 0, 1};
+    static uint8_t address[16];
+    const char *client = b->row->client != NULL ? b->row->client : "127.0.0.1";
+    bool is_v6 = strchr(client, ':') != NULL;
+    must(inet_pton(is_v6 ? AF_INET6 : AF_INET, client, address) == 1);
     for (size_t i = 0; i < b->n; i++) {
         uint8_t query[512];
         size_t len = random_query(b->row, query);
@@ -229,7 +254,8 @@ static void prepare(struct bench *b)
             (struct answer_item){.packet = packet,
                                  .len = len,
                                  .cap = b->cap,
-                                 .client = {b->row->is_cookie_answered ? &cookies : NULL, address, 4},
+                                 .client = {b->row->is_cookie_answered ? &cookies : NULL, address, is_v6 ? 16 : 4},
+                                 .path = {.port = 1},
                                  .out_of_zone = b->row->is_out_of_zone ? OUT_OF_ZONE_FORWARDED : OUT_OF_ZONE_REFUSED};
     }
 }

@@ -26,11 +26,11 @@ def instance_name(i):
     return f"{instance_id(i)}.{service(i // PER_SERVICE)}.{DOMAIN}"
 
 
-def write_services(path, services, types):
+def write_services(path, services, types, count=PER_SERVICE):
     """Writes a query list with one entry per service and record type."""
     with open(path, "w", encoding="ascii") as f:
         for kind in types:
-            f.writelines(f"{service(n)}.{DOMAIN} {kind} {PER_SERVICE}\n" for n in range(services))
+            f.writelines(f"{service(n)}.{DOMAIN} {kind} {count}\n" for n in range(services))
 
 
 def write_everything(path, services):
