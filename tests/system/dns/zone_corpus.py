@@ -67,9 +67,8 @@ A \# 4 0a00 0001
 TYPE65280 \# 2 abcd""".splitlines()
 
 # Values that replace each field in turn.
-
-IELDS = r"""0 007 255 256 65535 65536 2147483648 4294967296 18446744073709551617 -1 +1 1x 0x1 1.5 1h abc "1" "" @ . \049
-a..b =""".split()
+FIELDS = r"""0 007 255 256 65535 65536 2147483648 4294967296 18446744073709551617 -1 +1 1x 0x1 1.5 1h abc "1" "" @ .
+\049 a..b =""".split()
 
 # Mutations that are not compared. Only BIND checks the contents of these fields, and NSD happens to reject the same
 # text for another reason, such as an unquoted dot. Both also allow a plus sign in the obsolete WKS type.
