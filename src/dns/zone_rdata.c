@@ -241,7 +241,7 @@ static int read_params(struct rdata_parser *p)
         size_t key_len = strcspn(w.at, "= "), skip = key_len + (key_len < w.len);
         const struct zone_word key = {w.at, key_len},
                                value = zone_word_unquote((struct zone_word){w.at + skip, w.len - skip});
-        w = value.len > 0 ? w : key;
+        w = value.len == 0 && key.len > 0 ? key : w; /* ldns accepts an empty value only without the "=". */
         if (zone_word_is(&key, "ech") && value.len % 4 != 0)
             return FIELD_ERROR(p, "invalid base64 in '%.*s'", WORD_ARGS(&w));
         if ((zone_word_is(&key, "port") || zone_word_is(&key, "key3")) && check_number(p, value, UINT16_MAX) != 0)

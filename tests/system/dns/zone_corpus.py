@@ -92,7 +92,7 @@ HTTPS 1 . alpn=h2 no-default-alpn=1|HTTPS 1 . ipv4hint=::1|HTTPS 1 . ipv4hint=
 HTTPS 1 . ipv6hint=10.0.0.1|HTTPS 1 . ech=A
 HTTPS 1 . key65536=a|HTTPS 1 . key65535=a|HTTPS 1 . key9|HTTPS 1 . key9=""|HTTPS 1 . key9=\001|HTTPS 1 . key3=65536
 HTTPS 1 . foo=1|HTTPS 1 . PORT=1|HTTPS 1 . key09=a|SVCB 1 a alpn=h2 dohpath=/q{{?dns}}|HTTPS 1 . key9 port=1
-SVCB 1 . alpn=f\\\092oo\092,bar,h2|SVCB 1 . alpn=a\,b|SVCB 1 . ech=|SVCB 1 . ech=abc|NSAP 0x1
+SVCB 1 . alpn=f\\\092oo\092,bar,h2|SVCB 1 . alpn=a\,b|SVCB 1 . ech=|SVCB 1 . ech=abc|NSAP 0x1|SVCB 1 . =
 LOC 1 N 2 E 0|LOC 90 S 180 W 42849672.95m|LOC 91 N 0 E 0|LOC 1 60 N 0 E 0|LOC 1 N 181 E 0
 LOC 1 N 1 E|LOC 1 N 1 E 0 1 1 1 1
 LOC 1 2 3.001 S 4 5 6.007 E 0.07 0.5 15 90000000m|LOC 1 2 N 3 E -100000m|LOC 1 2 3 N 4 5 E 1m|LOC 1 N 1 E 99999999m
