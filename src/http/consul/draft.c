@@ -166,7 +166,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_server *server,
     if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && d->id_suffix == NULL))
         id = d->old->desc->id;
     meta_id = d->is_copy ? spec_meta(d->old->desc, META_ID) : meta_id;
-    /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to tell checks apart. */
+    /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to distinguish checks. */
     bool needs_ids = meta_id == NULL && def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
     int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
     rc = rc == 0 ? definition_add_meta(&d->decoder, def, META_NODE, "", d->node) : rc;
