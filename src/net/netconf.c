@@ -5,11 +5,13 @@
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
+#include <limits.h>
 #include <net/if.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/hash.h"
 #include "dns/resolv_conf.h"
@@ -111,6 +113,23 @@ int netconf_name_servers(const char *path, struct forward_server *out, size_t ca
         return n;
     int n_upstreams = read_name_servers(RESOLVED_FILE, out, cap);
     return n_upstreams >= 0 ? n_upstreams : read_name_servers(path, out, cap);
+}
+
+int netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n)
+{
+    char temporary[PATH_MAX], address[ADDRESS_TEXT_MAX], interface[IF_NAMESIZE];
+    snprintf(temporary, sizeof(temporary), "%s.new", path);
+    (void)unlink(temporary);
+    FILE *f = fopen(temporary, "wxe");
+    if (f == NULL)
+        return ERR_IO;
+    for (const struct forward_server *s = servers; s < servers + n; s++) {
+        bool has_scope = s->scope != 0 && if_indextoname(s->scope, interface) != NULL;
+        inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, address, sizeof(address));
+        fprintf(f, "nameserver %s%s%s\n", address, has_scope ? "%" : "", has_scope ? interface : "");
+    }
+    bool is_written = fflush(f) == 0 && fsync(fileno(f)) == 0;
+    return fclose(f) == 0 && is_written && rename(temporary, path) == 0 ? 0 : ERR_IO;
 }
 
 uint64_t netconf_name_servers_digest(const char *path)

@@ -23,6 +23,8 @@ uint64_t netconf_networks_digest(void);
  * only server is systemd-resolved, reads its upstreams instead. Returns the count, or ERR_IO if the file is
  * unreadable. */
 int netconf_name_servers(const char *path, struct forward_server *out, size_t cap) MUST_CHECK;
+/* Replaces `path` atomically with a file in the same format. Returns 0, or ERR_IO with errno set. */
+int netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n);
 
 /* Returns a hash that changes whenever the result of netconf_name_servers may have changed. */
 uint64_t netconf_name_servers_digest(const char *path);

@@ -1,10 +1,12 @@
 /* Collects the upstreams of all sections without duplicates, so that routes share each upstream's health data. This
- * server's own addresses are excluded to avoid a loop. If resolv.conf lists no other server, [forward] upstreams must
- * be set. */
+ * server's own addresses are excluded to avoid a loop. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "forward/io/module.h"
 
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,10 +21,9 @@
 #define SYSTEM_FILE "/etc/resolv.conf"
 
 struct route_builder {
-    const struct forwarding *forwarding;
+    struct forwarding *forwarding;
     const struct sockets *sockets;
     struct forward_options *o;
-    const struct forward_table *previous;
     uint32_t servers; /* Bit mask of the upstreams of the current section. */
     uint32_t named;   /* Bit mask of the upstreams, in all sections, that are configured only by host name. */
 };
@@ -78,16 +79,72 @@ static void add_server(struct route_builder *g, const struct forward_server *ser
     g->servers |= bit;
 }
 
+static bool read_list(const char *path, struct forwarding_list *out)
+{
+    memset(out, 0, sizeof(*out));
+    int n = netconf_name_servers(path, out->servers, CONFIG_LIST_MAX);
+    out->n = n > 0 ? (size_t)n : 0;
+    return n >= 0;
+}
+
+static size_t count_own(const struct sockets *s, const struct forwarding_list *list)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < list->n; i++)
+        n += is_this_server(s, &list->servers[i]);
+    return n;
+}
+
+/* Returns true if `now` lists no other server, or if this server has taken the place of one that `before` lists. */
+static bool is_switched(const struct sockets *s, const struct forwarding_list *before,
+                        const struct forwarding_list *now)
+{
+    size_t n_own = count_own(s, now);
+    bool has_lost = false;
+    for (size_t i = 0; i < before->n; i++) {
+        size_t k = 0;
+        while (k < now->n && memcmp(&now->servers[k], &before->servers[i], sizeof(now->servers[k])) != 0)
+            k++;
+        has_lost |= k == now->n;
+    }
+    return n_own == now->n || (n_own > 0 && has_lost && count_own(s, before) == 0);
+}
+
+/* Pointing resolv.conf at this server removes the default upstreams from it, so the state directory has a copy. Adds
+ * the servers of that copy after such a switch, and otherwise updates it. */
+static void keep_previous(struct route_builder *g, const struct forwarding_list *now)
+{
+    const struct module_env *env = g->forwarding->env;
+    struct forwarding_list *saved = &g->forwarding->saved;
+    char path[PATH_MAX];
+    snprintf(path, sizeof(path), "%s/resolv.conf", env->config->server.state_dir);
+    if (saved->n == 0 && !env->config->is_dev)
+        (void)read_list(path, saved);
+    if (is_switched(g->sockets, saved, now)) {
+        for (size_t i = 0; i < saved->n; i++)
+            add_server(g, &saved->servers[i], false);
+        if (g->servers != 0)
+            log_event(LOG_LEVEL_INFO, "upstreams_kept", "file", path, "impact",
+                      "the previous upstreams stay in use; to change them, set [forward] upstreams", NULL);
+    } else if (env->forwarding != NULL && memcmp(saved, now, sizeof(*now)) != 0) { /* The module has started. */
+        memcpy(saved, now, sizeof(*now));
+        if (!env->config->is_dev && netconf_save_name_servers(path, now->servers, now->n) != 0)
+            log_event(LOG_LEVEL_WARN, "upstreams_not_saved", "file", path, "reason", strerror(errno), "impact",
+                      "[forward] upstreams must be set before resolv.conf points to this server", NULL);
+    }
+}
+
 static void add_file(struct route_builder *g, const char *path)
 {
-    struct forward_server servers[CONFIG_LIST_MAX];
-    memset(servers, 0, sizeof(servers));
-    int n = netconf_name_servers(path, servers, CONFIG_LIST_MAX);
-    if (n < 0)
+    const struct config_forward *root = forward_config(g->forwarding->env->config);
+    struct forwarding_list list;
+    if (!read_list(path, &list))
         log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
                   "cannot read this file, which is listed in [forward] upstreams", NULL);
-    for (int i = 0; i < n; i++)
-        add_server(g, &servers[i], false);
+    if (root->n_upstreams == 1 && path == root->upstreams[0].file)
+        keep_previous(g, &list);
+    for (size_t i = 0; i < list.n; i++)
+        add_server(g, &list.servers[i], false);
 }
 
 /* Adds the addresses of an upstream that is configured by host name. Adds nothing until the name is resolved. */
@@ -134,19 +191,6 @@ static bool is_ordered(const struct config_forward *root, const struct forward_t
     return n_public < t->n_servers && (n_public > 0 || root->upstreams[0].file[0] != '\0');
 }
 
-/* Pointing the host's resolv.conf at this server removes the default upstreams from that file. */
-static void keep_previous(struct route_builder *g, const char *path)
-{
-    const struct forward_route *root = &g->previous->routes[0];
-    for (uint32_t rest = root->domain.len == 1 ? root->servers : 0; rest != 0; rest &= rest - 1)
-        add_server(g, &g->previous->servers[__builtin_ctz(rest)], false);
-    if (g->servers != 0)
-        log_event(LOG_LEVEL_WARN, "no_upstreams", "file", path, "reason",
-                  "this file lists no other server, so the previous upstreams stay in use until the next restart or "
-                  "upgrade; set [forward] upstreams",
-                  NULL);
-}
-
 /* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
 static void add_route(struct route_builder *g, const struct config_forward *section, uint32_t number)
 {
@@ -163,8 +207,6 @@ static void add_route(struct route_builder *g, const struct config_forward *sect
         has_host |= section->upstreams[i].host[0] != '\0';
         add_upstream(g, &section->upstreams[i]);
     }
-    if (number == 0 && g->servers == 0 && section->upstreams[0].file[0] != '\0')
-        keep_previous(g, section->upstreams[0].file);
     if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
                   "no upstream other than this server itself is available; set [forward] upstreams", NULL);
@@ -256,8 +298,7 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
 static void update_options(struct forwarding *f)
 {
     const struct config_forward *c = forward_config(f->env->config);
-    const struct forward_table previous = f->options.table;
-    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options, .previous = &previous};
+    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)

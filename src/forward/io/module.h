@@ -22,6 +22,11 @@ struct forwarding_file {
     uint64_t digest;
 };
 
+struct forwarding_list { /* The name servers of a resolv.conf file. */
+    struct forward_server servers[CONFIG_LIST_MAX];
+    size_t n;
+};
+
 struct forwarding {
     struct forward_options options; /* Forwarding options for the workers. */
     struct forward_acl acl;         /* Access list for the workers. */
@@ -36,7 +41,8 @@ struct forwarding {
     bool is_failing;       /* The failure of all default upstreams has been logged. */
     struct forwarding_file files[FORWARDING_FILES];
     size_t n_files;
-    uint64_t networks; /* Digest of the host's networks, to detect changes. */
+    struct forwarding_list saved; /* What the default file listed before it pointed to this server. */
+    uint64_t networks;            /* Digest of the host's networks, to detect changes. */
     struct forwarding_host hosts[FORWARD_SERVERS_MAX];
     size_t n_hosts;
 };

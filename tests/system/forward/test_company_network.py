@@ -3,6 +3,8 @@
 import ipaddress
 import os
 import random
+import re
+import signal
 import subprocess
 
 import dns.flags
@@ -115,6 +117,31 @@ def test_switch_changes_no_result(host, server, tmp_path, count):
         for question in {(name, t) for name, rdtype, _ in OTHER_RECORDS for t in (rdtype, "ANY", "SOA", "DS")}:
             for query in ({"want_dnssec": True, "payload": 1232}, {"tcp": True, "flags": dns.flags.CD | dns.flags.AD}):
                 assert outcome(s.dns, *question, **query) == outcome(DnsClient(f"{COMPANY}:53"), *question, **query)
+
+
+@pytest.mark.parametrize("others", [[], ["::1", PUBLIC]], ids=["alone", "with-others"])
+def test_upstreams_survive_the_switch(host, server, tmp_path, others):
+    def upstreams_after(action, *listed):
+        (tmp_path / "resolv.conf").write_text("".join(f"nameserver {address}\n" for address in listed))
+        action()
+        return re.findall(r"address=\[?([^],]+)]?:53,", s.redis_cli("INFO", "forward"))
+
+    def reload():
+        count = s.log().count("event=reloaded")
+        s.signal(signal.SIGHUP)
+        s.wait_log("event=reloaded", count + 1)
+
+    (tmp_path / "resolv.conf").write_text(f"nameserver {COMPANY}\nnameserver fe80::53%lo\n")
+    s = server(dev=False, config="", dns="127.0.0.1:53", registry="127.0.0.1:5380", http="127.0.0.1:8500",
+               through=host.wrapper)
+    with Upstream(found, COMPANY, 53):
+        for action in (reload, s.replace, s.restart):
+            assert upstreams_after(action, "127.0.0.1", *others) == [COMPANY, "fe80::53", *others]
+            assert s.ask("dc1.corp.local") == [ADDRESS]
+    # This server is only prepended to the original list, so later changes apply.
+    assert upstreams_after(reload, "127.0.0.1", "fe80::53%lo", COMPANY) == ["fe80::53", COMPANY]
+    assert upstreams_after(reload, "127.0.0.1", "10.77.0.54") == ["10.77.0.54"]
+    assert upstreams_after(s.restart, "127.0.0.1") == ["10.77.0.54"]
 
 
 def test_private_names_are_withheld_from_public_resolvers(host, server):
