@@ -60,10 +60,11 @@ static struct walk read_chain(const struct forward *f, const struct forward_rout
     }
     bool is_nodata = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && r.section == SECTION_AUTHORITY &&
                      r.type == DNS_SOA && dns_name_is_under(&c.end, &r.owner);
-    if (c.n_records > 0 && !c.has_data && !is_nodata && !c.is_partial && !forward_is_truncated(packet) &&
-        locate(f, &c.end) != PLACE_LOCAL) {
+    if (c.n_records > 0 && !c.has_data && !is_nodata && !c.is_partial && !forward_is_truncated(packet)) {
         const struct forward_route *next = forward_route_find(&f->o.table, c.end.wire, c.end.len);
-        c.is_partial = next != NULL && next != route && next->servers != 0;
+        /* A delegated server may stop at a target in another of its zones. */
+        c.is_partial =
+            cut != NULL || (locate(f, &c.end) != PLACE_LOCAL && next != NULL && next != route && next->servers != 0);
     }
     return c;
 }
@@ -195,9 +196,8 @@ static size_t advance(struct forward *f, struct forward_waiter *w, const struct 
     struct walk chain = read_chain(f, route, cut, packet, len);
     bool is_referral = !chain.is_partial && !chain.has_data && (route == NULL || cut != NULL) &&
                        forward_referral_read(&referral, &chain.end, packet, len, c->step.end);
-    bool is_lame = is_referral && referral.zone.cut.len < c->zone.cut.len;
     bool must_follow = w->may_recurse && (chain.is_partial || is_referral);
-    if (must_follow && !is_lame && follow(c, w, &chain, is_referral ? &referral : NULL, packet, len))
+    if (must_follow && follow(c, w, &chain, is_referral ? &referral : NULL, packet, len))
         return 0;
     bool has_failed = must_follow || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN && route != NULL);
     if (c->is_finding_servers) {

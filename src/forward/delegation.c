@@ -45,6 +45,28 @@ bool forward_referral_read(struct forward_referral *out, const struct dns_name *
     return n > 0 && !is_nodata && (wire_get16(packet + 2) & (DNS_TC | DNS_RCODE_MASK)) == 0;
 }
 
+uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
+{
+    struct forward_records r = {.packet = packet, .len = *len, .at = fl->query.end};
+    struct dns_name cut = {.len = fl->domain_len};
+    memcpy(cut.wire, fl->query.bytes + fl->query.end - 4 - cut.len, cut.len);
+    bool is_clean = true, is_final = (wire_get16(packet + 2) & (DNS_AA | DNS_TC | DNS_RCODE_MASK)) != 0,
+         is_lame = false;
+    while (forward_records_next(&r)) {
+        is_clean &= forward_records_is_in(&r, &cut);
+        is_final |= r.section == SECTION_ANSWER || r.type == DNS_SOA;
+        is_lame |= r.type == DNS_NS && (r.owner.len == cut.len || !forward_records_is_in(&r, &cut));
+    }
+    if (is_lame && !is_final)
+        *len = 0;
+    if (*len == 0 || (is_clean && (r.at == r.len || forward_is_truncated(packet))))
+        return packet;
+    size_t limit = forward_inflight_limit(fl);
+    const struct forward_renaming filter = {.zone = &cut, .ttl_max_s = UINT32_MAX, .is_tcp = limit == DNS_TCP_MAX};
+    *len = forward_rename(&filter, packet, *len, f->scratch, limit);
+    return f->scratch;
+}
+
 /* Returns the bit of the server's slot, or 0 if none is free. A new server replaces the least recently used one that
  * is neither in `busy` nor needed by an in-flight query. */
 static uint32_t slot_of(struct forward *f, const struct forward_server *s, uint32_t busy)

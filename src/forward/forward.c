@@ -267,6 +267,7 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
     struct forward_inflight *fl = inflight_new(f);
     fl->query = *query;
     fl->bucket = bucket;
+    fl->domain_len = route->domain.len;
     fl->is_done = fl->is_prefetch = fl->is_stale = fl->is_coalesced = false;
     fl->deadline_ms = now_ms + (has_stale ? STALE_WAIT_MS : timeout_ms) - EARLY_MS;
     list_init(&fl->waiters);

@@ -115,11 +115,12 @@ struct forward_inflight {
     uint16_t bucket;                   /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
     uint32_t servers, untried;         /* Bit masks of the eligible upstreams, and of those not tried in this round. */
     uint8_t n_attempts, round;
-    bool is_done;      /* The query has ended, and this entry is free or about to be. */
-    bool is_coalesced; /* An identical query arrived while this one was in flight. */
-    bool is_prefetch;  /* A background query, which continues without waiters. */
-    bool is_stale;     /* The upstreams failed, and the result is an expired cache entry. */
-    bool force_tcp;    /* Spoofing is suspected, so use TCP even for UDP clients. */
+    uint8_t domain_len; /* Length of the route's domain, which ends the query name. */
+    bool is_done;       /* The query has ended, and this entry is free or about to be. */
+    bool is_coalesced;  /* An identical query arrived while this one was in flight. */
+    bool is_prefetch;   /* A background query, which continues without waiters. */
+    bool is_stale;      /* The upstreams failed, and the result is an expired cache entry. */
+    bool force_tcp;     /* Spoofing is suspected, so use TCP even for UDP clients. */
     struct forward_attempt attempts[FORWARD_OPEN_MAX];
 };
 
@@ -184,6 +185,12 @@ struct forward {
     struct forward_upstream upstreams[FORWARD_SERVERS_MAX];
     struct forward_socket sockets[FORWARD_SOCKETS_MAX];
 };
+
+/* Returns the size limit that the upstream applied to its response. */
+static inline size_t forward_inflight_limit(const struct forward_inflight *fl)
+{
+    return fl->query.is_tcp || fl->force_tcp ? DNS_TCP_MAX : fl->query.len > fl->query.end ? DNS_UDP_MAX : DNS_UDP_MIN;
+}
 
 static inline bool forward_route_is_root(const struct forward_route *r)
 {
@@ -295,6 +302,9 @@ bool forward_referral_read(struct forward_referral *out, const struct dns_name *
 /* Adds the addresses that the response has for `name`. Returns true if there are any, or if the zone was full. */
 bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name *name, const uint8_t *packet,
                                 size_t len, size_t at);
+/* Returns a delegated server's response without the records outside its zone, in `packet` or f->scratch. Sets `*len` to
+ * 0 if the response is malformed, or is a referral that does not lead downwards. */
+uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len);
 /* Returns the route to the zone's servers, valid until the next call, or NULL if none is available. */
 const struct forward_route *forward_zone_route(struct forward *f, const struct forward_zone *zone);
 

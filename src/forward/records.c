@@ -52,3 +52,8 @@ bool forward_records_target(const struct forward_records *r, struct dns_name *ta
     dns_name_fold_exact(target);
     return true;
 }
+
+bool forward_records_is_in(const struct forward_records *r, const struct dns_name *zone)
+{
+    return r->type == DNS_OPT || dns_name_is_under(&r->owner, zone);
+}

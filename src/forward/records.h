@@ -22,5 +22,7 @@ struct forward_records { /* A cursor. Initialise `packet`, `len` and `at`, and z
 bool forward_records_next(struct forward_records *r);
 /* Reads the target of the latest record, a CNAME or NS, in lower case. Returns false if it is malformed. */
 bool forward_records_target(const struct forward_records *r, struct dns_name *target);
+/* Returns true if the server of `zone` may send the latest record (RFC 5452 section 6). */
+bool forward_records_is_in(const struct forward_records *r, const struct dns_name *zone);
 
 #endif

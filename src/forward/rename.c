@@ -155,11 +155,24 @@ static bool rewrite_record(struct rename_context *j)
     return is_written;
 }
 
+/* Skips the next record and returns true if it is outside the zone. */
+static bool skip_foreign(struct rename_context *j)
+{
+    struct forward_records r = {.packet = j->packet, .len = j->len, .at = j->at};
+    if (j->r->zone == NULL || !forward_records_next(&r) || forward_records_is_in(&r, j->r->zone))
+        return false;
+    j->at = r.at;
+    return true;
+}
+
 static void rewrite_section(struct rename_context *j, size_t count_at, uint8_t *out)
 {
     uint16_t n = wire_get16(j->packet + count_at), n_written = 0;
-    for (uint16_t i = 0; i < n && !j->is_malformed; i++)
-        n_written += rewrite_record(j);
+    for (uint16_t rest = n; rest > 0 && !j->is_malformed; rest--)
+        if (skip_foreign(j))
+            n--;
+        else
+            n_written += rewrite_record(j);
     wire_put16(out + count_at, n_written);
     if (count_at == 6 && n_written < n && !j->r->is_tcp)
         out[2] |= DNS_TC >> 8;

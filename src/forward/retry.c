@@ -247,22 +247,23 @@ static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *pa
     }
 }
 
-/* Rewrites names from the route's remote_domain to the local domain. A malformed response becomes SERVFAIL. */
-static uint8_t *rename_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
+/* Filters a delegated server's response, or translates names from the route's remote_domain. A response that cannot be
+ * used becomes SERVFAIL. */
+static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
 {
-    const struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = -1};
-    if (fl->route == NULL || fl->route->remote_domain.len == 0)
+    if (fl->route == &f->zone_route) {
+        packet = forward_zone_filter(f, fl, packet, len);
+    } else if (fl->route->remote_domain.len != 0) {
+        const struct forward_renaming r = {.from = &fl->route->remote_domain,
+                                           .to = &fl->route->domain,
+                                           .ttl_max_s = UINT32_MAX,
+                                           .is_tcp = is_over_tcp(fl)};
+        *len = forward_rename(&r, packet, *len, f->scratch, forward_inflight_limit(fl));
+        packet = f->scratch;
+    }
+    if (*len > 0)
         return packet;
-    const struct forward_query *q = &fl->query;
-    const struct forward_renaming r = {.from = &fl->route->remote_domain,
-                                       .to = &fl->route->domain,
-                                       .ttl_max_s = UINT32_MAX,
-                                       .is_tcp = q->is_tcp || fl->force_tcp};
-    /* Apply the same size limit as the upstream did. */
-    size_t cap = r.is_tcp ? DNS_TCP_MAX : q->len > q->end ? DNS_UDP_MAX : DNS_UDP_MIN;
-    *len = forward_rename(&r, packet, *len, f->scratch, cap);
-    if (*len == 0)
-        *len = forward_write_status(&fl->query, &status, f->scratch);
+    *len = forward_write_status(&fl->query, &(struct forward_status){.rcode = DNS_SERVFAIL, .ede = -1}, f->scratch);
     return f->scratch;
 }
 
@@ -286,7 +287,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         return;
     }
     struct forward_inflight *fl = t->inflight;
-    packet = is_bare ? expand_bare_error(f, fl, packet, &len) : rename_response(f, fl, packet, &len);
+    packet = is_bare ? expand_bare_error(f, fl, packet, &len) : rewrite_response(f, fl, packet, &len);
     uint16_t rcode = wire_get16(packet + 2) & DNS_RCODE_MASK;
     bool is_usable = rcode != DNS_FORMERR && rcode != DNS_SERVFAIL && rcode != DNS_REFUSED && rcode != DNS_NOTIMP;
     forward_server_responded(f, t, is_usable ? 0 : rcode, now_ms);

@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 import dns.flags
+import dns.rrset
 import pytest
 
 import hosts
@@ -211,3 +212,42 @@ def test_more_delegated_servers_than_upstream_slots(host, server):
     for i in range(100, 140):
         with Upstream(found, f"10.77.0.{i}", 53):
             assert s.ask(f"www.z{i}.service.local") == [ADDRESS]
+
+
+def scripted(responses):
+    """Returns the behaviour of a server that has three sections of records for each first label."""
+    def behave(query):
+        response = failed("NOERROR")(query)
+        for section, lines in zip(response.sections[1:], responses[query.question[0].name[0].decode()]):
+            for name, rdtype, data in (line.replace("@", "lab.service.local.").split() for line in lines):
+                section.append(dns.rrset.from_text(name, 60, "IN", rdtype, data))
+        return response
+    return behave
+
+
+@pytest.fixture
+def lab(host, server):
+    return server(files={"zone": "$TTL 60\nlab NS a\nlab NS b\na A 10.77.0.61\nb A 10.77.0.62\n"},
+                  options={"dns.zone_file": "{folder}/zone", "forward.upstreams": COMPANY, "server.workers": 1})
+
+
+@pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
+def test_delegated_server_is_trusted_only_for_its_zone(lab, tcp):
+    forged = ["bank.example. A 192.0.2.66", "web.service.local. A 192.0.2.66", "local. DNAME forged."]
+    parent = scripted({"www": ([*forged, "www.@ A 192.0.2.1"], ["example. NS forged."], forged),
+                       "short": ([*forged, "short.@ CNAME www.@"], [], []),
+                       "up": ([], ["sub.@ NS ns.sub.@"], ["ns.sub.@ A 10.77.0.63"])})
+    child = scripted({"up": (["up.sub.@ CNAME www.@", "www.@ A 192.0.2.66"], [], [])})
+    with Upstream(parent, "10.77.0.61", 53), Upstream(child, "10.77.0.63", 53):
+        for name in ("www", "short", "up.sub") * 2:  # The second pass uses the cache.
+            response = lab.query(f"{name}.lab.service.local", tcp=tcp, use_edns=0)
+            assert str(response.resolve_chaining().answer[0]) == "192.0.2.1"
+            assert not re.search(r"forged|\.66", str(response)) and response.edns == 0 and "tc" not in flags(response)
+
+
+def test_lame_server_is_skipped(lab):
+    lame = scripted({"root": ([], [". NS a.example."], []), "same": ([], ["@ NS ns.@"], ["ns.@ A 10.77.0.61"])})
+    with Upstream(lame, "10.77.0.61", 53):
+        assert lab.dns.rcode("root.x.lab.service.local") == "SERVFAIL"
+        with Upstream(found, "10.77.0.62", 53):
+            assert lab.ask("root.lab.service.local", tcp=True) == lab.ask("same.lab.service.local") == [ADDRESS]
