@@ -231,6 +231,14 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     map_insert(&c->entries, &e->node, key.hash);
 }
 
+void forward_cache_expire(struct forward_cache *c, const struct forward_query *q, uint64_t at_ms)
+{
+    struct cache_key key;
+    struct cache_entry *e = entry_find(c, q, &key);
+    if (e != NULL && e->expiry_ms > at_ms)
+        e->expiry_ms = at_ms;
+}
+
 /* ── lookup ── */
 
 static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)

@@ -16,6 +16,7 @@
 #define UNMATCHED_MAX 16
 #define BUSY_MS       50   /* Retry delay while no TCP socket is free. */
 #define ORDERED_MS    1000 /* How long a preferred upstream may take before the next one is queried. */
+#define SPARE_MS      5000 /* How long the response of a later upstream is cached. It may not know internal names. */
 #define ID_ATTEMPTS   16   /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
 static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id)
@@ -311,6 +312,8 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
     if (!is_usable && wire_get16(packet + 6) == 0) /* An error after a CNAME may concern only a local target. */
         forward_cache_failed(f->cache, &fl->query, rcode, now_ms);
     forward_cache_put(f->cache, &fl->query, packet, len, now_ms);
+    if (is_usable && fl->route->is_ordered && t->server != __builtin_ctz(fl->servers))
+        forward_cache_expire(f->cache, &fl->query, now_ms + SPARE_MS);
     forward_complete(f, fl, packet, len, now_ms);
 }
 

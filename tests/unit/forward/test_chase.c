@@ -91,6 +91,19 @@ static void ordered_upstreams_fail_over_and_back(void **state)
     upstreams_expect(&u, "6000 b\n6000 a\n6020 three NOERROR\n8000 a\n8600 four NOERROR\n");
 }
 
+static void response_of_a_spare_is_cached_briefly(void **state)
+{
+    setup(2);
+    u.servers[1].ttl_s = 60;
+    u.servers[0].is_unresponsive = true;
+    resolve("intranet", 2000);
+    assert_true(upstreams_submit(&u, "intranet", 1) > 0);
+    u.servers[0].is_unresponsive = false;
+    upstreams_run(&u, 5000);
+    resolve("intranet", 30000);
+    assert_true(upstreams_submit(&u, "intranet", 1) > 0);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -98,7 +111,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(late_reverse_response_serves_the_next_client), TEST(reverse_name_is_answered_during_overload),
         TEST(wait_for_a_template_ends_with_the_timeout),    TEST(cancelled_chase_leaves_no_timer),
-        TEST(ordered_upstreams_fail_over_and_back),
+        TEST(ordered_upstreams_fail_over_and_back),         TEST(response_of_a_spare_is_cached_briefly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
