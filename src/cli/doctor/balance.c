@@ -18,6 +18,7 @@ struct balance {
     size_t n_other_family; /* instances that have only addresses of the other type */
     bool is_narrowed;      /* a response showed that `answer` is balanced or one */
     bool is_cached;        /* a response was not authoritative */
+    bool is_indirect;      /* rollcalld itself can be sampled only through a cache, which drops the EDE */
     uint32_t ttl_s;        /* the largest TTL seen */
     struct shares shares;
 };
@@ -32,11 +33,12 @@ static void add_record(struct balance *b, enum shares_column column, const ldns_
     free(address);
 }
 
-static void add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_list *additional)
+/* Returns false if the records include no address of the SRV target. */
+static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_list *records)
 {
     bool has_address = false, has_type = false;
-    for (size_t i = 0; i < ldns_rr_list_rr_count(additional); i++) {
-        const ldns_rr *rr = ldns_rr_list_rr(additional, i);
+    for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
+        const ldns_rr *rr = ldns_rr_list_rr(records, i);
         if (ldns_dname_compare(ldns_rr_owner(rr), ldns_rr_rdf(srv, 3)) != 0)
             continue;
         has_address = true;
@@ -46,25 +48,47 @@ static void add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_li
         }
     }
     b->n_other_family += has_address && !has_type;
+    return has_address;
 }
 
-/* Unlike LIST, SRV records reflect tags, health and regions. rollcalld lists the preferred priority first. */
-static void read_weights(struct balance *b)
+/* Caches drop the additional section, and a very large service overflows it. */
+static int resolve_instance(struct balance *b, const ldns_rr *srv)
+{
+    struct dns_response r;
+    char *target = ldns_rdf2str(ldns_rr_rdf(srv, 3));
+    const struct dns_query q = {.name = target, .type = b->type};
+    int rc = target != NULL ? doctor_query(b->d, q, &r, NULL) : ERR_NOMEM;
+    if (rc == 0) {
+        if (!add_instance(b, srv, ldns_pkt_answer(r.packet)))
+            b->n_other_family += ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_NOERROR;
+        dns_response_fini(&r);
+    }
+    free(target);
+    return rc;
+}
+
+/* Unlike LIST, SRV records reflect tags, health and regions. Only the lowest priority value counts.
+ * Returns ERR_NOTFOUND if the name has no SRV records, and another error if a query fails. */
+static int read_weights(struct balance *b)
 {
     struct dns_response r;
     if (doctor_query(b->d, (struct dns_query){.name = b->d->service, .type = DNS_SRV, .is_tcp = true}, &r, NULL) != 0)
-        return;
-    const ldns_rr_list *answer = ldns_pkt_answer(r.packet);
+        return ERR_IO;
+    ldns_rr_list *answer = ldns_pkt_answer(r.packet);
+    ldns_rr_list_sort(answer);
     const ldns_rdf *priority = NULL;
-    for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < ldns_rr_list_rr_count(answer); i++) {
         const ldns_rr *rr = ldns_rr_list_rr(answer, i);
         if (ldns_rr_get_type(rr) != LDNS_RR_TYPE_SRV || ldns_rr_rd_count(rr) != 4)
             continue;
         priority = priority != NULL ? priority : ldns_rr_rdf(rr, 0);
-        if (ldns_rdf_compare(priority, ldns_rr_rdf(rr, 0)) == 0)
-            add_instance(b, rr, ldns_pkt_additional(r.packet));
+        if (ldns_rdf_compare(priority, ldns_rr_rdf(rr, 0)) == 0 && !add_instance(b, rr, ldns_pkt_additional(r.packet)))
+            rc = resolve_instance(b, rr);
     }
+    rc = priority != NULL ? rc : ERR_NOTFOUND;
     dns_response_fini(&r);
+    return rc;
 }
 
 /* Counts the first address in the responses of a name server, or of rollcalld if `address` is NULL. */
@@ -128,8 +152,8 @@ static bool check_reordering(struct balance *b)
         return false; /* the cached response expired during the round, or the skew has ended */
     if (shares_differ(s, SHARES_LOOKUPS, SHARES_BEFORE) && shares_differ(s, SHARES_LOOKUPS, SHARES_AFTER))
         cause = "the C library sorts the addresses (RFC 6724)";
-    else if (b->is_cached && !b->is_narrowed && shares_mix_weights(s)) /* balanced responses allow for shuffling */
-        cause = "a cache shuffles addresses that have different weights";
+    else if (b->is_cached && !b->is_narrowed && !b->is_indirect && shares_mix_weights(s))
+        cause = "a cache shuffles addresses that have different weights"; /* harmless for balanced responses */
     else
         return false;
     bool is_hidden = b->is_cached && (b->is_narrowed || !doctor_is_loopback(server));
@@ -173,7 +197,8 @@ static void explain_skew(struct balance *b)
 {
     struct doctor *d = b->d;
     sample_responses(b, SHARES_SERVER, NULL);
-    bool is_server_skewed = shares_differ(&b->shares, SHARES_SERVER, SHARES_CONFIGURED);
+    b->is_indirect = b->is_cached;
+    bool is_server_skewed = !b->is_indirect && shares_differ(&b->shares, SHARES_SERVER, SHARES_CONFIGURED);
     if (is_server_skewed && shares_is_constant(&b->shares, SHARES_SERVER)) {
         advise_option(d, "order = rotate");
         doctor_report(d, DOCTOR_WARNING, "rollcalld always returns the same address first, as with order = fixed");
@@ -188,6 +213,16 @@ static void explain_skew(struct balance *b)
     }
 }
 
+/* A name without SRV records is static. Its addresses rotate, but responses always have them all. */
+static void check_static(struct balance *b)
+{
+    sample_responses(b, SHARES_CONFIGURED, NULL);
+    if (b->is_cached || !shares_differ(&b->shares, SHARES_LOOKUPS, SHARES_CONFIGURED))
+        return;
+    buf_puts(&b->d->advice, "Replace the records with a service; see rollcall-services(5).\n");
+    doctor_report(b->d, DOCTOR_WARNING, "lookups are uneven: rollcalld does not balance the records of a zone file");
+}
+
 void doctor_balance(struct doctor *d)
 {
     if (d->requested_name == NULL || !d->is_name_resolved || strncasecmp(d->service, "all.", 4) == 0)
@@ -199,15 +234,18 @@ void doctor_balance(struct doctor *d)
     }
     b->d = d;
     sample_lookups(b);
-    if (b->type != 0)
-        read_weights(b);
+    int rc = b->type != 0 ? read_weights(b) : 0;
     if (b->n_other_family > 0) {
         buf_puts(&d->advice, "Register all instances with the same address families.\n");
         doctor_report(d, DOCTOR_WARNING, "this host prefers IPv%d, so it skips instances without such an address: %zu",
                       b->type == DNS_A ? 4 : 6, b->n_other_family);
     }
     d->shares = &b->shares;
-    if (shares_differ(&b->shares, SHARES_LOOKUPS, SHARES_CONFIGURED))
+    if (rc == ERR_NOTFOUND)
+        check_static(b);
+    else if (rc != 0)
+        doctor_report(d, DOCTOR_WARNING, "cannot read the weights: a DNS query for the SRV records or a target failed");
+    else if (shares_differ(&b->shares, SHARES_LOOKUPS, SHARES_CONFIGURED))
         explain_skew(b);
     else if (b->shares.n > 1 && b->shares.totals[SHARES_CONFIGURED] > 0)
         doctor_report(d, DOCTOR_OK, "%u lookups follow the weights", b->shares.totals[SHARES_OBSERVED]);

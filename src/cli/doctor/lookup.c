@@ -88,17 +88,20 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
 
 /* ── lookup at the server ── */
 
-/* Fetches the addresses of the name, over TCP to avoid truncation. For a service, only the SRV response has them all.
- * `reason` explains an empty result. */
+/* Fetches the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which all.NAME
+ * supplies, or SRV if the name is an alias. `reason` explains an empty result. */
 static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
-    static const uint16_t types[] = {DNS_SRV, DNS_A, DNS_AAAA};
+    static const uint16_t types[] = {DNS_A, DNS_AAAA, DNS_SRV, DNS_A, DNS_AAAA};
+    char complete[DOCTOR_NAME_MAX + 4];
+    bool fits = snprintf(complete, sizeof(complete), "all.%s", d->service) < DNS_NAME_MAX - 1;
     buf_init(out, 0);
     buf_putc(out, '\n');
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         struct dns_response r;
         struct err e = {.code = 0};
-        if (doctor_query(d, (struct dns_query){.name = d->service, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
+        const char *name = i < 2 && fits ? complete : d->service;
+        if (doctor_query(d, (struct dns_query){.name = name, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
             snprintf(reason, DOCTOR_NAME_MAX, "%s", e.text);
             return;
         }

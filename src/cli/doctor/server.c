@@ -161,15 +161,21 @@ size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODE
     return n;
 }
 
-/* Searches the host's name servers for rollcalld, in case -s is incorrect or this host is only a DNS client. */
-static bool find_by_dns(struct doctor *d)
+static bool is_rollcalld(const struct doctor *d, const char *address)
 {
     char program[DOCTOR_NAME_MAX];
+    doctor_query_version(d, address, program);
+    return strncmp(program, "rollcall", 8) == 0;
+}
+
+/* Searches the host's name servers for rollcalld, in case -s is incorrect or this host is only a DNS client.
+ * With `accepts_cache`, any name server that resolves the service domain is sufficient. */
+static bool find_by_dns(struct doctor *d, bool accepts_cache)
+{
     size_t n = d->resolv.n_servers < RESOLV_SERVERS_USED ? d->resolv.n_servers : RESOLV_SERVERS_USED;
     for (size_t i = 0; i <= n; i++) {
         const char *address = i < n ? d->resolv.servers[i] : "127.0.0.1";
-        doctor_query_version(d, address, program);
-        if (strncmp(program, "rollcall", 8) != 0)
+        if (accepts_cache ? !doctor_resolves_domain(d, address, NULL) : !is_rollcalld(d, address))
             continue;
         strcpy(d->address, address);
         strcpy(d->port, "53");
@@ -197,10 +203,13 @@ static void report_unreachable(struct doctor *d, const struct err *e)
     if (e->code != ERR_IO) {
         buf_printf(&d->advice, "Use --password-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
-    } else if (find_by_dns(d)) {
+    } else if (find_by_dns(d, false)) {
         buf_printf(&d->advice,
                    "If this host registers services, specify the server's registration address with -s ADDRESS.\n");
         doctor_report(d, DOCTOR_WARNING, "%s; however, rollcalld responds to DNS queries on %s", e->text, d->address);
+    } else if (d->requested_name != NULL && find_by_dns(d, true)) {
+        buf_puts(&d->advice, "To check rollcalld itself, specify its address with -s ADDRESS or --dns ADDRESS.\n");
+        doctor_report(d, DOCTOR_WARNING, "%s; the checks use the name server %s instead", e->text, d->address);
     } else {
         buf_printf(&d->advice,
                    "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
@@ -329,15 +338,12 @@ static void report_not_forwarded(struct doctor *d, struct dns_response *r)
 
 void doctor_forwarding(struct doctor *d)
 {
-    char program[DOCTOR_NAME_MAX];
     const struct dns_query q = {.address = d->resolv.servers[0], .name = ".", .type = DNS_NS};
     struct dns_response r;
     struct err e = {.code = 0};
-    for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
-        doctor_query_version(d, d->resolv.servers[i], program);
-        if (strncmp(program, "rollcall", 8) != 0)
+    for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++)
+        if (!is_rollcalld(d, d->resolv.servers[i]))
             return; /* another name server handles out-of-zone names */
-    }
     if (doctor_query(d, q, &r, &e) != 0) {
         report_root_failure(d, e.text);
         return;

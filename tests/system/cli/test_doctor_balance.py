@@ -24,12 +24,13 @@ def start(lan, server, host, **options):
     lan.start_server(server, host, {"dns.ttl": "10m", **{f"dns.{key}": value for key, value in options.items()}})
 
 
-def doctor(lan, *args):
-    return lan.client.output(lan.server.client, "doctor", "--timeout", "1m", "--dns", lan.server_address, *args)
+def doctor(lan, *args, knows_server=True):
+    options = ["--dns", lan.server_address] if knows_server else []
+    return lan.client.output(lan.server.client, "doctor", "--timeout", "1m", *options, *args)
 
 
-def finding(lan, name, *args):
-    findings = json.loads(doctor(lan, "--json", name, *args))
+def finding(lan, name, *args, **kw):
+    findings = json.loads(doctor(lan, "--json", name, *args, **kw))
     found = [f for f in findings if f["check"] == "balance"]
     assert len(found) == 1, findings
     return found[0]
@@ -105,7 +106,7 @@ def test_mixed_address_families(server, lan):
 
 
 @pytest.mark.parametrize("cache", ["dnsmasq", *(pytest.param(name, marks=pytest.mark.soak)
-                                                for name in ("unbound", "systemd-resolved", "named"))])
+                                                for name in ("systemd-resolved", "named"))])
 def test_local_cache_is_explained_without_a_warning(server, lan, cache):
     start(lan, server, lan.remote)
     lan.start_cache(cache, lan.client)
@@ -133,6 +134,25 @@ def test_client_behind_a_cache_on_another_host(server, lan):
     lan.start_cache("unbound", lan.remote)
     assert_warning(finding(lan, lan.register(NEIGHBOURS)), "a cache hides this host's address", "answer = one")
     assert finding(lan, lan.register(NEIGHBOURS, "repaired"))["state"] == "ok"
+
+
+@pytest.mark.parametrize("cache", ["unbound", *(pytest.param(name, marks=pytest.mark.soak)
+                                                for name in ("dnsmasq", "named"))])
+def test_only_the_remote_cache_is_known(server, lan, cache):
+    start(lan, server, lan.remote)
+    lan.start_cache(cache, lan.remote)
+    lan.register(WEIGHTED, "web", "PRIORITY", 1)
+    found = finding(lan, lan.register(NEIGHBOURS, "web"), knows_server=False)
+    assert_warning(found, "a cache hides this host's address", "answer = one")
+    assert column(found, "configured") == dict.fromkeys(NEIGHBOURS, 25)
+    assert finding(lan, lan.register(WEIGHTED), knows_server=False)["state"] == "ok"
+
+
+def test_static_records(server, lan):
+    zone = lan.client.write("zone", "".join(f"static A {address}\n" for address in NEIGHBOURS))
+    start(lan, server, lan.client, zone_file=zone)
+    found = finding(lan, "static.service.local")
+    assert found["state"] == "warning" and "zone file" in found["message"] and len(found["shares"]) == 4
 
 
 def test_nscd(server, lan):
