@@ -201,7 +201,8 @@ static bool link_names(struct publisher *p, struct pub_service *s, struct pub_in
         if (!link_name(pi, pub_name_get(p, s, PUB_PORT, label_fold(port->name, folded), port->is_udp), i))
             return false;
     }
-    return true;
+    /* The id filter covers only names directly below the service, so all.all.NAME needs a node, like a tag. */
+    return !label_is_all(d->id) || link_name(pi, pub_name_get(p, s, PUB_LABEL, "all", false), i);
 }
 
 void pub_instance_changed(struct publisher *p, struct pub_service *s, struct instance *i)
@@ -228,7 +229,7 @@ static void unlink_names(struct publisher *p, struct instance *i)
 static int create_links(struct publisher *p, struct pub_service *s, struct instance *i)
 {
     const struct instance_spec *d = i->desc;
-    size_t cap = (size_t)d->n_tags + d->n_ports;
+    size_t cap = (size_t)d->n_tags + d->n_ports + label_is_all(d->id);
     if (cap == 0) {
         i->publish = &no_links;
         return 0;

@@ -148,12 +148,14 @@ static void add_srv_record(struct publisher *p, const struct pub_member *m, cons
         return;
     rr->priority = d->priority;
     rr->weight = m->instance->state == STATE_WARNING ? warning_weight(d) : d->weight;
-    uint8_t head[7];
+    uint8_t head[6];
     wire_put16(head, d->priority);
     wire_put16(head + 2, (uint16_t)rr->weight);
     wire_put16(head + 4, m->port);
-    head[6] = (uint8_t)id_len;
     buf_append(&p->source.bytes, head, sizeof(head));
+    if (label_is_all(d->id))
+        buf_puts(&p->source.bytes, "\3all");
+    buf_putc(&p->source.bytes, (char)id_len);
     buf_append(&p->source.bytes, d->id, id_len);
     buf_append(&p->source.bytes, suffix->wire, suffix->len);
     template_source_end(&p->source, rr);

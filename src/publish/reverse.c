@@ -225,7 +225,8 @@ static void fill_source(struct publisher *p, const struct dns_name *apex, const 
         uint32_t ttl_s = i->service->policy.ttl_s > p->ttl_floor_s ? i->service->policy.ttl_s : p->ttl_floor_s;
         struct dns_name target;
         if (!pub_target_suffix(&target, i->service, apex) ||
-            dns_name_prepend(&target, i->desc->id, strlen(i->desc->id)) != 0)
+            dns_name_prepend(&target, i->desc->id, strlen(i->desc->id)) != 0 ||
+            (label_is_all(i->desc->id) && dns_name_prepend(&target, "all", 3) != 0))
             continue; /* Unreachable, given the length limits on names and domains. */
         len += RR_FIXED + target.len;
         struct template_rr *rr = len <= BYTES_MAX ? template_source_rr(s) : NULL;

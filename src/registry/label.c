@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/ascii.h"
 
@@ -120,7 +121,7 @@ bool tag_is_label(const char *tag)
     return is_label(tag, LABEL_MAX);
 }
 
-bool label_is_all(const char *folded)
+bool label_is_all(const char *text)
 {
-    return strncmp(folded, "all", 3) == 0 && (folded[3] == '\0' || folded[3] == '.');
+    return strncasecmp(text, "all", 3) == 0 && (text[3] == '\0' || text[3] == '.');
 }

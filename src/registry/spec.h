@@ -183,7 +183,7 @@ bool tag_is_label(const char *tag);
 #define TAG_NAME_MAX 249 /* A longer tag leaves no room in a DNS name for a service and a domain. */
 /* Returns whether the tag consists of one or more such labels, separated by dots. */
 bool tag_is_name(const char *tag);
-/* Returns whether a normalised tag or ID starts with the label "all", which in DNS selects all addresses instead. */
-bool label_is_all(const char *folded);
+/* Returns whether a tag or ID starts with the label "all". Its DNS name then needs a second "all" in front. */
+bool label_is_all(const char *text);
 
 #endif

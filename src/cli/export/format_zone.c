@@ -10,6 +10,7 @@
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -56,6 +57,11 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
     free(addresses);
 }
 
+static const char *prefix_of(const char *tag_or_id)
+{
+    return label_is_all(tag_or_id) ? "all." : "";
+}
+
 /* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
                       const struct instance_spec *const *descs, const struct member *ports, size_t n)
@@ -65,9 +71,9 @@ static void write_srv(struct format_run *f, const struct catalog_service *s, con
     for (size_t i = 0; i < n; i++)
         srv_weights_add(&all, descs[i]->weight);
     for (size_t i = 0; i < n; i++)
-        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s.%s\n", owner, descs[i]->priority,
+        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, descs[i]->priority,
                    srv_weights_scale(&all, descs[i]->weight), ports != NULL ? ports[i].port : descs[i]->port,
-                   label_fold(descs[i]->id, id), s->folded);
+                   prefix_of(descs[i]->id), label_fold(descs[i]->id, id), s->folded);
 }
 
 static bool name_fits(const struct format_run *f, size_t owner_len)
@@ -182,10 +188,11 @@ struct group_kind {
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
                       const struct instance_spec *const *descs, size_t n)
 {
-    if (label_is_all(owner) || !name_fits(f, strlen(owner)))
-        return;
-    write_all(f, s, owner, descs, n);
-    write_complete_alias(f, owner);
+    char name[OWNER_MAX];
+    if (name_fits(f, (size_t)snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner)))
+        write_all(f, s, name, descs, n);
+    if (!label_is_all(owner))
+        write_complete_alias(f, owner);
 }
 
 static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
@@ -253,12 +260,9 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
 {
-    char owner[OWNER_MAX];
-    label_fold(d->id, owner);
-    strcat(strcat(owner, "."), s->folded);
+    char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
+    strcat(strcat(strcat(strcpy(owner, prefix_of(d->id)), label_fold(d->id, id)), "."), s->folded);
     f->n_instances++;
-    if (label_is_all(owner))
-        return;
     write_all(f, s, owner, &d, 1);
     write_txt(f, owner, d);
 }

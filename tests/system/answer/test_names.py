@@ -184,3 +184,17 @@ def test_precedence_is_all_then_id_then_tag(server, service):
     assert s.ask(f"b.{service}.{D}") == s.ask(f"all.x.{service}.{D}") == ["10.0.0.1"]
     s.call("DEREGISTER", service, "all")
     assert s.ask(f"all.{service}.{D}") == s.ask(f"{service}.{D}") == ["10.0.0.3"]
+
+
+@pytest.mark.parametrize("instance", ["all", "ALL"])
+def test_target_of_the_id_all_leads_to_that_instance_only(server, instance):
+    s = server()
+    target = f"all.{instance}.web.{D}."
+    s.call("REGISTER", "web", "10.0.0.1", 81, "ID", instance, "META", "k", "v")
+    s.call("REGISTER", "web", "10.0.0.2", 82)
+    assert f"0 1 81 {target}" in s.ask(f"web.{D}", "SRV")
+    assert f"{target} 5 IN A 10.0.0.1" in map(str, s.query(f"web.{D}", "SRV").additional)
+    assert s.ask("1.0.0.10.in-addr.arpa", "PTR") == [target]
+    assert (s.ask(target), s.ask(target, "TXT")) == (["10.0.0.1"], ['"k=v"'])
+    s.call("DEREGISTER", "web", instance)
+    assert s.dns.rcode(target) == "NXDOMAIN"

@@ -144,9 +144,10 @@ def test_exported_zone_matches_dns_responses(server):
     s = server(domain="example.internal", options={"dns.domain": "example.internal", "dns.answer": "all"})
     fill(s)
     s.call("REGISTER", "web", "10.0.0.9", 80, "TAG", "v1.2", "TAG", "all", "TAG", ".".join(["x" * 60] * 4), "WEIGHT", 9)
+    s.call("REGISTER", "user_service", "10.0.0.10", 80, "ID", "all")
     zone = export(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
     names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
-             "six.user-service", "v1.2.web")
+             "six.user-service", "v1.2.web", "all.all.web", "all.all.user-service")
     z = dns.zone.from_text(zone, origin="example.internal.", relativize=False)
     for name in names:
         for kind in ("A", "AAAA", "SRV", "TXT"):
