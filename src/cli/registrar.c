@@ -55,7 +55,8 @@ static int parse(struct registrar *r, const char *path, const char *address)
                                               .meta = REQUEST_ARGS_MAX,
                                               .ports = REQUEST_ARGS_MAX,
                                               .checks = REQUEST_ARGS_MAX,
-                                              .meta_bytes = UINT32_MAX};
+                                              .meta_bytes = UINT32_MAX,
+                                              .is_stored = true}; /* One old check must not block a whole restore. */
     const struct service_file_options options = {.label = r->label,
                                                  .limits = &limits,
                                                  .size_max = FILE_MAX,

@@ -52,7 +52,8 @@ static size_t sanitize_char(const char *text, size_t left, const char **out, siz
 {
     size_t n = utf8_char_len((const uint8_t *)text, left);
     unsigned char first = (unsigned char)*text;
-    bool is_text = n > 0 && (first >= ' ' || first == '\n' || first == '\t') && first != 0x7f;
+    bool is_c1 = n == 2 && first == 0xc2 && (unsigned char)text[1] < 0xa0; /* Terminals obey these controls too. */
+    bool is_text = n > 0 && !is_c1 && (first >= ' ' || first == '\n' || first == '\t') && first != 0x7f;
     *out = is_text ? text : "?";
     *len = is_text ? n : 1;
     return n > 0 ? n : 1;

@@ -2,20 +2,22 @@
  * word is key=value and selects a row of option_rows. The input is untrusted. */
 #include "registry/check_spec.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-#include "base/ascii.h"
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/quote.h"
+#include "registry/address.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
 #define DIGITS             "0123456789"
 #define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
 #define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
+#define INVALID_HOST       "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://"
 #define TYPE_USAGE         "http(s)://, tcp://, tls://, udp://, grpc(s)://, script:NAME or \"ttl DURATION\""
 
 enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4 };
@@ -56,9 +58,14 @@ static bool is_header(const char *text)
            strncasecmp(text, "Transfer-Encoding:", len + 1) != 0;
 }
 
+/* Accepts an IPv4 address or a host name. Unlike an instance's, the name may be absolute or look like "_gateway". */
 static bool is_server_name(const char *text)
 {
-    return ascii_is_alnum(*text) && text[strspn(text, HOST_CHARS)] == '\0' && strlen(text) < CHECK_HOST_MAX;
+    char name[CHECK_HOST_MAX] = "";
+    size_t len = strlen(text);
+    for (size_t i = 0; i < len && len < sizeof(name) && strcmp(text + i, ".") != 0; i++)
+        name[i] = text[i] == '_' ? 'x' : text[i];
+    return host_name_is_valid(name) || inet_pton(AF_INET, text, &(struct in_addr){0}) == 1;
 }
 
 static bool is_statuses(const char *at)
@@ -325,11 +332,10 @@ static int parse_url(const char *word, const char *rest, char **storage, struct 
     const char *at = parse_host(rest + (has_traits(s->type, HTTP) ? check_userinfo_len(rest) : 0), storage, s);
     word = printable_url(word);
     if (at == NULL)
-        return err_set(e, ERR_BADARG,
-                       "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://", word);
+        return err_set(e, ERR_BADARG, INVALID_HOST, word);
     if (*at == ':') {
         char digits[8] = "";
-        size_t len = strcspn(++at, "/");
+        size_t len = strcspn(++at, "/?#");
         uint64_t port = 0;
         if (len < sizeof(digits))
             memcpy(digits, at, len);
@@ -470,13 +476,25 @@ char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX])
     return out;
 }
 
+int check_verify_target(const struct check_spec *s, bool has_instance_port, struct err *e)
+{
+    char label[CHECK_LABEL_MAX];
+    struct in6_addr v6;
+    if (s->host[0] != '\0' && !is_server_name(s->host) && inet_pton(AF_INET6, s->host, &v6) != 1)
+        return err_set(e, ERR_BADARG, INVALID_HOST, check_label(s, label));
+    if (s->port == 0 && !has_instance_port && s->type != CHECK_TTL && s->type != CHECK_SCRIPT)
+        return err_set(e, ERR_BADARG, "invalid check \"%s\": expected a port, because the instance has none",
+                       check_label(s, label));
+    return 0;
+}
+
 int check_spec_new(const char *text, struct check_spec **out, struct err *e)
 {
     struct check_spec *spec = malloc(sizeof(*spec) + check_strings_size(text));
     if (spec == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     int rc = check_spec_parse(text, (char *)(spec + 1), spec, e);
-    if (rc != 0) {
+    if (rc != 0 || (rc = check_verify_target(spec, true, e)) != 0) {
         free(spec);
         return rc;
     }

@@ -72,7 +72,11 @@ size_t check_strings_size(const char *text);
  * Returns 0, ERR_BADARG or ERR_LIMIT. */
 int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e) MUST_CHECK;
 
-/* Like check_spec_parse, but allocates one block, which the caller frees. May also return ERR_NOMEM. */
+/* Returns ERR_BADARG for a target that no probe could reach, such as 10.0.0.256. This is not part of parsing, because
+ * earlier versions stored such checks. */
+int check_verify_target(const struct check_spec *s, bool has_instance_port, struct err *e) MUST_CHECK;
+
+/* Parses a spec into one block, which the caller frees, and verifies its host. May also return ERR_NOMEM. */
 int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUST_CHECK;
 
 /* Finds the next option `key` after the word at *cursor, which starts at a spec's text, and decodes its value as a

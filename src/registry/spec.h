@@ -128,6 +128,7 @@ struct spec_input {
 struct spec_limits {
     uint16_t tags, meta, ports, checks; /* Maximum number of items of each kind. */
     uint32_t meta_bytes;                /* Maximum total size of all metadata pairs. */
+    bool is_stored;                     /* The instance was accepted earlier, so check_verify_target does not apply. */
 };
 
 /* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG, ERR_LIMIT or

@@ -30,8 +30,8 @@ struct catalog_scratch {
     char address[ADDRESS_TEXT_MAX];
 };
 
-static const struct spec_limits no_limits = {
-    .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
+static const struct spec_limits no_limits = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
+                                             UINT16_MAX, UINT32_MAX, .is_stored = true};
 
 static const char *text_of(const struct reply *r)
 {

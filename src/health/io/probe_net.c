@@ -71,16 +71,17 @@ static bool is_local_error(CURLcode code, long os_errno)
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     char timeout[DURATION_TEXT_MAX];
+    const char *text = os_errno != 0 ? strerrordesc_np((int)os_errno) : NULL;
     if (code == CURLE_OPERATION_TIMEDOUT) {
         snprintf(out, cap, "timeout after %s", duration_format(t->request.spec->timeout_ms, timeout));
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
     } else if (code == CURLE_GOT_NOTHING) {
         snprintf(out, cap, "connection closed without a response");
-    } else if (os_errno != 0 &&
-               (code == CURLE_COULDNT_CONNECT || code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)) {
-        const char *text = strerrordesc_np((int)os_errno);
-        snprintf(out, cap, "%s", text != NULL ? text : "cannot connect");
+    } else if (text != NULL &&
+               (code == CURLE_COULDNT_CONNECT ||
+                ((code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR) && strstr(t->error, text) != NULL))) {
+        snprintf(out, cap, "%s", text);
         if (out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a')
             out[0] = (char)(out[0] - 'A' + 'a');
     } else {
@@ -98,8 +99,8 @@ static enum check_status evaluate(const struct probe_transfer *t, CURLcode code,
 {
     if (code != CURLE_OK) {
         long os_errno = 0;
-        curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
-        if (os_errno == 0)
+        curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno); /* may be left over from an earlier probe */
+        if (os_errno == 0 || is_local_error(code, t->open_errno))
             os_errno = t->open_errno;
         format_error(t, code, os_errno, out, CHECK_OUTPUT_MAX);
         return is_local_error(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
@@ -255,16 +256,20 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     struct probe_net *n = arg;
     struct probe_transfer *t = NULL;
     char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
-    curl_off_t looked_up_us = 0;
+    curl_off_t looked_up_us = 0, responded_us = 0;
     long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
+    curl_easy_getinfo(easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
     const struct probe_request *r = &t->request;
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
         lookups_abandon(n->lookups, clock_mono_ms());
-    if (r->window.failed)
+    if (r->body.failed)
         code = CURLE_OUT_OF_MEMORY;
+    else if (!r->has_headers && responded_us > 0 && !is_connect_only(r->spec) &&
+             (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY)) /* libcurl's code for a line over 100 KiB */
+        code = fail(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
     else if (r->body_len > REQUEST_BODY_MAX || (r->spec->is_consul && r->has_headers && http_status >= 200))
         code = CURLE_OK; /* Consul ignores errors while it reads the body. */
     const char *location = code == CURLE_OK ? request_location(r, easy, http_status) : NULL;

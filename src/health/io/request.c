@@ -49,7 +49,8 @@ static int set_url(struct probe_request *r, const char *url, unsigned flags)
 
 int request_init(struct probe_request *r)
 {
-    char host[CHECK_HOST_MAX + 2], url[CHECK_HOST_MAX + CHECK_PATH_MAX + 32];
+    char host[CHECK_HOST_MAX + 2], url[CHECK_HOST_MAX + CHECK_PATH_MAX + 32], match[CHECK_SPEC_TEXT_MAX];
+    r->keep_len = check_option(r->spec, "match", match) > 0 ? REQUEST_BODY_MAX : r->spec->excerpt;
     snprintf(url, sizeof(url), "%s://%s:%u%s",
              r->spec->type == CHECK_HTTPS || r->spec->type == CHECK_TLS ? "https" : "http",
              bracket(r->target.host, host), r->target.port, r->spec->path);
@@ -62,15 +63,15 @@ static void reset_exchange(struct probe_request *r)
     curl_slist_free_all(r->headers);
     curl_slist_free_all(r->connect_to);
     r->headers = r->connect_to = NULL;
-    r->has_headers = r->has_match = false;
+    r->has_headers = false;
     r->body_len = 0;
-    buf_reset(&r->window);
+    buf_reset(&r->body);
 }
 
 void request_fini(struct probe_request *r)
 {
     reset_exchange(r);
-    buf_fini(&r->window);
+    buf_fini(&r->body);
     curl_url_cleanup(r->url);
 }
 
@@ -112,24 +113,17 @@ static bool get_credentials(const struct check_spec *spec, char plain[CHECK_SPEC
 static size_t on_header(char *line, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
-    r->has_headers = r->body_len > 0 || (len > 0 && (*line == '\r' || *line == '\n'));
+    if (len >= 5 && memcmp(line, "HTTP/", 5) == 0) /* The previous header was that of a 1xx response. */
+        r->has_headers = false;
+    r->has_headers |= len > 0 && (*line == '\r' || *line == '\n');
     return len;
 }
 
 static size_t on_body(char *data, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
-    char match[CHECK_SPEC_TEXT_MAX];
-    for (size_t i = 0; i < len && r->body_len + i < sizeof(r->excerpt); i++)
-        r->excerpt[r->body_len + i] = data[i];
-    size_t match_len = r->has_match || len == 0 ? 0 : check_option(r->spec, "match", match);
-    if (match_len > 0) {
-        size_t room = REQUEST_BODY_MAX - r->body_len;
-        buf_append(&r->window, data, len < room ? len : room);
-        r->has_match = !r->window.failed && memmem(r->window.data, r->window.len, match, match_len) != NULL;
-        if (r->window.len > match_len)
-            buf_consume(&r->window, r->window.len - match_len);
-    }
+    size_t room = r->keep_len - r->body.len;
+    buf_append(&r->body, data, len < room ? len : room);
     r->body_len += len;
     return r->body_len > REQUEST_BODY_MAX ? 0 : len; /* returning 0 aborts the transfer */
 }
@@ -140,7 +134,7 @@ static void mask(const struct probe_request *r, const char *secret, size_t secre
     size_t len = strlen(out);
     for (size_t at = 0; at < len; at++) {
         size_t n = secret_len < len - at ? secret_len : len - at;
-        if ((n == secret_len || r->body_len > len) && memcmp(r->excerpt + at, secret, n) == 0)
+        if ((n == secret_len || r->body_len > len) && memcmp(r->body.data + at, secret, n) == 0)
             memset(out + at, '*', n);
     }
 }
@@ -161,9 +155,9 @@ static void format_excerpt(const struct probe_request *r, char out[CHECK_EXCERPT
 {
     char value[CHECK_SPEC_TEXT_MAX], header[HEADER_MAX];
     size_t len = get_credentials(r->spec, value, header) ? r->spec->excerpt : 0;
-    len = len < r->body_len ? len : r->body_len;
+    len = len < r->body.len ? len : r->body.len;
     for (size_t i = 0; i < len; i++) {
-        char c = r->excerpt[i];
+        char c = (char)r->body.data[i];
         out[i] = (unsigned char)c >= ' ' ? c : c == '\r' || c == '\n' || c == '\t' ? ' ' : '?';
     }
     out[len] = '\0';
@@ -183,7 +177,9 @@ enum check_status request_verdict(const struct probe_request *r, long status, ch
     bool is_warning = check_option(r->spec, "warn", value) > 0 ? check_statuses_contain(value, (unsigned)status)
                                                                : r->spec->is_consul && status == 429 && !is_expected;
     int len = snprintf(out, CHECK_OUTPUT_MAX, "HTTP %d", (int)status);
-    if (!is_warning && is_expected && (r->has_match || check_option(r->spec, "match", value) == 0))
+    size_t match_len = check_option(r->spec, "match", value);
+    bool is_match = match_len == 0 || (r->body.len > 0 && memmem(r->body.data, r->body.len, value, match_len) != NULL);
+    if (!is_warning && is_expected && is_match)
         return CHECK_PASSING;
     format_excerpt(r, excerpt);
     if (!is_warning)

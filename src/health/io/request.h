@@ -21,10 +21,9 @@ struct probe_request {
     bool has_left_origin, has_dropped_body;
     struct curl_slist *headers, *connect_to;
 
-    bool has_headers, has_match; /* The response header is complete; the body contains `match`. */
-    size_t body_len;
-    char excerpt[CHECK_EXCERPT_MAX];
-    struct buf window; /* the end of the body so far, in which a match may have begun */
+    bool has_headers; /* The response header is complete. */
+    size_t body_len, keep_len;
+    struct buf body; /* at most `keep_len` of the `body_len` bytes received */
 };
 
 /* Builds the first URL. Returns 0, ERR_NOMEM, or ERR_BADARG if libcurl rejects it. */

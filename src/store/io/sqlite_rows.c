@@ -52,7 +52,8 @@ static const char *text_at(sqlite3_stmt *row, int column)
 static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
 {
     /* Apply no limits, so that stored instances survive when the configured limits are lowered. */
-    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT32_MAX};
+    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
+                                                 UINT16_MAX, UINT32_MAX, .is_stored = true};
     sqlite3_stmt *row = l->row;
     int64_t lease_ms = sqlite3_column_int64(row, 6);
     struct spec_input in = {

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import json
 import socket
+import sqlite3
 import subprocess
 
 import pytest
@@ -91,9 +92,50 @@ def test_native_verdicts(s, t):
         ("200?body=down match=up", "critical", "HTTP 200, expected a matching body: down"),
         ("302?to=/200&body=up match=up redirects=1", "critical", "HTTP 200, expected a matching body"),
         ("200?fault=endless match=up", "critical", "HTTP 200, expected a matching body: " + "x" * 255),
-        ("500?body=a%00%1b%ff%0a%c3%a9", "critical", "HTTP 500, expected 200: a??? é"),
+        ("500?body=a%00%1b%ff%c2%9b%0a%c3%a9", "critical", "HTTP 500, expected 200: a???? é"),
     ]:
         assert native(s, f"http://{t.endpoint}/{spec}") == tuple(expected), spec
+
+
+def test_malformed_response_header(s):
+    bad = "critical", "the response header is incomplete or too large"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+
+        def verdict(response):
+            id = start_native(s, f"http://:{listener.getsockname()[1]}/ mode=consul")
+            with listener.accept()[0] as connection, contextlib.suppress(ConnectionError):
+                connection.recv(4096)
+                connection.sendall(b"HTTP/1.1 " + response)
+            return result(s, id)
+
+        assert verdict(b"200 OK\r\n") == verdict(b"103 Hints\r\n\r\nHTTP/1.1 200 OK\r\n") == bad
+        assert verdict(b"500 Error\r\nX: " + b"x" * 200000)[0] == "critical"
+        assert verdict(b"200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX: trailer\r\n\r\n")[0] == "passing"
+
+
+def test_invalid_target_is_rejected(s):
+    for host in "10.0.0.256", "10.0.1", "1.2.3.4.5", "010.0.0.1", "a..b", "a-.b", "a" * 64, "[1:2]", "[:::]", "8080":
+        for fields in {"HTTP": f"http://{host}/"}, {"TCP": f"{host}:1"}, {"UDP": f"{host}:1"}, {"GRPC": f"{host}:1"}, \
+                {"HTTP": "https://localhost:1/", "TLSServerName": host}:
+            assert register(s, "web", Check={"Interval": "1h", **fields}) == 400, fields
+    for port, spec, message in (9, "http://a..b/", "a host name"), (0, "tcp://", "the instance has none"):
+        assert message in s.cli("register", "web", "127.0.0.1", port, "--check", spec, check=False).stderr
+    for name in "web.test.", "_gateway", "10.0.0.1", "3com":
+        start_native(s, f"tls://[::ffff:127.0.0.1] sni={name}")
+
+
+def test_stored_invalid_target_still_loads(server):
+    s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/db"}), server()
+    bad, good = start_native(s, "tcp://[::1]"), start_native(s, "tcp://")
+    s.stop()
+    with contextlib.closing(sqlite3.connect(s.path("db"))) as db, db:
+        db.execute("UPDATE instance SET more = replace(more, '[::1]', '[1:2]')")
+    s.start()
+    assert result(s, bad)[0] == "critical"
+    s.cli("backup", s.path("backup.json"))
+    assert "[1:2]" in other.cli("restore", s.path("backup.json"), check=False).stderr
+    assert instance(other, "web", good)
 
 
 def test_request_is_the_same_through_every_interface(server, t):

@@ -91,7 +91,7 @@ static void track(struct host *h, const char *name, uint64_t revision, struct ow
 
 static struct instance_spec *make_spec(const char *id, const char *address)
 {
-    static const struct spec_limits limits = {8, 8, 8, 8, 1000};
+    static const struct spec_limits limits = {8, 8, 8, 8, 1000, false};
     struct instance_spec *d;
     int rc = spec_new(&(struct spec_input){.id = id, .address = address, .port = "80", .lease_ms = 30000}, &limits, &d,
                       NULL);

@@ -17,7 +17,7 @@
 
 static struct record_reader reader;
 
-static const struct spec_limits limits = {8, 8, 8, 8, 1000};
+static const struct spec_limits limits = {8, 8, 8, 8, 1000, false};
 
 static struct instance_spec *make_spec(bool is_full)
 {

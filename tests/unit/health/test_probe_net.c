@@ -242,6 +242,8 @@ static void fd_exhaustion_gives_no_result(void **state)
     struct fixture *f = *state;
     /* Warm up, so that lazily opened descriptors exist before the limit is lowered. */
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
+    /* libcurl keeps the errno of this probe in the handle that the next one reuses. */
+    fixture_expect(&f->probes, tcp(closed_port(f)), CHECK_CRITICAL, "connection refused");
     struct rlimit files, none;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};

@@ -12,7 +12,7 @@
 
 #define INSTANCES_MAX 8
 
-static const struct spec_limits limits = {8, 8, 8, 8, 4096};
+static const struct spec_limits limits = {8, 8, 8, 8, 4096, false};
 
 struct format_fixture {
     struct format_options options;

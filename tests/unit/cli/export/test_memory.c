@@ -22,7 +22,7 @@ static const struct spec_input in = {.id = "a",
                                      .n_meta = 1,
                                      .ports = ports,
                                      .n_ports = 1};
-static const struct spec_limits limits = {8, 8, 8, 8, 4096};
+static const struct spec_limits limits = {8, 8, 8, 8, 4096, false};
 
 /* Renders the service into `out`. Returns true if the output is complete. */
 static bool write(const struct format *format, const struct catalog_service *s, struct buf *out)
