@@ -71,7 +71,7 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 /* ── storage.c, in calling order ── */
 
-int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates its directory, still as root */
+int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
 /* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;

@@ -36,6 +36,10 @@ static char *store_path(const struct config *c)
 int server_store_select(struct server *s)
 {
     const struct config *c = s->inputs->config;
+    char state_dir[PATH_MAX];
+    snprintf(state_dir, sizeof(state_dir), "%s/", c->server.state_dir);
+    if (!c->is_dev) /* Modules keep files there with any store, and report it if they cannot. */
+        (void)parent_dir_create(state_dir, c->server.user);
     if (s->env.store_vtable != NULL) /* a module provides the store */
         return 0;
     s->env.store_vtable = store_find(store_config(c)->type);
