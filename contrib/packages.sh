@@ -27,7 +27,8 @@ packages_debian="debhelper dpkg-dev libcmocka-dev python3"
 packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
 packages_resolvers="bind9 dnsmasq-base libnetfilter-conntrack3 libnfnetlink0 libnftables1 libnftnl11 systemd-resolved libsystemd-shared
-    network-manager libcurl3-gnutls libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3 libnewt0.52"
+    network-manager libcurl3-gnutls libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3 libnewt0.52
+    libnss-mdns avahi-daemon libavahi-common3 libavahi-core7 libdaemon0"
 # Third-party programs used by the tests, and their libraries. They are unpacked because installing starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx prometheus unbound
     libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot nsd libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"

@@ -1,12 +1,15 @@
-/* Checks that the host's search domains resolve through rollcalld if they resolve without it. */
+/* Checks that the host's search domains and per-link domains resolve through rollcalld if they resolve without it. */
 #include "cli/doctor/doctor.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "cli/cluster_status.h"
 #include "cli/server_info.h"
+
+#define RESOLVECTL "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 
 enum outcome { FAILED, NO_NAME, NO_DATA, HAS_SOA }; /* from worst to best */
 
@@ -89,11 +92,61 @@ static void check_domain(struct doctor *d, const char *domain)
     }
 }
 
+static bool is_external(const struct doctor *d, const char *domain)
+{
+    return strcasecmp(domain, d->domain) != 0 && strcmp(domain, ".") != 0;
+}
+
+/* Warns if rollcalld bypasses the name server that systemd-resolved uses for the domain on the numbered link. The
+ * responses alone would not show this, because a VPN's domain often has a public version too. */
+static void check_link_domain(struct doctor *d, unsigned link, const char *domain)
+{
+    char text[DOCTOR_LISTEN_MAX], server[48], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
+    snprintf(text, sizeof(text), RESOLVECTL "dns %u", link);
+    FILE *f = popen(text, "re");
+    if (f == NULL)
+        return;
+    bool has_server = fscanf(f, "Link %*u %*s %47[^#% \n]", server) == 1;
+    pclose(f);
+    if (!has_server || !doctor_split_address(server, strlen(server), host, port))
+        return;
+    snprintf(text, sizeof(text), strchr(host, ':') != NULL ? "address=[%s]:%s," : "address=%s:%s,", host, port);
+    bool is_upstream = strstr(buf_cstr(&d->info), text) != NULL;
+    if (is_upstream ? probe(d, host, port, domain, text) <= probe(d, NULL, NULL, domain, text)
+                    : doctor_resolves_domain(d, host, NULL))
+        return;
+    doctor_advise_config(d, "reload");
+    buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
+    doctor_report(d, DOCTOR_WARNING, "systemd-resolved sends the domain %s to %s, but rollcalld does not", domain,
+                  server);
+}
+
+/* Reads lines such as "Link 3 (tun0): corp.example ~lab.example", which may be wrapped. Does nothing if the host routes
+ * the service domain through systemd-resolved, because the per-link domains then still apply. */
+static void check_links(struct doctor *d)
+{
+    char word[DOCTOR_NAME_MAX];
+    unsigned link = 0;
+    if (d->root[0] != '\0' || access("/run/systemd/resolve", F_OK) != 0 || d->uses_resolved ||
+        (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0 && doctor_resolves_domain(d, RESOLVED_STUB, NULL)))
+        return;
+    FILE *f = popen(RESOLVECTL "domain", "re");
+    while (f != NULL && fscanf(f, "%255s", word) == 1) {
+        const char *domain = word + (word[0] == '~');
+        bool is_heading = strcmp(word, "Link") == 0 && fscanf(f, "%u %*s", &link) == 1;
+        if (!is_heading && link != 0 && is_external(d, domain))
+            check_link_domain(d, link, domain);
+    }
+    if (f != NULL)
+        pclose(f);
+}
+
 void doctor_search(struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
     doctor_search_list(d, list);
     for (char *domain = strtok_r(list, " ", &rest); domain != NULL; domain = strtok_r(NULL, " ", &rest))
-        if (strcasecmp(domain, d->domain) != 0 && strcmp(domain, ".") != 0)
+        if (is_external(d, domain))
             check_domain(d, domain);
+    check_links(d);
 }

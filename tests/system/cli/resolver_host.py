@@ -20,7 +20,9 @@ UPSTREAM = "10.78.0.1"  # the upstream for public names
 BUS = """<busconfig>
   <listen>unix:path=/run/dbus/system_bus_socket</listen>
   <auth>EXTERNAL</auth>
-  <policy context="default"><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/></policy>
+  <policy context="default">
+    <allow user="*"/><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/>
+  </policy>
 </busconfig>
 """
 
@@ -157,11 +159,14 @@ class ResolverHost(LoneHost):
         assert process.poll() is None, self.log()
         return process
 
-    def start_network_manager(self):
-        """Starts NetworkManager, which reads networkmanager/*.conf and writes run/NetworkManager/resolv.conf."""
+    def start_bus(self):
         self.write("run/dbus/config", BUS)
         self.start_logged("dbus-daemon", "--config-file=/run/dbus/config", "--nofork", "--nopidfile")
         wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="D-Bus is up")
+
+    def start_network_manager(self):
+        """Starts NetworkManager, which reads networkmanager/*.conf and writes run/NetworkManager/resolv.conf."""
+        self.start_bus()
         main = self.write("NetworkManager.conf",
                           "[main]\nplugins=keyfile\ndns=default\nrc-manager=file\n[keyfile]\nunmanaged-devices=*\n")
         folder = os.path.dirname(self.write("networkmanager/empty.conf", ""))

@@ -3,6 +3,7 @@
 Like the real root, the test root proves that `local` and `internal` do not exist. A resolver that has cached this proof
 may apply it to the service domain (RFC 8020 and RFC 8198)."""
 
+import glob
 import os
 import pathlib
 import re
@@ -18,9 +19,10 @@ import pytest
 
 import hosts
 from cluster import Cluster
+from lone_host import ETC
 from resolver_host import EXTERNAL, MAIN, SERVICE_ADDRESS, UPSTREAM, ResolverHost
 from tools import Tool
-from upstream import ADDRESS, Upstream, silent
+from upstream import ADDRESS, Upstream, found, silent
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 pytestmark = [pytest.mark.third_party,
@@ -168,6 +170,59 @@ def test_services_resolve_after_a_signed_denial(host, name):
     else:  # These do not validate, but must pass signatures to a client that does.
         anchor = host.write("anchor", 'trust-anchors {{ . static-ds {} {} {} "{}"; }};\n'.format(*host.anchor))
         assert "; fully validated" in host.output("delv", "-a", anchor, EXTERNAL)
+
+
+@pytest.mark.parametrize("host", ["service.internal"], indirect=True)
+def test_validating_client_gets_the_signed_denial_of_an_ancestor(host):
+    anchor = host.write("anchor", 'trust-anchors {{ . static-ds {} {} {} "{}"; }};\n'.format(*host.anchor))
+    for _ in range(2):  # The second pass uses the cache.
+        text = host.output("delv", "-a", anchor, "+cdflag", "internal.")
+        assert "negative response, fully validated" in text and "NXDOMAIN" in text
+        for options in (["+dnssec"], ["+cdflag"]):
+            assert "status: NOERROR" in host.output("dig", *options, "internal.")
+
+
+def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
+    modules = glob.glob(os.environ.get("ROLLCALL_TEST_TOOLS", "") + "/lib/*/libnss_mdns4_minimal.so.2")
+    if not modules:
+        pytest.skip("libnss-mdns is not installed")
+    config = host.write("avahi.conf", "[server]\nhost-name=printer\nenable-dbus=no\nallow-interfaces=eth0\n")
+    for name, line in (("passwd", "avahi:x:0:0::/:/bin/false\n"), ("group", "avahi:x:0:\n")):
+        host.write(name, ETC[name] + line)
+    host.start_logged("avahi-daemon", "-f", config, "--no-drop-root", "--no-chroot", "--no-rlimits")
+    wait_until(lambda: "Server startup complete" in host.log(), what="Avahi has started")
+    install(host, "resolv", snippet(host, "resolv"))
+    monkeypatch.setenv("LD_LIBRARY_PATH", os.path.dirname(modules[0]))
+    assert host.resolve("printer.local") == [UPSTREAM]
+    assert host.resolve("web.service.local") == [SERVICE_ADDRESS]
+    assert_other_names_resolve(host)
+    host.public_dns.behave = lambda query: (found if query.question[0].name[0] == b"nas" else relay)(query)
+    assert host.resolve("nas.local") == [ADDRESS]  # [NOTFOUND=return] would end this lookup before DNS.
+
+
+def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
+    def findings():
+        return [f for f in host.doctor()[1] if "systemd-resolved sends" in str(f)]
+
+    monkeypatch.setenv("PATH", os.path.dirname(Tool("resolvectl").program), prepend=os.pathsep)
+    host.run("ip", "address", "add", "10.79.0.1/24", "dev", "peer")
+    host.write("run/systemd/resolved.conf.d/zz.conf", "[Resolve]\nDNSSEC=no\n")
+    host.start_bus()
+    host.start_resolved(has_dhcp=True)
+    for setting in (["dns", "peer", "10.79.0.1"], ["domain", "peer", "~vpn.example.org"]):
+        wait_until(lambda: host.output("resolvectl", *setting) == "", what="resolvectl succeeds")
+    with host, Upstream(found, "10.79.0.1", 53):
+        assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
+        for address in ("127.0.0.53", "127.0.0.1"):
+            host.write("resolv.conf", f"nameserver {address}\n")
+            (finding,) = findings()
+        assert host.resolve("wiki.vpn.example.org") == []
+        host.output("dig", "@127.0.0.53", "ns.example.org")  # A query makes it read resolv.conf.
+        assert "Global: 127.0.0.1" in host.output("resolvectl", "dns")  # Forwarding to the stub would be a loop.
+        host.server.stop()
+        host.server = server(dns="127.0.0.1:53", config=finding["advice"], options={"forward.upstreams": UPSTREAM})
+        assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
+        assert not findings()
 
 
 def test_reverse_zone_through_unbound_keeps_other_names(host):
