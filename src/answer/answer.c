@@ -347,7 +347,7 @@ struct tally {
 static void tally_response(struct tally *t, const struct response *resp)
 {
     t->rcode[resp->rcode]++;
-    t->nodata += resp->rcode == DNS_NOERROR && resp->n_answers == 0 && (resp->flags & DNS_TC) == 0;
+    t->nodata += resp->rcode == DNS_NOERROR && resp->n_answers == 0 && (resp->flags & (DNS_AA | DNS_TC)) == DNS_AA;
     t->truncated += (resp->flags & DNS_TC) != 0;
 }
 

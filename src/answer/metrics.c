@@ -35,8 +35,9 @@ static void emit_queries(const void *values, struct metric_sink *sink)
 static const struct metric rows[] = {
     {"queries", NULL, "Queries processed.", AT(sum.queries)},
     {NULL, "rollcall_dns_queries_total", "Queries answered, by transport and type.", .emit = emit_queries},
-    {"noerror", NULL, "NOERROR responses with answer records.", AT(sum.noerror)},
-    {"nodata", "rollcall_dns_nodata_total", "NOERROR responses without answer records.", AT(sum.nodata)},
+    {"noerror", NULL, "NOERROR responses with answer records or a referral.", AT(sum.noerror)},
+    {"nodata", "rollcall_dns_nodata_total", "NOERROR responses without answer records, except referrals.",
+     AT(sum.nodata)},
     {NULL, "rollcall_dns_responses_total", "Responses by rcode.", METRIC_FAMILY},
     {NULL, "rcode=NOERROR", "Successful responses, with or without answer records.", AT(all_noerror)},
     {"nxdomain", "rcode=NXDOMAIN", "Queries for names that do not exist.", AT(sum.nxdomain)},

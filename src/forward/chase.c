@@ -93,6 +93,29 @@ bool forward_chase_inspect(const struct forward *f, const struct forward_query *
         .is_partial;
 }
 
+/* Removing single records would move the targets of compression pointers. The section is optional (RFC 2181 section 9). */
+size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t at)
+{
+    struct forward_records r = {.packet = packet, .len = len, .at = at};
+    size_t opt_at = 0, opt_len = 0;
+    bool has_local = false;
+    while (wire_get16(packet + 10) > 0 && forward_records_next(&r)) {
+        if (r.section != SECTION_ADDITIONAL) {
+            at = r.at;
+        } else if (r.type == DNS_OPT) {
+            opt_len = DNS_OPT_LEN + (size_t)r.rdata_len;
+            opt_at = r.at - opt_len;
+        } else {
+            has_local |= locate(f, &r.owner) == PLACE_LOCAL;
+        }
+    }
+    if (!has_local)
+        return len;
+    memmove(packet + at, packet + opt_at, opt_len);
+    wire_put16(packet + 10, opt_len > 0);
+    return at + opt_len;
+}
+
 /* ── choosing the next step ── */
 
 static void set_step(struct forward_chase *c, const struct forward_waiter *w, const struct dns_name *name,

@@ -121,6 +121,8 @@ struct forward_inflight {
     bool is_prefetch;   /* A background query, which continues without waiters. */
     bool is_stale;      /* The upstreams failed, and the result is an expired cache entry. */
     bool force_tcp;     /* Spoofing is suspected, so use TCP even for UDP clients. */
+    uint16_t held_len;
+    uint8_t *held; /* A spare's negative response (allocated), used if the preferred upstreams fail; or NULL. */
     struct forward_attempt attempts[FORWARD_OPEN_MAX];
 };
 
@@ -146,6 +148,7 @@ struct forward_upstream { /* Health and sockets of one upstream server. */
     uint32_t tcp_timeouts;          /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
     uint64_t tried_ms, observed_ms; /* When the upstream was last tried, and when it last responded or timed out. */
     uint64_t sent_ms;               /* When the last UDP query was sent. */
+    uint64_t silent_ms[2];          /* When the first query since the last response was sent over UDP and TCP, or 0. */
     uint64_t unreachable_ms;        /* When the upstream was last found unreachable. */
     uint64_t probed_ms;             /* When the last forwarding loop probe was sent. */
     uint16_t sockets[FORWARD_UDP_SOCKETS]; /* Indexes of the active UDP sockets, or FORWARD_NO_SOCKET. */
@@ -213,6 +216,8 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
+/* Returns true if the upstream is down and has been silent for too long to be merely slow. */
+bool forward_server_is_dead(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
@@ -238,7 +243,7 @@ void forward_socket_retire(struct forward *f, uint32_t sock);
 
 /* Sends the query to the next upstream, and arms the timer for the next retry or the deadline. */
 void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
-/* Closes all open attempts of the query, so that their responses no longer match. */
+/* Closes all open attempts of the query, so that their responses no longer match, and frees a held response. */
 void forward_attempts_close(struct forward *f, struct forward_inflight *fl);
 /* Handles the timer of an in-flight query: retries the query or fails it. */
 void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
@@ -284,6 +289,8 @@ size_t forward_respond_now(struct forward *f, const struct forward_query *q, con
 
 /* Reconciles a response with the local domains. May change its RCODE. Returns true if a chase must complete it. */
 bool forward_chase_inspect(const struct forward *f, const struct forward_query *q, uint8_t *packet, size_t len);
+/* Removes the additional records, except OPT, if any has a local name. `at` ends the question. Returns the length. */
+size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t at);
 /* Starts a chase whose first step is the client's query. */
 void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forward_fallback fallback);
 /* Passes a response from `route` to any waiter. Returns the client's response and updates `*len`, or returns NULL if

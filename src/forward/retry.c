@@ -9,6 +9,8 @@
  * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
 #include "forward/private.h"
 
+#include <stdlib.h>
+
 #include "base/hash.h"
 #include "dns/wire.h"
 #include "forward/rename.h"
@@ -57,6 +59,8 @@ void forward_attempts_close(struct forward *f, struct forward_inflight *fl)
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (fl->attempts[i].is_open)
             attempt_close(f, &fl->attempts[i], false);
+    free(fl->held);
+    fl->held = NULL;
 }
 
 /* ── sending ── */
@@ -123,6 +127,8 @@ static bool send_attempt(struct forward *f, struct forward_inflight *fl, uint8_t
     map_insert(&f->attempts, &t->node, attempt_hash(f, sock, id));
     list_push(&f->sockets[sock].attempts, &t->link);
     f->sockets[sock].sent++;
+    if (f->upstreams[server].silent_ms[is_over_tcp(fl)] == 0)
+        f->upstreams[server].silent_ms[is_over_tcp(fl)] = now_ms;
     if (f->sockets[sock].is_tcp) {
         f->sockets[sock].bucket = fl->bucket;
         f->tcp_usage[fl->bucket]++;
@@ -182,6 +188,21 @@ void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64
     wheel_arm(&f->wheel, &fl->timer, next_ms < fl->deadline_ms ? next_ms : fl->deadline_ms);
 }
 
+/* Ends a query whose remaining upstreams have failed. A stale response takes precedence over a held one. */
+static void give_up(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms)
+{
+    if (fl->held == NULL || forward_cache_has_stale(f->cache, &fl->query, now_ms)) {
+        forward_fail(f, fl, ede, now_ms);
+        return;
+    }
+    uint32_t suspects = fl->is_coalesced && has_open_attempt(fl) ? fl->servers : 0;
+    counter_add(&f->counters.answered, 1);
+    forward_cache_put(f->cache, &fl->query, fl->held, fl->held_len, now_ms);
+    forward_cache_expire(f->cache, &fl->query, now_ms + SPARE_MS);
+    forward_complete(f, fl, memcpy(f->scratch, fl->held, fl->held_len), fl->held_len, now_ms);
+    forward_loop_probe(f, suspects, now_ms);
+}
+
 void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
@@ -196,7 +217,7 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uin
         counter_add(&f->counters.timeouts, 1);
     }
     if (now_ms >= fl->deadline_ms || (fl->n_attempts >= f->o.tries && !has_open_attempt(fl)) || fl->servers == 0)
-        forward_fail(f, fl, has_open_attempt(fl) ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
+        give_up(f, fl, has_open_attempt(fl) ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
     else
         forward_attempt_next(f, fl, now_ms);
 }
@@ -248,7 +269,7 @@ static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *pa
     }
 }
 
-/* Filters a delegated server's response, or translates names from the route's remote_domain. A response that cannot be
+/* Removes records that the server may not send, or translates names from the route's remote_domain. A response that cannot be
  * used becomes SERVFAIL. */
 static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
 {
@@ -261,6 +282,8 @@ static uint8_t *rewrite_response(struct forward *f, const struct forward_infligh
                                            .is_tcp = is_over_tcp(fl)};
         *len = forward_rename(&r, packet, *len, f->scratch, forward_inflight_limit(fl));
         packet = f->scratch;
+    } else {
+        *len = forward_strip_additional(f, packet, *len, fl->query.end);
     }
     if (*len > 0)
         return packet;
@@ -275,6 +298,34 @@ static uint8_t *expand_bare_error(struct forward *f, const struct forward_inflig
     const struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .ede = -1};
     *len = forward_write_status(&fl->query, &status, f->scratch);
     return f->scratch;
+}
+
+/* Returns true if an upstream that is listed before `spare` can still respond to the query. */
+static bool awaits_preferred(const struct forward *f, const struct forward_inflight *fl, uint8_t spare, uint64_t now_ms)
+{
+    uint32_t pending = fl->untried;
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        pending |= (uint32_t)fl->attempts[i].is_open << fl->attempts[i].server;
+    for (uint8_t i = 0; i < spare; i++)
+        if ((pending >> i & 1) != 0 && !forward_server_is_dead(f, i, is_over_tcp(fl), now_ms))
+            return true;
+    return false;
+}
+
+/* A spare may not know internal names. Returns true if its response is negative and has been set aside. */
+static bool hold_negative(struct forward *f, struct forward_inflight *fl, uint8_t spare, const uint8_t *packet,
+                          size_t len, uint64_t now_ms)
+{
+    bool is_negative = (packet[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN || !forward_has_records(packet, len);
+    uint8_t *copy = is_negative && !forward_is_truncated(packet) ? realloc(fl->held, len) : NULL;
+    if (copy == NULL)
+        return false;
+    fl->held = memcpy(copy, packet, len);
+    fl->held_len = (uint16_t)len;
+    fl->servers &= (UINT32_C(1) << spare) - 1;
+    fl->untried &= fl->servers;
+    forward_attempt_next(f, fl, now_ms);
+    return true;
 }
 
 void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms)
@@ -295,17 +346,20 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
     if (is_usable)
         forward_loop_mark_usable(f, &fl->query, t->server);
     attempt_close(f, t, true);
+    bool is_awaited = fl->route->is_ordered && awaits_preferred(f, fl, t->server, now_ms);
+    if (is_usable && is_awaited && hold_negative(f, fl, t->server, packet, len, now_ms))
+        return;
     if (!is_usable && has_live_attempt(fl))
         return;
-    if (!is_usable && fl->untried != 0 && fl->n_attempts < f->o.tries) {
+    if (!is_usable && (is_awaited || (fl->untried != 0 && fl->n_attempts < f->o.tries))) {
         forward_attempt_next(f, fl, now_ms);
         return;
     }
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (fl->attempts[i].is_open)
             forward_server_lost_race(f, &fl->attempts[i], now_ms);
-    if (!is_usable && forward_cache_has_stale(f->cache, &fl->query, now_ms)) {
-        forward_fail(f, fl, -1, now_ms);
+    if (!is_usable && (fl->held != NULL || forward_cache_has_stale(f->cache, &fl->query, now_ms))) {
+        give_up(f, fl, -1, now_ms);
         return;
     }
     counter_add(&f->counters.answered, 1);

@@ -48,7 +48,8 @@ void forward_server_assign(struct forward *f, size_t slot, const struct forward_
     atomic_store_explicit(&p->timeouts, 0, memory_order_relaxed);
     atomic_store_explicit(&p->errors, 0, memory_order_relaxed);
     p->deviation_us = p->tcp_timeouts = 0;
-    p->tried_ms = p->sent_ms = p->observed_ms = p->unreachable_ms = p->probed_ms = 0;
+    p->tried_ms = p->sent_ms = p->observed_ms = p->unreachable_ms = p->probed_ms = p->silent_ms[0] = p->silent_ms[1] =
+        0;
     for (size_t k = 0; k < FORWARD_UDP_SOCKETS; k++)
         p->sockets[k] = FORWARD_NO_SOCKET;
 }
@@ -90,6 +91,12 @@ bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is
         sum += timeouts;
     }
     return sum > 1;
+}
+
+bool forward_server_is_dead(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
+{
+    return forward_servers_are_down(f, UINT32_C(1) << server, is_tcp) &&
+           now_ms - f->upstreams[server].silent_ms[is_tcp] >= f->o.timeout_ms / 4 * 3;
 }
 
 uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp)
@@ -168,6 +175,7 @@ void forward_server_responded(struct forward *f, const struct forward_attempt *t
     p->observed_ms = now_ms;
     atomic_store_explicit(&p->errors, error == 0 ? 0 : errors + (errors < ERRORS_MAX), memory_order_relaxed);
     atomic_store_explicit(&p->rcode, error, memory_order_relaxed);
+    p->silent_ms[f->sockets[t->sock].is_tcp] = 0;
     if (f->sockets[t->sock].is_tcp)
         p->tcp_timeouts = 0;
     else
@@ -197,6 +205,7 @@ void forward_server_late_response(struct forward *f, uint8_t server, uint64_t no
     struct forward_upstream *p = &f->upstreams[server];
     atomic_store_explicit(&p->timeouts, 0, memory_order_relaxed);
     p->observed_ms = now_ms;
+    p->silent_ms[0] = 0;
     if (load_rtt(p) == 0)
         update_rtt(p, now_ms - p->sent_ms);
 }

@@ -12,9 +12,10 @@ import dns.rrset
 import pytest
 
 import hosts
+from cluster import Cluster
 from dns_client import DnsClient, flags
 from lone_host import LoneHost
-from upstream import ADDRESS, Upstream, failed, found
+from upstream import ADDRESS, Upstream, failed, found, silent
 from waiting import wait_until
 
 pytestmark = pytest.mark.third_party
@@ -145,6 +146,38 @@ def test_upstreams_survive_the_switch(host, server, tmp_path, others):
     assert upstreams_after(s.restart, "127.0.0.1") == ["10.77.0.54"]
 
 
+def test_upstreams_are_saved_without_a_local_database(host, server, tmp_path):
+    (tmp_path / "resolv.conf").write_text(f"nameserver {COMPANY}\n")
+    s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper,
+               options={"store.type": "memory", "server.state_dir": tmp_path / "state"})
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    s.restart()
+    with Upstream(found, COMPANY, 53):
+        assert host.output("getent", "-A", "ahostsv4", "dc1.corp.local").startswith(ADDRESS)
+
+
+def test_cluster_node_creates_the_state_directory(host, tmp_path):
+    c = Cluster(nodes=0, options={"server.state_dir": tmp_path / "state", "forward.upstreams": "no"})
+    try:
+        c.start()
+        c.add("n0", dev=False, config="", options={"etcd.address": "127.0.0.1:5380"})
+        assert (tmp_path / "state").is_dir()
+    finally:
+        errors = c.stop()
+        c.clean()
+    assert not errors
+
+
+@pytest.mark.parametrize("rcode", ["NXDOMAIN", "NOERROR", "REFUSED"])
+def test_spare_does_not_deny_a_name_after_packet_loss(host, server, tmp_path, rcode):
+    (tmp_path / "resolv.conf").write_text(f"nameserver {COMPANY}\nnameserver {PUBLIC}\n")
+    server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    with Upstream(failed(rcode), PUBLIC, 53) as spare, Upstream(silent, COMPANY, 53) as first:
+        first.behave = lambda query: found(query) if spare.queries else None
+        assert host.output("getent", "-A", "ahostsv4", "wiki.example.com.").startswith(ADDRESS)
+
+
 def test_private_names_are_withheld_from_public_resolvers(host, server):
     with Upstream(found, PUBLIC, 53) as public, Upstream(found, COMPANY, 53):
         for upstreams, rcode in ((PUBLIC, "NXDOMAIN"), (f"{PUBLIC},{COMPANY}", "NOERROR")):
@@ -243,6 +276,24 @@ def test_delegated_server_is_trusted_only_for_its_zone(lab, tcp):
             response = lab.query(f"{name}.lab.service.local", tcp=tcp, use_edns=0)
             assert str(response.resolve_chaining().answer[0]) == "192.0.2.1"
             assert not re.search(r"forged|\.66", str(response)) and response.edns == 0 and "tc" not in flags(response)
+
+
+@pytest.mark.parametrize("query", [{"use_edns": 0}, {"use_edns": -1, "tcp": True}], ids=["udp", "tcp"])
+def test_upstream_cannot_add_records_for_local_names(lab, query):
+    glue = "ns.example. A 192.0.2.1"
+    upstream = scripted({"a": (["a.example. NS web.service.local."], [], [glue, "WEB.service.local. A 192.0.2.66"]),
+                         "b": (["b.example. NS ns.example."], [], [glue])})
+    with Upstream(upstream, COMPANY, 53):
+        for _ in range(2):  # The second pass uses the cache.
+            response = lab.query("a.example", "NS", **query)
+            assert response.answer and not response.additional and response.edns == query["use_edns"]
+            assert lab.query("b.example", "NS", **query).additional
+
+
+def test_referral_is_not_counted_as_nodata(lab):
+    assert lab.query("www.lab.service.local", flags=0).authority
+    assert not lab.query("a.service.local", "TXT").answer
+    assert {"noerror:1", "nodata:1"} <= set(lab.redis_cli("INFO", "dns").split())
 
 
 def test_lame_server_is_skipped(lab):

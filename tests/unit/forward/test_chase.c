@@ -78,6 +78,7 @@ static void cancelled_chase_leaves_no_timer(void **state)
 static void ordered_upstreams_fail_over_and_back(void **state)
 {
     setup(2);
+    u.servers[1].ttl_s = 60;
     u.servers[0].delay_ms = 600;
     resolve("slow", 2000);
     upstreams_expect(&u, "0 a\n600 slow NOERROR\n");
@@ -104,14 +105,58 @@ static void response_of_a_spare_is_cached_briefly(void **state)
     assert_true(upstreams_submit(&u, "intranet", 1) > 0);
 }
 
+static void negative_response_of_a_spare_waits(void **state)
+{
+    setup(2);
+    u.servers[1].rcode = DNS_NXDOMAIN;
+    u.servers[0].delay_ms = 3500;
+    resolve("slow", 6000);
+    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NOERROR);
+    u.servers[0].delay_ms = 1500;
+    u.servers[0].rcode = DNS_SERVFAIL;
+    resolve("broken", 6000);
+    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
+    resolve("shutdown", 1100);
+    assert_int_equal(u.n_responses, 2);
+}
+
+static void error_of_a_spare_waits(void **state)
+{
+    setup(2);
+    u.servers[1].rcode = DNS_REFUSED;
+    u.servers[0].delay_ms = 2500;
+    resolve("slow", 2500);
+    assert_int_equal(u.n_responses, 1);
+    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NOERROR);
+}
+
+static void dead_upstream_delays_only_the_first_negative_response(void **state)
+{
+    setup(2);
+    u.servers[1].rcode = DNS_NXDOMAIN;
+    u.servers[0].is_unresponsive = true;
+    for (size_t i = 0; i < 20; i++) {
+        resolve("missing", i == 0 ? 4000 : 20);
+        assert_int_equal(u.n_responses, i + 1);
+        assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
+        upstreams_run(&u, 6000);
+    }
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(late_reverse_response_serves_the_next_client), TEST(reverse_name_is_answered_during_overload),
-        TEST(wait_for_a_template_ends_with_the_timeout),    TEST(cancelled_chase_leaves_no_timer),
-        TEST(ordered_upstreams_fail_over_and_back),         TEST(response_of_a_spare_is_cached_briefly),
+        TEST(late_reverse_response_serves_the_next_client),
+        TEST(reverse_name_is_answered_during_overload),
+        TEST(wait_for_a_template_ends_with_the_timeout),
+        TEST(cancelled_chase_leaves_no_timer),
+        TEST(ordered_upstreams_fail_over_and_back),
+        TEST(response_of_a_spare_is_cached_briefly),
+        TEST(negative_response_of_a_spare_waits),
+        TEST(error_of_a_spare_waits),
+        TEST(dead_upstream_delays_only_the_first_negative_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
