@@ -220,7 +220,7 @@ def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
         host.output("dig", "@127.0.0.53", "ns.example.org")  # A query makes it read resolv.conf.
         assert "Global: 127.0.0.1" in host.output("resolvectl", "dns")  # Forwarding to the stub would be a loop.
         host.server.stop()
-        host.server = server(dns="127.0.0.1:53", config=finding["advice"], options={"forward.upstreams": UPSTREAM})
+        host.server = server(dns="127.0.0.1:53", config=finding["lines"], options={"forward.upstreams": UPSTREAM})
         assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
         assert not findings()
 
