@@ -211,13 +211,16 @@ static void add_route(struct route_builder *g, const struct config_forward *sect
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
                   "no upstream other than this server itself is available; set [forward] upstreams", NULL);
     }
-    o->table.routes[o->table.n_routes++] =
-        (struct forward_route){.domain = section->domain,
-                               .remote_domain = section->remote_domain,
-                               .number = number,
-                               .servers = g->servers,
-                               .is_cluster = section->is_cluster,
-                               .is_ordered = number == 0 && is_ordered(section, &o->table)};
+    /* Tables are compared with memcmp, so padding and the unused bytes of names must stay zero. */
+    struct forward_route *r = &o->table.routes[o->table.n_routes++];
+    r->domain.len = section->domain.len;
+    memcpy(r->domain.wire, section->domain.wire, r->domain.len);
+    r->remote_domain.len = section->remote_domain.len;
+    memcpy(r->remote_domain.wire, section->remote_domain.wire, r->remote_domain.len);
+    r->number = number;
+    r->servers = g->servers;
+    r->is_cluster = section->is_cluster;
+    r->is_ordered = number == 0 && is_ordered(section, &o->table);
 }
 
 static bool has_only_hosts(const struct config_forward *section)
