@@ -96,7 +96,7 @@ class Churn:
 
     def ask(self, name, expected):
         begin = time.monotonic()
-        seen = sorted(self.server.ask(f"{name}.service.local", "A"))
+        seen = sorted(self.server.ask(f"all.{name}.service.local", "A"))
         self.watch.dns_ms.append((time.monotonic() - begin) * 1000)
         if seen != expected:
             self.wrong(f"{name}: {seen}, expected {expected}")

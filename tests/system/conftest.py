@@ -10,6 +10,9 @@
 See tests/lib/python/rollcall_server.py for the Server API. ROLLCALLD and ROLLCALL give the paths of the programs. They
 are set by tests/system/run, which `make check` calls.
 
+A response may omit instances that are in a subnet of the test machine. To see which instances are served, query
+all.web.service.local.
+
 The directories mirror src; clients/ tests third-party programs against the whole server. A test module can import from
 its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies these
 modules by file name, so file names must be unique across the directories."""

@@ -76,7 +76,7 @@ def test_update_keeps_the_rotation_index(server):
 def test_answer_modes(server, mode, count):
     s = server(config=f"[service web]\nanswer = {mode}\n")
     for i in range(20):
-        s.call("REGISTER", "web", f"198.51.100.{i + 1}", 80)
+        s.call("REGISTER", "web", f"127.1.0.{i + 1}", 80)  # these sort alike on every host
     assert len(s.ask("web.service.local")) == count
     assert len(s.ask("all.web.service.local")) == 20
 
@@ -162,7 +162,7 @@ def test_order_random_is_weighted(server):
 def test_on_empty(server, policy, expected):
     s = server(config=f"[service web]\non_empty = {policy}\n")
     for i in (1, 2):
-        s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "CHECK", "ttl 1h")
+        s.call("REGISTER", "web", f"127.1.0.{i}", 80, "ID", f"i{i}", "CHECK", "ttl 1h")
         s.call("REPORT", "web", f"i{i}", "CRITICAL")
     # The names i1.web and i2.web still exist, so web cannot be NXDOMAIN (RFC 8020).
     assert (s.dns.rcode("web.service.local"), len(s.ask("web.service.local"))) == expected

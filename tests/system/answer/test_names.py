@@ -8,7 +8,7 @@ D = "service.local"
 
 @pytest.fixture(scope="module")
 def daemon(module_server):
-    s = module_server(options={"dns.domain": "service.local, svc.internal", "dns.ttl": 5})
+    s = module_server(options={"dns.domain": "service.local, svc.internal", "dns.ttl": 5, "server.workers": 1})
     s.call("REGISTER", "User_Service", "10.0.0.1", 8080, "ID", "a", "TAG", "v1", "TAG", "blue", "TTL", "1h",
            "META", "zone", "eu", "META", "color", "dark blue", "PORT", "metrics", 9100, "PORT", "gossip", "7946/udp")
     s.call("REGISTER", "user-service", "10.0.0.2", 8081, "ID", "b", "TAG", "v2", "TTL", "1h", "WEIGHT", 3, "PRIORITY",
@@ -20,7 +20,8 @@ def daemon(module_server):
 
 
 def sorted_answers(s, name, rdtype):
-    return sorted(s.ask(name, rdtype))
+    """Merges one rotation, because a response may be narrowed if this host is in the instances' subnet."""
+    return sorted({record for _ in range(3) for record in s.ask(name, rdtype)})
 
 
 ANSWERS = [

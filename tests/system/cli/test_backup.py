@@ -51,7 +51,7 @@ def test_restore_skips_deregistered_instances(server):
     assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
     # An instance that is newer than the backup is not overwritten.
-    assert sorted(s.ask("user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
+    assert sorted(s.ask("all.user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
 
 
 def test_json(server):

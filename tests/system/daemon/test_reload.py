@@ -84,8 +84,8 @@ def test_static_name_hides_a_service_until_removed(site):
 
 def test_policies_and_ttl(site):
     s = site.s
-    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
-    s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", "1h")
+    s.call("REGISTER", "web", "127.1.0.1", 80, "TTL", "1h")  # these sort alike on every host
+    s.call("REGISTER", "web", "127.1.0.2", 80, "TTL", "1h")
     assert ttl(s, "web.service.local") == 5 and len(s.ask("web.service.local")) == 2
     site.set("dns", ttl="40s")
     site.set("service web", answer="one")
@@ -209,4 +209,4 @@ def test_registrations_watches_and_connections_survive(site):
     s.call("REGISTER", "web", "10.0.0.2", 80)
     wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message",
                what="the subscription still receives changes")
-    assert sorted(s.ask("web.service.local")) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.ask("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]

@@ -18,7 +18,7 @@ def test_deregister_is_seen_by_kdig_and_drill(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one")
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "two")
-    assert sorted(s.dns.kdig("web.service.local", "A", "+short").split()) == ["10.0.0.1", "10.0.0.2"]
+    assert sorted(s.dns.kdig("all.web.service.local", "A", "+short").split()) == ["10.0.0.1", "10.0.0.2"]
     s.call("DEREGISTER", "web", "one")
     assert s.dns.kdig("web.service.local", "A", "+short").split() == ["10.0.0.2"]
     s.call("DEREGISTER", "web", "two")

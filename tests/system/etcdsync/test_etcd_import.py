@@ -158,7 +158,7 @@ def test_upgrade_is_aborted_without_etcd(importer, etcd):
         s.wait_log("event=upgrade_failed")
         log = s.log()
         assert "event=expired" not in log and "id=b" not in log[:log.index("event=upgrade_failed")]
-        wait_until(lambda: sorted(s.ask("web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
+        wait_until(lambda: sorted(s.ask("all.web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
                    what="the missed changes are imported")
 
 

@@ -443,8 +443,8 @@ def test_session_ends_with_its_connection(server):
     with connect(s) as c:
         c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "other")
-        assert sorted(s.ask("web.service.local")) == ["10.0.0.1", "10.0.0.2"]
-    wait_until(lambda: s.ask("web.service.local") == ["10.0.0.2"], what="the grace period ends")
+        assert sorted(s.ask("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
+    wait_until(lambda: s.ask("all.web.service.local") == ["10.0.0.2"], what="the grace period ends")
 
 
 def test_new_connection_takes_a_session_over(server):

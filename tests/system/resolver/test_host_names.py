@@ -40,7 +40,8 @@ class Zone:
 
 
 def wait_for(s, service, *addresses, kind="A"):
-    wait_until(lambda: sorted(s.ask(s.name(service), kind)) == sorted(addresses), what=f"{service} has {addresses}")
+    wait_until(lambda: sorted(s.ask(s.name("all", service), kind)) == sorted(addresses),
+               what=f"{service} has {addresses}")
 
 
 def listed(s, service):

@@ -35,7 +35,7 @@ def site(server, tmp_path):
 
 
 def addresses(s, service):
-    return sorted(s.ask(f"{service}.service.local", "A"))
+    return sorted(s.ask(f"all.{service}.service.local", "A"))
 
 
 def wait_for(s, service, expected):
@@ -241,7 +241,7 @@ def test_static_name_wins(site, tmp_path):
     zone.write_text("$TTL 60\nweb A 192.0.2.1\n")
     s = site({"web.json": text(web=[A], api=[A])}, **{"dns.zone_file": str(zone)})
     assert addresses(s, "api") == ["10.0.0.5"]
-    assert addresses(s, "web") == ["192.0.2.1"]
+    assert s.ask("web.service.local") == ["192.0.2.1"]
     s.wait_log('web.json:1: service \\"web\\" conflicts with a static name in the zone')
     assert info(s) == (1, 1, 1)
 

@@ -13,7 +13,7 @@ from listing import check, instance, state
 from store_kills import new_server
 from waiting import sometimes, wait_until
 
-NAME = "web.service.local"
+NAME = "all.web.service.local"
 LEASE_S = 300
 
 
