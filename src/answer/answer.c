@@ -31,6 +31,7 @@
 static const uint8_t ede_prohibited[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_PROHIBITED};
 static const uint8_t ede_not_ready[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_READY};
 static const uint8_t ede_stale[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_STALE};
+static const uint8_t ede_wildcard[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_SYNTHESIZED};
 static const uint8_t ede_not_auth[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHORITATIVE};
 
 /* ── response header and OPT record ── */
@@ -121,6 +122,8 @@ __attribute__((noinline)) static void put_options(struct response *resp)
         put_ede(resp, resp->ede, resp->ede_len);
     if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
         put_ede(resp, ede_stale, sizeof(ede_stale));
+    if ((resp->q->extras & QUERY_WILDCARD) != 0)
+        put_ede(resp, ede_wildcard, sizeof(ede_wildcard));
     if ((resp->q->extras & QUERY_NSID) != 0 && !resp->item->is_refused)
         resp->at += answer_nsid(resp->reader, resp->at, (size_t)(resp->limit - resp->at));
     if ((resp->q->extras & QUERY_NARROWED) != 0)

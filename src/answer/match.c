@@ -38,28 +38,63 @@ static struct name_match descend(const struct response *resp, const struct snaps
     for (size_t at = apex_at;; at = labels[--n]) {
         const struct answer_node *node = match_suffix(resp, at);
         if (node == NULL)
-            return (struct name_match){MATCH_MISSING, NULL, at};
+            return (struct name_match){.kind = MATCH_MISSING, .at = at};
         if (at != apex_at && has_static_set(node, DNS_NS) && (at != 0 || q->type != DNS_DS))
-            return (struct name_match){MATCH_CUT, node, at};
+            return (struct name_match){.kind = MATCH_CUT, .node = node, .at = at};
         if (n == 0)
-            return (struct name_match){MATCH_NODE, node, 0};
+            return (struct name_match){.kind = MATCH_NODE, .node = node};
         if (has_static_set(node, DNS_DNAME))
-            return (struct name_match){MATCH_DNAME, node, at};
+            return (struct name_match){.kind = MATCH_DNAME, .node = node, .at = at};
     }
 }
 
-/* Returns the wildcard beside the missing name at offset `at` (RFC 4592 section 3.3.1), or NULL. */
-static const struct answer_node *find_wildcard(const struct response *resp, size_t at)
+/* Looks up the name in resp->q with its first `parent_at` bytes replaced by one label, which must not be longer. */
+static const struct answer_node *find_child(const struct response *resp, const void *label, size_t len,
+                                            size_t parent_at)
 {
-    const struct parsed_query *q = resp->q;
+    uint8_t loose[DNS_NAME_MAX] = {(uint8_t)len}, exact[DNS_NAME_MAX] = {(uint8_t)len};
+    size_t parent_len = resp->q->name_len - parent_at;
+    memcpy(loose + 1, label, len);
+    memcpy(exact + 1, label, len);
+    memcpy(loose + 1 + len, resp->q->loose + parent_at, parent_len);
+    memcpy(exact + 1 + len, resp->q->exact + parent_at, parent_len);
+    return find(resp, loose, exact, 1 + len + parent_len);
+}
+
+/* Finds the service that would own the missing name at offset `at`: NAME directly below the apex, or the NAME of
+ * _NAME._tcp and _NAME._TAG. Returns false if there is none. */
+static bool service_label(const struct parsed_query *q, size_t apex_at, size_t at, const uint8_t **label, size_t *len)
+{
+    size_t second = 1U + q->exact[0];
+    bool is_alias = q->exact[1] == '_' && q->exact[second + 1] == '_' && second + 1 + q->exact[second] == apex_at;
+    *label = q->loose + (is_alias ? 2 : at + 1);
+    *len = is_alias ? q->exact[0] - 1U : q->exact[at];
+    return is_alias || at + 1 + *len == apex_at;
+}
+
+static bool is_known_service(const struct response *resp, size_t apex_at, const uint8_t *label, size_t len)
+{
+    const struct answer_node *node = find_child(resp, label, len, apex_at);
+    const struct id_filter *failed = resp->reader->db->failed_services;
+    return (node != NULL && node->n_loose != 0) ||
+           (failed != NULL && id_filter_has(failed, id_filter_hash(label, len, resp->reader->db->key)));
+}
+
+/* Applies the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). */
+static void match_wildcard(const struct response *resp, size_t apex_at, struct name_match *m)
+{
+    const uint8_t *label;
+    size_t len;
     /* The result must not depend on whether an enclosing instance or PTR name happens to have a node. */
-    if (at != 0 && (response_may_be_id(resp, at) || response_may_be_ptr(resp, at)))
-        return NULL;
-    uint8_t loose[DNS_NAME_MAX] = "\1*", exact[DNS_NAME_MAX] = "\1*";
-    size_t encloser_at = at + 1 + q->exact[at], len = q->name_len - encloser_at;
-    memcpy(loose + 2, q->loose + encloser_at, len);
-    memcpy(exact + 2, q->exact + encloser_at, len);
-    return find(resp, loose, exact, 2 + len);
+    if (m->at != 0 && (response_may_be_id(resp, m->at) || response_may_be_ptr(resp, m->at)))
+        return;
+    m->node = find_child(resp, "*", 1, m->at + 1 + resp->q->exact[m->at]);
+    if (m->node == NULL || !service_label(resp->q, apex_at, m->at, &label, &len))
+        return;
+    if (is_known_service(resp, apex_at, label, len))
+        m->node = NULL;
+    else
+        m->is_unknown_service = true;
 }
 
 struct name_match match_name(const struct response *resp, const struct snapshot_domain *d)
@@ -72,7 +107,7 @@ struct name_match match_name(const struct response *resp, const struct snapshot_
     if (m.node == NULL && response_needs_build(resp, d))
         return (struct name_match){.kind = MATCH_UNCACHED};
     if (m.node == NULL && d->has_wildcards)
-        m.node = find_wildcard(resp, m.at);
+        match_wildcard(resp, (size_t)resp->q->name_len - d->apex.len, &m);
     m.kind = m.node != NULL ? MATCH_NODE : MATCH_MISSING;
     return m;
 }

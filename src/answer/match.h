@@ -16,7 +16,8 @@ enum match_kind {
 struct name_match {
     enum match_kind kind;
     const struct answer_node *node;
-    size_t at; /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
+    size_t at;               /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
+    bool is_unknown_service; /* `node` is a wildcard, which a registration could replace. */
 };
 
 /* Looks up the name in resp->q, which lies in the domain `d`. A DS query for a zone cut gives MATCH_NODE, because the

@@ -189,6 +189,8 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     struct selection sel = {.node = m.node};
     switch (m.kind) {
     case MATCH_NODE:
+        if (m.is_unknown_service && (resp->q->flags & DNS_RD) == 0) /* The client may be a cluster that fails over. */
+            resp->q->extras |= QUERY_WILDCARD;
         response_use_node_for_client(resp, &sel);
         response_select(resp->reader, &sel, resp->q->type);
         if (c->n == CHAIN_LINKS && sel.set != NULL && sel.set->type == DNS_CNAME)

@@ -78,6 +78,7 @@ enum dns_ede {
     EDE_NOT_AUTHORITATIVE = 20,
     EDE_NO_REACHABLE_AUTHORITY = 22,
     EDE_NETWORK_ERROR = 23,
+    EDE_SYNTHESIZED = 29,
 };
 
 #endif

@@ -16,6 +16,7 @@ enum query_extra {
     QUERY_COOKIE = 1 << 2,    /* The query has a cookie option (RFC 7873). */
     QUERY_SUBNET = 1 << 3,    /* The query has a client subnet option (RFC 7871). */
     QUERY_NSID = 1 << 4,      /* The query requests the name server identifier (RFC 5001). */
+    QUERY_WILDCARD = 1 << 5,  /* Set by the server: a wildcard has answered for an unknown service. */
     QUERY_UNTRUSTED = 1 << 6, /* Set by the server: the client subnet must not select a region. */
     QUERY_NARROWED = 1 << 7,  /* Set by the server: load balancing has omitted addresses. */
 };

@@ -188,7 +188,7 @@ static size_t finish(struct forward *f, const struct forward_waiter *w, bool has
                      size_t len)
 {
     const struct forward_chase *c = chase_of(f, w);
-    struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = forward_ede(packet, len)};
+    struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = forward_ede(packet, len, FORWARD_ANY_EDE)};
     if (!has_failed && c->prefix.len == w->query.end) {
         memcpy(f->joined, packet, len);
         if (c->zone.cut.len != 0) /* Only the delegated server is authoritative. */

@@ -76,20 +76,40 @@ static size_t respond_retry(struct forward *f, const struct forward_failover *o)
     return forward_write_status(&o->query, &status, f->copy);
 }
 
+/* Writes the local response to f->copy. Returns its length, or 0 if a template must be built first. */
+static size_t query_without_failover(struct forward *f, const struct forward_waiter *w, const struct forward_query *q)
+{
+    struct forward_local local = forward_local_query(f, w, q);
+    f->copy[2] &= (uint8_t) ~(DNS_RD >> 8);
+    return f->callbacks.answer_locally(f->callbacks.arg, &local);
+}
+
+/* Returns true if the remote cluster does not know the service and has answered from a wildcard. A wildcard that
+ * applies here too, such as "* CNAME ingress", is only an alias of the service. */
+static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len)
+{
+    if (forward_ede(packet, len, EDE_SYNTHESIZED) < 0)
+        return false;
+    if (!forward_has_records(packet, len))
+        return true;
+    struct forward_query q = f->failovers[w - f->waiters].query;
+    forward_query_add_opt(&q);
+    size_t local_len = query_without_failover(f, w, &q);
+    return local_len == 0 || forward_ede(f->copy, local_len, EDE_SYNTHESIZED) < 0;
+}
+
 /* Responds from local data. The response is normally empty, but an instance may have registered meanwhile, and its
  * template may not be built yet. NXDOMAIN becomes NOERROR if another cluster knows the name, because resolvers would
  * apply NXDOMAIN to all record types. */
 static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
 {
     const struct forward_failover *o = &f->failovers[w - f->waiters];
-    struct forward_local local = forward_local_query(f, w, &o->query);
-    f->copy[2] &= (uint8_t) ~(DNS_RD >> 8);
-    size_t len = f->callbacks.answer_locally(f->callbacks.arg, &local);
+    size_t len = query_without_failover(f, w, &o->query);
     if (len == 0)
         return respond_retry(f, o);
     if (o->name_exists && (f->copy[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)
         f->copy[3] &= (uint8_t)~DNS_RCODE_MASK;
-    bool has_instances = wire_get16(f->copy + 6) > 0 && forward_ede(f->copy, len) < 0;
+    bool has_instances = wire_get16(f->copy + 6) > 0 && forward_ede(f->copy, len, FORWARD_ANY_EDE) < 0;
     if (has_instances || len > w->limit)
         return len;
     return forward_add_option(f->copy, len, w->limit, reason->bytes, reason->len);
@@ -150,12 +170,12 @@ size_t forward_failover_result(struct forward *f, const struct forward_waiter *w
     if (o->is_outdated || r == NULL || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN))
         return 0;
     o->unanswered &= (uint8_t) ~(1U << (o->n_tried - 1U));
-    if (rcode == DNS_NXDOMAIN)
+    if (rcode == DNS_NXDOMAIN || is_remote_wildcard(f, w, packet, len))
         return 0;
     o->name_exists = true;
     reason_begin(&reason, "no local instance: failover to ");
     reason_add(&reason, "", domain_text(r, name), "");
-    int ede = forward_ede(packet, len);
+    int ede = forward_ede(packet, len, FORWARD_ANY_EDE);
     bool has_records = wire_get16(packet + 6) > 0;
     if (!has_records && (packet[2] & DNS_TC >> 8) != 0)
         return respond_retry(f, o); /* The remote response was too large or rate limited. */

@@ -138,7 +138,7 @@ size_t forward_opt_len(const uint8_t *packet, size_t len)
     return opt != NULL ? DNS_OPT_LEN + (size_t)wire_get16(opt + 8) : 0;
 }
 
-int forward_ede(const uint8_t *packet, size_t len)
+int forward_ede(const uint8_t *packet, size_t len, int wanted)
 {
     const uint8_t *opt = find_opt(packet, len);
     struct wire_reader r = wire_reader(packet + len, 0);
@@ -147,7 +147,8 @@ int forward_ede(const uint8_t *packet, size_t len)
     while (r.at < r.end && !r.failed) {
         uint16_t code = wire_u16(&r), option_len = wire_u16(&r);
         const uint8_t *option = wire_take(&r, option_len);
-        if (code == DNS_OPTION_EDE && option != NULL && option_len >= 2)
+        if (code == DNS_OPTION_EDE && option != NULL && option_len >= 2 &&
+            (wanted == FORWARD_ANY_EDE || wire_get16(option) == wanted))
             return wire_get16(option);
     }
     return -1;

@@ -71,8 +71,9 @@ bool forward_match_response(const struct forward_query *q, uint64_t seed, uint8_
 bool forward_is_bare_error(const uint8_t *packet, size_t len);
 /* Returns true if the answer section has records beyond a CNAME chain, or the CNAME that was queried. */
 bool forward_has_records(const uint8_t *packet, size_t len);
-/* Returns the info code of the response's first Extended DNS Error, or -1 if there is none. */
-int forward_ede(const uint8_t *packet, size_t len);
+#define FORWARD_ANY_EDE (-1)
+/* Returns the info code of the response's first Extended DNS Error that matches `wanted`, or -1 if there is none. */
+int forward_ede(const uint8_t *packet, size_t len, int wanted);
 /* Appends an EDNS option to the response's trailing OPT record and returns the new length. Leaves the response
  * unchanged if there is no such record or the option does not fit. */
 size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len);

@@ -1,5 +1,6 @@
 noinst_LIBRARIES += libpublish.a
 libpublish_a_SOURCES = \
+	src/publish/failed.c \
 	src/publish/lazy.c \
 	src/publish/members.c \
 	src/publish/metrics.c \

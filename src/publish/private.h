@@ -132,6 +132,10 @@ struct publisher {
         struct list cached, dirty; /* All PTR names, least recently requested first; and those to rebuild. */
     } reverse;
     struct {
+        struct map names;
+        struct list order; /* Oldest first. */
+    } failed;              /* The entries of db->failed_services. */
+    struct {
         bool is_time; /* The SOA serial is time_ms rather than the registry's revision. */
         bool is_outdated;
         uint64_t time_ms;   /* Unix time of the latest change. */
@@ -306,6 +310,10 @@ size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, con
 
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
+
+/* failed.c: records why a service has left the registry, and drops old records. Without memory, none is added. */
+void pub_failed_update(struct publisher *p, const char *folded, enum change_kind kind);
+void pub_failed_expire(struct publisher *p, uint64_t now_ms);
 
 /* serial.c: publishes the SOA serial after a flush, and after a reload with publish_options.serial_clock. */
 void pub_serial_update(struct publisher *p, uint64_t mono_ms);

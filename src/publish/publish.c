@@ -22,6 +22,7 @@ static void fini_maps(struct publisher *p)
     map_fini(&p->services);
     map_fini(&p->names);
     map_fini(&p->reverse.names);
+    map_fini(&p->failed.names);
 }
 
 int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out)
@@ -29,7 +30,8 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     struct publisher *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return ERR_NOMEM;
-    if (map_init(&p->services) != 0 || map_init(&p->names) != 0 || map_init(&p->reverse.names) != 0) {
+    if (map_init(&p->services) != 0 || map_init(&p->names) != 0 || map_init(&p->reverse.names) != 0 ||
+        map_init(&p->failed.names) != 0) {
         fini_maps(p);
         free(p);
         return ERR_NOMEM;
@@ -45,6 +47,7 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     list_init(&p->unreported);
     list_init(&p->reverse.cached);
     list_init(&p->reverse.dirty);
+    list_init(&p->failed.order);
     template_source_init(&p->source);
     buf_init(&p->reload_key, 0);
     wheel_init(&p->expiry_timers, 0);
@@ -65,6 +68,7 @@ void publisher_free(struct publisher *p)
             s->service->publish = NULL;
         pub_service_free(p, s);
     }
+    pub_failed_expire(p, UINT64_MAX);
     pub_reverse_clear(p);
     fini_maps(p);
     template_source_fini(&p->source);
@@ -143,6 +147,7 @@ static void effect_change(struct publisher *p, const struct effect *x)
     else
         effect_service(p, s);
     if (x->u.change.is_service_removed) {
+        pub_failed_update(p, s->folded, x->u.change.kind);
         service->publish = NULL;
         s->service = NULL;
         s->needs_sync = false;
@@ -317,6 +322,7 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
         resume_throttled(p);
         rc = is_stalled(p, mono_ms) ? ERR_UNAVAILABLE : flush_names(p, snap);
         pub_expiry_run(p);
+        pub_failed_expire(p, now_ms);
         pub_spillover_report(p);
         if (rc == 0)
             complete_requests(p);

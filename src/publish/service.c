@@ -194,8 +194,9 @@ static int install(struct publisher *p, struct snapshot *snap, struct pub_name *
     const struct dns_name *apex = &snap->domains[d].apex;
     bool is_nxdomain = has_members && p->members.n == 0 && n->service->service->policy.on_empty == ON_EMPTY_NXDOMAIN;
     struct node_plan plans[NODES_PER_NAME] = {0};
-    /* Without their nodes, the SRV aliases of a service that is down would not fail over, or would match a wildcard. */
-    bool keeps_aliases = n->service->service->policy.failover[0] != 0 || snap->domains[d].has_wildcards;
+    /* Without their nodes, the SRV aliases of a service that is down would not fail over, and those of its named ports would match a wildcard below the service. */
+    bool keeps_aliases =
+        n->service->service->policy.failover[0] != 0 || (n->kind == PUB_PORT && snap->domains[d].has_wildcards);
     plan_nodes(n, apex, !is_nxdomain || keeps_aliases, plans);
     bool has_nodes = false;
     for (unsigned k = 0; k < NODES_PER_NAME; k++) {

@@ -56,6 +56,7 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
     /* An inner "*" label makes an empty non-terminal wildcard (RFC 4592 section 2.1.3). */
     for (const uint8_t *label = set->owner.wire; *label != 0; label += 1 + *label)
         b->domain->has_wildcards |= label[0] == 1 && label[1] == '*';
+    b->snap->has_wildcards |= b->domain->has_wildcards;
 }
 
 static int publish_name(struct builder *b, const struct dns_name *name)

@@ -45,8 +45,8 @@ struct snapshot {
     /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
      * the queried name takes the place of the apex. */
     struct snapshot_domain reverse;
-    bool has_cuts;     /* Set if any domain has it. */
-    bool has_failover; /* At least one service has cross-cluster failover configured. */
+    bool has_cuts, has_wildcards; /* Set if any domain has them. */
+    bool has_failover;            /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
     /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */
     struct snapshot_domain domains[];
@@ -87,6 +87,8 @@ struct answer_db {
     _Atomic enum answer_db_view view;
     uint64_t key;                /* Hash key of the name table, the id filters and the address index. */
     struct addr_index addresses; /* Instances by IP address, for reverse lookups. */
+    /* Names of the services whose last instance recently failed and was removed, or NULL. Owned by the publisher. */
+    _Atomic(struct id_filter *) failed_services;
     struct rcu rcu;
     struct retire_batch batch; /* Replaced data whose RCU grace period has not begun. Control thread only. */
     unsigned n_readers;

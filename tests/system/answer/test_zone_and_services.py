@@ -6,6 +6,7 @@ import dns.rcode
 import http_client
 import pytest
 from dns_client import additional, flags, records
+from waiting import wait_until
 
 ZONE = """\
 $TTL 60
@@ -66,7 +67,7 @@ def test_aliases_give_the_healthy_instances_in_rotation(daemon, name):
 
 
 @pytest.mark.parametrize("name", ["down", "blue.down", "_down._tcp", "_down._blue", "_sip._udp.down", "x.broken",
-                                  "all.down", "down.old", "declared", "_declared._tcp", "red.ingress"])
+                                  "all.down", "down.old", "declared", "_declared._tcp", "red.ingress", "_ingress._red"])
 def test_wildcard_does_not_answer_for_a_known_service(daemon, name):
     assert ask(daemon, name) == ask(daemon, name, "SRV") == []
 
@@ -77,6 +78,18 @@ def test_wildcard_answers_only_while_the_service_is_unknown(daemon):
     assert ask(daemon, "new") == ["10.0.4.1"]
     daemon.call("DEREGISTER", "new", "a")
     assert ask(daemon, "new") == ["192.0.2.1"]
+
+
+def test_wildcard_does_not_answer_after_the_last_lease_has_expired(daemon):
+    daemon.call("REGISTER", "Has_Crashed", "10.0.4.2", 80, "ID", "a", "TTL", "1s", "TAG", "green")
+    wait_until(lambda: ask(daemon, "has-crashed") != ["10.0.4.2"])
+    for name in ("has_crashed", "a.has-crashed", "_has-crashed._tcp", "_has_crashed._green", "has-crashed.old"):
+        assert query(daemon, name).rcode() == dns.rcode.NXDOMAIN
+    assert set(ask(daemon, "has-crashed.apps")) == HEALTHY
+    daemon.call("REGISTER", "has-crashed", "10.0.4.3", 80, "ID", "a", "TTL", "1h")
+    assert ask(daemon, "has-crashed") == ["10.0.4.3"]
+    daemon.call("DEREGISTER", "has-crashed", "a")
+    assert ask(daemon, "has-crashed") == ["192.0.2.1"]
 
 
 def test_instance_name_blocks_a_wildcard_whether_cached_or_not(daemon):

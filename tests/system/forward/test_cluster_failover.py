@@ -6,7 +6,7 @@ import subprocess
 import dns.rcode
 import pytest
 
-from dns_client import extended_error, flags
+from dns_client import extended_error, flags, records
 from http_client import ask
 from ports import free_ports
 from rollcall_server import Server
@@ -69,6 +69,23 @@ def test_service_resolves_locally_or_by_failover(clusters):
     # A cluster name cannot be used as a service name.
     with pytest.raises(Exception, match="domain of another cluster"):
         dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
+
+
+@pytest.mark.parametrize("zone", ["* A 192.0.2.1\n*.apps CNAME web", "* CNAME other\nother A 192.0.2.1\nx.apps CNAME web",
+                                  "* CNAME web"], ids=["address", "other_alias", "own_alias"])
+def test_remote_wildcard_does_not_answer_for_a_service_that_is_down(server, zone):
+    def make(dns, options):
+        return server(dns=dns, files={"zone": zone}, options={**options, "dns.zone_file": "{folder}/zone"})
+
+    dc1, _, dc3 = Clusters(make).servers
+    dc3.call("REGISTER", "web", "10.3.0.1", 80, "TTL", "1h")
+    for service in ("web", "db"):
+        dc1.call("REGISTER", service, "10.1.0.1", 80, "ID", "a", "TTL", "1h")
+        dc1.call("DRAIN", service, "a")
+    for _ in range(2):  # The second responses come from the cache.
+        for name in ("web", "all.web", "x.apps"):
+            assert records(dc1.query(dc1.name(name)), "A") == ["10.3.0.1"]
+        assert not dc1.query(dc1.name("db")).answer
 
 
 def test_http_query_explains_failover(clusters):

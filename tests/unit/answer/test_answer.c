@@ -215,6 +215,20 @@ static void serial_grows_without_outrunning_the_clock(void **state)
     assert_serial(" 610007000 ");
 }
 
+static void wildcard_covers_an_expired_service_after_a_day(void **state)
+{
+    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.zones = {"* A 192.0.2.1"}}), 0);
+    dns_fixture_add(&fixture, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .lease_ms = 1000});
+    dns_fixture_advance(&fixture, 2000);
+    assert_int_equal(dns_fixture_configure(&fixture, &(struct dns_fixture_options){.zones = {"* A 192.0.2.2"}}), 0);
+    fixture.now_ms += 86390000;
+    dns_fixture_flush(&fixture);
+    assert_non_null(strstr(resolve("web.service.local", DNS_A), "NXDOMAIN"));
+    fixture.now_ms += 10000;
+    dns_fixture_flush(&fixture);
+    assert_non_null(strstr(resolve("web.service.local", DNS_A), "192.0.2.2"));
+}
+
 static void cname_chains_are_followed(void **state)
 {
     struct dns_fixture_options o = {
@@ -251,6 +265,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(configured_empty_service_follows_on_empty_policy, setup, teardown),
         cmocka_unit_test_setup_teardown(apex_has_soa_and_ns, setup, teardown),
         cmocka_unit_test_setup_teardown(serial_grows_without_outrunning_the_clock, setup, teardown),
+        cmocka_unit_test_setup_teardown(wildcard_covers_an_expired_service_after_a_day, setup, teardown),
         cmocka_unit_test_setup_teardown(cname_chains_are_followed, setup, teardown),
     };
     return cmocka_run_group_tests_name("answer", tests, NULL, NULL);
