@@ -69,15 +69,6 @@ static bool has_failover(const struct config *c)
     return has_any;
 }
 
-/* Returns true if all records come from a cluster's registry, whose revision gives the nodes a common SOA serial. */
-static bool is_serial_shared(const struct server *s, const struct zones *n)
-{
-    for (size_t i = 0; i < n->n_domains; i++)
-        if (n->domains[i].zone != NULL)
-            return false;
-    return s->env.store_vtable->is_shared;
-}
-
 struct resolvers {
     struct config_network networks[ACL_MAX];
     size_t n;
@@ -122,7 +113,7 @@ static int apply_names(struct server *s, const struct inputs *in)
         .clusters = in->names.clusters,
         .n_clusters = in->names.n_clusters,
         .has_failover = has_failover(c),
-        .serial_clock = is_serial_shared(s, &in->names) ? NULL : s->env.time,
+        .serial_clock = s->env.time,
         .regions = {.regions = c->regions,
                     .n = c->n_regions,
                     .local = c->dns.region != NULL ? label_fold(c->dns.region, region) : NULL,

@@ -258,8 +258,23 @@ def test_changes_have_the_same_revisions_everywhere(cluster):
         assert b.call("WATCH", "FROM", revisions[4]) == "OK"
         assert [b.read()[:7] for _ in range(2)] == seen[0][5:]
         assert b.read() == ["live", revisions[-1]]
-    serials = {str(n.query("service.local", "SOA").answer[0][0].serial) for n in c}
-    assert len(serials) == 1
+
+
+def test_serial_grows_with_shared_and_local_changes(cluster):
+    c = cluster(1)
+    c.add("n1", config="")
+
+    def serial():
+        return c[1].query("service.local", "SOA").answer[0][0].serial
+
+    def reload():
+        c[1].write("rollcalld.conf", "[service web]\nttl = 9\n")
+        c[1].signal(signal.SIGHUP)
+
+    for change in (lambda: c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h"), reload):
+        before = serial()
+        change()
+        wait_until(lambda: 0 < (serial() - before) % 2**32 < 2**31)
 
 
 def test_nodes_with_different_passwords_cooperate(cluster):

@@ -71,7 +71,8 @@ def test_service_resolves_locally_or_by_failover(clusters):
         dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
 
 
-@pytest.mark.parametrize("zone", ["* A 192.0.2.1\n*.apps CNAME web", "* CNAME other\nother A 192.0.2.1\nx.apps CNAME web",
+@pytest.mark.parametrize("zone", ["* A 192.0.2.1\n*.apps CNAME web",
+                                  "* CNAME other\nother A 192.0.2.1\nx.apps CNAME web",
                                   "* CNAME web"], ids=["address", "other_alias", "own_alias"])
 def test_remote_wildcard_does_not_answer_for_a_service_that_is_down(server, zone):
     def make(dns, options):
