@@ -157,6 +157,7 @@ struct etcd_session {
 struct cluster_replica {
     bool needs_resync; /* The replica is not loaded yet or may differ from etcd. */
     bool is_pending, is_serializable;
+    uint8_t page_shift;  /* Reduces the page size after a page was too large to buffer. */
     bool had_node_key;   /* This process had acquired the node key when the latest resync began. */
     uint32_t generation; /* Number of resyncs started. */
     int64_t revision;    /* etcd revision of the resync in progress, or 0 if there is none. */

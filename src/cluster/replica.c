@@ -13,8 +13,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PAGE    5000
-#define PAGE_MS 5000 /* Timeout for reading one page. */
+#define PAGE     5000
+#define PAGE_MIN 100  /* This many of the largest records fit in the etcd client's buffer. */
+#define PAGE_MS  5000 /* Timeout for reading one page. */
 
 static void end_watch(struct cluster *c)
 {
@@ -157,6 +158,8 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
         if (r->header.cluster == c->epoch.cluster && apply_page(c, r) == 0)
             return;
     }
+    if (code == ERR_NOMEM && PAGE >> p->page_shift > PAGE_MIN)
+        p->page_shift += 2;
     /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
     p->is_serializable = code == ERR_UNAVAILABLE && c->counts.resyncs == 0 && !p->is_serializable;
     p->revision = 0;
@@ -174,7 +177,7 @@ static void read_page(struct cluster *c)
         .end = end,
         .end_len = etcd_prefix_end(c->options.prefix, c->prefix_len, end),
         .revision = p->revision,
-        .limit = PAGE,
+        .limit = PAGE >> p->page_shift,
         .is_serializable = p->is_serializable,
     };
     p->is_pending = true;
@@ -191,6 +194,8 @@ static void watch_ended(void *arg, int code, const char *reason)
     retry_later(c, &c->replica.retry);
     if (code == ERR_NOTFOUND)
         replica_resync(c, "etcd has compacted the revisions needed to resume the watch");
+    if (code == ERR_NOMEM)
+        replica_resync(c, "the missed changes are too large for one watch response");
     cluster_wake(c);
 }
 

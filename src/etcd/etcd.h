@@ -6,7 +6,7 @@
  * within the call; its arguments are valid until it returns. A call that is not cancelled completes with a response, or
  * with ERR_UNAVAILABLE after timeout_ms. The outcome of a write is then unknown, and only a read or a conditional write
  * can determine it. The outcome is also unknown after ERR_LIMIT (quota exhausted), because etcd returns this error even
- * for the write that filled the quota. */
+ * for the write that filled the quota. A range or a watch fails with ERR_NOMEM if its response is too large. */
 #ifndef ETCD_ETCD_H
 #define ETCD_ETCD_H
 

@@ -271,7 +271,7 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     g->buffered += c->in.len - before;
     if (c->in.len != before + len) {
         reset_stream(c, NGHTTP2_CANCEL);
-        call_finish(c, GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
+        call_finish(c, GRPC_RESOURCE_EXHAUSTED, GRPC_TOO_LARGE);
     } else if (c->is_stream) {
         call_mark_ready(c);
     }

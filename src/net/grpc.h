@@ -39,6 +39,8 @@ enum grpc_status { /* the standard gRPC status codes that callers need to distin
                    GRPC_UNAUTHENTICATED = 16,
 };
 
+#define GRPC_TOO_LARGE "the gRPC response is too large" /* the reason of a call that exceeds buffer_max */
+
 struct grpc;      /* a connection */
 struct grpc_call; /* freed when its handler.ended returns, or by grpc_cancel */
 

@@ -69,8 +69,11 @@ static void finish_plain(const struct etcd_caller *k, int code, const char *reas
 static void call_range(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done,
                        void *arg)
 {
-    static const struct etcd_method method = {
-        .path = "/etcdserverpb.KV/Range", .is_idempotent = true, .needs_leader = true, .finish = finish_range};
+    static const struct etcd_method method = {.path = "/etcdserverpb.KV/Range",
+                                              .is_bulk_read = true,
+                                              .is_idempotent = true,
+                                              .needs_leader = true,
+                                              .finish = finish_range};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
     struct etcd_bytes message;
     int code = etcd_encode_range(&k.client->out, r, &message);
@@ -233,6 +236,7 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
                                        const struct etcd_watch_handler *h)
 {
     static const struct etcd_method method = {.path = "/etcdserverpb.Watch/Watch",
+                                              .is_bulk_read = true,
                                               .is_idempotent = true,
                                               .finish = finish_watch,
                                               .on_message = on_watch_message};

@@ -36,6 +36,7 @@ struct etcd_caller { /* The completion callback of a call, with its context. */
 struct etcd_method {
     const char *path;
     bool is_idempotent; /* The call is safe to repeat if its outcome is unknown. */
+    bool is_bulk_read;  /* An oversized response is not retried, because the caller must request less. */
     bool needs_leader;  /* A successful response proves that the member has a leader. */
     bool needs_no_token;
     /* Called when the call completes. `response` is empty unless `code` is 0. */

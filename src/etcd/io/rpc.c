@@ -91,6 +91,8 @@ static void on_failure(struct etcd_rpc *r, const struct grpc_end *end)
     struct etcd_client *c = r->caller.client;
     struct etcd_endpoint *p = r->endpoint;
     int code = is_auth_error ? ERR_NOAUTH : code_of(end->status, end->reason);
+    if (r->caller.method->is_bulk_read && strcmp(end->reason, GRPC_TOO_LARGE) == 0)
+        code = ERR_NOMEM;
     bool is_leader_suspect = code == ERR_UNAVAILABLE && r->needs_leader;
     bool may_retry =
         end->is_unprocessed || (code == ERR_UNAVAILABLE && r->caller.method->is_idempotent && !r->is_established);

@@ -92,3 +92,13 @@ def test_node_with_a_stale_view_is_not_ready(cluster):
     assert ask(c[0], "GET", "/healthz")[0] == 200 and metrics(c[0])["rollcall_ready"] == 0
     c.etcd.members[0].resume()
     wait_until(lambda: ask(c[0], "GET", "/readyz")[0] == 200)
+
+
+@pytest.mark.soak
+def test_node_loads_more_data_than_fits_in_one_etcd_response(cluster):
+    c = cluster(nodes=1)
+    for k in range(600):  # more than 64 MiB in total
+        register(c[0], Name="web", ID=f"i{k}", Tags=["t" * 4000] * 16, Meta={f"k{m}": "v" * 4000 for m in range(14)})
+    c[0].restart()
+    wait_until(lambda: ask(c[0], "GET", "/readyz")[0] == 200)
+    assert len(c[0].call("LIST", "web")) == 600
