@@ -173,8 +173,9 @@ static const struct option registry_options[] = {
     {"registry", "clients", &option_count, AT(registry.clients), .value = "10000", .min = 1, .max = 1000000,
      .help = "Maximum number of rollcall protocol connections. Further connections receive an error and are closed. If "
              "password_file is set, the oldest unauthenticated connection is closed instead, if there is one."},
-    {"registry", "line_max", &option_size, AT(registry.line_max), .value = "64k", .min = KIB, .max = 16 * MIB,
-     .help = "Maximum size of a rollcall protocol request, in bytes."},
+    {"registry", "line_max", &option_size, AT(registry.line_max), .value = "256k", .min = KIB, .max = 16 * MIB,
+     .help = "Maximum size of a rollcall protocol request, in bytes. The default is enough to restore the largest "
+             "instance from a backup."},
     {"registry", "output_max", &option_size, AT(registry.output_max), .value = "8m", .min = 64 * KIB, .max = 1024 * MIB,
      .help = "Maximum size of a rollcall protocol reply, in bytes. A larger reply is replaced by an error. The server "
              "stops reading requests from a client that does not read its replies."},

@@ -107,3 +107,9 @@ def test_restore_reports_invalid_files_and_rejected_instances(server):
     assert done.returncode == REFUSED and "registered 2 instances" in done.stdout and done.stderr.count("LIMIT") == 2
     text = '{"backup": {"registry": "x", "time": 3}, "services": []}'
     assert "standard input:1: backup.time: " in s.cli("restore", "-", stdin=text, check=False).stderr
+
+
+def test_service_named_like_a_keyword(server):
+    s, other = server(), server()
+    s.call("REGISTER", "consistent", "10.0.0.1", 80, "TTL", 0)
+    assert "registered 1 instance" in restore(other, backup(s))

@@ -102,7 +102,7 @@ def test_inline_request_of_a_mebibyte(server):
     with connect(s) as c:
         c.send_raw(b"REGISTER " + b"x" * (1 << 20) + b"\nPING\n")
         error = c.read()
-        assert error.startswith("LIMIT the request is longer than 65536 bytes (line_max)")
+        assert error.startswith("LIMIT the request is longer than 262144 bytes (line_max)")
         with pytest.raises(Closed):
             c.read()
     assert is_responsive(s)

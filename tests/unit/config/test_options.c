@@ -82,7 +82,7 @@ static void registry_options_match_the_specification(void **state)
         {"session_grace", "5s", NULL, "0", "1h", "-5s", "61m", "1s", RELOADS},
         {"history", "10000", NULL, "16", "1000000", "15", "1000001", "100", FIXED},
         {"clients", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
-        {"line_max", "64k", NULL, "1024", "16m", "1023", "17m", "4096", RELOADS},
+        {"line_max", "256k", NULL, "1024", "16m", "1023", "17m", "4096", RELOADS},
         {"output_max", "8m", NULL, "64K", "1024M", "63k", "1025m", "1m", RELOADS},
         {"max_services", "100000", NULL, "1", "10000000", "0", "10000001", "5", RELOADS},
         {"max_instances", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
@@ -177,7 +177,7 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->registry.options.lease_max_ms, 86400000);
     assert_true(c->registry.options.allow_permanent);
     assert_true(c->registry.options.expiry_slice > 0);
-    assert_int_equal(c->registry.line_max, 65536);
+    assert_int_equal(c->registry.line_max, 262144);
     assert_int_equal(c->registry.output_max, 8 << 20);
     assert_int_equal(c->registry.options.limits.meta_bytes, 60 * 1024);
     assert_string_equal(store_config(c)->type, "sqlite");
