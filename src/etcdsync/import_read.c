@@ -9,9 +9,8 @@
 
 #include "etcdsync/import.h"
 
-#define KEY_TAGS_MAX 16 /* Maximum SkyDNS key components below the service that become tags. */
-#define META_MAX     32 /* Maximum metadata entries imported per instance. */
-#define NUMBERS      4
+#define META_MAX 32 /* Maximum metadata entries imported per instance. */
+#define NUMBERS  4
 
 /* An instance spec under construction. `in` points into the other members, which provide the storage. */
 struct import_fields {
@@ -20,7 +19,7 @@ struct import_fields {
     char numbers[NUMBERS][24];
     char subdomain[IMPORT_KEY_MAX + 1]; /* Each tag is a suffix of this name. */
     const char *warning;
-    const char *tags[KEY_TAGS_MAX];
+    const char *tags[TAG_LABELS_MAX];
     struct meta meta[META_MAX];
     char meta_values[META_MAX][24];
     char etcd_key[IMPORT_KEY_MAX + 1];
@@ -75,7 +74,7 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
         char label[DNS_LABEL_MAX + 1] = "";
         n = slash != NULL ? (size_t)(slash - rest) - at : len - at;
         memcpy(label, rest + at, n < sizeof(label) ? n : 0);
-        if (!tag_is_label(label) || p->in.n_tags == KEY_TAGS_MAX || at + n > TAG_NAME_MAX) {
+        if (!tag_is_label(label) || p->in.n_tags == TAG_LABELS_MAX || at + n > TAG_NAME_MAX) {
             /* The last component is often just a unique string, such as 10.0.0.5:80, which clients do not query. */
             if (slash != NULL || label[0] == '*' || label[0] == '_' || tag_is_label(label))
                 p->warning =

@@ -189,11 +189,13 @@ struct http_call {
     char check_number[sizeof("65535")]; /* storage for event.u.report.check */
     struct http_wait wait;              /* the condition to wait for after HTTP_WAIT */
     unsigned step;                      /* number of event results received so far */
+    unsigned n_writes;                  /* completed runs of consul_write, for a request that needs several */
     const struct effect *result;        /* result of the previous event; valid only while the handler runs */
     bool is_consul;                     /* the route is in http_consul_routes, so responses get Consul's headers */
     bool is_timed_out;                  /* the wait expired without a change */
     bool is_synced;                     /* for ?consistent: this node has caught up with earlier cluster writes */
-    void *state;                        /* handler data that persists between runs */
+    size_t filter_cost; /* time spent on ?filter, as the number of bytes that could be written instead */
+    void *state;        /* handler data that persists between runs */
     void (*free_state)(void *state);
 };
 

@@ -9,7 +9,7 @@ struct list_stream {
     const struct http_list_kind *kind;
     struct registry_cursor walk;
     struct json json;
-    bool has_begun, is_done;
+    bool has_begun, is_done, is_one_service;
 };
 
 static void free_list(struct http_stream *s)
@@ -19,26 +19,26 @@ static void free_list(struct http_stream *s)
     free(l);
 }
 
-/* Writes the next instance of the current service, or advances to the next service. Returns the cost in steps. */
-static size_t write_next(struct list_stream *l)
+/* Writes the next instance of the current service, or advances to the next service. */
+static void write_next(struct list_stream *l)
 {
     struct instance *i = l->kind->instance != NULL ? registry_walk_instance(&l->walk) : NULL;
     if (i != NULL) {
         l->kind->instance(l->call, &l->json, i);
-        return 1;
+        return;
     }
-    struct service *s = registry_walk_service(&l->walk);
+    struct service *s = l->is_one_service ? NULL : registry_walk_service(&l->walk);
     l->is_done = s == NULL;
     if (s == NULL)
-        return 1;
+        return;
     if (s->n_registered == 0 || !http_is_allowed(l->call, RIGHT_READ, s->name))
         registry_walk_skip(&l->walk);
     else if (l->kind->service != NULL)
         l->kind->service(l->call, &l->json, s);
-    return 1 + (l->kind->service != NULL && http_param(l->call, "filter") != NULL ? s->n_registered : 0);
 }
 
-#define STEPS_MAX 256 /* elements per pump call; even those that a filter discards cost about 10 us each */
+#define STEPS_MAX 1024         /* services and instances per pump call, including those without output */
+#define COST_MAX  (512 * 1024) /* http_call.filter_cost per pump call */
 
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
@@ -52,8 +52,10 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
         if (l->kind->first != NULL)
             l->kind->first(l->call, &l->json);
     }
-    for (size_t steps = 0; !l->is_done && !out->failed && out->len < end && steps < STEPS_MAX;)
-        steps += write_next(l);
+    l->call->filter_cost = 0;
+    for (size_t n = 0;
+         !l->is_done && !out->failed && out->len < end && n < STEPS_MAX && l->call->filter_cost < COST_MAX; n++)
+        write_next(l);
     if (!l->is_done)
         return HTTP_PUMP_MORE;
     if (l->kind->last != NULL)
@@ -62,7 +64,7 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     return HTTP_PUMP_END;
 }
 
-enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind)
+enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind, struct service *only)
 {
     struct list_stream *l = calloc(1, sizeof(*l));
     if (l == NULL) {
@@ -74,7 +76,8 @@ enum http_outcome http_list(struct http_call *call, const struct http_list_kind 
     l->call = call;
     l->kind = kind;
     l->json = json_begin(NULL, http_param(call, "pretty") != NULL);
-    registry_walk(call->server->deps->registry, NULL, &l->walk);
+    l->is_one_service = only != NULL;
+    registry_walk(call->server->deps->registry, only, &l->walk);
     call->stream = &l->stream;
     return HTTP_STREAM;
 }

@@ -8,7 +8,7 @@
 
 struct http_list_kind {
     char bracket; /* '[' or '{' */
-    /* Callbacks that write zero or more elements for each service or for each instance. Set exactly one. */
+    /* Callbacks that write zero or more elements for each service and then for each of its instances. Either may be NULL. */
     void (*service)(struct http_call *call, struct json *j, struct service *s);
     void (*instance)(struct http_call *call, struct json *j, struct instance *i);
     void (*first)(struct http_call *call, struct json *j); /* optional; called after the opening bracket */
@@ -16,7 +16,7 @@ struct http_list_kind {
 };
 
 /* Streams a list as the body of call->response, which must exist. Omits services that the token may not read. Returns
- * HTTP_STREAM, or HTTP_RESPONDED if out of memory. */
-enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind);
+ * HTTP_STREAM, or HTTP_RESPONDED if out of memory. If `only` is not NULL, lists just the instances of that service. */
+enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind, struct service *only);
 
 #endif

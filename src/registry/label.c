@@ -102,9 +102,10 @@ int region_name_check(const char *name, struct err *e)
 bool tag_is_name(const char *tag)
 {
     char label[LABEL_MAX + 1];
+    unsigned n_labels = 0;
     for (const char *at = tag;; at++) {
         size_t len = strcspn(at, ".");
-        if (len > LABEL_MAX || (size_t)(at - tag) + len > TAG_NAME_MAX)
+        if (len > LABEL_MAX || (size_t)(at - tag) + len > TAG_NAME_MAX || ++n_labels > TAG_LABELS_MAX)
             return false;
         memcpy(label, at, len);
         label[len] = '\0';

@@ -95,7 +95,7 @@ enum http_outcome api_targets(struct http_call *call)
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     if (call->args[0] == NULL)
-        return http_list(call, &kind);
+        return http_list(call, &kind, NULL);
     const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     json_open(&j, NULL, '[');
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)

@@ -55,7 +55,7 @@ enum http_outcome api_services(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .service = list_service};
     struct json j;
-    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
+    return api_begin(call, &j) ? http_list(call, &kind, NULL) : HTTP_RESPONDED;
 }
 
 static void write_checks(struct json *j, const struct instance *i, uint64_t now_ms)

@@ -155,9 +155,16 @@ static enum http_outcome no_service(struct http_call *call, const char *what)
     return HTTP_RESPONDED;
 }
 
+static void list_health(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (is_agent_instance(i))
+        health_entry(j, call, i);
+}
+
 enum http_outcome consul_agent_health_name(struct http_call *call)
 {
-    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
+    struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     enum check_status worst = CHECK_NONE;
     struct json j;
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
@@ -167,14 +174,7 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     }
     if (worst == CHECK_NONE)
         return no_service(call, "ServiceName");
-    if (!health_begin(call, worst, &j))
-        return HTTP_RESPONDED;
-    json_open(&j, NULL, '[');
-    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (is_agent_instance(i))
-            health_entry(&j, call, i);
-    json_close(&j, ']');
-    return HTTP_RESPONDED;
+    return health_begin(call, worst, &j) ? http_list(call, &kind, s) : HTTP_RESPONDED;
 }
 
 enum http_outcome consul_agent_health_id(struct http_call *call)

@@ -1,7 +1,6 @@
 /* GET /v1/catalog/...: reports the services, instances and nodes of the whole cluster. */
 #include "http/consul/consul.h"
-
-#include <stdlib.h>
+#include "http/consul/draft.h"
 
 /* ── instances of one service ── */
 
@@ -33,66 +32,66 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
 
 static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (consul_has_tags(call, i))
+    if (consul_has_tags(call, i) && consul_has_node_meta(call, i))
         write_entry(call, j, i);
 }
 
 enum http_outcome consul_catalog_service(struct http_call *call)
 {
-    return consul_instances(call, catalog_service);
+    static const struct http_list_kind kind = {.bracket = '[', .instance = catalog_service};
+    return consul_instances(call, &kind);
 }
 
 /* ── services: their names, and the tags of all their instances ── */
-
-static int compare_strings(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
 
 /* The filter applies to the instance's catalog entry, which is not part of this response. */
 static bool is_selected(struct http_call *call, struct json *j, struct instance *i)
 {
     struct http_mark mark = http_filter_mark(j);
-    bool is_match = consul_has_node_meta(call, i) && (http_param(call, "filter") == NULL || write_entry(call, j, i));
+    const char *filter = http_param(call, "filter");
+    bool is_match = consul_has_node_meta(call, i) && (filter == NULL || filter[0] == '\0' || write_entry(call, j, i));
     http_filter_rewind(j, &mark);
     return is_match;
 }
 
-static void list_service(struct http_call *call, struct json *j, struct service *s)
+/* While a service's array is open, call->state is a JSON object whose keys are the tags written so far. */
+static void list_tags(struct http_call *call, struct json *j, struct instance *i)
 {
-    struct http_mark mark = http_filter_mark(j);
-    bool has_instance = false;
-    size_t n = 0, cap = 0;
-    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-        cap += instance->desc->n_tags;
-    const char **tags = calloc(cap + 1, sizeof(*tags));
-    if (tags == NULL) {
-        j->out->failed = true;
+    if (!is_selected(call, j, i))
         return;
+    if (call->state == NULL) {
+        call->state = json_object();
+        call->free_state = consul_free_json;
+        j->out->failed |= call->state == NULL;
+        json_name(j, i->service->name);
+        json_open(j, NULL, '[');
     }
-    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
-        const struct instance_spec *d = instance->desc;
-        if (!is_selected(call, j, instance))
-            continue;
-        has_instance = true;
-        for (uint16_t k = 0; k < d->n_tags; k++)
-            tags[n++] = d->more->tags[k];
+    for (uint16_t k = 0; k < i->desc->n_tags; k++) {
+        const char *tag = i->desc->more->tags[k];
+        if (json_object_get(call->state, tag) == NULL) {
+            json_text(j, NULL, tag);
+            j->out->failed |= json_object_set_new_nocheck(call->state, tag, json_null()) != 0;
+        }
     }
-    qsort(tags, n, sizeof(*tags), compare_strings);
-    json_name(j, s->name);
-    json_open(j, NULL, '[');
-    for (size_t i = 0; i < n; i++)
-        if (i == 0 || strcmp(tags[i], tags[i - 1]) != 0)
-            json_text(j, NULL, tags[i]);
-    json_close(j, ']');
-    if (!has_instance)
-        http_filter_rewind(j, &mark);
-    free(tags);
+}
+
+static void close_tags(struct http_call *call, struct json *j)
+{
+    if (call->state != NULL)
+        json_close(j, ']');
+    json_decref(call->state);
+    call->state = NULL;
+}
+
+static void next_service(struct http_call *call, struct json *j, struct service *s)
+{
+    close_tags(call, j);
 }
 
 enum http_outcome consul_catalog_services(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '{', .service = list_service};
+    static const struct http_list_kind kind = {
+        .bracket = '{', .service = next_service, .instance = list_tags, .last = close_tags};
     uint64_t index = http_index(call->server, call->server->catalog_revision);
     if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;

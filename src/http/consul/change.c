@@ -28,28 +28,14 @@ enum http_outcome consul_deregister(struct http_call *call)
                                                                 : denied(call);
 }
 
-static bool read_bool(const char *text, bool *out)
-{
-    static const char *const words[2][6] = {{"0", "f", "F", "false", "False", "FALSE"},
-                                            {"1", "t", "T", "true", "True", "TRUE"}};
-    for (size_t i = 0; i < 12; i++) {
-        if (strcmp(words[i / 6][i % 6], text) == 0) {
-            *out = i >= 6;
-            return true;
-        }
-    }
-    return false;
-}
-
 enum http_outcome consul_maintenance(struct http_call *call)
 {
     const char *enable = http_param(call, "enable");
-    bool is_on;
     if (call->step > 0)
         return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
     if (enable == NULL)
         return http_fail(call, 400, "Missing value for enable: expected enable=true or enable=false");
-    if (!read_bool(enable, &is_on))
+    if (http_parse_bool(enable) < 0)
         return http_fail(call, 400, "Invalid value for enable: \"%.32s\"", enable);
     const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
     if (i == NULL)
@@ -57,7 +43,7 @@ enum http_outcome consul_maintenance(struct http_call *call)
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return denied(call);
     (void)prepare_event(call, EVENT_DRAIN, i);
-    call->event.u.drain.off = !is_on;
+    call->event.u.drain.off = http_parse_bool(enable) == 0;
     return HTTP_EVENT;
 }
 

@@ -18,10 +18,9 @@
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_CHECK;
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
-/* Responds with an array, calling `write` for each instance of the service named in the path. Supports blocking queries
- * and caches the response. */
-enum http_outcome consul_instances(struct http_call *call,
-                                   void (*write)(struct http_call *call, struct json *j, struct instance *i));
+/* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking queries
+ * and caches the response, unless it is so expensive that it must be streamed. */
+enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind);
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
  * mode ends, because that reduces the served instances without a new revision. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);
@@ -64,7 +63,7 @@ bool consul_has_node_meta(const struct http_call *call, const struct instance *i
 /* Returns true if `node` is the name or the ID of the instance's node. */
 bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
 /* Applies ?filter to the element written since `mark`; see http_filter_apply. */
-bool consul_filter(const struct http_call *call, struct json *j, const struct http_mark *mark);
+bool consul_filter(struct http_call *call, struct json *j, const struct http_mark *mark);
 
 /* ── unsupported.c ── */
 

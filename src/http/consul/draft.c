@@ -132,6 +132,8 @@ static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
     attribute_get(d->old->desc, id, k, &item);
     if (id == ATTRIBUTE_CHECK || (id == ATTRIBUTE_META && is_rebuilt(item.key)))
         return 0;
+    if (id == ATTRIBUTE_META && d->omits_node_meta && strncmp(item.key, META_NODE_META, strlen(META_NODE_META)) == 0)
+        return 0;
     int rc = decoder_copy(&d->decoder, item.value, &item.value);
     return rc == 0 ? definition_add(&d->decoder, &d->definition, id, item.key, item.value) : rc;
 }

@@ -18,6 +18,7 @@ struct consul_draft {
     const char *id_suffix;                   /* this node's name if another instance uses the same ID, or NULL */
     const struct instance *old;              /* the current holder of the ServiceID, or NULL */
     bool is_copy;                            /* consul_draft_copy filled the draft */
+    bool omits_node_meta;                    /* consul_draft_copy must skip META_NODE_META */
     uint16_t status;                         /* the HTTP status for `error`, or 0 for the default */
 };
 

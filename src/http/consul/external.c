@@ -57,6 +57,10 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
     if (out->node.text == NULL || strlen(out->node.text) > CONSUL_ID_MAX)
         return err_set(&d->error, ERR_BADARG, "Must provide node: a name of up to %d bytes", CONSUL_ID_MAX);
     d->node = strcmp(out->node.text, call->server->node) != 0 ? out->node.text : NULL;
+    const json_t *meta = consul_member(body, "nodemeta");
+    if (d->node == NULL && out->skips_node.text == NULL &&
+        json_object_size(meta) > (json_object_get(meta, "consul-network-segment") != NULL))
+        return err_set(&d->error, ERR_BADARG, "NodeMeta is not supported for a rollcall server; use another Node");
     if (out->datacenter.text == NULL || strcmp(out->datacenter.text, call->server->datacenter) == 0)
         return 0;
     d->status = 500;
@@ -86,6 +90,8 @@ static int copy_node_meta(struct consul_draft *d, const struct instance_spec *fr
 static int read_node_meta(struct consul_draft *d, json_t *meta)
 {
     int rc = 0;
+    if (meta != NULL && !json_is_object(meta))
+        return err_set(&d->error, ERR_BADARG, "Invalid NodeMeta: expected an object");
     for (void *at = json_object_iter(meta); rc == 0 && at != NULL; at = json_object_iter_next(meta, at)) {
         const char *key = json_object_iter_key(at), *value = json_string_value(json_object_iter_value(at));
         rc = value != NULL ? definition_add_meta(&d->decoder, &d->definition, META_NODE_META, key, value)
@@ -166,9 +172,51 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
     return rc;
 }
 
+static bool node_meta_equals(const struct instance_spec *desc, const json_t *meta)
+{
+    size_t n = 0;
+    for (const struct meta *m = desc->more->meta; m < desc->more->meta + desc->n_meta; m++) {
+        if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
+            continue;
+        const char *value = json_string_value(json_object_get(meta, m->key + strlen(META_NODE_META)));
+        if (value == NULL || strcmp(value, m->value) != 0)
+            return false;
+        n++;
+    }
+    return n == json_object_size(meta);
+}
+
+/* Gives the request's NodeMeta to one more instance of the node. A request updates at most as many instances as the node
+ * has, so that two conflicting requests cannot continue forever. */
+static int prepare_node_update(struct http_call *call, json_t *body, struct consul_draft *d)
+{
+    struct catalog_fields f;
+    struct http_ids *ids = call->server->ids;
+    json_t *meta = consul_member(body, "nodemeta");
+    const struct instance *stale = NULL;
+    size_t n = 0;
+    int rc = read_request(call, body, d, &f);
+    if (rc != 0 || f.skips_node.text != NULL || f.address.text == NULL)
+        return rc;
+    for (struct instance *i = http_ids_node_instance(ids, f.node.text); i != NULL; i = http_ids_node_next(ids, i), n++)
+        if (!node_meta_equals(i->desc, meta) && http_is_allowed(call, RIGHT_WRITE, i->service->name))
+            stale = i;
+    if (stale == NULL || call->n_writes > n)
+        return 0;
+    d->omits_node_meta = true;
+    rc = consul_draft_copy(d, stale, NULL);
+    return rc == 0 ? read_node_meta(d, meta) : rc;
+}
+
 enum http_outcome consul_catalog_register(struct http_call *call)
 {
-    return consul_write(call, CONSUL_CATALOG, prepare_registration);
+    enum http_outcome out =
+        consul_write(call, CONSUL_CATALOG, call->n_writes == 0 ? prepare_registration : prepare_node_update);
+    if (out != HTTP_RESPONDED || call->response == NULL || call->response->status != 200)
+        return out;
+    call->step = 0;
+    call->n_writes++;
+    return consul_write(call, CONSUL_CATALOG, prepare_node_update);
 }
 
 /* ── catalog/deregister: a check, an instance or all instances of a node ── */

@@ -308,6 +308,14 @@ struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
     return e != NULL ? e->instance : NULL;
 }
 
+struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE && next_entry(e) != NULL)
+            return next_entry(e)->instance;
+    return NULL;
+}
+
 /* ── ID formatting ── */
 
 uint16_t http_n_checks(const struct instance *i)

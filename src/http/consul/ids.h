@@ -37,6 +37,8 @@ struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint
 struct instance *http_ids_node_check(struct http_ids *ids, const char *node, const char *check_id);
 /* Returns the newest instance of an external node (META_NODE), or NULL. */
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
+/* Returns the next older instance of the same external node, or NULL. */
+struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i);
 
 /* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);

@@ -7,6 +7,9 @@
 
 #include "base/duration.h"
 
+#define PARSE_COST 8  /* time to filter a byte of JSON, relative to writing it */
+#define REGEX_COST 64 /* the same with the slowest regular expressions */
+
 static bool is_set(const char *value)
 {
     return value != NULL && value[0] != '\0';
@@ -114,7 +117,10 @@ bool consul_is_on_node(const struct http_server *s, const struct instance *i, co
            (strlen(node) == sizeof(id) - 1 && strcmp(consul_node_id(name, id), node) == 0);
 }
 
-bool consul_filter(const struct http_call *call, struct json *j, const struct http_mark *mark)
+bool consul_filter(struct http_call *call, struct json *j, const struct http_mark *mark)
 {
-    return http_filter_apply(http_param(call, "filter"), call->route->selectors, j, mark);
+    const char *text = http_param(call, "filter");
+    if (is_set(text))
+        call->filter_cost += (j->out->len - mark->len) * (strstr(text, "matches") != NULL ? REGEX_COST : PARSE_COST);
+    return http_filter_apply(text, call->route->selectors, j, mark);
 }

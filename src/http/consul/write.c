@@ -9,6 +9,8 @@
 #include "base/hash.h"
 #include "http/cache.h"
 
+#define SNAPSHOT_COST_MAX (24 * 1024 * 1024) /* bytes plus filter cost; a more expensive list is streamed, not cached */
+
 /* ── response headers and indexes ── */
 
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
@@ -36,7 +38,7 @@ bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;
-    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_RESPONDED;
+    return consul_begin(call, index, &ignored) ? http_list(call, kind, NULL) : HTTP_RESPONDED;
 }
 
 /* Protection mode starts with a new revision but can end without one, so it lowers the index by one while it lasts. */
@@ -54,10 +56,9 @@ static bool is_near(const struct http_call *call, const struct instance *i)
     return near != NULL && consul_is_on_node(call->server, i, strcmp(near, "_agent") == 0 ? call->server->node : near);
 }
 
-enum http_outcome consul_instances(struct http_call *call,
-                                   void (*write)(struct http_call *call, struct json *j, struct instance *i))
+enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind)
 {
-    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     uint64_t index = consul_index(call->server, s), version;
     struct json j;
     if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
@@ -67,9 +68,12 @@ enum http_outcome consul_instances(struct http_call *call,
         return HTTP_RESPONDED;
     json_open(&j, NULL, '[');
     for (int pass = 0; s != NULL && pass < 2; pass++) {
-        LIST_FOR_EACH (struct instance, i, &s->ordered, link)
-            if (is_near(call, i) == (pass == 0) && consul_has_node_meta(call, i))
-                write(call, &j, i);
+        LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
+            if (j.out->len + call->filter_cost > SNAPSHOT_COST_MAX)
+                return consul_begin(call, index, &j) ? http_list(call, kind, s) : HTTP_RESPONDED;
+            if (is_near(call, i) == (pass == 0))
+                kind->instance(call, &j, i);
+        }
     }
     json_close(&j, ']');
     http_cache_put(call, version);

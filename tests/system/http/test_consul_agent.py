@@ -242,3 +242,45 @@ def test_agent_configuration_file_is_loaded(server, tmp_path):
     (tmp_path / "c.json").write_text('{"check": {"id": "c", "service_id": "db", "ttl": "1h"}}')
     s.wait_log("b.hcl: HCL is not supported")
     s.wait_log("this file has no service with the ID")
+
+
+def test_node_meta_applies_to_the_whole_node(server):
+    s = server()
+    for name, meta in (("a", {"rack": "x", "old": ""}), ("b", {"rack": "x"}), ("c", {"rack": "y"})):
+        put(s, "catalog/register", **NODE, NodeMeta=meta, Service={"Service": name})
+    put(s, "catalog/register", **NODE, SkipNodeUpdate=True, Service={"Service": "d"})
+    assert sorted(get(s, "catalog/services?node-meta=rack:y")) == ["a", "b", "c", "d"]
+    assert get(s, "catalog/service/a")[0]["NodeMeta"] == {"rack": "y"}
+    put(s, "catalog/register", **NODE, NodeMeta={"rack": "z"}, Check={"CheckID": "k", "ServiceID": "a"})
+    assert len(get(s, "catalog/services?node-meta=rack:z")) == 4
+    for invalid in ({"NodeMeta": "rack"}, {"Node": get(s, "catalog/nodes")[0]["Node"], "NodeMeta": {"rack": "x"}}):
+        body = json.dumps({**NODE, "Service": {"Service": "e"}, **invalid})
+        assert ask(s, "PUT", "/v1/catalog/register", body)[0] == 400
+
+
+class TestLargeInstances:
+    TAGS = ["t" * 255] * 256
+
+    def test_backup_is_restored_with_default_settings(self, server):
+        s, other = server(), server()
+        probe = {"HTTP": "http://127.0.0.1:1/", "Interval": "1h", "Method": "POST", "Body": "b" * 1900}
+        assert register(s, "web", Address="127.0.0.1", Tags=self.TAGS, Checks=[probe] * 16,
+                        Meta={f"{k:0255}": "v" * 340 for k in range(100)}) == 200
+        s.cli("backup", s.path("backup.json"))
+        other.cli("restore", s.path("backup.json"))
+        assert other.cli("export").stdout == s.cli("export").stdout
+
+    def test_expensive_filter_is_streamed(self, server):
+        s = server()
+        for k in range(10):
+            assert register(s, "web" if k < 9 else "db", ID=f"i{k}", Tags=self.TAGS[1:] + [f"v{k}"]) == 200
+        query = "?filter=ServiceID+matches+%22[089]%22"
+        _, headers, text = ask(s, "GET", "/v1/catalog/service/web" + query)
+        assert headers["transfer-encoding"] == "chunked" and int(headers["x-consul-index"]) > 0
+        assert [i["ServiceID"] for i in json.loads(text)] == ["i0", "i8"]
+        assert get(s, "catalog/services" + query) == {"web": [self.TAGS[0], "v0", "v8"], "db": [self.TAGS[0], "v9"]}
+
+    def test_tag_has_at_most_16_labels_in_dns(self, server):
+        s = server()
+        assert register(s, "web", Tags=["a." * 15 + "a", "b." * 16 + "b"]) == 200
+        assert addresses(s, "a." * 16 + "web") and not addresses(s, "b." * 17 + "web")
