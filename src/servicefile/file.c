@@ -245,6 +245,12 @@ static int read_services(struct decoder *d, const struct field_value *v, void *r
     return rc;
 }
 
+/* Converters from HCL write a block as a list, which Consul accepts. */
+static int read_service_block(struct decoder *d, const struct field_value *v, void *reader)
+{
+    return json_array_size(v->pos.value) == 1 ? read_services(d, v, reader) : read_service(d, v, reader);
+}
+
 static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
 {
     struct service_reader *r = reader;
@@ -261,7 +267,7 @@ static const struct field backup_rows[] = {
 static const struct field_table backup_table = {"a backup", backup_rows, FIELD_COUNT(backup_rows)};
 
 static const struct field file_rows[] = {
-    {"service", FIELD_ANY, .store = read_service},
+    {"service", FIELD_ANY, .store = read_service_block},
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
 };

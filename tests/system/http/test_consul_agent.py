@@ -229,8 +229,8 @@ def test_heartbeat_through_another_node_selects_its_check(cluster):
 def test_agent_configuration_file_is_loaded(server, tmp_path):
     (tmp_path / "a.json").write_text(json.dumps({
         "datacenter": "dc1", "retry_join": ["10.0.0.1"], "ports": {"dns": 53},
-        "services": [{"name": "web", "id": "host:web", "port": 80, "check": {"ttl": "1h", "notes": "n"}},
-                     {"name": "job"}],
+        "services": [{"name": "web", "id": "host:web", "port": 80, "check": {"ttl": "1h", "notes": "n"}}],
+        "service": [{"name": "job"}],
         "checks": [{"name": "disk", "service_id": "host:web", "ttl": "1h"}]}))
     s = server(options={"registry.services_dir": str(tmp_path)})
     assert checks(s, "Notes") == {"service:host:web": "n", "disk": ""}
