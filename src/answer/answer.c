@@ -361,13 +361,15 @@ static void count_batch(struct answer_counters *c, const struct tally *t, uint32
     counter_add(&c->queries, n);
     counter_add(&c->noerror, t->rcode[DNS_NOERROR] - t->nodata);
     counter_add(&c->nodata, t->nodata);
+    counter_add(&c->truncated, t->truncated);
+    if (t->rcode[DNS_NOERROR] == n) /* The other counts are zero. This matters for batches of one query. */
+        return;
     counter_add(&c->nxdomain, t->rcode[DNS_NXDOMAIN]);
     counter_add(&c->refused, t->rcode[DNS_REFUSED] + t->rcode[DNS_NOTAUTH]);
     counter_add(&c->formerr, t->rcode[DNS_FORMERR]);
     counter_add(&c->notimp, t->rcode[DNS_NOTIMP]);
     counter_add(&c->badvers, t->rcode[DNS_BADVERS]);
     counter_add(&c->badcookie, t->rcode[DNS_BADCOOKIE]);
-    counter_add(&c->truncated, t->truncated);
     counter_add(&c->dropped, t->dropped);
 }
 
