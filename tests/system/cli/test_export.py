@@ -27,7 +27,8 @@ def fill(s):
     s.call("REGISTER", "user_service", "2001:db8::1", 8080, "ID", "six", "TTL", 0, "PRIORITY", 3)
     s.call("REGISTER", "web", "10.0.0.6,2001:db8::6", 80, "TTL", "1h", "WEIGHT", 7, "TAG", "blue", "PORT", "metrics",
            9101)
-    s.call("REGISTER", "web", "10.0.0.7", 81, "TTL", 0, "CHECK", "ttl 15s", "CHECK", "tcp://:1 interval=1h fall=100")
+    s.call("REGISTER", "web", "10.0.0.7", 81, "TTL", 0, "CHECK", "ttl 15s",
+           "CHECK", "tcp://127.0.0.1:1 interval=1h fall=100")
     s.call("REGISTER", "Billing", "10.0.0.8", 82, "TTL", 0)
 
 

@@ -261,6 +261,8 @@ def test_sample_files_are_valid(server, tmp_path):
     folder = tmp_path / FOLDER
     shutil.copytree(source, folder)
     assert list(folder.glob("*.json"))
+    for sample in folder.glob("*.json"):  # The health checks must not leave this host.
+        sample.write_text(sample.read_text().replace("10.0.0.", "127.0.0."))
     s = server(options={"registry.services_dir": str(folder)})
     files, bad, instances = info(s)
     assert files == len(list(folder.glob("*.json"))) and bad == 0 and instances > 0
