@@ -140,7 +140,7 @@ static int report_change(struct cluster *c, const char *key, const void *value, 
 
 static void remove_value(struct cluster *c, struct kv_entry *v)
 {
-    (void)report_change(c, v->key, NULL, 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
+    (void)report_change(c, v->key, "", 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
     kv_remove(&c->kv.stored, v);
 }
 

@@ -245,11 +245,17 @@ static struct etcd_header header_of(const Pb__Header *h)
     return (struct etcd_header){.cluster = h->cluster_id, .member = h->member_id, .revision = h->revision};
 }
 
+/* protobuf-c represents an empty field as NULL, which memcpy and memchr do not accept even with a length of 0. */
+static const char *text_of(ProtobufCBinaryData bytes)
+{
+    return bytes.data != NULL ? (const char *)bytes.data : "";
+}
+
 static struct etcd_kv kv_of(const Pb__KeyValue *kv)
 {
-    return (struct etcd_kv){.key = (const char *)kv->key.data,
+    return (struct etcd_kv){.key = text_of(kv->key),
                             .key_len = kv->key.len,
-                            .value = (const char *)kv->value.data,
+                            .value = text_of(kv->value),
                             .value_len = kv->value.len,
                             .create_revision = kv->create_revision,
                             .mod_revision = kv->mod_revision,
