@@ -58,13 +58,16 @@ enum http_outcome api_services(struct http_call *call)
     return api_begin(call, &j) ? http_list(call, &kind, NULL) : HTTP_RESPONDED;
 }
 
+/* The checks that another node runs are listed without results. */
 static void write_checks(struct json *j, const struct instance *i, uint64_t now_ms)
 {
+    const struct check_state unknown = {.since_ms = now_ms};
+    bool is_local = instance_n_checks(i) > 0;
     json_open(j, "checks", '[');
-    for (uint16_t k = 0; k < instance_n_checks(i); k++) {
-        const struct check_state *c = &i->checks->states[k];
+    for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->desc->n_checks); k++) {
+        const struct check_state *c = is_local ? &i->checks->states[k] : &unknown;
         json_open(j, NULL, '{');
-        json_text(j, "check", i->checks->specs[k].text);
+        json_text(j, "check", (is_local ? i->checks->specs : i->desc->more->checks)[k].text);
         json_text(j, "from", i->desc->n_checks > 0 ? "instance" : "service");
         json_text(j, "status", check_status_name(c->status));
         json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
