@@ -5,7 +5,9 @@
  *
  * A failed transaction is rolled back, and the next one overwrites its remains in the WAL. sqlite_error describes the
  * failure. If the file were removed or replaced, SQLite would keep writing to the unlinked inode, so every commit first
- * checks that the path still refers to the open file. */
+ * checks that the path still refers to the open file.
+ *
+ * An existing database opens and loads on a full disk, so that the host keeps its DNS server. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "store/io/sqlite_file.h"
@@ -78,8 +80,10 @@ struct sqlite_file {
     ino_t inode;
     /* Number of `hold` rows after the last purge, and an upper bound on the rows added since. */
     uint64_t n_holds, n_new_holds;
-    bool is_in_use;    /* Set by the first load or commit; enables heartbeats. */
-    uint64_t revision; /* starting revision for the registry */
+    bool is_in_use;     /* Set by the first load or commit; enables heartbeats. */
+    bool has_heartbeat; /* This process has reserved its revisions with a heartbeat. */
+    bool is_full;       /* The latest SQLite error was a lack of disk space. */
+    uint64_t revision;  /* starting revision for the registry */
     uint64_t registry_id;
     uint64_t downtime_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
     char boot_id[BOOT_ID_MAX];
@@ -87,6 +91,7 @@ struct sqlite_file {
 
 static int db_error(struct sqlite_file *f, struct err *e)
 {
+    f->is_full = sqlite_is_full(f->db);
     return sqlite_error(f->db, f->path, e);
 }
 
@@ -146,8 +151,8 @@ static int take_lock(struct sqlite_file *f, struct err *e)
                       : err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
     } else {
         int n = snprintf(holder, sizeof(holder), "%ld\n", (long)getpid());
-        if (ftruncate(f->lock_fd, 0) != 0 || write(f->lock_fd, holder, (size_t)n) != n)
-            rc = err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
+        if (ftruncate(f->lock_fd, 0) == 0)
+            (void)!write(f->lock_fd, holder, (size_t)n); /* Only the message above needs the PID. */
     }
     free(path);
     return rc;
@@ -247,7 +252,7 @@ static int purge_expired_holds(struct sqlite_file *f, struct err *e)
     sqlite3_stmt *s;
     (void)snprintf(sql, sizeof(sql), "DELETE FROM hold WHERE until_ms <= %llu",
                    (unsigned long long)(clock_wall_us() / 1000));
-    if (exec(f, sql) != SQLITE_OK)
+    if (exec(f, sql) != SQLITE_OK && !sqlite_is_full(f->db))
         return db_error(f, e);
     int rc = sqlite3_prepare_v2(f->db, "SELECT count(*) FROM hold", -1, &s, NULL);
     if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
@@ -258,13 +263,17 @@ static int purge_expired_holds(struct sqlite_file *f, struct err *e)
     return rc == SQLITE_ROW ? 0 : db_error(f, e);
 }
 
-static int open_database(struct sqlite_file *f, struct err *e)
+/* With `is_exclusive`, SQLite keeps the WAL index in memory instead of the -shm file. That needs no disk space, but
+ * other programs cannot read the database until it is closed. */
+static int open_database(struct sqlite_file *f, bool is_exclusive, struct err *e)
 {
     const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
     if (sqlite3_open_v2(f->path, &f->db, flags, NULL) != SQLITE_OK)
         return f->db != NULL ? db_error(f, e) : err_set(e, ERR_NOMEM, "out of memory");
     (void)sqlite3_busy_timeout(f->db, BUSY_MS);
     (void)sqlite3_db_config(f->db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)NULL);
+    if (is_exclusive && exec(f, "PRAGMA locking_mode = EXCLUSIVE") != SQLITE_OK)
+        return db_error(f, e);
     int rc = sqlite_schema_apply(f->db, f->path, e);
     if (rc == 0)
         rc = use_wal(f, e);
@@ -285,7 +294,11 @@ int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e)
     read_boot_id(f);
     int rc = f->path != NULL ? take_lock(f, e) : err_set(e, ERR_NOMEM, "out of memory");
     if (rc == 0)
-        rc = open_database(f, e);
+        rc = open_database(f, false, e);
+    if (rc != 0 && f->db != NULL && sqlite_is_full(f->db)) {
+        sqlite3_close(f->db);
+        rc = open_database(f, true, e);
+    }
     if (rc == 0)
         rc = prepare(f, e);
     if (rc == 0)
@@ -331,7 +344,7 @@ uint64_t sqlite_file_registry_id(const struct sqlite_file *f)
  * heartbeat intact. */
 static int begin_use(struct sqlite_file *f, struct err *e)
 {
-    if (f->is_in_use)
+    if (f->has_heartbeat)
         return 0;
     f->is_in_use = true;
     return sqlite_file_heartbeat(f, f->revision, e);
@@ -342,7 +355,10 @@ int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_recor
 {
     struct sqlite_source from = {.db = f->db, .path = f->path, .downtime_ms = f->downtime_ms};
     int rc = sqlite_rows_load(&from, each, arg, e);
-    return rc == 0 ? begin_use(f, e) : rc;
+    if (rc != 0)
+        return rc;
+    rc = begin_use(f, e);
+    return f->is_full ? 0 : rc; /* The next heartbeat or commit retries, and reports the failure. */
 }
 
 int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, struct err *e)
@@ -507,5 +523,8 @@ int sqlite_file_heartbeat(struct sqlite_file *f, uint64_t revision, struct err *
     int rc = f->n_new_holds > f->n_holds + HOLDS_PURGE_MIN ? purge_expired_holds(f, e) : 0;
     if (rc == 0)
         rc = begin_transaction(f, e);
-    return rc != 0 ? rc : end_transaction(f, write_heartbeat(f, revision), e);
+    if (rc == 0)
+        rc = end_transaction(f, write_heartbeat(f, revision), e);
+    f->has_heartbeat |= rc == 0;
+    return rc;
 }

@@ -39,11 +39,17 @@ static int corruption_error(const char *path, const char *detail, struct err *e)
         detail, path);
 }
 
-/* Describes SQLITE_IOERR. SQLite also uses it, instead of SQLITE_FULL, if the disk fills while the -shm file grows. */
+/* SQLite reports SQLITE_IOERR instead of SQLITE_FULL if the disk fills while the -shm file grows. */
+bool sqlite_is_full(sqlite3 *db)
+{
+    int code = sqlite3_extended_errcode(db) & 0xff, os_errno = sqlite3_system_errno(db);
+    return code == SQLITE_FULL || (code == SQLITE_IOERR && (os_errno == ENOSPC || os_errno == EDQUOT));
+}
+
 static int io_error(sqlite3 *db, const char *path, struct err *e)
 {
     int os_errno = sqlite3_system_errno(db);
-    if (os_errno == ENOSPC || os_errno == EDQUOT)
+    if (sqlite_is_full(db))
         return err_set(e, ERR_IO, "%s: no space left on the disk", path);
     return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path,
                    os_errno != 0 ? strerror(os_errno) : sqlite3_errmsg(db), sqlite3_extended_errcode(db));

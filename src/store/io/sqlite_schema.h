@@ -3,6 +3,7 @@
 #define STORE_IO_SQLITE_SCHEMA_H
 
 #include <sqlite3.h>
+#include <stdbool.h>
 
 #include "base/err.h"
 
@@ -15,6 +16,8 @@
 /* Checks the database's integrity (at about 1 GB/s) and migrates it to the current schema. Returns ERR_FORMAT unless it
  * is empty or an intact rollcall database of a supported version. */
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e) MUST_CHECK;
+/* Returns true if the last SQLite error on `db` was caused by a full disk or an exhausted quota. */
+bool sqlite_is_full(sqlite3 *db);
 /* Converts the last SQLite error on `db` to an ERR_* code and a message with advice for the operator. */
 int sqlite_error(sqlite3 *db, const char *path, struct err *e);
 

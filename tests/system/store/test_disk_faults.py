@@ -183,7 +183,7 @@ def test_disk_fault_at_startup(faulty):
     """The server exits with an error message and leaves the database intact."""
     s, disk = faulty
     s.stop()
-    for op, error in (("open", errno.EIO), ("open", errno.EACCES), ("write", errno.ENOSPC)):
+    for op, error in (("open", errno.EIO), ("open", errno.EACCES), ("write", errno.EIO)):
         disk.fail(op, error)
         with pytest.raises(ServerError) as refusal:
             s.start()
@@ -300,19 +300,26 @@ def instance_id(item):
     return dict(zip(item[::2], item[1::2]))["id"]
 
 
-def test_start_on_a_full_disk(small_disk):
-    """The database exists, but there is no space for its WAL and shared memory files."""
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_start_on_a_full_disk(small_disk, end):
+    """The database exists, but there is no space for its lock, WAL and shared memory files."""
     path = f"{small_disk}/registry.db"
-    with running_without_cleanup(new_server(options={"store.path": path})) as s:
+    with running(new_server(options={"store.path": path})) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80)
-    fill(small_disk / "filler")
-    try:
-        start_fails(s, f"{path}: no space left on the disk")
+        s.call("REGISTER", "web", "10.0.0.9", 80, "ID", "held")
+        s.call("DEREGISTER", "web", "held", "HOLD", "1ms")
+        getattr(s, end)()
+        os.unlink(f"{path}.lock")
+        fill(small_disk / "filler")
+        s.restart()
+        assert s.ask(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "10-0-0-1-80") == LEASE_S
+        assert is_refused(call(s, "REGISTER", "web", "10.0.0.2", 80))
+        s.wait_log(f"{path}: no space left on the disk")
         os.unlink(small_disk / "filler")
-        with running_without_cleanup(s):
-            assert s.ask(NAME, "A") == ["10.0.0.1"]
-    finally:
-        s.clean()
+        retry(s, "REGISTER", "web", "10.0.0.3", 80)
+        s.kill()
+        s.restart()
+        assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
 
 
 def test_read_only_disk(small_disk):
