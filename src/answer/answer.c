@@ -333,9 +333,15 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
     return response_finish(resp);
 }
 
-/* Responds with SERVFAIL while the registry is still loading, because a negative response could be wrong. */
-__attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp)
+/* Responds while the registry is still loading. An unknown name gets SERVFAIL, because a denial could be wrong. */
+__attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp, enum answer_db_view view)
 {
+    const struct snapshot_domain *d =
+        resp->snapshot != NULL ? snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len) : NULL;
+    resp->flags = DNS_AA;
+    if (d != NULL && answer_search_early(resp, d, view))
+        return resp->is_deferred ? defer_query(resp, resp->item) : response_finish(resp);
+    response_begin(resp, resp->item->cap);
     set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
     return response_finish(resp);
 }
@@ -389,6 +395,7 @@ struct answer_batch {
     const struct answer_request *rq;
     const struct snapshot *snapshot;
     uint64_t lease_ms;
+    enum answer_db_view view;
     uint16_t ra;               /* DNS_RA if every response must have the RA flag, otherwise 0. */
     _Atomic uint64_t *by_type; /* The per-type query counters of this batch's transport. */
     struct answer_item *items;
@@ -453,14 +460,14 @@ static bool is_local_name(const struct snapshot *snap, const struct answer_item 
            (reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q));
 }
 
-/* Marks the batch's responses as stale (VIEW_STALE), or fails its queries for local names (VIEW_NONE). */
-__attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, enum answer_db_view view)
+/* Marks the batch's responses as stale, and diverts queries for local names while the registry is loading. */
+__attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
 {
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
-        if (p->kind == PENDING_NAME && view == VIEW_STALE)
+        if (p->kind == PENDING_NAME && b->view != VIEW_NONE)
             p->q.extras |= QUERY_STALE;
-        else if (p->kind == PENDING_NAME && is_local_name(b->snapshot, &b->items[i], &p->q))
+        if (p->kind == PENDING_NAME && b->view != VIEW_STALE && is_local_name(b->snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;
     }
 }
@@ -532,7 +539,7 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
     response_begin(&resp, item->cap);
     item->len = p->kind == PENDING_NAME        ? answer_name(&resp, &p->sel, item)
                 : p->kind == PENDING_SPECIAL   ? answer_special(&resp)
-                : p->kind == PENDING_NOT_READY ? answer_not_ready(&resp)
+                : p->kind == PENDING_NOT_READY ? answer_not_ready(&resp, b->view)
                                                : answer_limited(&resp);
     if (item->len != 0) {
         tally_response(t, &resp);
@@ -562,7 +569,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     struct answer_batch b;
     b.reader = r;
     b.rq = rq;
-    enum answer_db_view view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
+    b.view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
     b.snapshot = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
     b.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
     b.ra = b.snapshot != NULL && atomic_load_explicit(&b.snapshot->is_ra_always, memory_order_relaxed) ? DNS_RA : 0;
@@ -571,8 +578,8 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     b.n = n;
     for (size_t i = 0; i < n; i++)
         parse_item(&b, &items[i], &b.pending[i], key);
-    if (view != VIEW_CURRENT)
-        apply_view(&b, view);
+    if (b.view != VIEW_CURRENT)
+        apply_view(&b);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
             b.pending[i].sel.node = table_guess(&b.snapshot->table, b.pending[i].hash);

@@ -113,6 +113,8 @@ struct chain {
     size_t name_at;                                /* Offset in the packet of the current name, which is in resp->q. */
     uint64_t names[CHAIN_LINKS + 1];               /* Hashes of the names so far. One node can stand for many names. */
     const struct answer_node *dnames[CHAIN_LINKS]; /* The DNAME behind each link, or NULL. */
+    enum answer_db_view view;                      /* VIEW_CURRENT, except in answer_search_early. */
+    bool needs_registry;                           /* The chain has reached a name that is unknown in this view. */
 };
 
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n)
@@ -181,12 +183,28 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
     return resp->q->type != DNS_CNAME && resp->q->type != DNS_ANY;
 }
 
+/* Returns true if the name can be answered before the registry is loaded. A name with records also gets NODATA for the
+ * other types, because some clients fail if either their A or their AAAA query does. */
+static bool is_known_early(const struct name_match *m, enum answer_db_view view)
+{
+    if (m->kind != MATCH_NODE)
+        return m->kind == MATCH_UNCACHED ? view == VIEW_SAVED : m->kind != MATCH_MISSING;
+    const struct response_template *tmpl = node_template(m->node);
+    bool is_wildcard = m->node->name[0] == 1 && m->node->name[1] == '*'; /* A registered name would override it. */
+    if (tmpl == NULL || is_wildcard || (view == VIEW_NONE && m->node->n_loose != 0))
+        return false;
+    return tmpl == &template_uncached || tmpl->n_sets > 0;
+}
+
 /* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
 static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
 {
     const struct name_match m = match_name(resp, d);
     const uint8_t *link = resp->at;
     struct selection sel = {.node = m.node};
+    c->needs_registry = c->view != VIEW_CURRENT && !is_known_early(&m, c->view);
+    if (c->needs_registry)
+        return NULL;
     switch (m.kind) {
     case MATCH_NODE:
         if (m.is_unknown_service && (resp->q->flags & DNS_RD) == 0) /* The client may be a cluster that fails over. */
@@ -242,6 +260,13 @@ void answer_search(struct response *resp, const struct snapshot_domain *d)
 {
     struct chain c = {.name_at = DNS_HEADER_LEN};
     follow_chain(resp, &c, put_link(resp, d, &c));
+}
+
+bool answer_search_early(struct response *resp, const struct snapshot_domain *d, enum answer_db_view view)
+{
+    struct chain c = {.name_at = DNS_HEADER_LEN, .view = view};
+    follow_chain(resp, &c, put_link(resp, d, &c));
+    return !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
 }
 
 void answer_node(struct response *resp, const struct selection *sel)

@@ -9,6 +9,7 @@ libcluster_a_SOURCES = \
 	src/cluster/fields.c \
 	src/cluster/fields.h \
 	src/cluster/freshness.c \
+	src/cluster/history.c \
 	src/cluster/keys.c \
 	src/cluster/kv.c \
 	src/cluster/leader.c \
@@ -30,4 +31,5 @@ libcluster_io_a_SOURCES = \
 	src/cluster/io/peers.c \
 	src/cluster/io/peers.h \
 	src/cluster/io/private.h \
-	src/cluster/io/reporter.c
+	src/cluster/io/reporter.c \
+	src/cluster/io/snapshot.c

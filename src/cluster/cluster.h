@@ -83,6 +83,12 @@ uint64_t cluster_next_ms(const struct cluster *c);
  * acknowledged. Call it before sending the iteration's replies, with a new clock reading in `boot_ms`. */
 bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms);
 
+/* Returns true if etcd is failing and the initial load has not begun. Only then may cluster_preload be called. */
+bool cluster_may_preload(const struct cluster *c);
+/* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
+ * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
+int cluster_preload(struct cluster *c, const struct store_record *saved) MUST_CHECK;
+
 /* Returns true once the initial load from etcd is complete, so that queries can be answered. */
 bool cluster_is_ready(const struct cluster *c);
 /* Returns true if the replica is older than stale_ms. */

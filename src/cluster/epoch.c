@@ -2,9 +2,10 @@
  * its transaction. They are equal on all nodes and never decrease. When etcd is replaced by an empty one or restored
  * from a backup, its own revisions go back, so the first node to notice raises the offset above all issued revisions.
  *
- * A node notices this when the etcd cluster ID changes, a linearizable read returns a lower revision than before, or
- * another node has raised the offset. A new offset is at least the wall clock in microseconds, which grows faster than
- * the revisions. It therefore exceeds all earlier revisions even if no running node remembers them.
+ * A node notices this when the etcd cluster ID changes, a linearizable read returns a lower revision than before, a
+ * write is missing (history.c), or another node has raised the offset. A new offset is at least the wall clock in
+ * microseconds, which grows faster than the revisions. It therefore exceeds all earlier revisions even if no running
+ * node remembers them.
  *
  * The offset is a multiple of TXN_POSITIONS, so the revisions of one transaction differ only in their low bits. It is
  * written by compare-and-swap; if two nodes raise it concurrently, the loser reads it again. */
@@ -74,11 +75,12 @@ bool epoch_enter(struct cluster *c, const struct etcd_header *header, const stru
         e.cluster != header->cluster)
         return false;
     if (e.offset == c->epoch.offset)
-        return header->revision >= c->received;
+        return header->revision >= c->received && !c->history.is_lost;
     if (e.offset <= highest(c))
         return false;
     invalidate_revisions(c);
     c->epoch = e;
+    c->history = (struct etcd_history){0};
     return true;
 }
 

@@ -168,12 +168,33 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
         return cluster_kv_event(c, rest, kv, is_delete);
     if (strcmp(name, "leader") == 0)
         return leader_event(c, kv, is_delete);
-    if (strcmp(name, "last") == 0)
-        c->last = is_delete ? 0 : kv->mod_revision;
+    if (strcmp(name, "last") != 0)
+        return 0;
+    c->last = is_delete ? 0 : kv->mod_revision;
+    if (!is_delete)
+        history_record(c, kv);
     return 0;
 }
 
 /* ── resync ── */
+
+/* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
+ * sees a remote owner, so it runs neither a lease nor checks. */
+int cluster_preload(struct cluster *c, const struct store_record *saved)
+{
+    char path[RECORD_PATH_MAX];
+    if (saved->desc == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
+        return ERR_FORMAT;
+    struct store_record update = *saved;
+    update.owner = &c->self->owner;
+    (void)record_path(saved->service, saved->id, path);
+    return key_find_or_add(c, path) != NULL ? updates_add(c, path, &update, 0, 1) : ERR_NOMEM;
+}
+
+bool cluster_may_preload(const struct cluster *c)
+{
+    return c->replica.generation == 0 && c->counts.error[0] != '\0';
+}
 
 int event_from_resync(struct cluster *c, const struct etcd_kv *kv)
 {

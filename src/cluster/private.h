@@ -15,6 +15,7 @@
  *     adopt.c      adopts the instances of dead nodes
  *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
+ *     history.c    detects that etcd was restored from a backup
  *     audit.c      verifies the replica against etcd
  *     members.c    the status of etcd members
  *     kv.c         key-value state outside the registry
@@ -142,6 +143,15 @@ struct epoch {
     uint64_t cluster, offset;
 };
 
+/* The latest write of the key `last` that this node has seen in the current epoch. */
+struct etcd_history {
+    int64_t revision;  /* 0 if there is none. */
+    uint64_t hash;     /* Hash of the value. */
+    bool needs_check;  /* The watch was interrupted, so etcd may have been restored meanwhile. */
+    bool is_compacted; /* etcd has compacted `revision`. */
+    bool is_lost;      /* etcd no longer has the write. */
+};
+
 struct etcd_session {
     int64_t lease;                /* etcd lease ID, or 0 if there is no session. */
     int64_t key;                  /* Latest known revision of the node key, or 0 if it does not exist. */
@@ -233,6 +243,7 @@ struct cluster {
     int64_t received;            /* All events up to this etcd revision are in `events` or delivered. */
     int64_t last;                /* etcd revision of the key `last` in the replica. */
     struct epoch epoch;
+    struct etcd_history history;
 
     struct list syncs; /* STORE_SYNC requests that are not yet assigned to a read. */
     struct freshness_read reads[READS_MAX];
@@ -381,6 +392,11 @@ const struct etcd_kv *epoch_find(const struct cluster *c, const struct etcd_rang
  * issued so far. Otherwise returns false, and the caller must write a higher offset with epoch_raise. */
 bool epoch_enter(struct cluster *c, const struct etcd_header *header, const struct etcd_kv *kv);
 void epoch_raise(struct cluster *c, const struct etcd_header *header, const struct etcd_kv *kv);
+
+/* ── history.c ── */
+void history_record(struct cluster *c, const struct etcd_kv *last); /* Remembers a write of the key `last`. */
+/* Starts a check of etcd's history if one is needed, and then returns true. Sets replica.is_pending meanwhile. */
+bool history_check(struct cluster *c);
 
 /* ── session.c ── */
 /* Opens or renews the session and writes the node key, as needed. */

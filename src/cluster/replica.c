@@ -21,6 +21,7 @@ static void end_watch(struct cluster *c)
 {
     struct etcd_watcher *watcher = c->replica.watcher;
     c->replica.watcher = NULL;
+    c->history.needs_check = true;
     if (watcher != NULL)
         c->deps.etcd->vtable->cancel(watcher);
 }
@@ -65,7 +66,7 @@ static int sweep_key(struct cluster *c, struct key *k)
     int rc = !record_path_is_valid(k->path) ? 0 : updates_add(c, k->path, &removal, c->replica.revision, 0);
     if (rc == 0)
         key_free(c, k);
-    c->counts.repaired += rc == 0;
+    c->counts.repaired += rc == 0 && c->counts.resyncs > 0;
     return rc;
 }
 
@@ -163,6 +164,7 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
     /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
     p->is_serializable = code == ERR_UNAVAILABLE && c->counts.resyncs == 0 && !p->is_serializable;
     p->revision = 0;
+    c->history.needs_check = c->counts.resyncs > 0;
     retry_later(c, &p->retry);
 }
 
@@ -190,6 +192,7 @@ static void watch_ended(void *arg, int code, const char *reason)
 {
     struct cluster *c = arg;
     c->replica.watcher = NULL;
+    c->history.needs_check = true;
     (void)etcd_succeeded(c, code, reason);
     retry_later(c, &c->replica.retry);
     if (code == ERR_NOTFOUND)
@@ -223,7 +226,7 @@ void replica_begin(struct cluster *c)
     struct cluster_replica *p = &c->replica;
     if (replica_is_watching(c) && c->session.had_key && !p->had_node_key)
         replica_resync(c, "this process took over the node name and must load the node's instances");
-    if (p->watcher != NULL || p->is_pending || !is_due(c, p->retry.at_ms))
+    if (p->watcher != NULL || p->is_pending || !is_due(c, p->retry.at_ms) || history_check(c))
         return;
     bool is_delivered = list_is_empty(&c->events) && c->delivering == NULL;
     if (!p->needs_resync)

@@ -119,6 +119,10 @@ static const struct option options[] = {
     {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
      .help = "Time without synchronization with etcd after which this node adds the Extended DNS Error \"Stale "
              "Answer\" to its responses. Queries are still answered. 0 disables the marking."},
+    {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",
+     .max = 30 * DAY, .is_fixed = true,
+     .help = "Maximum age of the local snapshot from which this node answers DNS queries if it starts while etcd is "
+             "unreachable. The snapshot is a file in [server] state_dir. 0 disables snapshots."},
     {"etcd", "compact", &option_duration, AT(compact_ms), .value = "1h", .max = 30 * DAY, .is_fixed = true,
      .help = "Length of history to retain when the cluster's leader compacts etcd. Compaction affects all keys in "
              "etcd, including those outside this cluster's prefix. 0 disables it; in that case, run etcd with "

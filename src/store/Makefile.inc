@@ -12,6 +12,8 @@ libstore_io_a_SOURCES = \
 	src/store/io/backends.h \
 	src/store/io/sqlite.c \
 	src/store/io/sqlite.h \
+	src/store/io/sqlite_copy.c \
+	src/store/io/sqlite_copy.h \
 	src/store/io/sqlite_file.c \
 	src/store/io/sqlite_file.h \
 	src/store/io/sqlite_rows.c \

@@ -65,7 +65,11 @@ static void set_isolated(struct simulation *t, const struct node *n, bool is_iso
 static void restore(struct simulation *t)
 {
     uint64_t age_us = rng_below(&t->rng, 20000000);
-    etcd_model_restore(t->nodes.etcd, t->time.now_us > age_us ? t->time.now_us - age_us : 0);
+    uint64_t at_us = t->time.now_us > age_us ? t->time.now_us - age_us : 0;
+    if (rng_chance(&t->rng, 500))
+        etcd_model_restore(t->nodes.etcd, at_us);
+    else
+        etcd_model_restore_in_place(t->nodes.etcd, at_us, rng_below(&t->rng, 200));
     invariants_on_restore(&t->invariants);
 }
 

@@ -48,9 +48,13 @@ void answer_reader_online(struct answer_reader *r);
 void answer_reader_offline(struct answer_reader *r);
 /* Returns the size in bytes of replaced data that workers may still be reading. Control thread only. */
 size_t answer_db_retired(const struct answer_db *db);
-/* Freshness of the registry data behind the responses. With VIEW_STALE, EDNS responses carry EDE 3 if it fits. With
- * VIEW_NONE (not loaded yet), local names get SERVFAIL so that clients try another server immediately. */
-enum answer_db_view { VIEW_CURRENT, VIEW_STALE, VIEW_NONE };
+/* Freshness of the registry data behind the responses. SERVFAIL makes clients try another server immediately. */
+enum answer_db_view {
+    VIEW_CURRENT,
+    VIEW_STALE, /* EDNS responses carry EDE 3 if it fits. */
+    VIEW_SAVED, /* Saved by an earlier process. Like VIEW_STALE, but local names without records get SERVFAIL. */
+    VIEW_NONE,  /* Not loaded yet. Local names get SERVFAIL unless a zone file defines them. */
+};
 /* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
 void answer_db_set_view(struct answer_db *db, enum answer_db_view view);
 /* Copies this host's addresses, by which local clients sort responses. On ERR_NOMEM the previous ones remain in use.

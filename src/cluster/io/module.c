@@ -1,7 +1,7 @@
 /* Joins and leaves the cluster, and reports the state of this node's view of etcd.
  *
- * - Until the registry is loaded, the workers respond with SERVFAIL so that clients try another server. If etcd is
- *   unreachable, the node logs this periodically and extends systemd's startup timeout.
+ * - Until the registry is loaded, queries for services get SERVFAIL so that clients try another server. If etcd is
+ *   unreachable, the node serves its snapshot, logs the reason periodically and extends systemd's startup timeout.
  * - If etcd fails later, the workers serve the local replica, which is marked as stale after a while.
  * - If another process joins under the same name, this process exits.
  * - At shutdown the node first revokes its session, so that the other nodes adopt its instances at once. */
@@ -9,6 +9,7 @@
 
 #include "cluster/io/module.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -20,6 +21,7 @@
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "store/options.h"
+#include "sys/mkdir.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 #include "sys/secret.h"
@@ -91,6 +93,10 @@ static int load(struct config *c, void **files, struct err *e)
 
 static int select_store(void *self, struct module_env *env, struct err *e)
 {
+    char dir[PATH_MAX];
+    snprintf(dir, sizeof(dir), "%s/", env->config->server.state_dir);
+    if (etcd_config(env->config)->snapshot_max_age_ms != 0)
+        (void)parent_dir_create(dir, env->config->server.user); /* The first save reports a failure. */
     env->store_vtable = &store_cluster;
     return 0;
 }
@@ -143,6 +149,8 @@ static int start(void *self, struct module_env *env, const void *password, struc
         rc = peers_new(&peers, &n->peers);
     if (rc == 0)
         rc = make_cluster(n, e);
+    if (rc == 0)
+        rc = node_snapshot_init(n);
     if (rc != 0)
         return rc;
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
@@ -196,14 +204,17 @@ static bool may_be_ready(struct local_node *n, bool is_stale)
     return !is_stale || n->time->mono_ms - n->loaded_ms >= n->config->max_staleness_ms;
 }
 
+static void set_view(struct local_node *n, enum answer_db_view view)
+{
+    if (view != n->view)
+        answer_db_set_view(n->env->answer_db, view);
+    n->view = view;
+}
+
 static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
-    enum answer_db_view view = is_stale ? VIEW_STALE : VIEW_CURRENT;
-    if (view != n->view) {
-        n->view = view;
-        answer_db_set_view(n->env->answer_db, view);
-    }
+    set_view(n, is_stale ? VIEW_STALE : VIEW_CURRENT);
     if (n->env->is_joining && may_be_ready(n, is_stale)) {
         n->env->is_joining = false;
         n->env->emit(n->env, MODULE_SYNCED);
@@ -227,6 +238,7 @@ static void begin_iteration(struct local_node *n)
     } else if (cluster_is_ready(n->cluster)) {
         update_view(n);
     } else {
+        set_view(n, node_snapshot_view(n));
         log_waiting(n);
     }
     core_begin(n->env->core, n->time);
@@ -239,6 +251,7 @@ static void on_event(void *self, enum module_event event)
         begin_iteration(n);
     } else if (event == MODULE_FLUSH) {
         peers_flush(n->peers);
+        node_snapshot_tick(n);
     } else if (event == MODULE_SELF_CHECK) {
         node_self_check(n);
     } else if (event == MODULE_CERTIFICATE_CHECK) {
@@ -254,6 +267,11 @@ static void on_event(void *self, enum module_event event)
         cluster_leave(n->cluster, on_left, n);
     }
     n->env->is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
+}
+
+static void on_change(void *self, const struct effect *change)
+{
+    ((struct local_node *)self)->snapshot.has_changes = true;
 }
 
 static uint64_t next_ms(const void *self)
@@ -297,8 +315,10 @@ const struct module cluster_module = {
     .open = select_store,
     .start = start,
     .on_event = on_event,
+    .on_change = on_change,
     .next_ms = next_ms,
     .status = status,
     .collect = collect,
+    .stop = node_snapshot_stop,
     .fini = fini,
 };

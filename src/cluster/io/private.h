@@ -1,8 +1,12 @@
-/* The state of the cluster module, shared by module.c, metrics.c and reporter.c. */
+/* The state of the cluster module, shared by the files of this directory. */
 #ifndef CLUSTER_IO_PRIVATE_H
 #define CLUSTER_IO_PRIVATE_H
 
+#include <pthread.h>
+#include <stdatomic.h>
+
 #include "answer/db/db.h"
+#include "base/arena.h"
 #include "cluster/cluster.h"
 #include "cluster/io/module.h"
 #include "cluster/io/peers.h"
@@ -10,6 +14,7 @@
 #include "etcd/options.h"
 #include "net/listen.h"
 #include "protocol/command.h"
+#include "store/io/sqlite_copy.h"
 
 #define NODE_NAME_MAX 256 /* Size of a host name, including the NUL. */
 
@@ -18,6 +23,24 @@ struct outage_reporter {
     bool is_self, is_probing;      /* This node is the reporter; a probe of another node is in flight. */
     uint64_t probe_ms;             /* Earliest time of the next probe, on the monotonic clock. */
     char after[NODE_NAME_MAX + 1]; /* Sort key of the last node probed. The search continues after it. */
+};
+
+/* The node's snapshot file (snapshot.c). Times are on the monotonic clock. */
+struct local_snapshot {
+    enum { SAVE_IDLE, SAVE_COLLECTING, SAVE_WRITING, SAVE_RELEASING } stage;
+    char *path; /* NULL if snapshots are disabled. */
+    bool was_read, has_changes, is_failing;
+    uint64_t expiry_ms;               /* When the loaded snapshot becomes too old, or 0 if none is served. */
+    uint64_t earliest_ms, refresh_ms; /* Time of the next save with and without changes. */
+    struct registry_cursor cursor;
+    const char *service; /* Name of the cursor's service, in `names`. */
+    pthread_t thread;
+    atomic_bool is_written;
+    /* During SAVE_WRITING, the thread owns the remaining members. */
+    struct sqlite_copy file;
+    struct buf rows; /* Array of struct sqlite_copy_row, each with a reference to its spec. */
+    struct arena names;
+    struct err error;
 };
 
 struct local_node {
@@ -35,10 +58,19 @@ struct local_node {
     uint64_t certificate_expiry_us;
     bool is_stale, is_leaving;
     struct outage_reporter reporter;
+    struct local_snapshot snapshot;
     char address[LISTEN_TEXT_MAX];
     char name[NODE_NAME_MAX];
 };
 
+/* Determines the snapshot's path. Returns 0 or ERR_NOMEM. */
+int node_snapshot_init(struct local_node *n) MUST_CHECK;
+/* Returns the view to serve until the registry is loaded from etcd. Loads the snapshot when etcd first fails. */
+enum answer_db_view node_snapshot_view(struct local_node *n);
+/* Starts or continues a save if one is due. The cluster's freshness timer ensures regular calls. */
+void node_snapshot_tick(struct local_node *n);
+/* Implements module.stop: saves the remaining changes, waits for the disk and frees the state. */
+void node_snapshot_stop(void *self);
 /* Raises or resolves the alerts about etcd and the other nodes. */
 void node_self_check(struct local_node *n);
 /* Emits the node's metrics. */

@@ -105,11 +105,11 @@ static void on_request(struct vtimer *t)
     bool is_local = c->kind == CALL_STATUS || (c->kind == CALL_RANGE && c->args.range.is_serializable);
     if (defer_or_drop(c, t, !c->client->is_send_blocked && (is_local || model_has_leader(m))))
         return;
-    if (c->cluster == m->store.cluster)
+    if (c->n_restores == m->n_restores)
         model_execute(c);
     if (c->is_completed)
         free_if_finished(c);
-    else if (c->cluster != m->store.cluster || rng_chance(&m->rng, m->faults.lost_permille))
+    else if (c->n_restores != m->n_restores || rng_chance(&m->rng, m->faults.lost_permille))
         drop_message(c);
     else
         vtimer_arm(&c->response, model_latency_us(m));
@@ -131,7 +131,7 @@ static struct call *start_call(struct etcd *e, enum kind kind, uint32_t timeout_
     struct call *c = calloc(1, sizeof(*c));
     must(c != NULL && !client->is_disconnected);
     c->client = client;
-    c->cluster = m->store.cluster;
+    c->n_restores = m->n_restores;
     c->kind = kind;
     c->arg = arg;
     c->reason = "";

@@ -71,5 +71,8 @@ void etcd_model_compact(struct etcd_model *m, int64_t n_retained);
 /* Simulates a restore from a backup taken at `at_us`; 0 gives an empty etcd. The cluster id changes and all connections
  * are reset. */
 void etcd_model_restore(struct etcd_model *m, uint64_t at_us);
+/* Like etcd_model_restore, but keeps the cluster id, as etcd does for the same members and token. Another program then
+ * commits `n_writes` transactions before any client reconnects. */
+void etcd_model_restore_in_place(struct etcd_model *m, uint64_t at_us, unsigned n_writes);
 
 #endif

@@ -8,6 +8,7 @@
 #define LATENCY_MIN_US 100 /* Minimum one-way latency of a message. */
 
 struct etcd_model {
+    unsigned n_restores;
     struct vtime *time;
     struct rng rng;
     struct etcd_faults faults;
@@ -71,8 +72,8 @@ struct call {
     int code;
     const char *reason;
     struct vtimer request, response, deadline;
-    uint64_t cluster;  /* etcd cluster id when the call was sent; a restore changes the id. */
-    bool is_completed; /* The client's completion callback has run. */
+    unsigned n_restores; /* Its value in the model when the call was sent. A restore drops earlier calls. */
+    bool is_completed;   /* The client's completion callback has run. */
 };
 
 /* Executes a request that has reached the server. Sets c->result, or c->code and c->reason on error. */

@@ -214,9 +214,24 @@ void etcd_model_restore(struct etcd_model *m, uint64_t at_us)
     struct etcd_store old = m->store;
     etcd_store_restore(&m->store, &old, at_us, m->time->now_us, old.cluster + 1);
     etcd_store_fini(&old);
+    m->n_restores++;
     for (struct list *at = m->clients.next; at != &m->clients; at = at->next)
         model_reset_connection(CONTAINER_OF(at, struct etcd_client, link));
     schedule_expiry(m);
+}
+
+void etcd_model_restore_in_place(struct etcd_model *m, uint64_t at_us, unsigned n_writes)
+{
+    const struct etcd_op put = {.type = ETCD_PUT, .key = "/other", .key_len = 6, .value = "x", .value_len = 1};
+    const struct etcd_txn txn = {.then = &put, .n_then = 1};
+    const struct etcd_author author = {.now_us = m->time->now_us};
+    struct etcd_txn_result result;
+    const char *reason;
+    uint64_t cluster = m->store.cluster;
+    etcd_model_restore(m, at_us);
+    m->store.cluster = cluster;
+    for (unsigned i = 0; i < n_writes; i++)
+        must(etcd_store_txn(&m->store, &txn, &author, &m->store.arena, &result, &reason) == 0);
 }
 
 struct etcd_model *etcd_model_new(struct vtime *time, unsigned n_members, uint64_t seed)

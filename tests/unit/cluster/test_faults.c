@@ -444,6 +444,43 @@ static void live_instances_survive_etcd_restore(void **state)
     host_kill(&b);
 }
 
+/* Node b starts after the restore, so it cannot notice it. Its writes may reuse the revisions of the lost ones. */
+static void restore_unnoticed(unsigned n_foreign, bool is_written, bool is_compacted)
+{
+    host_join(&a, &fixture, "a");
+    a.adopts_orphans = true;
+    host_put(&a, "web", "x", "10.0.0.1");
+    cluster_fixture_run(&fixture, 1000);
+    uint64_t backup_us = fixture.time.now_us;
+    for (const char *const *id = (const char *const[]){"v", "w", "y", NULL}; *id != NULL; id++) {
+        host_put(&a, "web", *id, "10.0.0.1");
+        cluster_fixture_run(&fixture, 1000);
+    }
+    etcd_model_partition(a.etcd, true, true);
+    etcd_model_restore_in_place(fixture.etcd, backup_us, n_foreign);
+    host_join(&b, &fixture, "b");
+    if (is_written)
+        host_put(&b, "web", "z", "10.0.0.2");
+    cluster_fixture_run(&fixture, 1000);
+    if (is_compacted)
+        etcd_model_compact(fixture.etcd, 0);
+    etcd_model_partition(a.etcd, false, false);
+    cluster_fixture_run(&fixture, 200000);
+    assert_int_equal(host_owned(&a, "a") + host_owned(&a, "b"), 4 + is_written);
+    assert_int_equal(host_owned(&b, "a") + host_owned(&b, "b"), 4 + is_written);
+    host_kill(&a);
+    host_kill(&b);
+}
+
+static void later_writes_do_not_hide_a_restore(void **state)
+{
+    for (unsigned i = 0; i < 3 * 8; i++) {
+        restore_unnoticed(i / 3, i % 3 == 1, i % 3 == 2);
+        assert_int_equal(teardown(state), 0);
+        assert_int_equal(setup(state), 0);
+    }
+}
+
 static void wiped_etcd_is_repopulated(void **state)
 {
     (void)state;
@@ -486,6 +523,7 @@ int main(void)
         TEST(stalled_watch_is_restarted),
         TEST(lost_watch_event_is_repaired),
         TEST(live_instances_survive_etcd_restore),
+        TEST(later_writes_do_not_hide_a_restore),
         TEST(wiped_etcd_is_repopulated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

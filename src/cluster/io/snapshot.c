@@ -1,0 +1,200 @@
+/* Keeps a snapshot of the instances on disk, which the node serves if it restarts while etcd is unreachable.
+ *
+ * The control thread collects references to the immutable specs, SLICE per iteration, and a thread writes them. A slow,
+ * full or read-only disk therefore delays nothing but the snapshot. The interval between saves grows with the registry,
+ * which bounds the write rate. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cluster/io/private.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/log.h"
+
+#define SLICE       5000
+#define INTERVAL_MS 1000 /* Minimum time between saves. Each instance adds 1 ms. */
+#define REFRESHES   24   /* Saves of an unchanged registry per snapshot_max_age. */
+
+/* etcd cannot confirm its identity during an outage, so the prefix and the endpoints, in any order, stand for it. */
+int node_snapshot_init(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    const struct config_etcd *c = n->config;
+    char *path;
+    if (c->snapshot_max_age_ms == 0)
+        return 0;
+    s->file.source = hash_bytes(c->prefix, strlen(c->prefix), 0);
+    for (size_t i = 0; i < c->n_endpoints; i++)
+        s->file.source += hash_bytes(c->endpoints[i], strlen(c->endpoints[i]), 0);
+    if (asprintf(&path, "%s/snapshot-%s-%016" PRIx64 ".db", n->env->config->server.state_dir, n->name, s->file.source) <
+        0)
+        return ERR_NOMEM;
+    s->file.path = s->path = path;
+    return 0;
+}
+
+/* ── loading ── */
+
+static int preload(const struct store_record *rec, void *cluster)
+{
+    return cluster_preload(cluster, rec);
+}
+
+static void log_unusable(const char *reason)
+{
+    log_event(LOG_LEVEL_WARN, "snapshot_unusable", "reason", reason, "impact",
+              "queries for services get SERVFAIL until etcd is reachable", NULL);
+}
+
+static void load(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    struct err e = {0};
+    s->was_read = true;
+    if (sqlite_copy_read(&s->file, n->config->snapshot_max_age_ms, preload, n->cluster, &e) != 0) {
+        log_unusable(e.text);
+        return;
+    }
+    uint64_t wall_ms = n->time->wall_us / 1000, age_ms = wall_ms > s->file.wall_ms ? wall_ms - s->file.wall_ms : 0;
+    s->expiry_ms = n->time->mono_ms + n->config->snapshot_max_age_ms - age_ms;
+    log_event(LOG_LEVEL_WARN, "snapshot_loaded", "file", s->path, "age_ms", LOG_NUM(age_ms), "impact",
+              "DNS is served from the snapshot until etcd is reachable", NULL);
+}
+
+enum answer_db_view node_snapshot_view(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    /* During an upgrade, the old process keeps serving its replica, which is at least as recent. */
+    if (s->path != NULL && !s->was_read && n->env->upgrade == UPGRADE_NONE && cluster_may_preload(n->cluster))
+        load(n);
+    if (s->expiry_ms != 0 && n->time->mono_ms >= s->expiry_ms) {
+        s->expiry_ms = 0;
+        log_unusable("the snapshot has reached [etcd] snapshot_max_age");
+    }
+    return s->expiry_ms != 0 ? VIEW_SAVED : VIEW_NONE;
+}
+
+/* ── saving ── */
+
+static void begin_save(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    struct cluster_status st;
+    cluster_status(n->cluster, &st);
+    if (n->env->is_joining || n->env->upgrade != UPGRADE_NONE || st.age_ms == UINT64_MAX)
+        return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
+    s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
+    s->has_changes = false;
+    s->error.code = 0;
+    s->stage = SAVE_COLLECTING;
+    registry_walk(n->env->registry, NULL, &s->cursor);
+}
+
+/* Collects the next instance or service name. Returns false at the end, or if out of memory. */
+static bool collect_next(struct local_snapshot *s)
+{
+    const struct instance *i = registry_walk_instance(&s->cursor);
+    if (i == NULL) {
+        const struct service *service = registry_walk_service(&s->cursor);
+        s->service = service != NULL ? arena_copy(&s->names, service->name, strlen(service->name)) : NULL;
+        s->rows.failed |= service != NULL && s->service == NULL;
+        return s->service != NULL;
+    }
+    /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
+    bool is_protected = instance_is_served(i) && !instance_state_is_served(i->state);
+    const struct sqlite_copy_row row = {s->service, i->desc, is_protected ? STATE_PASSING : i->state, i->is_draining};
+    buf_append(&s->rows, &row, sizeof(row));
+    return !s->rows.failed && spec_ref(i->desc) != NULL;
+}
+
+static void *write_file(void *arg)
+{
+    struct local_snapshot *s = arg;
+    size_t n = s->rows.len / sizeof(struct sqlite_copy_row);
+    s->error.code = sqlite_copy_write(&s->file, (const void *)s->rows.data, n, &s->error);
+    s->is_written = true;
+    return NULL;
+}
+
+static void collect_slice(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    sigset_t all, before;
+    for (size_t i = 0; collect_next(s); i++)
+        if (i == SLICE)
+            return;
+    registry_walk_end(&s->cursor);
+    s->earliest_ms = n->time->mono_ms + INTERVAL_MS + s->rows.len / sizeof(struct sqlite_copy_row);
+    s->refresh_ms = s->earliest_ms + n->config->snapshot_max_age_ms / REFRESHES;
+    s->is_written = false;
+    sigfillset(&all);
+    sigdelset(&all, SIGSYS); /* The control thread handles all signals but that of the sandbox. */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int rc = s->rows.failed ? ENOMEM : pthread_create(&s->thread, NULL, write_file, s);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (rc != 0)
+        err_set(&s->error, ERR_NOMEM, "%s: %s", s->path, strerror(rc));
+    s->stage = rc == 0 ? SAVE_WRITING : SAVE_RELEASING;
+}
+
+static void release_slice(struct local_snapshot *s)
+{
+    for (size_t i = 0; i < SLICE && s->rows.len > 0; i++) {
+        s->rows.len -= sizeof(struct sqlite_copy_row);
+        spec_unref(((struct sqlite_copy_row *)(void *)(s->rows.data + s->rows.len))->desc);
+    }
+    if (s->rows.len > 0)
+        return;
+    buf_fini(&s->rows);
+    buf_init(&s->rows, 0);
+    arena_fini(&s->names);
+    if (s->error.code != 0 && !s->is_failing)
+        log_event(LOG_LEVEL_WARN, "snapshot_not_saved", "reason", s->error.text, "impact",
+                  "after a restart during an etcd outage, this node would serve older services or none", NULL);
+    s->is_failing = s->error.code != 0;
+    s->has_changes |= s->is_failing;
+    s->stage = SAVE_IDLE;
+}
+
+static void continue_save(struct local_node *n, bool may_block)
+{
+    struct local_snapshot *s = &n->snapshot;
+    if (s->stage == SAVE_COLLECTING)
+        collect_slice(n);
+    if (s->stage == SAVE_WRITING && (may_block || s->is_written)) {
+        pthread_join(s->thread, NULL);
+        s->stage = SAVE_RELEASING;
+    }
+    if (s->stage == SAVE_RELEASING)
+        release_slice(s);
+}
+
+void node_snapshot_tick(struct local_node *n)
+{
+    struct local_snapshot *s = &n->snapshot;
+    if (s->path != NULL && s->stage == SAVE_IDLE &&
+        n->time->mono_ms >= (s->has_changes ? s->earliest_ms : s->refresh_ms))
+        begin_save(n);
+    continue_save(n, false);
+    if (s->stage == SAVE_COLLECTING || s->stage == SAVE_RELEASING)
+        main_loop_wake(n->env->main_loop);
+}
+
+void node_snapshot_stop(void *self)
+{
+    struct local_node *n = self;
+    struct local_snapshot *s = &n->snapshot;
+    while (s->stage != SAVE_IDLE)
+        continue_save(n, true);
+    if (s->path != NULL && s->has_changes && n->env->stop == STOP_SIGNAL)
+        begin_save(n);
+    while (s->stage != SAVE_IDLE)
+        continue_save(n, true);
+    free(s->path);
+    s->path = NULL;
+}

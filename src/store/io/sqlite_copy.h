@@ -1,0 +1,29 @@
+/* A copy of the registry's instances in the format of the SQLite store. It is written as a whole and then renamed, so a
+ * reader needs no lock, no disk space and no write permission. Both functions block and may run on any thread. */
+#ifndef STORE_IO_SQLITE_COPY_H
+#define STORE_IO_SQLITE_COPY_H
+
+#include "registry/store.h"
+
+struct sqlite_copy_row {
+    const char *service;
+    struct instance_spec *desc;
+    uint8_t state; /* enum instance_state */
+    bool is_draining;
+};
+
+struct sqlite_copy {
+    const char *path;
+    uint64_t source;  /* Identifies the registry that was copied. */
+    uint64_t wall_ms; /* When the contents were last known to be current. */
+};
+
+/* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. */
+int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
+                      struct err *e) MUST_CHECK;
+/* Sets c->wall_ms and calls `each` for every instance. Fails if the file is missing or damaged, has another source, or
+ * has a time that differs from the wall clock by `max_age_ms` or more. */
+int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, int (*each)(const struct store_record *rec, void *arg),
+                     void *arg, struct err *e) MUST_CHECK;
+
+#endif
