@@ -131,6 +131,7 @@ struct http_app {
     void *arg;
     metrics_collect_fn *collect;                /* writes the body of /metrics */
     const char *(*not_ready_reason)(void *arg); /* returns NULL if the server is ready */
+    const bool *is_joining;                     /* true until a cluster node has loaded the registry */
 };
 
 #define HTTP_PROTECTION_LOG_LEN 64

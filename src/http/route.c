@@ -307,6 +307,9 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         call->is_synced = true;
         result = NULL;
     }
+    const bool *is_joining = call->server->app.is_joining;
+    if (call->route->can_wait && is_joining != NULL && *is_joining) /* Proxies would trust an empty list. */
+        return http_fail(call, 503, "this node has not loaded the registry from etcd yet; use another node");
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};
         return HTTP_EVENT;

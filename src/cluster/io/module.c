@@ -9,7 +9,6 @@
 
 #include "cluster/io/module.h"
 
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -21,7 +20,6 @@
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "store/options.h"
-#include "sys/mkdir.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 #include "sys/secret.h"
@@ -93,10 +91,6 @@ static int load(struct config *c, void **files, struct err *e)
 
 static int select_store(void *self, struct module_env *env, struct err *e)
 {
-    char dir[PATH_MAX];
-    snprintf(dir, sizeof(dir), "%s/", env->config->server.state_dir);
-    if (etcd_config(env->config)->snapshot_max_age_ms != 0)
-        (void)parent_dir_create(dir, env->config->server.user); /* The first save reports a failure. */
     env->store_vtable = &store_cluster;
     return 0;
 }

@@ -192,7 +192,10 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
         .removal_revision = revision,
         .alert_events = env->alerting->tracker,
         .reader = answer_db_reader(env->answer_db, env->n_workers),
-        .app = {.arg = env, .collect = env->collect, .not_ready_reason = env->not_ready},
+        .app = {.arg = env,
+                .collect = env->collect,
+                .not_ready_reason = env->not_ready,
+                .is_joining = &env->is_joining},
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});

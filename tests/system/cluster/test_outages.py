@@ -72,7 +72,7 @@ def test_other_clients_do_not_hide_an_etcd_restore(cluster, tmp_path):
     for i, node in enumerate(c):
         node.call("REGISTER", "web", f"10.0.0.{2 + i}", 80)
     addresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-    c.wait_answer("all.web", addresses)
+    c.wait_answer("web", addresses)
     for node in c:
         node.signal(signal.SIGSTOP)
     member, revision = c.etcd.members[0], c.etcd.revision()
@@ -87,7 +87,7 @@ def test_other_clients_do_not_hide_an_etcd_restore(cluster, tmp_path):
     for node in c:
         node.signal(signal.SIGCONT)
     wait_until(lambda: len(c.etcd.keys("/rollcall/instances/")) == 3, what="the owners write their instances again")
-    c.wait_answer("all.web", addresses)
+    c.wait_answer("web", addresses)
 
 
 def random_options(rng):
@@ -166,6 +166,8 @@ def test_snapshot_is_served_but_never_written_back(cluster, tmp_path):
     assert {rcode(a, label) for label in ("new", "idle", "red.web", "x.apps")} == {SERVFAIL}
     with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
         a.redis().execute_command("RENEW", "web", "one")
+    with pytest.raises(OSError, match="HTTP Error 503"):
+        urllib.request.urlopen(f"http://{a.http}/v1/health/service/new", timeout=TIMEOUT_S)
     b.stop()
     assert contents(*snapshots(tmp_path, "a")) == saved
     c.etcd.start()
