@@ -336,10 +336,7 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
 /* Responds while the registry is still loading. An unknown name gets SERVFAIL, because a denial could be wrong. */
 __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp, enum answer_db_view view)
 {
-    const struct snapshot_domain *d =
-        resp->snapshot != NULL ? snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len) : NULL;
-    resp->flags = DNS_AA;
-    if (d != NULL && answer_search_early(resp, d, view))
+    if (resp->snapshot != NULL && answer_search_early(resp, view))
         return resp->is_deferred ? defer_query(resp, resp->item) : response_finish(resp);
     response_begin(resp, resp->item->cap);
     set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));

@@ -262,11 +262,14 @@ void answer_search(struct response *resp, const struct snapshot_domain *d)
     follow_chain(resp, &c, put_link(resp, d, &c));
 }
 
-bool answer_search_early(struct response *resp, const struct snapshot_domain *d, enum answer_db_view view)
+bool answer_search_early(struct response *resp, enum answer_db_view view)
 {
+    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
     struct chain c = {.name_at = DNS_HEADER_LEN, .view = view};
-    follow_chain(resp, &c, put_link(resp, d, &c));
-    return !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
+    resp->flags = DNS_AA;
+    if (d != NULL)
+        follow_chain(resp, &c, put_link(resp, d, &c));
+    return d != NULL && !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
 }
 
 void answer_node(struct response *resp, const struct selection *sel)
