@@ -44,10 +44,12 @@ bool response_try_failover(struct response *resp, const struct response_template
 }
 
 /* Resolver search lists produce names such as www.example.com.service.local. For an unknown service, therefore, only
- * names that have the form of a service name fail over. */
+ * names that have the form of a service name, or of all.NAME, fail over. */
 static bool is_service_name(const struct parsed_query *q, const struct snapshot_domain *d)
 {
-    return q->exact[1] == '_' || q->name_len == 1U + q->exact[0] + d->apex.len;
+    size_t len = q->name_len - d->apex.len;
+    return q->exact[1] == '_' || len == 1U + q->exact[0] ||
+           (memcmp(q->exact, "\3all", 4) == 0 && len == 5U + q->exact[4]);
 }
 
 bool response_failover_missing(struct response *resp, const struct snapshot_domain *d)

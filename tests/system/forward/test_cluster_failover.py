@@ -58,6 +58,8 @@ def test_service_resolves_locally_or_by_failover(clusters):
     assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
     assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is unknown locally
+    assert dc1.ask("all.web.service.local") == dc1.ask("ALL.web.service.local") == ["10.2.0.1"]
+    assert dc1.ask("all.v1.web.service.local") == []
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
     assert dc1.ask("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
     # A local instance takes precedence.
