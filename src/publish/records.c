@@ -51,7 +51,8 @@ static void add_address(struct publisher *p, const struct template_set_source *s
         }
         struct template_rr *rr = &s->rrs[set->first + *slot - 1];
         if (memcmp(s->bytes.data + rr->rdata, address, len) == 0) {
-            rr->weight += rr->priority == is_standby ? weight : 0;
+            if (rr->priority == is_standby && __builtin_add_overflow(rr->weight, weight, &rr->weight))
+                rr->weight = UINT32_MAX;
             return;
         }
     }
@@ -72,10 +73,11 @@ static uint16_t add_members(struct publisher *p, const struct template_set_sourc
         if (set->n == 0)
             active = d->priority;
         bool is_standby = has_priorities && d->priority > active;
+        uint32_t weight = d->weight * (p->members.n_by_host > 0 ? HOST_WEIGHT_UNIT : 1U);
         for (unsigned k = 0; a != NULL && set->type == DNS_A && k < a->n_v4; k++)
-            add_address(p, set, a->v4[k], sizeof(a->v4[k]), d->weight, is_standby);
+            add_address(p, set, a->v4[k], sizeof(a->v4[k]), weight / a->n_v4, is_standby);
         for (unsigned k = 0; a != NULL && set->type == DNS_AAAA && k < a->n_v6; k++)
-            add_address(p, set, a->v6[k], sizeof(a->v6[k]), d->weight, is_standby);
+            add_address(p, set, a->v6[k], sizeof(a->v6[k]), weight / a->n_v6, is_standby);
     }
     return set->n > 0 ? active : UINT16_MAX;
 }

@@ -9,6 +9,7 @@
 
 #define HOST_NAME_LEN_MAX  253 /* Excluding the final dot (RFC 1035 section 2.3.4). */
 #define HOST_ADDRESSES_MAX 8   /* Per address family. Further addresses are dropped. */
+#define HOST_WEIGHT_UNIT   840 /* Divisible by every number of addresses, so that they share a weight exactly. */
 
 /* Validates a host name. Labels consist of letters and digits, with '-' and '_' allowed inside. The last label must not
  * be numeric, so that a mistyped IP address is not accepted as a name (RFC 1123 section 2.1). */

@@ -61,7 +61,7 @@ static void wrr_apportion(const uint32_t *weights, uint32_t n, uint32_t cap, uin
         uint64_t share = weights[i] * slots;
         counts[i] = (uint32_t)(share / sum);
         assigned += counts[i];
-        /* The remainder is below 2^32 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
+        /* The remainder is below 2^48 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
         scratch[n_open++] = (share % sum) << 16 | (WRR_MEMBERS - i);
     }
     qsort(scratch, n_open, sizeof(scratch[0]), remainder_compare);

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "registry/address.h"
 
 struct balance {
     struct doctor *d;
@@ -36,18 +37,20 @@ static void add_record(struct balance *b, enum shares_column column, const ldns_
 /* Returns false if the records include no address of the SRV target. */
 static bool add_instance(struct balance *b, const ldns_rr *srv, const ldns_rr_list *records)
 {
-    bool has_address = false, has_type = false;
-    for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
+    const ldns_rr *found[HOST_ADDRESSES_MAX];
+    unsigned n = 0, weight = ldns_rdf2native_int16(ldns_rr_rdf(srv, 1));
+    bool has_address = false;
+    for (size_t i = 0; i < ldns_rr_list_rr_count(records) && n < HOST_ADDRESSES_MAX; i++) {
         const ldns_rr *rr = ldns_rr_list_rr(records, i);
         if (ldns_dname_compare(ldns_rr_owner(rr), ldns_rr_rdf(srv, 3)) != 0)
             continue;
         has_address = true;
-        if (ldns_rr_get_type(rr) == b->type) {
-            has_type = true;
-            add_record(b, SHARES_CONFIGURED, rr, ldns_rdf2native_int16(ldns_rr_rdf(srv, 1)));
-        }
+        if (ldns_rr_get_type(rr) == b->type)
+            found[n++] = rr;
     }
-    b->n_other_family += has_address && !has_type;
+    for (unsigned i = 0; i < n; i++)
+        add_record(b, SHARES_CONFIGURED, found[i], weight * HOST_WEIGHT_UNIT / n);
+    b->n_other_family += has_address && n == 0;
     return has_address;
 }
 
@@ -248,7 +251,7 @@ void doctor_balance(struct doctor *d)
     else if (shares_differ(&b->shares, SHARES_LOOKUPS, SHARES_CONFIGURED))
         explain_skew(b);
     else if (b->shares.n > 1 && b->shares.totals[SHARES_CONFIGURED] > 0)
-        doctor_report(d, DOCTOR_OK, "%u lookups follow the weights", b->shares.totals[SHARES_OBSERVED]);
+        doctor_report(d, DOCTOR_OK, "%u lookups follow the weights", (unsigned)b->shares.totals[SHARES_OBSERVED]);
     d->shares = NULL;
     free(b);
 }

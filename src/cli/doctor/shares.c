@@ -31,15 +31,15 @@ void shares_clear(struct shares *s, enum shares_column column)
 
 static double fraction(const struct shares *s, size_t row, enum shares_column column)
 {
-    return s->totals[column] > 0 ? (double)s->rows[row].counts[column] / s->totals[column] : 0;
+    return s->totals[column] > 0 ? (double)s->rows[row].counts[column] / (double)s->totals[column] : 0;
 }
 
 bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference)
 {
-    unsigned size = s->totals[sample];
+    unsigned size = (unsigned)s->totals[sample];
     double excess = -CHI_SQUARED_BASE;
     if (s->totals[reference] == 0 || (reference != SHARES_CONFIGURED && s->totals[reference] < size))
-        size = s->totals[reference];
+        size = (unsigned)s->totals[reference];
     for (size_t i = 0; i < s->n; i++) {
         double a = size * fraction(s, i, sample), b = size * fraction(s, i, reference);
         if (a + b > 0)
@@ -58,9 +58,9 @@ bool shares_is_constant(const struct shares *s, enum shares_column column)
 
 bool shares_mix_weights(const struct shares *s)
 {
-    const unsigned *previous = NULL;
+    const uint64_t *previous = NULL;
     for (size_t i = 0; i < s->n; i++) {
-        const unsigned *counts = s->rows[i].counts;
+        const uint64_t *counts = s->rows[i].counts;
         if (counts[SHARES_BEFORE] == 0 || counts[SHARES_LOOKUPS] == 0 || counts[SHARES_AFTER] == 0)
             continue;
         if (previous != NULL && previous[SHARES_CONFIGURED] != counts[SHARES_CONFIGURED])

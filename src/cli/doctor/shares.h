@@ -22,10 +22,10 @@ enum shares_column {
 /* A zeroed table is empty. */
 struct shares {
     size_t n;
-    unsigned totals[SHARES_COLUMNS];
+    uint64_t totals[SHARES_COLUMNS];
     struct shares_row {
         char address[INET6_ADDRSTRLEN];
-        unsigned counts[SHARES_COLUMNS];
+        uint64_t counts[SHARES_COLUMNS];
     } rows[SHARES_MAX];
 };
 

@@ -65,6 +65,19 @@ def test_tags_priorities_and_shared_addresses(server, lan):
     assert column(found, "configured") == {"10.0.0.5": 50, "10.0.0.6": 50}
 
 
+@pytest.mark.parametrize("prefix", ["10.0.0.", "fd00::"])
+def test_addresses_of_a_host_name_share_its_weight(server, lan, prefix):
+    start(lan, server, lan.remote, domain="example", answer="all")
+    lan.register({f"{prefix}{n}": 1 for n in (21, 22, 23)}, "db")
+    lan.start_server(server, lan.client, {"forward.upstreams": lan.router})
+    name = lan.register({"db.example": 3, f"{prefix}5": 2})
+    wait_until(lambda: f"{prefix}23" in lan.client.output("getent", "ahosts", f"all.{name}"))
+    found = finding(lan, name)
+    expected = {f"{prefix}{n}": share for n, share in ((21, 20), (22, 20), (23, 20), (5, 40))}
+    assert column(found, "observed") == pytest.approx(expected, abs=5)
+    assert column(found, "configured") == expected
+
+
 def test_large_service_in_random_order(server, lan):
     start(lan, server, lan.remote, order="random")
     text = doctor(lan, lan.register({f"10.0.0.{n}": 1 for n in range(21, 221)}))
