@@ -88,14 +88,13 @@ void doctor_resolve(const struct doctor *d, const char *name, bool is_sample, st
 
 /* ── lookup at the server ── */
 
-/* Fetches the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which all.NAME
+/* Appends the addresses of the name, over TCP to avoid truncation. A balanced response omits some, which all.NAME
  * supplies, or SRV if the name is an alias. `reason` explains an empty result. */
 static void query_server(const struct doctor *d, struct buf *out, char reason[DOCTOR_NAME_MAX])
 {
     static const uint16_t types[] = {DNS_A, DNS_AAAA, DNS_SRV, DNS_A, DNS_AAAA};
     char complete[DOCTOR_NAME_MAX + 4];
     bool fits = snprintf(complete, sizeof(complete), "all.%s", d->service) < DNS_NAME_MAX - 1;
-    buf_init(out, 0);
     buf_putc(out, '\n');
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         struct dns_response r;
@@ -151,15 +150,27 @@ static void add_served(const struct doctor *d, struct buf *expected)
     client_close(&c);
 }
 
-/* Returns the first line that is not in `expected`, or NULL. Modifies `lines`. */
-static const char *find_unexpected(char *lines, struct buf *expected)
+/* During spillover, each response covers one random region. Without LIST, only further queries reveal the others. */
+static bool is_served(const struct doctor *d, const char *address, struct buf *expected)
 {
-    char *rest = NULL, line[NI_MAXHOST + 2];
-    for (const char *address = strtok_r(lines, "\n", &rest); address != NULL; address = strtok_r(NULL, "\n", &rest)) {
-        snprintf(line, sizeof(line), "\n%s\n", address);
-        if (strstr(buf_cstr(expected), line) == NULL)
-            return address;
+    char line[NI_MAXHOST + 2], reason[DOCTOR_NAME_MAX];
+    uint64_t start_ms = clock_mono_ms();
+    snprintf(line, sizeof(line), "\n%s\n", address);
+    for (unsigned n = 0; strstr(buf_cstr(expected), line) == NULL; n++) {
+        if (d->info.len > 0 || n == SAMPLE_MIN || !doctor_needs_sample(d, n, start_ms))
+            return false;
+        query_server(d, expected, reason);
     }
+    return true;
+}
+
+/* Returns the first line that is not a served address, or NULL. Modifies `lines`. */
+static const char *find_unexpected(const struct doctor *d, char *lines, struct buf *expected)
+{
+    char *rest = NULL;
+    for (const char *address = strtok_r(lines, "\n", &rest); address != NULL; address = strtok_r(NULL, "\n", &rest))
+        if (address[0] == '!' || !is_served(d, address, expected))
+            return address;
     return NULL;
 }
 
@@ -174,7 +185,7 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
     (void)buf_cstr(&resolved);
-    const char *unexpected = resolved.failed ? "!out of memory" : find_unexpected((char *)resolved.data, expected);
+    const char *unexpected = resolved.failed ? "!out of memory" : find_unexpected(d, (char *)resolved.data, expected);
     if (unexpected != NULL && is_short)
         doctor_advise_search(d);
     if (unexpected == NULL)
@@ -201,6 +212,7 @@ void doctor_lookup(struct doctor *d)
             "lookup skipped: found no service with a healthy instance; run `rollcall doctor NAME` to test a name");
         return;
     }
+    buf_init(&expected, 0);
     query_server(d, &expected, reason);
     if (expected.len <= 1) {
         int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
