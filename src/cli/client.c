@@ -14,6 +14,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -376,4 +377,12 @@ void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 void client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 {
     address_of(c, getpeername, out);
+}
+
+size_t client_list_request(const char *service, const char *argv[3])
+{
+    argv[0] = "LIST";
+    argv[1] = service;
+    argv[2] = "CONSISTENT"; /* Without this, the server would read the service name "consistent" as the keyword. */
+    return service == NULL ? 1 : strcasecmp(service, argv[2]) == 0 ? 3 : 2;
 }

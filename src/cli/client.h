@@ -54,6 +54,8 @@ int client_call(struct client *c, const char *const *argv, size_t n, struct repl
  * reply first. Errors are those of client_call. */
 #define CLIENT_PIPELINE 512
 void client_encode(struct buf *requests, const char *const *argv, size_t n);
+/* Fills `argv` with the LIST request for a service, or for all services if NULL. Returns the number of arguments. */
+size_t client_list_request(const char *service, const char *argv[3]);
 int client_send(struct client *c, const struct buf *requests, struct err *e) MUST_CHECK;
 int client_receive(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
 /* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. */

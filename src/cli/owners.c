@@ -90,7 +90,7 @@ static bool is_live(struct client *c)
 static void query_node(const struct cli *cli, const char *service, const char *address, const char *node,
                        struct reply **sorted, size_t n)
 {
-    const char *const argv[] = {"LIST", service};
+    const char *argv[3];
     struct client_options o = cli->client;
     struct client c;
     struct reply remote;
@@ -100,7 +100,7 @@ static void query_node(const struct cli *cli, const char *service, const char *a
     client_init(&c, &o);
     bool has_answered = is_live(&c);
     o.timeout_ms = cli->client.timeout_ms;
-    if (has_answered && client_call(&c, argv, 2, &remote, &e) == 0) {
+    if (has_answered && client_call(&c, argv, client_list_request(service, argv), &remote, &e) == 0) {
         if (remote.type == REPLY_LIST)
             merge_instances(sorted, n, &remote, node);
         reply_fini(&remote);

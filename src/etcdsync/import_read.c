@@ -196,6 +196,8 @@ int import_read(const struct import_source *s, const struct spec_limits *limits,
 {
     const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.n_tags = 0}};
+    if (s->form == IMPORT_SKYDNS && kv->key_len + 1 == s->prefix_len && memcmp(kv->key, s->prefix, kv->key_len) == 0)
+        return err_set(e, ERR_BADARG, "the key names the domain itself, not a service; use a zone file");
     /* Do not trust etcd to return only keys with the requested prefix. */
     bool has_prefix = kv->key_len >= s->prefix_len && memcmp(kv->key, s->prefix, s->prefix_len) == 0;
     if (!has_prefix || (s->is_name && kv->key_len > s->prefix_len && kv->key[s->prefix_len] != '/'))

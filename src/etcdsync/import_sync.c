@@ -13,6 +13,12 @@
 #define RETRY_MS 1000 /* Delay before a retry after a failure. */
 #define AUDIT_MS 60000
 
+/* A SkyDNS range starts before the final slash, so that it includes the key of the domain itself. */
+static size_t range_start_len(const struct import_range *r)
+{
+    return r->source.prefix_len - (r->source.form == IMPORT_SKYDNS ? 1U : 0U);
+}
+
 static size_t range_end(const struct import_range *r, char *end)
 {
     const struct import_source *s = &r->source;
@@ -105,7 +111,7 @@ static void read_page(struct import_range *r)
     bool is_first = r->revision == 0;
     const struct etcd_range page = {
         .key = is_first ? r->source.prefix : r->next,
-        .key_len = is_first ? r->source.prefix_len : r->next_len,
+        .key_len = is_first ? range_start_len(r) : r->next_len,
         .end = end,
         .end_len = range_end(r, end),
         .revision = r->revision,
@@ -148,7 +154,7 @@ static void start_watch(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
     const struct etcd_watch w = {.key = r->source.prefix,
-                                 .key_len = r->source.prefix_len,
+                                 .key_len = range_start_len(r),
                                  .end = end,
                                  .end_len = range_end(r, end),
                                  .from = r->received + 1};
@@ -180,7 +186,7 @@ static void start_audit(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
     const struct etcd_range all = {.key = r->source.prefix,
-                                   .key_len = r->source.prefix_len,
+                                   .key_len = range_start_len(r),
                                    .end = end,
                                    .end_len = range_end(r, end),
                                    .count_only = true};

@@ -56,6 +56,7 @@ struct http_request {
     const char *host;                       /* Host header; NULL if absent or over TLS, where it needs no validation */
     const char *origin;                     /* Origin header, or NULL; browsers may omit it for reads */
     bool is_cross_site;                     /* Sec-Fetch-Site shows that a page of another origin sent the request */
+    bool is_probe;                          /* a health check of a rollcall server sent the request */
     bool is_browser;  /* the User-Agent is a browser's; a page cannot hide this in a cross-site request */
     const char *body; /* NUL-terminated; "" if there is no body */
     size_t body_len;

@@ -52,13 +52,15 @@ static bool has_token(const struct http_call *call)
     return call->token != NULL && token != NULL && token[0] != '\0'; /* an empty string selects the anonymous token */
 }
 
-/* Returns the reason for rejecting a browser's write, or NULL if allowed. Browsers may never write with GET: only
+/* Returns the reason for rejecting a write, or NULL if allowed. Browsers may never write with GET: only
  * legacy clients need that, and a page can send a GET anywhere without revealing its origin. */
 static const char *write_denial_reason(const struct http_call *call)
 {
     const struct http_request *r = call->request;
     if (r->method == HTTP_GET && !call->route->is_write)
         return NULL;
+    if (r->is_probe) /* The author of a check, or a target that redirects, must not act from the server's address. */
+        return "health checks cannot write to the API; check /healthz instead";
     if (r->is_cross_site || (r->method == HTTP_GET && r->is_browser))
         return "cross-origin write requests are not allowed";
     if (has_token(call) || r->origin == NULL)

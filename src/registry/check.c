@@ -42,8 +42,10 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
     enum check_status next = next_status(c, spec, result, is_immediate || is_assumed);
     if (next == c->status)
         return false;
+    /* In Consul, a TTL check is critical from its registration, so the wait for a report counts towards `remove`. */
+    if (!(spec->is_consul && spec->type == CHECK_TTL && c->status == CHECK_NONE && next == CHECK_CRITICAL))
+        c->since_ms = now_ms;
     c->status = next;
-    c->since_ms = now_ms;
     return true;
 }
 

@@ -118,10 +118,10 @@ static const struct option_row {
      CHECK_EXCERPT_MAX, MEMBER(excerpt)},
     {"sni", TLS, VALUE_STRING, "a host name", .is_valid = is_server_name},
     {"insecure", TLS, VALUE_WORD, "yes", MEMBER(is_insecure), .words = {"yes"}},
-    {"remove", 0, VALUE_DURATION, "a duration from 1s to 7d", 1000, 7 * 24 * 3600 * 1000, MEMBER(remove_ms)},
+    {"remove", 0, VALUE_DURATION, "a duration from 1s to 49d", 1000, CHECK_REMOVE_MAX_MS, MEMBER(remove_ms)},
     {"initial", 0, VALUE_WORD, "passing, warning or critical", MEMBER(initial),
      .words = {"passing", "warning", "critical"}},
-    {"mode", PROBED, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
+    {"mode", 0, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
 };
 #define N_OPTIONS (sizeof(option_rows) / sizeof(option_rows[0]))
 

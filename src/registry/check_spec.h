@@ -21,6 +21,8 @@
 #define CHECK_EXCERPT_MAX     255 /* Maximum bytes of a response body in check output. */
 #define CHECK_LABEL_MAX       81
 #define CHECK_SCRIPT_NAME_MAX 63
+#define CHECK_PROBE_HEADER    "Rollcall-Probe" /* marks every HTTP probe, so that the HTTP API can reject its writes */
+#define CHECK_REMOVE_MAX_MS   (49U * 24 * 3600 * 1000)
 #define CHECK_INTERVAL_MIN_MS 100
 #define CHECK_INTERVAL_MAX_MS (24 * 3600 * 1000)
 

@@ -110,7 +110,7 @@ bool tag_is_name(const char *tag)
         memcpy(label, at, len);
         label[len] = '\0';
         at += len;
-        if (!tag_is_label(label))
+        if (!is_name(label, LABEL_MAX, "-_" TAG_SYMBOLS))
             return false;
         if (*at == '\0')
             return true;

@@ -181,9 +181,10 @@ char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1]);
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
 bool tag_is_label(const char *tag);
-#define TAG_NAME_MAX   249 /* A longer tag leaves no room in a DNS name for a service and a domain. */
-#define TAG_LABELS_MAX 16  /* Each label needs a node in the answer database. */
-/* Returns whether the tag consists of 1 to TAG_LABELS_MAX such labels, separated by dots. */
+#define TAG_NAME_MAX   249    /* A longer tag leaves no room in a DNS name for a service and a domain. */
+#define TAG_LABELS_MAX 16     /* Each label needs a node in the answer database. */
+#define TAG_SYMBOLS    "=:+/" /* valid in DNS (RFC 2181 section 11), but not in host names */
+/* Returns whether the tag is 1 to TAG_LABELS_MAX such labels, separated by dots, with TAG_SYMBOLS allowed inside. */
 bool tag_is_name(const char *tag);
 /* Returns whether a tag or ID starts with the label "all". Its DNS name then needs a second "all" in front. */
 bool label_is_all(const char *text);

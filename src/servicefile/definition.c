@@ -128,6 +128,18 @@ int definition_describe_checks(struct decoder *d, struct definition *def, const 
 
 /* ── attributes ── */
 
+/* Accepts an absolute host name, and an IPv6 address in brackets as URL parsers return it. */
+static int store_address(struct decoder *d, const struct field_value *v, void *target)
+{
+    struct definition *def = target;
+    size_t len = strlen(v->text);
+    bool has_brackets = v->text[0] == '[' && v->text[len - 1] == ']' && strchr(v->text, ':') != NULL;
+    def->address = *v;
+    if (has_brackets || (len > 1 && v->text[len - 1] == '.'))
+        def->address.text = arena_copy(&d->arena, v->text + has_brackets, len - 1 - has_brackets);
+    return def->address.text != NULL ? 0 : decoder_nomem(d);
+}
+
 static int store_single(struct decoder *d, const struct field_value *v, void *target)
 {
     struct definition *def = target;
@@ -159,7 +171,7 @@ static int store_first_check(struct decoder *d, const struct field_value *v, voi
 {
     struct definition *def = target;
     struct definition_item *first = def->first[ATTRIBUTE_CHECK], *last = def->last[ATTRIBUTE_CHECK];
-    if (d->is_lenient && json_is_object(v->pos.value) && field_is_blank(&v->pos))
+    if (json_is_object(v->pos.value) && field_is_blank(&v->pos))
         return 0;
     def->first[ATTRIBUTE_CHECK] = NULL;
     int rc = store_check(d, v, def);
@@ -310,7 +322,7 @@ static const struct field_table locality = {"locality", locality_rows, FIELD_COU
 
 static const struct field service_rows[] = {
     {"name", FIELD_STRING, .arg = offsetof(struct definition, name)},
-    {"address", FIELD_STRING, .arg = offsetof(struct definition, address)},
+    {"address", FIELD_STRING, .store = store_address},
     {"port", FIELD_NUMBER, .arg = offsetof(struct definition, port)},
     {"lease", FIELD_DURATION, .arg = offsetof(struct definition, lease)},
     {"draining", FIELD_FLAG, .arg = offsetof(struct definition, draining)},

@@ -21,6 +21,7 @@ struct check_fields {
     struct field_value id, check_id, name, notes, service_id;
     struct field_value options[FIELDS_MAX]; /* in the order of check_rows */
     size_t n_options;
+    bool has_remove;
 };
 
 static bool is_zero_duration(const struct field_value *v)
@@ -87,11 +88,14 @@ static int store_no_redirects(struct decoder *d, const struct field_value *v, vo
     return store_option(d, &(struct field_value){.field = v->field, .pos = v->pos, .text = "0"}, target);
 }
 
+/* Clients send very long times, such as a year, to disable the removal. */
 static int store_remove(struct decoder *d, const struct field_value *v, void *target)
 {
+    struct check_fields *c = target;
     struct field_value after = *v;
+    c->has_remove = v->ms > 0 && v->ms <= CHECK_REMOVE_MAX_MS;
     after.text = v->ms < REMOVE_MIN_MS ? "1m" : v->text;
-    return store_option(d, &after, target);
+    return c->has_remove ? store_option(d, &after, c) : 0;
 }
 
 #define NO_COMMAND                                                                                                     \
@@ -227,7 +231,7 @@ static int write_spec(struct decoder *d, const struct json_pos *p, struct check_
             rc = write_headers(d, &v->pos, &spec);
         else
             write_option(&spec, v->field->option, v->text);
-    if (c->type != CHECK_TTL)
+    if (c->type != CHECK_TTL || c->has_remove)
         write_option(&spec, "mode", "consul");
     const char *text = buf_cstr(&spec);
     if (rc == 0 && spec.len >= CHECK_SPEC_TEXT_MAX)

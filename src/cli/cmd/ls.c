@@ -286,8 +286,8 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     bool has_service = a->n_operands > 0;
-    const char *const argv[] = {"LIST", has_service ? a->operands[0] : NULL};
-    status = cli_request(cli, argv, has_service ? 2 : 1, REPLY_LIST, &r);
+    const char *argv[3];
+    status = cli_request(cli, argv, client_list_request(has_service ? a->operands[0] : NULL, argv), REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     trim_nulls(&r);

@@ -50,9 +50,10 @@ static int list(const struct cli *cli, const struct reply *silences)
 /* A misspelled name would silence nothing. Only warn, because the service may register later. Patterns are skipped. */
 static void warn_if_unregistered(struct cli *cli, const char *service)
 {
-    const char *const argv[] = {"LIST", service};
+    const char *argv[3];
     struct reply r;
-    if (strpbrk(service, "*?[") != NULL || cli_request(cli, argv, 2, REPLY_LIST, &r) != CLI_OK)
+    if (strpbrk(service, "*?[") != NULL ||
+        cli_request(cli, argv, client_list_request(service, argv), REPLY_LIST, &r) != CLI_OK)
         return;
     if (r.n == 0)
         fprintf(stderr, "warning: service %s has no registered instances\n", service);

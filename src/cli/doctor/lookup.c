@@ -138,9 +138,10 @@ static void add_served(const struct doctor *d, struct buf *expected)
     struct reply list = {.type = REPLY_NULL};
     if (d->info.len == 0)
         return; /* only DNS is available, as with --dns */
+    const char *argv[3];
     client_init(&c, &d->cli->client);
     if (client_open(&c, NULL) == 0 &&
-        client_call(&c, (const char *const[]){"LIST", doctor_service_label(d, name)}, 2, &list, NULL) == 0) {
+        client_call(&c, argv, client_list_request(doctor_service_label(d, name), argv), &list, NULL) == 0) {
         for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
             for (size_t k = 0;
                  reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)

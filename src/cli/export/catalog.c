@@ -9,7 +9,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/array.h"
 
@@ -337,9 +336,9 @@ static int read_services(struct client *c, const struct name_list *names, const 
     for (size_t at = 0; at < names->n && rc == 0;) {
         size_t end = names->n - at > BATCH_SIZE ? at + BATCH_SIZE : names->n;
         buf_reset(&requests);
-        for (size_t i = at; i < end; i++) /* on its own, the service name "consistent" would be the keyword */
-            client_encode(&requests, (const char *const[]){"LIST", names->items[i], "CONSISTENT"},
-                          strcasecmp(names->items[i], "consistent") == 0 ? 3 : 2);
+        const char *argv[3];
+        for (size_t i = at; i < end; i++)
+            client_encode(&requests, argv, client_list_request(names->items[i], argv));
         rc = client_send(c, &requests, e);
         for (; at < end && rc == 0; at++)
             rc = read_service(c, names->items[at], reader, &scratch, e);

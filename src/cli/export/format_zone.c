@@ -152,7 +152,8 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct me
     size_t n = 0;
     for (size_t i = 0; i < d->n_tags; i++) {
         const char *tag = d->more->tags[i];
-        if (!tag_is_name(tag) || is_id(s, label_fold(tag, out[n].name)))
+        /* BIND rejects a zone in which the owner of an address record is not a host name. */
+        if (!tag_is_name(tag) || strpbrk(tag, TAG_SYMBOLS) != NULL || is_id(s, label_fold(tag, out[n].name)))
             continue;
         out[n].original = tag;
         out[n].desc = d;

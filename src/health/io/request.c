@@ -259,7 +259,7 @@ static bool set_method(struct probe_request *r, CURL *easy)
 bool request_apply(struct probe_request *r, CURL *easy)
 {
     reset_exchange(r);
-    if (!r->has_left_origin && !add_check_headers(r))
+    if (!append(&r->headers, CHECK_PROBE_HEADER ": 1") || (!r->has_left_origin && !add_check_headers(r)))
         return false;
     if (r->spec->is_consul &&
         !(add_default(r, "User-Agent: Consul Health Check") && add_default(r, "Accept: text/plain, text/*, */*") &&

@@ -238,6 +238,7 @@ static void read_headers(struct exchange *x, const char *method)
         r->token = bearer + 7;
     r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
     r->is_browser = agent != NULL && strncmp(agent, "Mozilla/", 8) == 0;
+    r->is_probe = header(x, CHECK_PROBE_HEADER) != NULL;
     r->origin = header(x, "Origin");
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
     r->peer = x->peer->address[0] != '\0' ? x->peer->address : NULL;

@@ -112,4 +112,5 @@ def test_restore_reports_invalid_files_and_rejected_instances(server):
 def test_service_named_like_a_keyword(server):
     s, other = server(), server()
     s.call("REGISTER", "consistent", "10.0.0.1", 80, "TTL", 0)
+    assert "10.0.0.1" in s.cli("ls", "consistent").stdout
     assert "registered 1 instance" in restore(other, backup(s))

@@ -102,9 +102,11 @@ def test_skydns_key_is_served_or_reported(importer, etcd):
     host = {"host": "10.0.0.1"}
     for key, value in ("web/eu/r1/x", host), ("web/*", host), ("a.web", host), ("txt", {"text": "hi"}):
         etcd.ctl("put", f"/skydns/local/service/{key}", json.dumps(value))
+    for key in "service", "service-other/web":
+        etcd.ctl("put", f"/skydns/local/{key}", json.dumps(host))
     s = importer()
-    s.wait_log("import_skipped", count=3)
-    assert s.call("INFO", "import")["import_skipped"] == 3
+    s.wait_log("import_skipped", count=4)
+    assert s.call("INFO", "import")["import_skipped"] == 4
     for name in "eu.web", "r1.eu.web", "x.r1.eu.web":
         assert s.ask(f"{name}.service.local", "A") == ["10.0.0.1"]
 

@@ -45,6 +45,11 @@ class TestLikeConsul:
         put(s, f"agent/check/deregister/service:{name}:1".replace(" ", "%20"))
         assert checks(s) == {f"service:{name}:2": "passing"}
 
+    def test_tags_with_symbols_are_in_dns(self, server):
+        s, tags = server(), ["env=prod", "a:b", "v1+b", "a/b"]
+        assert register(s, "web", Tags=tags) == register(s, "web", ID="untagged", Address="10.0.0.2") == 200
+        assert [addresses(s, f"{tag}.web") for tag in tags] == [["10.0.0.1"]] * len(tags)
+
     def test_status_follows_the_check_id(self, server):
         s = server()
         register(s, "a", Checks=[TTL, {**TTL, "Status": "passing", "Name": "x", "Notes": "n"}])
@@ -284,3 +289,30 @@ class TestLargeInstances:
         s = server()
         assert register(s, "web", Tags=["a." * 15 + "a", "b." * 16 + "b"]) == 200
         assert addresses(s, "a." * 16 + "web") and not addresses(s, "b." * 17 + "web")
+
+
+def test_address_is_normalized(server):
+    s = server()
+    for sent, stored in ("localhost.", "localhost"), ("[fd00::1]", "fd00::1"):
+        assert register(s, "web", Address=sent) == 200
+        assert get(s, "agent/service/web")["Address"] == stored
+    assert {register(s, "web", Address=bad) for bad in (".", "a..", "[", "[]", "[:]", "[a]")} == {400}
+
+
+def test_long_removal_time(server):
+    s = server()
+    for after, spec in ("720h", "ttl 1h remove=30d mode=consul"), ("8760h", "ttl 1h"):
+        assert register(s, "web", Check={**TTL, "DeregisterCriticalServiceAfter": after}) == 200
+        assert repr(spec) in repr(s.call("LIST", "web"))
+
+
+def test_probe_can_read_the_api_but_not_write(server):
+    s = server()
+    register(s, "victim", Check=TTL)
+    for method, path, status in (("PUT", "v1/agent/service/deregister/victim", "403"),
+                                 ("GET", "v1/agent/check/pass/service:victim", "403"), ("GET", "healthz", "200")):
+        name = f"{method}-{status}"
+        register(s, name, Address="127.0.0.1", Check={"HTTP": f"http://{s.http}/{path}", "Method": method,
+                                                      "Interval": "100ms", "Header": {"Rollcall-Probe": [""]}})
+        wait_until(lambda: f"HTTP {status}" in checks(s, "Output")[f"service:{name}"])
+    assert checks(s)["service:victim"] == "critical"

@@ -266,3 +266,9 @@ def test_sample_files_are_valid(server, tmp_path):
     s = server(options={"registry.services_dir": str(folder)})
     files, bad, instances = info(s)
     assert files == len(list(folder.glob("*.json"))) and bad == 0 and instances > 0
+
+
+def test_empty_values_of_generated_files(site):
+    empty = {"check": {}, "checks": [], "tags": None, "meta": None, "weights": {}, "token": ""}
+    s = site({"web.json": json.dumps({"service": {"name": "web", "address": "10.0.0.5", **empty}})})
+    wait_for(s, "web", ["10.0.0.5"])

@@ -101,7 +101,7 @@ static const struct {
     {PROBE("'TCP':':9','Timeout':'1m30s'"), "CHECK tcp://:9 interval=5s timeout=90s mode=consul"},
     {PROBE("'TCP':':9','FailuresBeforeCritical':'4','SuccessBeforePassing':0"),
      "CHECK tcp://:9 interval=5s fall=4 mode=consul"},
-    {CHECK("'TTL':'9s','Timeout':'1s','DeregisterCriticalServiceAfter':'1h'"), "CHECK ttl 9s remove=1h"},
+    {CHECK("'TTL':'9s','Timeout':'1s','DeregisterCriticalServiceAfter':'1h'"), "CHECK ttl 9s remove=1h mode=consul"},
     {"'Checks':[{'TTL':'2s'},{'TTL':'3s'}]," CHECK("'TTL':'1s'"), "CHECK ttl 1s, CHECK ttl 2s, CHECK ttl 3s"},
 
     /* Client libraries send zero values for the fields that the application did not set. */
@@ -139,7 +139,7 @@ static const struct {
     {PROBE("'HTTP':'http://h','Header':{'A':'1'}"), "!Check.Header: expected {"},
     {PROBE("'HTTP':'http://h','Method':'GET fall=9'"), "!an HTTP method"},
     {PROBE("'TCP':':9','FailuresBeforeWarning':2"), "!must not exceed"},
-    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'3s'"), "CHECK ttl 9s remove=1m"},
+    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'3s'"), "CHECK ttl 9s remove=1m mode=consul"},
     {PROBE("'H2PING':':9'"), "!Check.H2PING: unsupported check type"},
     {CHECK("'AliasService':'db'"), "!Check.AliasService: unsupported check type"},
     {PROBE("'Args':['id']"), "!Check.Args: Scripts are disabled"},
@@ -160,7 +160,7 @@ static void file_and_http_differ_as_documented(void **state)
     } rows[] = {
         {"'Colour':''", "!unknown key", ""},
         {"'TAGS':null,'Tags':['a'],'tags':['b']", "!duplicate key: equivalent to", "TAG a"},
-        {CHECK(""), "!is missing", ""},
+        {CHECK(""), "", ""},
         {"'Weights':{'Passing':0,'Warning':0}", "!from 1 to 65535", ""},
         {CHECK("'TTL':9000000000"), "!expected a string", "CHECK ttl 9s"},
         {CHECK("'TCP':':9'"), "CHECK tcp://:9 mode=consul", "!Interval must be > 0"},

@@ -117,12 +117,25 @@ static void test_allocation_failure(void **state)
     assert_null(out);
 }
 
+static void test_silent_consul_ttl_is_critical_since_registration(void **state)
+{
+    for (int is_consul = 0; is_consul < 2; is_consul++) {
+        struct check_spec spec = {.type = CHECK_TTL, .is_consul = is_consul != 0};
+        struct check_state c = {.since_ms = 1};
+        assert_true(check_step(&c, &spec, CHECK_CRITICAL, true, 9));
+        assert_int_equal(c.since_ms, is_consul ? 1 : 9);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rise_and_fall),       cmocka_unit_test(test_history),
-        cmocka_unit_test(test_output_is_sanitized), cmocka_unit_test(test_output_is_truncated),
+        cmocka_unit_test(test_rise_and_fall),
+        cmocka_unit_test(test_history),
+        cmocka_unit_test(test_output_is_sanitized),
+        cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),
+        cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

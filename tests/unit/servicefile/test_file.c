@@ -339,7 +339,8 @@ static void invalid_checks_are_rejected(void **state)
     rejects(ONE("\"check\": 1"),
             "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"udp\", \"grpc\" "
             "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
-    rejects(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"udp\", \"grpc\" or \"ttl\" is missing");
+    rejects(CHECK("\"interval\": \"1s\""),
+            "web.json:3: services[0].check: \"http\", \"tcp\", \"udp\", \"grpc\" or \"ttl\" is missing");
     rejects(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
             "web.json:3: services[0].check.http: a check must have only one of \"http\", \"tcp\", \"udp\", \"grpc\" or "
             "\"ttl\"; "
@@ -373,7 +374,7 @@ static void invalid_checks_are_rejected(void **state)
             "or more");
     rejects(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
             "web.json:3: services[0].check: check: unknown option \"interval\" for ttl checks; valid options are "
-            "remove, initial, each as key=value");
+            "remove, initial, mode, each as key=value");
 }
 
 /* ── truncated and oversized files ── */
