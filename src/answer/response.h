@@ -134,8 +134,8 @@ bool response_failover_missing(struct response *resp, const struct snapshot_doma
 void answer_node(struct response *resp, const struct selection *sel);
 /* Like answer_node, for a name in `d` that a wildcard, delegation or DNAME may cover. */
 void answer_search(struct response *resp, const struct snapshot_domain *d);
-/* Like answer_search, for VIEW_SAVED and VIEW_NONE. Returns false if the response needs the current registry; the caller
- * must then discard it. */
+/* Like answer_search, for VIEW_SAVED and VIEW_NONE. Returns false if the response needs the current registry; the
+ * caller must then discard it. */
 bool answer_search_early(struct response *resp, enum answer_db_view view);
 /* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);

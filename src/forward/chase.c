@@ -93,7 +93,8 @@ bool forward_chase_inspect(const struct forward *f, const struct forward_query *
         .is_partial;
 }
 
-/* Removing single records would move the targets of compression pointers. The section is optional (RFC 2181 section 9). */
+/* Removing single records would move the targets of compression pointers. The section is optional (RFC 2181 section
+ * 9). */
 size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t at)
 {
     struct forward_records r = {.packet = packet, .len = len, .at = at};

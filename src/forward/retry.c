@@ -269,8 +269,8 @@ static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *pa
     }
 }
 
-/* Removes records that the server may not send, or translates names from the route's remote_domain. A response that cannot be
- * used becomes SERVFAIL. */
+/* Removes records that the server may not send, or translates names from the route's remote_domain. A response that
+ * cannot be used becomes SERVFAIL. */
 static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
 {
     if (fl->route == &f->zone_route) {

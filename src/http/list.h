@@ -8,7 +8,8 @@
 
 struct http_list_kind {
     char bracket; /* '[' or '{' */
-    /* Callbacks that write zero or more elements for each service and then for each of its instances. Either may be NULL. */
+    /* Callbacks that write zero or more elements for each service and then for each of its instances. Either may be
+     * NULL. */
     void (*service)(struct http_call *call, struct json *j, struct service *s);
     void (*instance)(struct http_call *call, struct json *j, struct instance *i);
     void (*first)(struct http_call *call, struct json *j); /* optional; called after the opening bracket */

@@ -194,7 +194,8 @@ static int install(struct publisher *p, struct snapshot *snap, struct pub_name *
     const struct dns_name *apex = &snap->domains[d].apex;
     bool is_nxdomain = has_members && p->members.n == 0 && n->service->service->policy.on_empty == ON_EMPTY_NXDOMAIN;
     struct node_plan plans[NODES_PER_NAME] = {0};
-    /* Without their nodes, the SRV aliases of a service that is down would not fail over, and those of its named ports would match a wildcard below the service. */
+    /* Without their nodes, the SRV aliases of a service that is down would not fail over, and those of its named ports
+     * would match a wildcard below the service. */
     bool keeps_aliases =
         n->service->service->policy.failover[0] != 0 || (n->kind == PUB_PORT && snap->domains[d].has_wildcards);
     plan_nodes(n, apex, !is_nxdomain || keeps_aliases, plans);

@@ -18,8 +18,8 @@
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_CHECK;
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
-/* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking queries
- * and caches the response, unless it is so expensive that it must be streamed. */
+/* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
+ * queries and caches the response, unless it is so expensive that it must be streamed. */
 enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind);
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
  * mode ends, because that reduces the served instances without a new revision. */

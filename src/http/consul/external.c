@@ -186,8 +186,8 @@ static bool node_meta_equals(const struct instance_spec *desc, const json_t *met
     return n == json_object_size(meta);
 }
 
-/* Gives the request's NodeMeta to one more instance of the node. A request updates at most as many instances as the node
- * has, so that two conflicting requests cannot continue forever. */
+/* Gives the request's NodeMeta to one more instance of the node. A request updates at most as many instances as the
+ * node has, so that two conflicting requests cannot continue forever. */
 static int prepare_node_update(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
