@@ -109,8 +109,8 @@ bool pub_target_suffix(struct dns_name *out, const struct service *s, const stru
 
 static void uninstall(struct publisher *p, struct snapshot *snap, struct pub_nodes *at)
 {
-    for (unsigned k = NODES_PER_NAME;
-         k-- > 0;) /* all.NAME goes first, or NAME would briefly be an empty non-terminal. */
+    /* all.NAME goes first, or NAME would briefly be an empty non-terminal. */
+    for (unsigned k = NODES_PER_NAME; k-- > 0;)
         if (at->nodes[k] != NULL)
             snapshot_unpublish(p->db, snap, at->nodes[k]);
     if (at->tmpl != NULL)
