@@ -406,7 +406,8 @@ static void prober_start_handles_allocation_failure(void **state)
 {
     struct fixture *f = *state;
     add_script(f, "ok", "exit 0");
-    struct check_spec specs[] = {script("ok"), script("nobody"), {.type = CHECK_TCP, .host = "", .timeout_ms = 100}};
+    struct check_spec specs[] = {
+        script("ok"), script("nobody"), {.type = CHECK_TCP, .text = "tcp://", .host = "", .timeout_ms = 100}};
     for (size_t i = 0; i < sizeof(specs) / sizeof(specs[0]); i++) {
         long live = heap_live(),
              /* The first network probe of a target allocates a libcurl shard, which outlives the probe. */
