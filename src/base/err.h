@@ -21,7 +21,8 @@
     X(ERR_IO, -9, "UNAVAILABLE", "I/O error")                                                                          \
     X(ERR_MORE, -10, "BADARG", "incomplete input")                                                                     \
     X(ERR_NOTFOUND, -11, "BADARG", "not found")                                                                        \
-    X(ERR_MOVED, -12, "MOVED", "another node owns this lease")
+    X(ERR_NOPERM, -12, "NOPERM", "permission denied")                                                                  \
+    X(ERR_MOVED, -13, "MOVED", "another node owns this lease")
 
 enum err_code {
 #define ERR_ENUM(name, value, word, text) name = value,

@@ -118,6 +118,10 @@ struct config {
         struct config_clients client_subnet_from;
     } dns;
     struct {
+        char *tokens;    /* path of the token file, or NULL */
+        char *anonymous; /* rights of clients without a token, or NULL */
+    } access;
+    struct {
         struct config_listen listen[CONFIG_LIST_MAX];
         size_t n_listen;
         char *password_file;
@@ -149,7 +153,12 @@ struct config_override {
 };
 
 extern const struct config_section server_section, dns_section, registry_section, service_section, region_section,
-    script_section;
+    script_section, access_section;
+
+static inline bool config_has_credentials(const struct config *c)
+{
+    return c->access.tokens != NULL || c->registry.password_file != NULL;
+}
 
 struct config_source {
     const struct config_schema *schema; /* must outlive the configuration */

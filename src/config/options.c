@@ -1,4 +1,4 @@
-/* The shared sections [server], [registry] and [script NAME]. */
+/* The shared sections [server], [access], [registry] and [script NAME]. */
 #include <string.h>
 
 #include "base/duration.h"
@@ -98,13 +98,28 @@ static const struct option server_options[] = {
 const struct config_section server_section = {
     "server", OPTIONS(server_options), .help = "Settings of the server process: threads, privileges and logging."};
 
+static const struct option access_options[] = {
+    {"access", "tokens", &option_path, AT(access.tokens), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/tokens",
+     .help = "File with one line NAME TOKEN RIGHTS per token, as written by rollcall token create. A reload applies "
+             "changes to open connections too. Without tokens, a password or anonymous rights, every client has full "
+             "access."},
+    {"access", "anonymous", &option_text, AT(access.anonymous), .value = "", .max = PATH_BYTES, .sample = "read=*",
+     .help = "Rights of clients without a token: read=SERVICES, write=SERVICES or admin, separated by spaces. SERVICES "
+             "is a comma-separated list of names, or of prefixes followed by an asterisk."},
+};
+
+const struct config_section access_section = {
+    "access", OPTIONS(access_options),
+    .help = "Access control for the rollcall protocol and HTTP. DNS queries never require a token."};
+
 static int verify_registry_listen(const struct ini_section *s, const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->registry.n_listen; i++) {
         const struct config_listen *l = &c->registry.listen[i];
-        if (!config_listen_is_local(l) && c->registry.password_file == NULL && !c->registry.insecure)
+        if (!config_listen_is_local(l) && !config_has_credentials(c) && !c->registry.insecure)
             return ini_error(s, "listen", e,
-                             "%.120s can be reached from other machines: set password_file, or insecure = yes",
+                             "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
                              l->text);
         for (size_t k = 0; k < c->dns.n_listen; k++) {
             const struct config_listen *dns = &c->dns.listen[k];
@@ -134,12 +149,12 @@ static const struct option registry_options[] = {
     {"registry", "listen", &option_listen, LIST_AT(registry.listen, registry.n_listen),
      .value = "127.0.0.1:5380, unix:/run/rollcall/rollcall.sock", .dev_value = "127.0.0.1:5380", .is_fixed = true,
      .help = "Addresses on which the server accepts rollcall protocol connections, as address:port, [v6]:port or "
-             "unix:/path. A non-loopback address requires password_file or insecure = yes. The directory of a Unix "
+             "unix:/path. A non-loopback address requires [access] tokens or insecure = yes. The directory of a Unix "
              "socket is created if its parent exists."},
     {"registry", "password_file", &option_text, AT(registry.password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/password",
-     .help = "File whose first line is the password that protocol clients must send with the AUTH command. If no file "
-             "is set, clients need no password."},
+     .help = "File whose first line is a password. The password acts as an admin token named default, on the rollcall "
+             "protocol and on HTTP. See [access] tokens."},
     {"registry", "services_dir", &option_path, AT(registry.services_dir), .value = "/etc/rollcall/services.d",
      .dev_value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/services.d",
      .help = "Directory of service definition files (*.json), described in rollcall-services(5). The server watches "
@@ -150,7 +165,7 @@ static const struct option registry_options[] = {
              "separated by a comma, or a host name. If empty, the default is this host's first address that is neither "
              "loopback nor link-local."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
-     .help = "Whether the rollcall protocol may listen on non-loopback addresses without a password. Any client that "
+     .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},
     {"registry", "lease_default", &option_duration, AT(registry.options.lease_default_ms), .value = "30s",
      .min = SECOND, .max = DAY,
@@ -172,7 +187,7 @@ static const struct option registry_options[] = {
              "revision. A client that requests an older revision receives a full snapshot first."},
     {"registry", "clients", &option_count, AT(registry.clients), .value = "10000", .min = 1, .max = 1000000,
      .help = "Maximum number of rollcall protocol connections. Further connections receive an error and are closed. If "
-             "password_file is set, the oldest unauthenticated connection is closed instead, if there is one."},
+             "tokens are required, the oldest unauthenticated connection is closed instead, if there is one."},
     {"registry", "line_max", &option_size, AT(registry.line_max), .value = "256k", .min = KIB, .max = 16 * MIB,
      .help = "Maximum size of a rollcall protocol request, in bytes. The default is enough to restore the largest "
              "instance from a backup."},

@@ -8,8 +8,29 @@
 #include <string.h>
 
 #include "config/io/file.h"
+#include "http/options.h"
 #include "sys/exec_table.h"
 #include "sys/privileges.h"
+#include "sys/secret.h"
+
+#define TOKEN_FILE_MAX (1024 * 1024)
+
+static int load_tokens(const struct config *c, struct access_tokens **out, struct err *e)
+{
+    struct access_sources from = {.path = c->access.tokens != NULL ? c->access.tokens : http_config(c)->tokens,
+                                  .anonymous = c->access.anonymous};
+    char *text = NULL, *password = NULL;
+    int rc = password_load(c->registry.password_file, "password_file", &password, e);
+    if (rc == 0 && from.path != NULL)
+        rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, true, &text, &from.len, e);
+    from.text = text;
+    from.password = password;
+    if (rc == 0 && (text != NULL || password != NULL || from.anonymous != NULL))
+        rc = access_tokens_new(&from, out, e);
+    secret_free(text);
+    secret_free(password);
+    return rc;
+}
 
 static int check_scripts(const struct config *c, struct err *e)
 {
@@ -43,6 +64,8 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
     if (rc == 0)
         rc = zones_load(in->config, &in->names, e);
     if (rc == 0)
+        rc = load_tokens(in->config, &in->tokens, e);
+    if (rc == 0)
         rc = modules_load(in->config, &in->files, e);
     if (rc == 0 && in->config->server.user != NULL)
         rc = privileges_check_user(in->config->server.user, e);
@@ -63,6 +86,7 @@ void inputs_free(struct inputs *in)
     if (in == NULL)
         return;
     modules_unload(&in->files);
+    access_tokens_free(in->tokens);
     zones_fini(&in->names);
     config_free(in->config);
     free(in);

@@ -3,12 +3,14 @@
 #ifndef DAEMON_INPUTS_H
 #define DAEMON_INPUTS_H
 
+#include "access/access.h"
 #include "config/config.h"
 #include "daemon/modules.h"
 #include "publish/io/zones.h"
 
 struct inputs {
     struct config *config;
+    struct access_tokens *tokens;
     struct zones names;
     struct module_files files;
 };

@@ -206,6 +206,7 @@ static int read_and_apply(struct server *s, struct err *e)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
     buf_fini(&fixed);
     s->env.config = next->config;
+    s->env.tokens = next->tokens;
     modules_reloaded(&s->modules, &next->files);
     if (s->inputs != s->initial)
         inputs_free(s->inputs);

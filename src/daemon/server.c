@@ -253,6 +253,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
 {
     memset(s, 0, sizeof(*s));
     s->env = (struct module_env){.config = in->config,
+                                 .tokens = in->tokens,
                                  .sockets = &s->sockets,
                                  .is_leader = true,
                                  .upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE,

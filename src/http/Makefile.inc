@@ -50,8 +50,6 @@ libhttp_a_SOURCES += \
 	src/http/server.c \
 	src/http/target.c \
 	src/http/target.h \
-	src/http/tokens.c \
-	src/http/tokens.h \
 	src/http/waiters.c \
 	src/http/waiters.h
 

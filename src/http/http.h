@@ -19,6 +19,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "access/access.h"
 #include "answer/db/db.h"
 #include "base/buf.h"
 #include "base/metrics.h"
@@ -30,8 +31,6 @@
 struct http_cache;
 struct http_ids;
 struct http_selector;
-struct http_tokens;
-struct http_token;
 struct alert_tracker;
 
 enum http_method {
@@ -48,8 +47,9 @@ struct http_request {
     enum http_method method;
     const char *method_name;
     struct http_target target;
-    const char *token;         /* from X-Consul-Token, Authorization: Bearer or ?token=; NULL if absent */
-    const char *last_event_id; /* Last-Event-ID header, or NULL */
+    struct access_client client; /* the connection's identity, without a token */
+    const char *token;           /* from X-Consul-Token, Authorization: Bearer or ?token=; NULL if absent */
+    const char *last_event_id;   /* Last-Event-ID header, or NULL */
     const char *if_none_match, *accept;
     const char *namespace_name, *partition; /* X-Consul-Namespace and X-Consul-Partition headers, or NULL */
     const char *peer;                       /* the client's IP address, or NULL if the client is on this machine */
@@ -154,7 +154,7 @@ struct http_server {
     const struct core_deps *deps;           /* registry, publisher, change log, health scheduler and store */
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
-    const struct http_tokens *tokens;       /* NULL if access is unrestricted */
+    const struct access_tokens *tokens;     /* NULL if access is unrestricted */
     struct http_names names[2];             /* valid Host names besides `node`: DNS domains and [http] names */
     const char *version;
     const char *datacenter;
@@ -182,7 +182,7 @@ struct http_call {
     struct http_server *server;
     const struct http_request *request;
     const struct http_route *route;
-    const struct http_token *token;  /* the client's permissions; NULL if no token matched or none are configured */
+    struct access_client access;     /* request->client with the token that matched */
     const char *args[HTTP_ARGS_MAX]; /* values of the :name placeholders in the route's pattern */
     struct http_response *response;  /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
     struct http_stream *stream;      /* body generator for HTTP_STREAM; owned by the call */
@@ -201,18 +201,10 @@ struct http_call {
     void (*free_state)(void *state);
 };
 
-enum http_right {
-    RIGHT_NONE,   /* public; no token is needed */
-    RIGHT_ANY,    /* requires read or write permission for at least one service */
-    RIGHT_READ,   /* requires read permission for the service in the first path argument */
-    RIGHT_WRITE,  /* requires write permission for the service in the first path argument */
-    RIGHT_CUSTOM, /* the handler calls http_is_allowed itself, because the path does not name the service */
-};
-
 struct http_route {
     unsigned methods;    /* bit mask of enum http_method */
     const char *pattern; /* for example "/v1/health/service/:service" */
-    enum http_right right;
+    enum access_right right;
     enum http_outcome (*run)(struct http_call *call);
     bool is_write;     /* the route modifies state even though it accepts GET */
     bool can_wait;     /* supports blocking queries, with the parameters index, wait, consistent and stale */
@@ -243,7 +235,7 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
 /* Creates an empty call->response. Returns false if out of memory; the handler must then return HTTP_RESPONDED. */
 bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
 /* Returns true if the client has the given permission for the service. */
-bool http_is_allowed(const struct http_call *call, enum http_right right, const char *service);
+bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service);
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
 /* Returns ?index, or 0 if the request is not a blocking query. */

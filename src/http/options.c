@@ -10,17 +10,20 @@
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_http *http = s->values;
-    bool is_open = http->tokens == NULL && !http->insecure;
+    if (http->tokens != NULL && c->access.tokens != NULL)
+        return ini_error(s, "tokens", e, "[access] tokens is also set: merge the files and remove [http] tokens");
+    bool is_open = http->tokens == NULL && !config_has_credentials(c) && !http->insecure;
     for (size_t i = 0; is_open && i < http->n_listen; i++) {
         if (!config_listen_is_local(&http->listen[i]))
-            return ini_error(s, "listen", e, "%.120s can be reached from other machines: set tokens, or insecure = yes",
+            return ini_error(s, "listen", e,
+                             "%.120s can be reached from other machines: set [access] tokens, or insecure = yes",
                              http->listen[i].text);
     }
     for (size_t i = 0; is_open && http->tls_client_ca == NULL && i < http->n_tls_listen; i++) {
         if (!config_listen_is_local(&http->tls_listen[i]))
             return ini_error(
                 s, "tls_listen", e,
-                "%.120s can be reached from other machines: set tokens or tls_client_ca, or insecure = yes",
+                "%.120s can be reached from other machines: set [access] tokens or tls_client_ca, or insecure = yes",
                 http->tls_listen[i].text);
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
@@ -45,7 +48,7 @@ static const struct option_type option_datacenter = {"word", datacenter_set, dat
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
      .help = "Addresses on which the server accepts plain HTTP, as address:port, [v6]:port or unix:/path. An empty "
-             "value disables plain HTTP. A non-loopback address requires the tokens option or insecure = yes."},
+             "value disables plain HTTP. A non-loopback address requires [access] tokens or insecure = yes."},
     {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .sample = "0.0.0.0:8501", .is_fixed = true,
      .help =
          "Addresses on which the server accepts HTTPS. Requires tls_cert and tls_key. If empty, HTTPS is disabled."},
@@ -60,8 +63,7 @@ static const struct option options[] = {
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs."},
     {"http", "tokens", &option_path, AT(tokens), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/tokens",
-     .help = "File that lists the HTTP access tokens and their permissions, described in rollcall-http(7). It is read "
-             "again on reload. If no file is set, all clients have full access."},
+     .help = "Former name of [access] tokens. The file applies to the rollcall protocol too."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
              "connect can then register and deregister any instance."},

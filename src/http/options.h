@@ -8,7 +8,7 @@ struct config_http {
     struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
     size_t n_listen, n_tls_listen;
     char *tls_cert, *tls_key, *tls_client_ca; /* paths of PEM files, or NULL if unset */
-    char *tokens;                             /* path of the token file, or NULL for unrestricted access */
+    char *tokens;                             /* former name of [access] tokens */
     char *datacenter;
     bool insecure;
     struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */

@@ -46,12 +46,6 @@ static bool is_untrusted_host(const struct http_server *s, const char *host)
     return !is_server_name(s, name);
 }
 
-static bool has_token(const struct http_call *call)
-{
-    const char *token = call->request->token;
-    return call->token != NULL && token != NULL && token[0] != '\0'; /* an empty string selects the anonymous token */
-}
-
 /* Returns the reason for rejecting a write, or NULL if allowed. Browsers may never write with GET: only
  * legacy clients need that, and a page can send a GET anywhere without revealing its origin. */
 static const char *write_denial_reason(const struct http_call *call)
@@ -63,7 +57,7 @@ static const char *write_denial_reason(const struct http_call *call)
         return "health checks cannot write to the API; check /healthz instead";
     if (r->is_cross_site || (r->method == HTTP_GET && r->is_browser))
         return "cross-origin write requests are not allowed";
-    if (has_token(call) || r->origin == NULL)
+    if (access_is_authenticated(&call->access) || r->origin == NULL)
         return NULL;
     bool is_untrusted = strncmp(r->origin, "http://", 7) == 0 ? is_untrusted_host(call->server, r->origin + 7)
                                                               /* the page hides its origin */
@@ -80,7 +74,8 @@ bool http_origin_reject(struct http_call *call)
         (void)http_fail(call, 403, "%s", reason);
         return true;
     }
-    if (call->route->right == RIGHT_NONE || host == NULL || has_token(call) || !is_untrusted_host(call->server, host))
+    if (call->route->right == RIGHT_NONE || host == NULL || access_is_authenticated(&call->access) ||
+        !is_untrusted_host(call->server, host))
         return false;
     (void)http_fail(call, 421,
                     "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "

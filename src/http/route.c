@@ -13,7 +13,6 @@
 #include "http/http.h"
 #include "http/origin.h"
 #include "http/routes.h"
-#include "http/tokens.h"
 
 #define WAIT_DEFAULT_MS (5 * 60 * 1000)
 #define WAIT_MAX_MS     (10 * 60 * 1000)
@@ -172,34 +171,20 @@ bool http_must_wait(struct http_call *call, enum http_topic topic, const char *s
 
 /* ── authorization ── */
 
-bool http_is_allowed(const struct http_call *call, enum http_right right, const char *service)
+bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service)
 {
-    if (call->server->tokens == NULL || right == RIGHT_NONE)
-        return true;
-    return call->token != NULL && http_token_allows(call->token, right, service);
-}
-
-/* Looks up the request's token and sets call->token. Returns the reason for denying access, or NULL if allowed. */
-static const char *denial_reason(struct http_call *call)
-{
-    const struct http_tokens *tokens = call->server->tokens;
-    const struct http_route *route = call->route;
-    call->token = tokens != NULL ? http_tokens_find(tokens, call->request->token) : NULL;
-    if (tokens == NULL || route->right == RIGHT_NONE)
-        return NULL;
-    if (call->token == NULL && call->request->token != NULL)
-        return "ACL not found";
-    if (call->token == NULL || (route->right != RIGHT_CUSTOM && !http_is_allowed(call, route->right, call->args[0])))
-        return "Permission denied";
-    return NULL;
+    return access_allows(&call->access, right, service);
 }
 
 bool http_call_authorize(struct http_call *call)
 {
-    const char *reason = denial_reason(call);
-    if (reason != NULL && call->stream == NULL)
-        (void)http_fail(call, 403, "%s", reason);
-    return reason == NULL;
+    const char *secret = call->request->token;
+    access_login(&call->access, call->server->tokens, secret);
+    bool is_allowed = http_is_allowed(call, call->route->right, call->args[0]);
+    if (!is_allowed && call->stream == NULL)
+        (void)http_fail(call, 403,
+                        call->access.token == NULL && secret != NULL ? "ACL not found" : "Permission denied");
+    return is_allowed;
 }
 
 /* ── routing ── */
@@ -267,7 +252,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
 {
     uint64_t ignored;
     struct err e;
-    *call = (struct http_call){.server = server, .request = request};
+    *call = (struct http_call){.server = server, .request = request, .access = request->client};
     if (!find_route(call))
         return false;
     if (http_target_args(&request->target, call->route->pattern, call->args) != 0) {

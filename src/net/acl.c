@@ -1,8 +1,12 @@
 /* An ACL is a short list of networks that is searched linearly. It is checked for every datagram, so matching a network
  * takes two masked comparisons and no function call. */
+#include "config.h" /* _GNU_SOURCE */
+
 #include "net/acl.h"
 
 #include <netinet/in.h>
+#include <arpa/inet.h>
+#include <stdio.h>
 #include <string.h>
 
 void acl_init(struct acl *a)
@@ -59,4 +63,22 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
     }
     memcpy(address, client.address, 16);
     return matches_any(a->v6, a->n_v6, address);
+}
+
+void acl_identify(int fd, struct access_client *out)
+{
+    struct sockaddr_storage peer = {0}, local = {0};
+    struct ucred user = {.uid = (uid_t)-1};
+    if (getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){sizeof(peer)}) != 0 ||
+        getsockname(fd, (struct sockaddr *)&local, &(socklen_t){sizeof(local)}) != 0) {
+        strcpy(out->address, "unknown");
+    } else if (peer.ss_family == AF_UNIX) {
+        (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &user, &(socklen_t){sizeof(user)});
+        snprintf(out->address, sizeof(out->address), "unix:%u", (unsigned)user.uid);
+        out->is_local = true;
+    } else {
+        struct cookie_client from = acl_client(&peer, NULL), to = acl_client(&local, NULL);
+        inet_ntop(from.len == 4 ? AF_INET : AF_INET6, from.address, out->address, sizeof(out->address));
+        out->is_local = memcmp(from.address, to.address, from.len) == 0 || (from.len == 4 && from.address[0] == 127);
+    }
 }

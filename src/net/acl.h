@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <sys/socket.h>
 
+#include "access/access.h"
 #include "config/config.h"
 #include "dns/cookie.h"
 
@@ -28,5 +29,8 @@ bool acl_add(struct acl *a, const struct config_network *network);
 bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer);
 /* Returns the client's address, which points into `peer`, paired with `cookies`. IPv4-mapped addresses become IPv4. */
 struct cookie_client acl_client(const struct sockaddr_storage *peer, const struct cookies *cookies);
+
+/* Sets the address of the client at the other end of a connected socket, and whether it is local. */
+void acl_identify(int fd, struct access_client *out);
 
 #endif

@@ -24,58 +24,61 @@
 
 /* The table is searched linearly, so RENEW, the most frequent command, comes first. */
 static const struct command table[] = {
-    {"RENEW", 3, 3, 0, "<service> <id>",
+    {"RENEW", 3, 3, RIGHT_WRITE, 0, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 9, COMMAND_NO_AUTH | COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
+    {"PASS", 5, 9, RIGHT_NONE, COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
      "runs a request proxied by another cluster node (internal)", command_pass},
-    {"REGISTER", 4, ANY_NUMBER, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
+    {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
-    {"DEREGISTER", 3, 5, 0, "<service> <id> [HOLD duration]",
+    {"DEREGISTER", 3, 5, RIGHT_WRITE, 0, "<service> <id> [HOLD duration]",
      "removes an instance; HOLD blocks re-registration of the id for that duration", command_deregister},
-    {"DRAIN", 3, 4, 0, "<service> <id> [OFF]",
+    {"DRAIN", 3, 4, RIGHT_WRITE, 0, "<service> <id> [OFF]",
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
-    {"REPORT", 4, 7, 0, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
+    {"REPORT", 4, 7, RIGHT_WRITE, 0, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
-    {"PICK", 2, 6, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
+    {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
-    {"LIST", 1, 3, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>] [CONSISTENT]",
+    {"LIST", 1, 3, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>] [CONSISTENT]",
      "lists all services, or the instances of one service", command_list},
-    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
+    {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
      "shows which regions serve the clients of each region", command_regions},
-    {"WATCH", 1, 5, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS] [FROM revision]",
+    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS] [FROM revision]",
      "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
-    {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>|* ...",
+    {"SUBSCRIBE", 2, ANY_NUMBER, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>|* ...",
      "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
-    {"UNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions", command_unsubscribe},
-    {"PSUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_NEEDS_SYNC, "<pattern> ...",
+    {"UNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions",
+     command_unsubscribe},
+    {"PSUBSCRIBE", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_SYNC, "<pattern> ...",
      "subscribes to changes of services whose name matches a pattern", command_psubscribe},
-    {"PUNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
+    {"PUNSUBSCRIBE", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
      command_punsubscribe},
-    {"NOTIFY", 1, 3, COMMAND_READS, "[TEST name]",
+    {"NOTIFY", 1, 3, RIGHT_ADMIN, COMMAND_READS, "[TEST name]",
      "lists the notifiers; TEST sends a test notification and returns the result", command_notify},
-    {"EVENTS", 1, 4, COMMAND_READS, "[<service>] [COUNT n]", "lists recent alerts and recoveries, oldest first",
-     command_events},
-    {"SILENCE", 1, 4, 0, "[<service>|<pattern> <duration> [note]]",
+    {"EVENTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+     "lists recent alerts and recoveries, oldest first", command_events},
+    {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},
-    {"PING", 1, 2, 0, "[message]", "returns PONG or the message", command_ping},
-    {"AUTH", 2, 3, COMMAND_NO_AUTH, "[default] <password>", "authenticates the connection", command_auth},
-    {"HELLO", 1, ANY_NUMBER, COMMAND_NO_AUTH, "[2|3 [AUTH default password] [SETNAME name]]",
+    {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
+    {"AUTH", 2, 3, RIGHT_NONE, 0, "[name] <token>", "authenticates the connection", command_auth},
+    {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, 0, "[2|3 [AUTH name token] [SETNAME name]]",
      "selects RESP2 or RESP3 and returns server information", command_hello},
-    {"INFO", 1, 2, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines", command_info},
-    {"HELP", 1, 2, 0, "[command]", "lists the commands, or shows the usage of one", command_help},
-    {"QUIT", 1, 1, COMMAND_NO_AUTH, "", "closes the connection", command_quit},
-    {"ECHO", 2, 2, COMMAND_HIDDEN | COMMAND_BINARY, "message", "returns the message; required by redis-cli --pipe",
-     command_echo},
-    {"RESET", 1, 1, COMMAND_NO_AUTH | COMMAND_HIDDEN, "", "resets the connection to its initial state", command_reset},
-    {"CLIENT", 2, ANY_NUMBER, COMMAND_HIDDEN, "ID|GETNAME|SETNAME name|SETINFO key value",
+    {"INFO", 1, 2, RIGHT_ANY, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines",
+     command_info},
+    {"HELP", 1, 2, RIGHT_ANY, 0, "[command]", "lists the commands, or shows the usage of one", command_help},
+    {"QUIT", 1, 1, RIGHT_NONE, 0, "", "closes the connection", command_quit},
+    {"ECHO", 2, 2, RIGHT_ANY, COMMAND_HIDDEN | COMMAND_BINARY, "message",
+     "returns the message; required by redis-cli --pipe", command_echo},
+    {"RESET", 1, 1, RIGHT_NONE, COMMAND_HIDDEN, "", "resets the connection to its initial state", command_reset},
+    {"CLIENT", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "ID|GETNAME|SETNAME name|SETINFO key value",
      "gets or sets the connection's name, or returns its ID", command_client},
-    {"SELECT", 2, 2, COMMAND_HIDDEN, "0", "selects database 0, the only one (for Redis clients)", command_select},
-    {"CONFIG", 2, ANY_NUMBER, COMMAND_HIDDEN, "GET pattern", "returns the settings that Redis tools query at startup",
-     command_config},
-    {"NODE", 3, 3, COMMAND_NO_AUTH | COMMAND_HIDDEN | COMMAND_READS, "<name> <token>",
+    {"SELECT", 2, 2, RIGHT_ANY, COMMAND_HIDDEN, "0", "selects database 0, the only one (for Redis clients)",
+     command_select},
+    {"CONFIG", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "GET pattern",
+     "returns the settings that Redis tools query at startup", command_config},
+    {"NODE", 3, 3, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_READS, "<name> <token>",
      "authenticates another cluster node (internal)", command_node},
-    {"COMMAND", 1, ANY_NUMBER, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
+    {"COMMAND", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
      "describes the commands in the format that Redis clients expect", command_command},
 };
 #define TABLE_LEN (sizeof(table) / sizeof(table[0]))
@@ -184,15 +187,34 @@ static enum command_outcome reply_wrong_arity(const struct command *cmd, struct 
                         n_args == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
+bool command_authorize(struct command_call *call, enum access_right right, const char *service)
+{
+    const struct access_client *c = &call->client->access;
+
+    if (access_allows(c, right, service))
+        return true;
+    if (!access_is_authenticated(c))
+        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <token>");
+    else
+        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right %s%.64s", access_name(c),
+                           right == RIGHT_READ    ? "read="
+                           : right == RIGHT_WRITE ? "write="
+                                                  : "admin",
+                           right == RIGHT_ADMIN ? ""
+                           : service != NULL    ? service
+                                                : "*");
+    return false;
+}
+
 /* Checks that the client may run the command now. If not, writes an error reply and returns false. */
 static bool may_run(const struct command *cmd, struct command_call *call)
 {
     const struct command_client *client = call->client;
 
-    if ((cmd->flags & COMMAND_NO_AUTH) == 0 && client->is_node)
+    if (cmd->right != RIGHT_NONE && client->is_node)
         (void)command_fail(call, ERR_NOAUTH, "only PASS is allowed on a connection between cluster nodes");
-    else if ((cmd->flags & COMMAND_NO_AUTH) == 0 && !client->is_authenticated && call->server->password != NULL)
-        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <password>");
+    else if (!command_authorize(call, cmd->right, call->argc > 1 ? call->argv[1].text : NULL))
+        return false;
     else if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting)
         (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
     else

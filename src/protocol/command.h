@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "access/access.h"
 #include "base/metrics.h"
 #include "core/core.h"
 #include "protocol/resp.h"
@@ -54,8 +55,8 @@ struct command_server {
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */
     const char *version;
-    const char *password;        /* NULL if authentication is not required */
-    metrics_collect_fn *collect; /* emits all metrics of the server, for INFO */
+    const struct access_tokens *tokens; /* NULL if authentication is not required */
+    metrics_collect_fn *collect;        /* emits all metrics of the server, for INFO */
     void *collect_arg;
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct command_notifiers *notifiers;
@@ -65,7 +66,8 @@ struct command_server {
 /* Per-connection protocol state. */
 struct command_client {
     uint64_t id; /* unique within the process's lifetime; also serves as the session ID */
-    bool is_resp3, is_authenticated;
+    struct access_client access;
+    bool is_resp3;
     bool has_session;    /* the client used REGISTER ... SESSION, so the registry must learn of a disconnect */
     bool is_node;        /* the client is another cluster node, which may only proxy requests */
     uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
@@ -81,10 +83,9 @@ void command_client_fini(struct command_client *c);              /* Releases tha
 
 enum command_flag {
     COMMAND_READS = 1 << 0,      /* runs only after the connection's earlier writes have been answered */
-    COMMAND_NO_AUTH = 1 << 1,    /* allowed before AUTH */
-    COMMAND_HIDDEN = 1 << 2,     /* omitted from HELP's list: for Redis compatibility or internal use */
-    COMMAND_BINARY = 1 << 3,     /* arguments may contain NUL bytes */
-    COMMAND_NEEDS_SYNC = 1 << 4, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
+    COMMAND_HIDDEN = 1 << 1,     /* omitted from HELP's list: for Redis compatibility or internal use */
+    COMMAND_BINARY = 1 << 2,     /* arguments may contain NUL bytes */
+    COMMAND_NEEDS_SYNC = 1 << 3, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
 };
 
 struct command_call {
@@ -106,8 +107,9 @@ enum command_outcome {
 };
 
 struct command {
-    const char *name;  /* in upper case */
-    uint8_t min, max;  /* bounds on argc, which includes the command name; max 0 means unlimited */
+    const char *name; /* in upper case */
+    uint8_t min, max; /* bounds on argc, which includes the command name; max 0 means unlimited */
+    enum access_right right;
     unsigned flags;    /* bitmask of enum command_flag */
     const char *usage; /* argument syntax, without the command name */
     const char *help;  /* one-line description */

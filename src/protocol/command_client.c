@@ -1,40 +1,31 @@
 /* Connection commands: client name, protocol version and authentication. They do not use the registry, so they never
  * wait.
  *
- * Passwords are compared in constant time. Failed attempts are logged by the server but not throttled, because guessing
- * a strong password is infeasible. */
+ * Failed attempts are logged by the server but not throttled, because guessing a generated token is infeasible. */
 #include <ctype.h>
 #include <string.h>
 
 #include "protocol/command_private.h"
 #include "protocol/watch.h"
 
-/* Compares `input` with the password. The time taken does not depend on how many bytes match. */
-static bool is_password(const char *password, const struct resp_arg *input)
-{
-    size_t len = strlen(password);
-    unsigned char differs = input->len != len;
-
-    for (size_t i = 0; i < input->len; i++)
-        differs |= (unsigned char)(input->text[i] ^ password[len == 0 ? 0 : i % len]);
-    return differs == 0;
-}
-
-/* The only user is "default", as Redis clients expect. On failure, writes an error reply and returns false. */
+/* The user "default" matches any token, because Redis clients send it if they have no user name. On failure, writes an
+ * error reply and returns false; the connection keeps its previous token. */
 static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *input)
 {
-    const char *password = call->server->password;
+    struct access_client c = call->client->access;
 
-    if (password == NULL) {
-        (void)command_fail(call, ERR_BADARG, "this server has no password; omit AUTH");
+    if (call->server->tokens == NULL) {
+        (void)command_fail(call, ERR_BADARG, "this server has no password or tokens; omit AUTH");
         return false;
     }
-    if ((user != NULL && !command_is(user, "default")) || !is_password(password, input)) {
+    access_login(&c, call->server->tokens, input->text);
+    if (!access_is_authenticated(&c) ||
+        (user != NULL && !command_is(user, PASSWORD_NAME) && !command_is(user, access_name(&c)))) {
         call->client->auth_failures++;
-        (void)command_fail(call, ERR_NOAUTH, "invalid password or user (the only user is \"default\")");
+        (void)command_fail(call, ERR_NOAUTH, "invalid password, token or token name");
         return false;
     }
-    call->client->is_authenticated = true;
+    call->client->access = c;
     return true;
 }
 
@@ -102,13 +93,13 @@ enum command_outcome command_hello(struct command_call *call)
             name = &call->argv[i + 1];
             i += 2;
         } else {
-            return command_bad_arg(call, i, "AUTH default <password> or SETNAME <name>");
+            return command_bad_arg(call, i, "AUTH default <token> or SETNAME <name>");
         }
     }
     if (auth != NULL && !authenticate(call, &auth[0], &auth[1]))
         return COMMAND_REPLIED;
-    if (call->server->password != NULL && !call->client->is_authenticated)
-        return command_fail(call, ERR_NOAUTH, "authentication required: send HELLO 3 AUTH default <password>");
+    if (!access_allows(&call->client->access, RIGHT_ANY, NULL))
+        return command_fail(call, ERR_NOAUTH, "authentication required: send HELLO 3 AUTH default <token>");
     if (name != NULL && !set_name(call, name))
         return COMMAND_REPLIED;
     call->client->is_resp3 = call->reply.is_resp3 = is_resp3;
@@ -169,7 +160,8 @@ enum command_outcome command_reset(struct command_call *call)
 
     watch_free(c->watch);
     c->watch = NULL;
-    c->is_resp3 = call->reply.is_resp3 = c->is_authenticated = false;
+    c->is_resp3 = call->reply.is_resp3 = false;
+    access_login(&c->access, call->server->tokens, NULL);
     c->name[0] = '\0';
     resp_simple(&call->reply, "RESET");
     return COMMAND_REPLIED;

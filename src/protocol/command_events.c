@@ -9,6 +9,11 @@
 #define US_PER_S       1000000
 #define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
 
+static bool may_read(const struct command_call *call, const char *service)
+{
+    return access_allows(&call->client->access, RIGHT_READ, service);
+}
+
 /* ── EVENTS ── */
 
 void command_write_alert(struct resp_writer *w, const struct alert_event *n)
@@ -48,13 +53,15 @@ enum command_outcome command_events(struct command_call *call)
         return command_bad_arg(call, count_at + 1, "a number");
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
+    if (service != NULL && !command_authorize(call, RIGHT_READ, service))
+        return COMMAND_REPLIED;
     if (service != NULL)
         (void)label_fold(service, folded);
     for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
-        n += alert_event_matches(x, folded);
+        n += alert_event_matches(x, folded) && may_read(call, x->service);
     resp_array(&call->reply, n < count ? n : count);
     for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
-        if (alert_event_matches(x, folded) && n-- <= count)
+        if (alert_event_matches(x, folded) && may_read(call, x->service) && n-- <= count)
             command_write_alert(&call->reply, x);
     return COMMAND_REPLIED;
 }
@@ -67,10 +74,12 @@ static enum command_outcome list_silences(struct command_call *call)
     struct notify_silence x;
     size_t n = 0;
 
-    while (notify_silence_at(s->notify, n, &x))
-        n++;
+    for (size_t i = 0; notify_silence_at(s->notify, i, &x); i++)
+        n += may_read(call, x.service);
     resp_array(&call->reply, n);
     for (size_t i = 0; notify_silence_at(s->notify, i, &x); i++) {
+        if (!may_read(call, x.service))
+            continue;
         uint64_t remaining_us = x.until_us > s->time->wall_us ? x.until_us - s->time->wall_us : 0;
         resp_map(&call->reply, 3);
         resp_field_text(&call->reply, "service", x.service);
@@ -89,6 +98,8 @@ enum command_outcome command_silence(struct command_call *call)
 
     if (call->argc == 1)
         return list_silences(call);
+    if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
+        return COMMAND_REPLIED;
     if (call->argc == 2)
         return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
                             call->argv[1].text);

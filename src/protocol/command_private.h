@@ -31,6 +31,9 @@ enum command_outcome command_ok(struct command_call *call);
 /* Replies with an error saying that argv[at] is invalid and what was expected instead. */
 enum command_outcome command_bad_arg(struct command_call *call, size_t at, const char *expected);
 
+/* Returns the result of access_allows. If it is false, writes a -NOAUTH or -NOPERM reply. */
+bool command_authorize(struct command_call *call, enum access_right right, const char *service) MUST_CHECK;
+
 /* Returns true if the argument equals the keyword, ignoring case. */
 bool command_is(const struct resp_arg *a, const char *keyword);
 /* Parses an unsigned 64-bit decimal number. Returns false if the argument is invalid or overflows. */

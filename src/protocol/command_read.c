@@ -59,7 +59,7 @@ enum command_outcome command_pick(struct command_call *call)
 bool command_is_consistent(const struct command *cmd, const struct command_call *call)
 {
     return cmd->run == command_list && call->argc > 1 && command_is(&call->argv[call->argc - 1], "CONSISTENT") &&
-           !call->client->is_node && (call->client->is_authenticated || call->server->password == NULL);
+           !call->client->is_node && access_allows(&call->client->access, RIGHT_ANY, NULL);
 }
 
 /* LIST [<service>] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
@@ -75,7 +75,9 @@ enum command_outcome command_list(struct command_call *call)
         n--;
     if (n == 2 && service_name_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
-    if (listing_new(call->server, n == 2 ? call->argv[1].text : NULL, &listing) != 0)
+    if (n == 2 && !command_authorize(call, RIGHT_READ, call->argv[1].text))
+        return COMMAND_REPLIED;
+    if (listing_new(call->server, &call->client->access, n == 2 ? call->argv[1].text : NULL, &listing) != 0)
         return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
         listing_free(listing);

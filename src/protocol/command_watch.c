@@ -29,6 +29,8 @@ enum command_outcome command_watch(struct command_call *call)
         return command_bad_arg(call, from_at + 1, "the revision number of the last change received");
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
+    if (service != NULL && !command_authorize(call, RIGHT_READ, service))
+        return COMMAND_REPLIED;
     if (watch_is_subscription(call->client->watch))
         return command_fail(
             call, ERR_BADARG,
@@ -75,6 +77,9 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
     for (size_t i = 1; i < call->argc; i++)
         if (!(is_pattern ? pattern_check(&call->argv[i], &e) : channel_check(&call->argv[i], &e)))
             return command_fail(call, ERR_BADARG, "argument %zu: %s", i, e.text);
+    for (size_t i = 1; !is_pattern && i < call->argc; i++)
+        if (!command_is(&call->argv[i], "*") && !command_authorize(call, RIGHT_READ, call->argv[i].text))
+            return COMMAND_REPLIED;
     if (c->watch != NULL && !watch_is_subscription(c->watch))
         return command_fail(call, ERR_BADARG, "cannot subscribe while WATCH is active; use another connection");
     if (c->watch == NULL && watch_new_subscription(call->server, &c->watch) != 0)

@@ -11,6 +11,7 @@
 #define MS_PER_S 1000
 
 struct listing {
+    const struct access_client *client;
     struct registry_cursor cursor;
     uint64_t remaining; /* array items still to be written */
     bool has_begun, lists_services;
@@ -190,7 +191,16 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
 
 /* ── iteration ── */
 
-int listing_new(const struct command_server *s, const char *service, struct listing **out)
+static const struct service *next_service(struct listing *l)
+{
+    const struct service *s;
+    while ((s = registry_walk_service(&l->cursor)) != NULL && !access_allows(l->client, RIGHT_READ, s->name))
+        continue;
+    return s;
+}
+
+int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
+                struct listing **out)
 {
     struct service *found = service != NULL ? registry_service(s->registry, service) : NULL;
     struct listing *l = calloc(1, sizeof(*l));
@@ -201,6 +211,13 @@ int listing_new(const struct command_server *s, const char *service, struct list
     registry_counts(s->registry, &counts);
     l->lists_services = service == NULL;
     l->remaining = service == NULL ? counts.services : found != NULL ? found->n_registered : 0;
+    l->client = client;
+    if (service == NULL && !access_allows(client, RIGHT_READ, NULL)) {
+        registry_walk(s->registry, NULL, &l->cursor);
+        for (l->remaining = 0; next_service(l) != NULL;)
+            l->remaining++;
+        registry_walk_end(&l->cursor);
+    }
     registry_walk(s->registry, found, &l->cursor);
     *out = l;
     return 0;
@@ -216,7 +233,7 @@ void listing_free(struct listing *l)
 
 static void write_next(struct listing *l, const struct command_server *s, struct resp_writer *out)
 {
-    const struct service *service = l->lists_services ? registry_walk_service(&l->cursor) : NULL;
+    const struct service *service = l->lists_services ? next_service(l) : NULL;
     const struct instance *i = l->lists_services ? NULL : registry_walk_instance(&l->cursor);
 
     if (service != NULL)

@@ -14,8 +14,10 @@
 
 struct listing;
 
-/* Lists the instances of `service` (none if it is unknown), or all services if it is NULL. Returns 0 or ERR_NOMEM. */
-int listing_new(const struct command_server *s, const char *service, struct listing **out) MUST_CHECK;
+/* Lists the instances of `service` (none if it is unknown), or if it is NULL, all services that the client may read.
+ * Borrows `client`. Returns 0 or ERR_NOMEM. */
+int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
+                struct listing **out) MUST_CHECK;
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
 /* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);

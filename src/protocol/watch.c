@@ -246,25 +246,26 @@ static void write_change(struct watch *w, struct resp_writer *out, const struct 
 /* ── snapshot ── */
 
 /* Returns the next instance of the snapshot, or NULL at the end. */
-static const struct instance *next_instance(struct watch *w)
+static const struct instance *next_instance(struct watch *w, const struct access_client *client)
 {
     const struct instance *i;
 
-    while ((i = registry_walk_instance(&w->walk)) == NULL)
+    while ((i = registry_walk_instance(&w->walk)) == NULL || !access_allows(client, RIGHT_READ, i->service->name))
         if (w->service[0] != '\0' || registry_walk_service(&w->walk) == NULL)
             return NULL;
     return i;
 }
 
 /* Continues the snapshot. Returns false if the output reached length `end` before the snapshot was complete. */
-static bool write_snapshot(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t end)
+static bool write_snapshot(struct watch *w, const struct command_server *s, const struct access_client *client,
+                           struct resp_writer *out, size_t end)
 {
     const struct instance *i;
 
     while (w->in_snapshot) {
         if (out->out->len >= end || out->out->failed)
             return false;
-        if ((i = next_instance(w)) == NULL) {
+        if ((i = next_instance(w, client)) == NULL) {
             end_snapshot(w);
             break;
         }
@@ -279,8 +280,8 @@ bool watch_is_lost(const struct watch *w, const struct command_server *s)
     return !w->is_alert_stream && !changelog_covers(s->changelog, w->revision);
 }
 
-static enum watch_result pump_events(struct watch *w, const struct command_server *s, struct resp_writer *out,
-                                     size_t end)
+static enum watch_result pump_events(struct watch *w, const struct command_server *s,
+                                     const struct access_client *client, struct resp_writer *out, size_t end)
 {
     const struct alert_event *n;
 
@@ -288,7 +289,7 @@ static enum watch_result pump_events(struct watch *w, const struct command_serve
         if (out->out->len >= end || out->out->failed)
             return WATCH_MORE;
         w->revision = n->number;
-        if (!alert_event_matches(n, w->service))
+        if (!alert_event_matches(n, w->service) || !access_allows(client, RIGHT_READ, n->service))
             continue;
         resp_push(out, 3);
         resp_text(out, "event");
@@ -301,22 +302,24 @@ static enum watch_result pump_events(struct watch *w, const struct command_serve
     return WATCH_CURRENT;
 }
 
-enum watch_result watch_pump(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t budget)
+enum watch_result watch_pump(struct watch *w, const struct command_server *s, const struct access_client *client,
+                             struct resp_writer *out, size_t budget)
 {
     size_t end = out->out->len + budget;
     const struct change *c;
     unsigned scanned = 0;
 
     if (w->is_alert_stream)
-        return pump_events(w, s, out, end);
+        return pump_events(w, s, client, out, end);
     if (watch_is_lost(w, s))
         return WATCH_LOST;
-    if (!write_snapshot(w, s, out, end))
+    if (!write_snapshot(w, s, client, out, end))
         return WATCH_MORE;
     while ((c = changelog_after(s->changelog, w->revision)) != NULL) {
         if (out->out->len >= end || out->out->failed || scanned++ == SCAN_MAX)
             return WATCH_MORE;
-        write_change(w, out, c);
+        if (access_allows(client, RIGHT_READ, c->service))
+            write_change(w, out, c);
         w->revision = c->revision;
     }
     if (registry_revision(s->registry) > w->revision)

@@ -49,7 +49,8 @@ enum watch_result {
 /* Returns true if watch_pump would return WATCH_LOST. Use it when the output buffer has no room for frames. */
 bool watch_is_lost(const struct watch *w, const struct command_server *s);
 
-/* Writes about `budget` bytes of frames to `out`. `budget` must be nonzero. */
-enum watch_result watch_pump(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t budget);
+/* Writes about `budget` bytes of frames about the services that the client may read. `budget` must be nonzero. */
+enum watch_result watch_pump(struct watch *w, const struct command_server *s, const struct access_client *client,
+                             struct resp_writer *out, size_t budget);
 
 #endif

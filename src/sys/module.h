@@ -69,7 +69,8 @@ struct module_status {
 /* Objects that modules share. All are borrowed, and valid from the stage that creates them until `stop`. The types are
  * opaque here, so a module can use only those of the features before it in the dependency order. */
 struct module_env {
-    const struct config *config; /* Replaced by a reload. The initial one stays valid until the process exits. */
+    const struct config *config;        /* Replaced by a reload. The initial one stays valid until the process exits. */
+    const struct access_tokens *tokens; /* replaced together with `config` */
     const struct sockets *sockets;
     unsigned n_workers;
     size_t max_probe_connections; /* number of connections that may stay open between probes */

@@ -9,7 +9,7 @@
 
 static bool is_visible(const struct http_call *call, const char *folded, const struct alert_event *n)
 {
-    return alert_event_matches(n, folded) && (n->service == NULL || http_is_allowed(call, RIGHT_READ, n->service));
+    return alert_event_matches(n, folded) && http_is_allowed(call, RIGHT_READ, n->service);
 }
 
 enum http_outcome api_history(struct http_call *call)

@@ -151,7 +151,7 @@ static enum http_outcome openapi(struct http_call *call)
 }
 
 const struct http_route http_openapi_routes[] = {
-    {HTTP_GET, "/v1/openapi.json", RIGHT_NONE, openapi, .query = "pretty",
+    {HTTP_GET, "/v1/openapi.json", RIGHT_ANY, openapi, .query = "pretty",
      .help = "Returns the OpenAPI description of this API."},
     {.pattern = NULL},
 };

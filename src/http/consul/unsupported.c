@@ -53,7 +53,7 @@ static enum http_outcome refuse(struct http_call *call)
 
 const struct http_route *consul_unsupported_route(const char *path)
 {
-    static const struct http_route route = {.pattern = "", .right = RIGHT_NONE, .run = refuse};
+    static const struct http_route route = {.pattern = "", .right = RIGHT_ANY, .run = refuse};
     return find_feature(path) != NULL ? &route : NULL;
 }
 

@@ -11,14 +11,13 @@
 #include "http/io/module.h"
 #include "http/io/server.h"
 #include "http/options.h"
-#include "http/tokens.h"
 #include "net/netconf.h"
 #include "net/sockets.h"
 #include "net/tls.h"
 #include "notify/io/module.h"
 #include "sys/secret.h"
 
-#define FILE_MAX (1024 * 1024) /* maximum size of a PEM or token file, in bytes */
+#define FILE_MAX (1024 * 1024) /* maximum size of a PEM file, in bytes */
 
 struct http_state {
     struct module_env *env;
@@ -32,28 +31,6 @@ struct http_state {
 static bool is_enabled(const struct config *c)
 {
     return http_config(c)->n_listen + http_config(c)->n_tls_listen > 0;
-}
-
-static int load_tokens(struct config *c, void **files, struct err *e)
-{
-    const char *path = http_config(c)->tokens;
-    struct http_tokens *tokens = NULL;
-    char *text;
-    size_t len;
-    if (path == NULL)
-        return 0;
-    int rc = secret_load(path, "tokens", FILE_MAX, true, &text, &len, e);
-    if (rc == 0) {
-        rc = http_tokens_parse(text, len, path, &tokens, e);
-        secret_free(text);
-    }
-    *files = tokens;
-    return rc;
-}
-
-static void free_tokens(void *tokens)
-{
-    http_tokens_free(tokens);
 }
 
 static int read_tls_files(void *self, struct module_env *env, struct err *e)
@@ -116,7 +93,7 @@ static void set_address(struct http_state *s)
     }
 }
 
-static int start(void *self, struct module_env *env, const void *tokens, struct err *e)
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
 {
     struct http_state *s = self;
     bool has_tls = s->certificate_path != NULL;
@@ -127,16 +104,16 @@ static int start(void *self, struct module_env *env, const void *tokens, struct 
     wipe_tls_files(s);
     if (rc != 0)
         return rc;
-    httpd_configure(s->httpd, env->config, tokens);
+    httpd_configure(s->httpd, env->config, env->tokens);
     rc = listen_to(s, &env->sockets->http, false);
     return rc == 0 ? listen_to(s, &env->sockets->http_tls, true) : rc;
 }
 
 /* Tools that renew certificates usually request a reload, but the server may no longer be able to read the key. */
-static void reloaded(void *self, const void *tokens)
+static void reloaded(void *self, const void *files)
 {
     struct http_state *s = self;
-    httpd_configure(s->httpd, s->env->config, tokens);
+    httpd_configure(s->httpd, s->env->config, s->env->tokens);
     uint64_t digest = s->certificate_digest != 0 ? netconf_file_digest(s->certificate_path) : 0;
     if (digest != 0 && digest != s->certificate_digest) {
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "reason",
@@ -196,8 +173,6 @@ const struct module http_module = {
     .size = sizeof(struct http_state),
     .stage = MODULE_STAGE_RESTORED,
     .is_enabled = is_enabled,
-    .load = load_tokens,
-    .unload = free_tokens,
     .open = read_tls_files,
     .start = start,
     .reloaded = reloaded,

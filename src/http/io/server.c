@@ -246,7 +246,7 @@ void httpd_free(struct httpd *h)
     free(h);
 }
 
-void httpd_configure(struct httpd *h, const struct config *c, const struct http_tokens *tokens)
+void httpd_configure(struct httpd *h, const struct config *c, const struct access_tokens *tokens)
 {
     h->config = http_config(c);
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};

@@ -241,7 +241,8 @@ static void read_headers(struct exchange *x, const char *method)
     r->is_probe = header(x, CHECK_PROBE_HEADER) != NULL;
     r->origin = header(x, "Origin");
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
-    r->peer = x->peer->address[0] != '\0' ? x->peer->address : NULL;
+    r->client = x->peer->client;
+    r->peer = r->client.is_local ? NULL : r->client.address;
     r->last_event_id = header(x, "Last-Event-ID");
     r->if_none_match = header(x, "If-None-Match");
     r->accept = header(x, "Accept");

@@ -18,6 +18,7 @@
 
 #include "base/hash.h"
 #include "http/io/server_private.h"
+#include "net/acl.h"
 #include "net/sockopt.h"
 
 #define HANGUP_BATCH  256
@@ -42,16 +43,6 @@ static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
     else if (from->ss_family == AF_INET6)
         memcpy(out, &((const struct sockaddr_in6 *)from)->sin6_addr, 16);
     return from->ss_family == AF_INET || from->ss_family == AF_INET6;
-}
-
-/* Returns true if the client is on this machine: it uses a loopback address or the socket's own address. */
-static bool is_local_client(int fd, const struct sockaddr_storage *from, const uint8_t address[16])
-{
-    struct sockaddr_storage local = {.ss_family = AF_UNIX};
-    socklen_t len = sizeof(local);
-    uint8_t local_address[16];
-    return getsockname(fd, (struct sockaddr *)&local, &len) != 0 || !address_of(&local, local_address) ||
-           memcmp(local_address, address, 16) == 0 || (from->ss_family == AF_INET && address[0] == 127);
 }
 
 static struct httpd_source *source_find(struct httpd *h, const uint8_t address[16], uint64_t hash)
@@ -146,14 +137,12 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
         (void)shutdown(fd, SHUT_RDWR);
         return;
     }
-    *p = (struct http_connection){.httpd = h, .fd = fd};
+    *p = (struct http_connection){.httpd = h, .fd = fd, .client.is_http = true};
     wheel_entry_init(&p->deadline);
     peer_arm_timeout(p);
-    if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address)) {
+    if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address))
         p->source = source_ref(h, address);
-        if (!is_local_client(fd, &from, address))
-            inet_ntop(from.ss_family, address, p->address, sizeof(p->address));
-    }
+    acl_identify(fd, &p->client);
     struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
     (void)epoll_ctl(h->hangups, EPOLL_CTL_ADD, fd, &ev); /* on failure, the next send detects a disconnect */
     h->counts.accepted++;

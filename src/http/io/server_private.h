@@ -36,12 +36,12 @@ struct httpd_source {
 struct http_connection {
     struct httpd *httpd;
     int fd;
-    struct wheel_entry deadline;    /* request timeout; armed until a complete request arrives */
-    struct httpd_source *source;    /* per-address connection counter, or NULL if not counted */
-    char address[INET6_ADDRSTRLEN]; /* the client's IP address, or "" if the client is on this machine */
-    struct exchange *exchange;      /* the request that is being answered */
-    bool is_verified;               /* the client certificate is valid or not required */
-    bool is_hung_up;                /* the client has closed at least its sending side */
+    struct wheel_entry deadline; /* request timeout; armed until a complete request arrives */
+    struct httpd_source *source; /* per-address connection counter, or NULL if not counted */
+    struct access_client client;
+    struct exchange *exchange; /* the request that is being answered */
+    bool is_verified;          /* the client certificate is valid or not required */
+    bool is_hung_up;           /* the client has closed at least its sending side */
 };
 
 /* A request and its response. */

@@ -7,7 +7,6 @@
 #include "net/sockets.h"
 #include "notify/io/module.h"
 #include "protocol/io/server.h"
-#include "sys/secret.h"
 
 struct protocol_state {
     struct module_env *env;
@@ -65,21 +64,13 @@ static void start_test(void *self, const char *name, uint64_t request)
 
 /* ── module ── */
 
-static int load(struct config *c, void **files, struct err *e)
-{
-    char *password = NULL;
-    int rc = password_load(c->registry.password_file, "password_file", &password, e);
-    *files = password;
-    return rc;
-}
-
-static void reloaded(void *self, const void *password)
+static void reloaded(void *self, const void *files)
 {
     struct protocol_state *p = self;
     const struct config *c = p->env->config;
     const struct protocol_limits limits = {
         .clients = c->registry.clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
-    protocol_server_configure(p->server, &limits, &c->registry.options, password);
+    protocol_server_configure(p->server, &limits, &c->registry.options, p->env->tokens);
 }
 
 static int start(void *self, struct module_env *env, const void *files, struct err *e)
@@ -135,8 +126,6 @@ static void stop(void *self)
 const struct module protocol_module = {
     .size = sizeof(struct protocol_state),
     .stage = MODULE_STAGE_CORE,
-    .load = load,
-    .unload = secret_free,
     .start = start,
     .reloaded = reloaded,
     .on_event = on_event,

@@ -315,13 +315,16 @@ void protocol_server_free(struct protocol_server *c)
 }
 
 void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
-                               const struct registry_options *registry, const char *password)
+                               const struct registry_options *registry, const struct access_tokens *tokens)
 {
     c->limits = *limits;
     if (c->limits.clients > 1U << CONN_SLOT_BITS)
         c->limits.clients = 1U << CONN_SLOT_BITS;
     c->shared.options = registry;
-    c->shared.password = password;
+    c->shared.tokens = tokens;
+    for (uint32_t i = 0; i < c->n_slots; i++)
+        if (c->slots[i].conn != NULL)
+            conn_reauthorize(c->slots[i].conn);
 }
 
 void protocol_server_pause(struct protocol_server *c, bool is_paused)

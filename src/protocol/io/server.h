@@ -34,9 +34,9 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
 void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
-/* Applies new settings from the next request on; existing connections stay open. Borrows `registry` and `password`. */
+/* Applies new settings from the next request on. Borrows `registry` and `tokens`; the old tokens must still exist. */
 void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
-                               const struct registry_options *registry, const char *password);
+                               const struct registry_options *registry, const struct access_tokens *tokens);
 
 /* Sets whether the registry is still loading. Commands that read it are rejected meanwhile. */
 void protocol_server_set_starting(struct protocol_server *c, bool is_starting);

@@ -49,6 +49,14 @@ static void record_address(struct command_client *client, int fd)
     client->address_len = (uint8_t)from.len;
 }
 
+static void update_pre_auth(struct conn *c)
+{
+    if (c->server->shared.tokens == NULL || access_is_authenticated(&c->client.access) || c->client.is_node)
+        list_remove(&c->pre_auth);
+    else if (list_is_empty(&c->pre_auth))
+        list_push(&c->server->pre_auth, &c->pre_auth);
+}
+
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
 {
     struct conn *c = calloc(1, sizeof(*c));
@@ -62,13 +70,14 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     list_init(&c->watching);
     list_init(&c->closing);
     list_init(&c->pre_auth);
-    if (server->shared.password != NULL)
-        list_push(&server->pre_auth, &c->pre_auth);
     buf_init(&c->in, 0);
     buf_init(&c->out, server->limits.output_max + CONN_OUTPUT_SOFT);
     reply_fifo_init(&c->pending);
     command_client_init(&c->client, ++server->last_client);
     record_address(&c->client, fd);
+    acl_identify(fd, &c->client.access);
+    access_login(&c->client.access, server->shared.tokens, NULL);
+    update_pre_auth(c);
     ev_io_init(&c->io, on_ready, fd, EV_READ);
     ev_io_start(server->loop, &c->io);
     return c;
@@ -122,6 +131,13 @@ static void conn_abort(struct conn *c)
     c->is_ending = c->is_eof = true;
     c->has_frames = false;
     conn_mark_dirty(c);
+}
+
+void conn_reauthorize(struct conn *c)
+{
+    if (!access_reload(&c->client.access, c->server->shared.tokens) && c->is_streaming)
+        conn_abort(c);
+    update_pre_auth(c);
 }
 
 /* ── requests ── */
@@ -287,8 +303,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     reply_end(c, out, mark);
     c->is_ending |= outcome == COMMAND_CLOSE;
     log_auth_failure(c);
-    if (c->client.is_authenticated || c->client.is_node)
-        list_remove(&c->pre_auth);
+    update_pre_auth(c);
     if (c->client.watch != watch)
         update_watchers(c);
     if (c->client.watch != watch || c->client.listing != NULL)
@@ -342,7 +357,7 @@ static size_t request_max(const struct conn *c)
 {
     size_t max = c->server->limits.line_max;
 
-    return list_is_empty(&c->pre_auth) || max < PRE_AUTH_MAX ? max : PRE_AUTH_MAX;
+    return c->client.access.token != NULL || c->client.is_node || max < PRE_AUTH_MAX ? max : PRE_AUTH_MAX;
 }
 
 /* Parses and runs requests, and returns the bytes consumed. The caller must submit the remaining batched renewals. */

@@ -61,7 +61,7 @@ static bool write_list(struct conn *c, size_t budget)
 static bool write_frames(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
-    enum watch_result r = watch_pump(c->client.watch, &c->server->shared, &w, budget);
+    enum watch_result r = watch_pump(c->client.watch, &c->server->shared, &c->client.access, &w, budget);
 
     c->has_frames = r == WATCH_MORE;
     return r != WATCH_LOST && !c->out.failed;

@@ -97,6 +97,9 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot);
 void conn_free(struct conn *c); /* frees the memory and socket but not the slot; see conn_release */
 /* Queues the connection for a flush at the end of the event loop iteration. */
 void conn_mark_dirty(struct conn *c);
+/* Applies new tokens. If the client's rights change, a connection with a watch or LIST closes. Any other stays open, so
+ * that the client can send AUTH again without losing its session. */
+void conn_reauthorize(struct conn *c);
 /* Runs the buffered requests of a connection that was waiting. */
 void conn_resume(struct conn *c);
 void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */

@@ -7,7 +7,6 @@
 #include "base/must.h"
 #include "http/cache.h"
 #include "http/consul/ids.h"
-#include "http/tokens.h"
 
 #define REQUEST_ID 1
 
@@ -91,7 +90,9 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                              .store = w->store};
     must(core_new(&deps, &callbacks, &w->core) == 0);
     core_add_reply_handler(w->core, on_reply, w);
-    must(tokens == NULL || http_tokens_parse(tokens, strlen(tokens), "tokens", &w->tokens, &e) == 0);
+    must(tokens == NULL ||
+         access_tokens_new(&(struct access_sources){.path = "tokens", .text = tokens, .len = strlen(tokens)},
+                           &w->tokens, &e) == 0);
     w->server = (struct http_server){.deps = core_deps(w->core),
                                      .alert_events = w->alert_events,
                                      .options = &w->options,
@@ -116,7 +117,7 @@ void http_fixture_fini(struct http_fixture *w)
     buf_fini(&w->body);
     http_cache_free(w->server.cache);
     http_ids_free(w->server.ids);
-    http_tokens_free(w->tokens);
+    access_tokens_free(w->tokens);
     core_free(w->core);
     changelog_free(w->changelog);
     alert_tracker_free(w->alert_events);

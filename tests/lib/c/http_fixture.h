@@ -23,7 +23,7 @@ struct http_fixture {
     struct loop_time time;
     struct http_server server;
     struct http_waiters waiters;
-    struct http_tokens *tokens;
+    struct access_tokens *tokens;
     const struct effect *answer;    /* Unused. */
     struct http_call *pending_call; /* The call that is waiting for the core's reply, or NULL. */
     enum http_outcome outcome;      /* Result of the latest http_call_run. */

@@ -120,6 +120,7 @@ static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
 static void connect_client(struct protocol_fixture *w, uint64_t id)
 {
     command_client_init(&w->client, id);
+    access_login(&w->client.access, w->tokens, NULL);
     reply_fifo_init(&w->pending_replies);
     w->progress = (struct resp_progress){0};
     w->is_closed = false;
@@ -182,6 +183,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                              .store = w->store};
     must(core_new(&deps, &callbacks, &w->core) == 0);
     core_add_reply_handler(w->core, on_reply, w);
+    must(password == NULL || access_tokens_new(&(struct access_sources){.password = password}, &w->tokens, NULL) == 0);
     w->server = (struct command_server){.registry = w->registry,
                                         .publisher = deps.publisher,
                                         .host_instances = w->host_instances,
@@ -193,7 +195,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .version = "0.1.0",
                                         .collect = collect_registry,
                                         .collect_arg = w->registry,
-                                        .password = password};
+                                        .tokens = w->tokens};
     resp_request_init(&w->request);
     buf_init(&w->in, 0);
     buf_init(&w->out, OUTPUT_MAX);
@@ -213,6 +215,7 @@ void protocol_fixture_fini(struct protocol_fixture *w)
     host_cache_free(w->host_cache);
     store_memory.close(w->store);
     registry_free(w->registry);
+    access_tokens_free(w->tokens);
     resp_request_fini(&w->request);
     buf_fini(&w->in);
     buf_fini(&w->out);
@@ -319,7 +322,7 @@ void protocol_feed(struct protocol_fixture *w, const void *data, size_t len)
     core_tick(w->core, &w->time);
     out = writer(w);
     if (w->client.watch != NULL && !w->is_closed)
-        w->is_closed = watch_pump(w->client.watch, &w->server, &out, OUTPUT_MAX / 2) == WATCH_LOST;
+        w->is_closed = watch_pump(w->client.watch, &w->server, &w->client.access, &out, OUTPUT_MAX / 2) == WATCH_LOST;
 }
 
 const char *protocol_exchange(struct protocol_fixture *w, const char *text)

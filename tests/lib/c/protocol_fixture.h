@@ -26,6 +26,7 @@ struct protocol_fixture {
     struct notify *notify;
     struct core *core;
     struct loop_time time;
+    struct access_tokens *tokens;
     struct command_server server;
     /* State of the single client connection. */
     struct command_client client;

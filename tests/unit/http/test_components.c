@@ -13,7 +13,6 @@
 #include "http/consul/regex.h"
 #include "http/manual.h"
 #include "http/target.h"
-#include "http/tokens.h"
 #include "http/waiters.h"
 #include "tests/lib/c/source_file.h"
 
@@ -75,50 +74,6 @@ static void invalid_targets_are_rejected(void **state)
     const char *args[HTTP_ARGS_MAX];
     assert_int_equal(http_target_parse(path, &t), 0);
     assert_int_equal(http_target_args(&t, "/x/:y", args), ERR_BADARG);
-}
-
-/* ── tokens ── */
-
-static void tokens_grant_configured_permissions(void **state)
-{
-    static const char text[] =
-        "# comment\n\nadmin 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\nall - read=web";
-    struct http_tokens *t;
-    struct err e;
-    assert_int_equal(http_tokens_parse(text, strlen(text), "f", &t, &e), 0);
-    const struct http_token *ci = http_tokens_find(t, "12345678"), *all = http_tokens_find(t, NULL);
-    assert_null(http_tokens_find(t, "12345679"));
-    assert_null(http_tokens_find(t, "1234567"));
-    assert_true(http_token_allows(http_tokens_find(t, "3f0e7a6c"), RIGHT_WRITE, "anything"));
-    assert_true(http_token_allows(ci, RIGHT_WRITE, "Web") && http_token_allows(ci, RIGHT_WRITE, "api-v2"));
-    assert_false(http_token_allows(ci, RIGHT_WRITE, "webs"));
-    assert_true(http_token_allows(ci, RIGHT_READ, "webs"));
-    assert_true(http_token_allows(all, RIGHT_READ, "web"));
-    assert_false(http_token_allows(all, RIGHT_WRITE, "web") || http_token_allows(all, RIGHT_READ, "db"));
-    http_tokens_free(t);
-}
-
-static void token_file_errors_name_the_line(void **state)
-{
-    static const struct {
-        const char *text, *error;
-    } rows[] = {
-        {"a 12345678\n", "f:1: expected NAME TOKEN"},
-        {"\na 1234567 read=*\n", "f:2: a token must have 8 to 255"},
-        {"a 12345678 reads=*\n", "f:1: expected read=SERVICES or write=SERVICES: \"reads=*\""},
-        {"a 12345678 read=a*b\n", "f:1: expected a service name, or a prefix followed by '*': \"a*b\""},
-        {"a 12345678 read=\n", "f:1: expected a service name, or"},
-        {"a 12345678 read=*\nb 12345678 read=*\n", "f:2: duplicate token, already used by: \"a\""},
-        {"a 12345678 read=* write=* read=x more\n", "f:1: expected NAME TOKEN"},
-        {"# nothing\n", "f: the token file contains no tokens"},
-    };
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        struct http_tokens *t;
-        struct err e = {.text = ""};
-        assert_int_equal(http_tokens_parse(rows[i].text, strlen(rows[i].text), "f", &t, &e), ERR_BADARG);
-        if (strncmp(e.text, rows[i].error, strlen(rows[i].error)) != 0)
-            fail_msg("%s: %s", rows[i].text, e.text);
-    }
 }
 
 /* ── filters ── */
@@ -296,8 +251,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(targets_are_split_then_decoded),  cmocka_unit_test(only_last_argument_may_contain_slashes),
-        cmocka_unit_test(invalid_targets_are_rejected),    cmocka_unit_test(tokens_grant_configured_permissions),
-        cmocka_unit_test(token_file_errors_name_the_line), cmocka_unit_test(filters_are_parsed_and_evaluated),
+        cmocka_unit_test(invalid_targets_are_rejected),    cmocka_unit_test(filters_are_parsed_and_evaluated),
         cmocka_unit_test(regular_expressions_are_bounded), cmocka_unit_test(deep_and_long_filters_are_rejected),
         cmocka_unit_test(json_compact_and_pretty),         cmocka_unit_test(change_wakes_only_matching_waiters),
         cmocka_unit_test(man_page_lists_every_route),

@@ -329,7 +329,7 @@ static void password_is_required(void **state)
     expect_start("RENEW web a\n", "-NOAUTH authentication required: send");
     expect_start("PING\n", "-NOAUTH ");
     expect_start("HELLO 3\n", "-NOAUTH ");
-    expect_start("AUTH sesam\n", "-NOAUTH invalid password or user");
+    expect_start("AUTH sesam\n", "-NOAUTH invalid password, token");
     expect_start("AUTH sesamee\n", "-NOAUTH ");
     expect_start("AUTH \"\"\n", "-NOAUTH ");
     expect_start("AUTH root sesame\n", "-NOAUTH ");

@@ -56,7 +56,7 @@ static void run_numbered(const char *line, unsigned i)
 
 static void start_listing(const char *service)
 {
-    assert_int_equal(listing_new(&f.server, service, &list), 0);
+    assert_int_equal(listing_new(&f.server, &f.client.access, service, &list), 0);
 }
 
 /* Writes one chunk of at least one item. Returns true when the list is complete. */

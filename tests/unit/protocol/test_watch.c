@@ -176,7 +176,7 @@ static enum watch_result pump(struct watch *watch, size_t budget)
 {
     struct resp_writer out = {.out = &f.out};
 
-    return watch_pump(watch, &f.server, &out, budget);
+    return watch_pump(watch, &f.server, &f.client.access, &out, budget);
 }
 
 /* A snapshot is written in chunks. By the "live" marker, the client has received every instance. */

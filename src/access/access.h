@@ -1,0 +1,68 @@
+/* Access control for the rollcall protocol and HTTP. Control thread only. The token file has one token per line:
+ *
+ *     # name      token                                 rights
+ *     operators   3f0e7a6c-51f3-4a0e-9a55-0d4f8c1c2b7e  admin
+ *     ci          b1946ac92492d2347c6235b4d2611184      read=* write=web,api-*
+ *
+ * A pattern is a service name, or a prefix followed by '*'. Write implies read, and admin implies both for every
+ * service. Tokens may share a name. The token '-' applies to clients without a token. */
+#ifndef ACCESS_ACCESS_H
+#define ACCESS_ACCESS_H
+
+#include <netinet/in.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "base/err.h"
+
+#define TOKEN_NAME_MAX 63
+#define PASSWORD_NAME  "default" /* the password's token name, which is the default user of Redis clients */
+
+/* What an operation requires. No right is 0, so a table row without one is denied to every client. */
+enum access_right {
+    RIGHT_NONE = 1, /* public */
+    RIGHT_ANY,      /* any right at all; the handler omits the services that the client may not read */
+    RIGHT_CUSTOM,   /* like RIGHT_ANY; the handler determines the service and checks the right to it */
+    RIGHT_READ,     /* in a table row, the service is the first argument */
+    RIGHT_WRITE,
+    RIGHT_ADMIN,
+};
+
+struct access_tokens; /* A NULL set means that access control is off: every client is an anonymous administrator. */
+
+/* The identity of a client. */
+struct access_client {
+    const struct access_token *token; /* points into the current token set; NULL if the client has no rights */
+    bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
+    bool is_local;                    /* The client is on this machine. */
+    char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
+};
+
+/* Each source may be NULL. */
+struct access_sources {
+    const char *path, *text; /* the token file, which has `len` bytes */
+    size_t len;
+    const char *password;  /* becomes an admin token */
+    const char *anonymous; /* rights of clients without a token */
+};
+
+/* Builds a token set. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that starts with "PATH:LINE:". */
+int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e) MUST_CHECK;
+void access_tokens_free(struct access_tokens *t); /* accepts NULL */
+
+/* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. */
+void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
+/* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
+ * Returns true if the client keeps its token and its scopes. */
+bool access_reload(struct access_client *c, const struct access_tokens *t);
+
+/* The authorization function. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after label_fold. A glob
+ * pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
+bool access_allows(const struct access_client *c, enum access_right right, const char *service);
+bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
+const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
+
+/* Compares in a time that does not reveal how many bytes match. */
+bool access_secret_equals(const char *secret, const char *candidate);
+
+#endif
