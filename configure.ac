@@ -63,6 +63,8 @@ AS_IF([test $with_http = yes], [
   RC_PKG([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
 ])
 AC_SEARCH_LIBS([pthread_create], [pthread])
+# Functions that musl or an older glibc lacks. tests/libc reads this line.
+AC_CHECK_FUNCS([close_range scandirat strerrordesc_np])
 
 AC_ARG_ENABLE([tests], [AS_HELP_STRING([--disable-tests], [do not build the unit tests (they need cmocka)])],
   [], [enable_tests=yes])
@@ -89,7 +91,7 @@ AC_ARG_ENABLE([tsan], [AS_HELP_STRING([--enable-tsan], [build with ThreadSanitiz
 AS_IF([test "x$enable_tsan" = xyes], [RC_SANITIZE="-fsanitize=thread -fno-omit-frame-pointer"])
 AC_SUBST([RC_SANITIZE])
 AC_ARG_ENABLE([fuzzing], [AS_HELP_STRING([--enable-fuzzing],
-  [build the fuzz harnesses with libFuzzer (needs CC=clang and Debian's libclang-rt-14-dev)])])
+  [build the fuzz harnesses with libFuzzer (needs CC=clang and Debian's libclang-rt-dev)])])
 AM_CONDITIONAL([FUZZING_ON], [test "x$enable_fuzzing" = xyes])
 AS_IF([test "x$enable_fuzzing" = xyes],
   [RC_SANITIZE="-fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer"
@@ -101,6 +103,7 @@ AC_DEFINE_UNQUOTED([FREES_AT_EXIT], [$frees_at_exit],
 AS_IF([test "x$with_seccomp" = xyes && test -z "$RC_SANITIZE"], [has_seccomp=1], [has_seccomp=0])
 AC_DEFINE_UNQUOTED([HAVE_SECCOMP], [$has_seccomp],
   [1: the server filters its system calls; disabled with sanitizers, which need ptrace and unrestricted mmap])
+AM_CONDITIONAL([WITH_SECCOMP], [test $has_seccomp = 1])
 AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])])
 
 RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wno-unused-parameter"

@@ -7,42 +7,65 @@ packages_build="gcc libc6-dev make autoconf automake pkgconf libev-dev libldns-d
     libmicrohttpd-dev libgnutls28-dev libseccomp-dev"
 # Tools used by the demo.
 packages_try="bind9-dnsutils redis-tools"
-# Test dependencies. Tests of the Node.js Consul clients run only if npm is installed.
-packages_test="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3-dnspython python3-grpcio python3-redis
-    python3-aiosmtpd python3-consul python3-etcd3 curl bind9-dnsutils knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl
-    mandoc procps valgrind iproute2 systemd chromium chromium-driver openssh-client postgresql-client default-jdk-headless
-    musl-tools"
-# tests/lint
+# Unit tests and core system tests.
+packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3-dnspython python3-grpcio python3-redis
+    python3-aiosmtpd python3-consul curl bind9-dnsutils knot-dnsutils ldnsutils redis-tools netcat-openbsd
+    ca-certificates openssl mandoc procps iproute2"
+# The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
+packages_test="python3-etcd3 valgrind systemd chromium chromium-driver openssh-client postgresql-client
+    default-jdk-headless musl-tools $(command -v npm >/dev/null || echo nodejs npm)"
+# tests/lint, on Debian 12 only
 packages_lint="clang-format-14 flake8 shellcheck"
-# clang builds and fuzzing
-packages_clang="clang libclang-rt-14-dev"
+# Sanitizer builds and fuzzing
+packages_clang="clang libclang-rt-dev mold"
 # Dependencies of the test program that uses the etcd Go client. It takes about 70 seconds to compile.
 packages_go="golang-go golang-etcd-server-dev"
 # make distcheck
 packages_dist="xz-utils"
 # contrib/package
-packages_debian="debhelper dpkg-dev libcmocka-dev python3"
+packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3"
 
 # etcd is unpacked rather than installed, because installing it starts a server.
 packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
-packages_resolvers="bind9 dnsmasq-base libnetfilter-conntrack3 libnfnetlink0 libnftables1 libnftnl11 systemd-resolved libsystemd-shared
-    network-manager libcurl3-gnutls libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3 libnewt0.52
-    libnss-mdns avahi-daemon libavahi-common3 libavahi-core7 libdaemon0"
-# Third-party programs used by the tests, and their libraries. They are unpacked because installing starts servers.
-packages_unpacked="bind9-utils $packages_etcd haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx prometheus unbound
-    libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot nsd libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"
+packages_resolvers="bind9 dnsmasq-base systemd-resolved network-manager libnss-mdns avahi-daemon"
+# Third-party programs used by the tests. They are unpacked because installing them starts servers.
+packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers"
 
-# Downloads the packages of the list $2 and unpacks them into the directory $1. Does not need root.
-packages_unpack() {
-    mkdir -p "$1/archives" && cd "$1/archives" || return 1
-    echo "$2" | xargs apt-get download -q && for archive in *.deb; do
-        dpkg -x "$archive" .. || return 1
-    done
+# Prints the libraries that apt would install with the packages of the list $1. Their names differ between releases.
+# The C library is left out, because it works only with its own dynamic loader.
+packages_libraries() {
+    echo "$1" | xargs apt-get install --simulate --no-install-recommends |
+        awk '$1 == "Inst" && $2 ~ /^lib|-libs$/ && $2 !~ /^lib(c6|c-|js-)|-(dev|perl)$/ { print $2 }'
 }
 
-# Installs missing packages, as root or through sudo. Each argument is a list of packages.
+# Downloads the packages of the list $2 and their libraries, and unpacks them into the directory $1. Does not need root.
+packages_unpack() {
+    mkdir -p "$1/archives" && cd "$1/archives" || return 1
+    echo "$2 $(packages_libraries "$2")" | xargs apt-get download -q &&
+        printf '%s\n' ./*.deb | xargs -I ARCHIVE dpkg -x ARCHIVE ..
+}
+
+has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
+
+# Fails with a list of the programs among the arguments that are not installed.
+programs_need() {
+    missing=
+    for program; do
+        command -v "$program" >/dev/null || missing="$missing $program"
+    done
+    [ -n "$missing" ] || return 0
+    echo "missing programs:$missing; install them with the system's package manager" >&2
+    return 1
+}
+
+# Installs missing packages, as root or through sudo. Each argument is a list of packages. Without apt it installs
+# nothing, and source_copy and configure list what is missing.
 packages_need() {
+    if ! has_apt; then
+        echo "apt is not available; using the programs and libraries that are already installed"
+        return 0
+    fi
     missing=
     # shellcheck disable=SC2048 # The lists are split into package names.
     for package in $*; do
@@ -73,9 +96,12 @@ packages_need() {
 # Copies the source tree $1 to $2 without build artifacts and generates `configure` there, so that building does not
 # modify the original tree.
 source_copy() {
+    compiler=${CC:-cc}
+    programs_need "${compiler%% *}" make autoreconf automake pkg-config tar || return 1
     mkdir -p "$2"
     tar -C "$1" --exclude=./.git --exclude=./build --exclude='./build-*' --exclude=./autom4te.cache --exclude=./configure \
         --exclude=./config.status --exclude=./config.h --exclude=./Makefile --exclude='*.o' --exclude='*.a' \
-        --exclude=__pycache__ -cf - . | tar -C "$2" -xf -
+        --exclude=./proto --exclude=.deps --exclude=.dirstamp --exclude=./stamp-h1 --exclude='*.so' --exclude='*.trs' \
+        --exclude=__pycache__ -cf - . | tar -C "$2" --no-same-owner -xf -
     (cd "$2" && autoreconf -i)
 }

@@ -101,6 +101,7 @@ build() {
     fi
     caption "Building rollcall in $work"
     packages_need "$packages_build" "$packages_try"
+    programs_need dig redis-cli
     if ! { source_copy "$top" "$work/src" && mkdir "$work/build" && cd "$work/build" &&
         "$work/src/configure" -q --disable-tests && make -s -j"$(nproc)"; } >"$work/build.log" 2>&1; then
         tail -n 40 "$work/build.log" >&2

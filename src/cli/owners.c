@@ -2,6 +2,7 @@
  *
  * If a node is unreachable, is stalled or rejects the password, its instances are shown without a remaining lease time.
  * The essential data is already in the list, so the timeout is short. */
+#include "config.h" /* _GNU_SOURCE */
 #include "cli/owners.h"
 
 #include <stdlib.h>

@@ -219,36 +219,30 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
     return rc;
 }
 
-/* Sets the affinity before the thread starts, so that its data never enters another CPU's caches. */
-static int set_affinity(const struct worker *w, pthread_attr_t *attributes)
+/* Pins the running thread, because musl has no thread attribute for the affinity. Returns 0 or an errno value. */
+static int set_affinity(const struct worker *w)
 {
     cpu_set_t set;
     if (w->cpu == WORKER_ANY_CPU)
         return 0;
     CPU_ZERO(&set);
     CPU_SET((unsigned)w->cpu, &set);
-    return pthread_attr_setaffinity_np(attributes, sizeof(set), &set);
+    return pthread_setaffinity_np(w->thread, sizeof(set), &set);
 }
 
 int worker_start(struct worker *w, struct err *e)
 {
     /* Block signals in the new thread; the control thread handles them. */
     sigset_t all, before;
-    pthread_attr_t attributes;
     sigfillset(&all);
     sigdelset(&all, SIGSYS); /* SIGSYS reports seccomp violations (sys/sandbox.c) and must stay unblocked. */
-    int rc = pthread_attr_init(&attributes);
-    if (rc == 0) {
-        rc = set_affinity(w, &attributes);
-        pthread_sigmask(SIG_SETMASK, &all, &before);
-        rc = rc == 0 ? pthread_create(&w->thread, &attributes, run, w) : rc;
-        pthread_sigmask(SIG_SETMASK, &before, NULL);
-        pthread_attr_destroy(&attributes);
-    }
-    if (rc != 0)
-        return err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
-    w->is_running = true;
-    return 0;
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int rc = pthread_create(&w->thread, NULL, run, w);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    w->is_running = rc == 0;
+    if (rc == 0)
+        rc = set_affinity(w);
+    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
 }
 
 void worker_configure(struct worker *w, const struct worker_options *o)

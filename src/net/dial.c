@@ -60,8 +60,7 @@ const char *dial_strerror(int os_errno)
     case EMFILE:
         return "too many open files";
     }
-    const char *text = strerrordesc_np(os_errno);
-    return text != NULL ? text : "unknown error";
+    return strerror(os_errno);
 }
 
 /* ── name resolution ── */

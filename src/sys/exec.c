@@ -20,13 +20,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/pidfd.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/duration.h"
 #include "base/list.h"
 #include "sys/exec_child.h"
+
+/* musl and glibc before 2.36 have no wrapper for pidfds (Linux 5.4), and older headers also lack the numbers. */
+#define WAIT_PIDFD ((idtype_t)3) /* P_PIDFD */
+#ifndef SYS_pidfd_open
+#define SYS_pidfd_open 434
+#endif
 
 #define DYING_MAX   64
 #define CAPTURE_MAX 2048 /* bytes of output that are saved */
@@ -177,7 +183,7 @@ static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
     struct child_process *j = io->data;
     kill_group(j); /* Kill leftover descendants before reaping, while the group ID cannot be reused. */
     siginfo_t end = {.si_signo = 0};
-    int rc = waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED);
+    int rc = waitid(WAIT_PIDFD, (id_t)j->pidfd, &end, WEXITED);
     if (j->is_dying) {
         j->runner->n_dying--;
         job_free(j);
@@ -235,7 +241,7 @@ static int spawn(struct child_process *j, const struct program_job *job)
     close(input);
     close(ends[1]);
     if (rc == 0) {
-        j->pidfd = pidfd_open(j->pid, 0);
+        j->pidfd = (int)syscall(SYS_pidfd_open, j->pid, 0);
         if (j->pidfd < 0) {
             rc = -errno;
             kill_group(j);
@@ -300,7 +306,7 @@ static void kill_all(struct list *jobs)
         siginfo_t end;
         struct pollfd fd = {.fd = j->pidfd, .events = POLLIN};
         if (poll(&fd, 1, REAP_MS) == 1)
-            (void)waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED | WNOHANG);
+            (void)waitid(WAIT_PIDFD, (id_t)j->pidfd, &end, WEXITED | WNOHANG);
         job_free(j);
     }
 }

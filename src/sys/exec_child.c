@@ -15,10 +15,12 @@
 #include <limits.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #define EXIT_CANNOT_RUN 127
@@ -32,7 +34,11 @@ static void write_stderr(const char *text)
 
 static _Noreturn void fail(const char *what, const char *object)
 {
+#ifdef HAVE_STRERRORDESC_NP
     const char *reason = strerrordesc_np(errno);
+#else
+    const char *reason = strerror(errno); /* only a table lookup, because the server stays in the C locale */
+#endif
     write_stderr("cannot ");
     write_stderr(what);
     write_stderr(object);
@@ -42,6 +48,30 @@ static _Noreturn void fail(const char *what, const char *object)
     _exit(EXIT_CANNOT_RUN);
 }
 
+/* Replaces close_range where the C library, the kernel (before 5.9) or a container's seccomp filter lacks it. Trying
+ * every number could take a billion calls, and opendir allocates memory. */
+static void close_listed_descriptors(void)
+{
+    struct kernel_dirent { /* see getdents64(2) */
+        uint64_t inode, offset;
+        uint16_t size;
+        char type, name[];
+    } * entry;
+    _Alignas(struct kernel_dirent) char entries[4096];
+    close(STDERR_FILENO + 1); /* The descriptor table may be full. */
+    int directory = open("/proc/self/fd", O_RDONLY | O_CLOEXEC);
+    long n = -1;
+    while (directory >= 0 && (n = syscall(SYS_getdents64, directory, entries, sizeof(entries))) > 0)
+        for (long at = 0; at < n; at += entry->size) {
+            entry = (void *)(entries + at);
+            int fd = atoi(entry->name);
+            if (fd > STDERR_FILENO && fd != directory)
+                close(fd);
+        }
+    if (n < 0)
+        fail("close the descriptors in /proc/self/fd", "");
+}
+
 static void set_descriptors(int input, int output)
 {
     if (dup2(output, STDOUT_FILENO) < 0 || dup2(output, STDERR_FILENO) < 0)
@@ -49,8 +79,11 @@ static void set_descriptors(int input, int output)
     /* Clear O_NONBLOCK, which dup2 preserves, because programs expect blocking output. */
     if (fcntl(STDOUT_FILENO, F_SETFL, 0) < 0 || dup2(input, STDIN_FILENO) < 0)
         fail("redirect standard input and output", "");
-    if (close_range(STDERR_FILENO + 1, UINT_MAX, 0) != 0)
-        fail("close descriptors", "");
+#ifdef HAVE_CLOSE_RANGE
+    if (close_range(STDERR_FILENO + 1, UINT_MAX, 0) == 0)
+        return;
+#endif
+    close_listed_descriptors();
 }
 
 static void set_user(const struct program *p)

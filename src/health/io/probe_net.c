@@ -71,7 +71,7 @@ static bool is_local_error(CURLcode code, long os_errno)
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     char timeout[DURATION_TEXT_MAX];
-    const char *text = os_errno != 0 ? strerrordesc_np((int)os_errno) : NULL;
+    const char *text = os_errno != 0 ? strerror((int)os_errno) : NULL;
     if (code == CURLE_OPERATION_TIMEDOUT) {
         snprintf(out, cap, "timeout after %s", duration_format(t->request.spec->timeout_ms, timeout));
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {

@@ -10,6 +10,7 @@
 #include "config.h" /* _GNU_SOURCE */
 #include "resolver/io/cares.h"
 
+#define CARES_NO_DEPRECATED /* c-ares 1.18 lacks the replacements for the calls that 1.28 deprecates. */
 #include <ares.h>
 #include <netdb.h>
 #include <netinet/in.h>

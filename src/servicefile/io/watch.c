@@ -102,7 +102,11 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
 {
     struct dirent **names;
     int rc = 0, dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+#ifdef HAVE_SCANDIRAT
     int n = dir >= 0 ? scandirat(dir, ".", &names, is_service_file, compare_names) : -1;
+#else /* If the directory is replaced between the two calls, the watcher triggers another read. */
+    int n = dir >= 0 ? scandir(path, &names, is_service_file, compare_names) : -1;
+#endif
     if (n < 0) {
         rc = errno == ENOENT ? ERR_NOTFOUND : errno == ENOMEM ? ERR_NOMEM : ERR_IO;
         err_set(e, rc, "%.180s: %s", path, strerror(errno));

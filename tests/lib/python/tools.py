@@ -9,7 +9,7 @@ import subprocess
 
 from waiting import TIMEOUT_S
 
-PATHS = ("/usr/bin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/local/sbin", "/lib/systemd")
+PATHS = ("/usr/bin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/local/sbin", "/lib/systemd", "/usr/lib/systemd")
 
 
 def find(name):
@@ -32,6 +32,7 @@ class Tool:
         self.env = dict(os.environ)
         if root and self.program.startswith(root + "/"):
             self.env["LD_LIBRARY_PATH"] = os.pathsep.join(glob.glob(root + "/usr/lib/*-linux-*")
+                                                          + glob.glob(root + "/lib/*-linux-*")
                                                           + glob.glob(root + "/usr/lib/*-linux-*/systemd"))
 
     def run(self, *args, **kw):

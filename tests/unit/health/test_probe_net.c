@@ -121,8 +121,11 @@ static void http_invalid_response_is_critical(void **state)
     struct fixture *f = *state;
     fixture_expect(&f->probes, http("/reset"), CHECK_CRITICAL, "connection reset by peer");
     fixture_expect(&f->probes, http("/empty"), CHECK_CRITICAL, "connection closed without a response");
-    fixture_expect(&f->probes, http("/half"), CHECK_CRITICAL, "transfer closed with 198 bytes remaining to read");
-    fixture_expect(&f->probes, http("/noise"), CHECK_CRITICAL, "Received HTTP/0.9 when not allowed");
+    /* The wording of these errors depends on the version of libcurl. */
+    const struct fixture_result *r = fixture_probe(&f->probes, http("/half"));
+    assert_true(r->status == CHECK_CRITICAL && strstr(r->output, "198") != NULL);
+    r = fixture_probe(&f->probes, http("/noise"));
+    assert_true(r->status == CHECK_CRITICAL && strstr(r->output, "HTTP/0.9") != NULL);
 }
 
 static void http_refused_connection_is_critical(void **state)

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -298,6 +299,29 @@ static void descriptors_are_closed(void **state)
     assert_int_equal(fixture_open_fds(), before);
 }
 
+static bool lacks_close_range;
+
+#ifdef HAVE_CLOSE_RANGE
+/* Overrides the C library's function, to imitate Linux before 5.9. */
+int close_range(unsigned first, unsigned last, int flags)
+{
+    errno = ENOSYS;
+    return lacks_close_range ? -1 : (int)syscall(SYS_close_range, first, last, flags);
+}
+#endif
+
+static void descriptors_are_closed_without_close_range(void **state)
+{
+    int leaky[500]; /* more than one read of /proc/self/fd returns */
+    for (size_t i = 0; i < 500; i++)
+        leaky[i] = dup(STDIN_FILENO);
+    lacks_close_range = true;
+    descriptors_are_closed(state);
+    lacks_close_range = false;
+    for (size_t i = 0; i < 500; i++)
+        assert_int_equal(close(leaky[i]), 0);
+}
+
 static void signals_are_default(void **state)
 {
     struct fixture *f = *state;
@@ -447,6 +471,7 @@ int main(void)
         TEST(environment_includes_host_name),
         TEST(command_has_arguments_and_no_shell),
         TEST(descriptors_are_closed),
+        TEST(descriptors_are_closed_without_close_range),
         TEST(signals_are_default),
         TEST(scripts_run_concurrently),
         TEST(prober_free_kills_scripts),
