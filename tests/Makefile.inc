@@ -1,11 +1,12 @@
 # Checks that apply to the whole source tree.
+lint_tests = tests/lint_can_fail
 tree_tests = \
 	tests/documents \
 	tests/generated_man \
 	tests/headers \
 	tests/layers \
 	tests/layers_can_fail \
-	tests/lint_can_fail
+	$(lint_tests)
 dist_check_SCRIPTS += $(tree_tests) tests/reduced_build
 if FULL_BUILD
 TESTS += $(tree_tests)
@@ -40,3 +41,26 @@ EXTRA_DIST += tests/system/interop
 .PHONY: check-interop
 check-interop: rollcalld rollcall
 	$(srcdir)/tests/system/interop "$(PEERS)"
+
+# Compile checks against other C libraries. The old glibc is installed in SYSROOT unless it is already there.
+SYSROOT = $(abs_builddir)/sysroot
+EXTRA_DIST += tests/libc
+.PHONY: check-musl check-old-glibc
+check-musl: $(BUILT_SOURCES) config.h
+	$(srcdir)/tests/libc musl
+check-old-glibc: $(BUILT_SOURCES) config.h
+	$(srcdir)/tests/libc glibc "$(SYSROOT)"
+
+# Runs `make check` in an instrumented copy of the sources, and prints the report even if a test fails.
+EXTRA_DIST += tests/coverage
+.PHONY: coverage
+coverage: distdir
+	rm -rf build-coverage && mv $(distdir) build-coverage
+	cd build-coverage && ./configure -q CC=gcc CFLAGS='-O0 --coverage -fprofile-update=atomic'
+	GCOV_ERROR_FILE=/dev/null $(MAKE) -C build-coverage check tree_tests= model_tests=; \
+	status=$$?; $(srcdir)/tests/coverage build-coverage && exit $$status
+
+# Builds what `make check` runs, without running it.
+.PHONY: check-programs
+check-programs: all
+	$(MAKE) $(AM_MAKEFLAGS) $(check_PROGRAMS) $(check_DATA)

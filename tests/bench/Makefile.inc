@@ -32,7 +32,8 @@ tests_bench_registry_LDADD = $(PURE_LIBS)
 CLEANFILES += tests/bench/hotbench tests/bench/notify tests/bench/publisher tests/bench/registry
 dist_check_SCRIPTS += tests/bench/smoke
 if FULL_BUILD
-TESTS += tests/bench/smoke
+bench_tests = tests/bench/smoke
+TESTS += $(bench_tests)
 endif
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \

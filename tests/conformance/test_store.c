@@ -240,8 +240,6 @@ static void instances_survive_reopen(void **state)
 {
     struct fixture *f = *state;
     struct contents c;
-    if (!f->vtable->is_durable)
-        skip();
     for (unsigned n = 0; n < 100; n++)
         put(f, n, n % 2 == 0 ? STATE_PASSING : STATE_STARTING);
     for (unsigned n = 0; n < 100; n += 10)
@@ -271,8 +269,6 @@ static void reregistration_blocks_survive_reopen(void **state)
 {
     struct fixture *f = *state;
     struct contents c;
-    if (!f->vtable->is_durable)
-        skip();
     struct store_op hold = {.kind = STORE_DELETE, .service = "Web_1", .id = "id-2", .hold_ms = 3600000};
     put(f, 1, STATE_PASSING);
     put(f, 2, STATE_PASSING);
@@ -299,8 +295,6 @@ static void saved_health_states_survive_reopen(void **state)
 {
     struct fixture *f = *state;
     struct contents c;
-    if (!f->vtable->is_durable)
-        skip();
     struct store_op save = {.kind = STORE_HEALTH, .service = "Web_1", .id = "id-3", .state = STATE_STARTING};
     put(f, 1, STATE_PASSING);
     assert_int_equal(submit(f, save), 0);
@@ -462,9 +456,6 @@ int main(void)
             TEST(new_store_is_empty),
             TEST(operations_complete_in_order),
             TEST(revisions_increase),
-            TEST(instances_survive_reopen),
-            TEST(reregistration_blocks_survive_reopen),
-            TEST(saved_health_states_survive_reopen),
             TEST(store_closes_with_pending_operations),
             TEST(kv_returns_latest_values),
             TEST(kv_is_unchanged_when_out_of_memory),
@@ -472,7 +463,14 @@ int main(void)
             TEST(open_does_not_leak_when_out_of_memory),
             cmocka_unit_test(backend_is_found_by_name),
         };
+        const struct CMUnitTest durable_tests[] = {
+            TEST(instances_survive_reopen),
+            TEST(reregistration_blocks_survive_reopen),
+            TEST(saved_health_states_survive_reopen),
+        };
         failed += cmocka_run_group_tests_name(vtable->name, tests, NULL, NULL);
+        if (vtable->is_durable)
+            failed += cmocka_run_group_tests_name(vtable->name, durable_tests, NULL, NULL);
     }
     return failed;
 }

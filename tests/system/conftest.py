@@ -18,6 +18,7 @@ its own directory, tests/lib/python and tests/lib/fakes, but never from another 
 modules by file name, so file names must be unique across the directories."""
 
 import os
+import re
 import shutil
 import signal
 import sys
@@ -30,6 +31,7 @@ for directory in ("../lib/python", "../lib/fakes"):
 pytest.register_assert_rewrite("http_client", "store_kills", "upgrade")
 
 import cluster as real_cluster  # noqa: E402
+import outcomes  # noqa: E402
 import rollcall_server  # noqa: E402
 
 TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
@@ -40,6 +42,9 @@ OPT_IN_MARKERS = {
     "interop": "needs programs from conda-forge; run by `make check-interop`",
 }
 
+# ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
+NOT_CORE = {"third_party", "extended", "cluster", "etcdsync"}
+
 internal_errors = []
 
 
@@ -49,7 +54,10 @@ def pytest_configure(config):
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
     config.addinivalue_line("markers", "third_party: tests a browser, a third-party client or a test tool; "
-                            "other tests cover the same server code, so sanitizer builds skip it")
+                            "other tests cover the same server code, so sanitizer runs omit it")
+    config.addinivalue_line("markers", "extended: is slow or needs further programs, so it is not a core test")
+    config.addinivalue_line("markers", "no_sanitizer: does not apply to a sanitizer build")
+    config.pluginmanager.register(outcomes)
     for name, description in OPT_IN_MARKERS.items():
         config.addinivalue_line("markers", f"{name}: {description}")
     if not os.access(os.environ.get("ROLLCALLD", ""), os.X_OK):
@@ -60,7 +68,7 @@ def pytest_internalerror(excrepr):
     internal_errors.append(excrepr)
 
 
-@pytest.hookimpl(trylast=True)
+@pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session):
     """Fails the run after an internal error in a worker. pytest-xdist might otherwise exit with status 0."""
     if internal_errors:
@@ -77,14 +85,24 @@ def shares_a_fixture(item):
     return any(f.scope == "module" for fs in item._fixtureinfo.name2fixturedefs.values() for f in fs)
 
 
+def has_sanitizer():
+    with open(os.environ["ROLLCALLD"], "rb") as program:
+        return re.search(rb"__[at]san_init", program.read()) is not None
+
+
 def is_selected(config, item):
+    traits = {item.path.parent.name, *item.fixturenames, *(marker.name for marker in item.iter_markers())}
+    if os.environ.get("ROLLCALL_TESTS") == "core" and traits & NOT_CORE:
+        return False
+    if "no_sanitizer" in traits and has_sanitizer():
+        return False
     return all(name in config.option.markexpr for name in OPT_IN_MARKERS if item.get_closest_marker(name))
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Deselects the opt-in tests. In a parallel run, starts the longest tests first and keeps tests that share a
-    fixture on one worker."""
+    """Deselects tests that do not apply. In a parallel run, starts the longest tests first and keeps tests that share
+    a fixture on one worker."""
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(config, item)])
     items[:] = [item for item in items if is_selected(config, item)]
     if "PYTEST_XDIST_WORKER" not in os.environ:

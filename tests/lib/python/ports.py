@@ -14,7 +14,7 @@ _held = []
 def free_port():
     """Reserves and returns a port that is free for TCP and UDP on 127.0.0.1."""
     while True:
-        port = random.randint(FIRST, LAST)
+        port = random.SystemRandom().randint(FIRST, LAST)
         name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
             name.bind(f"\0rollcall-test-port-{port}")

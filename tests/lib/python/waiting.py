@@ -11,7 +11,7 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
     """Polls `condition` and returns its first true result. Fails after `deadline` seconds.
 
     Exceptions propagate, so that a broken condition is not mistaken for a slow server."""
-    end = time.monotonic() + deadline
+    end, pause = time.monotonic() + deadline, 0.01
     while True:
         value = condition()
         if value:
@@ -19,7 +19,8 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
         if time.monotonic() > end:
             name = what or getattr(condition, "__doc__", None) or getattr(condition, "__name__", "the condition")
             raise AssertionError(f"timed out after {deadline} s waiting for: {name} (last value {value!r})")
-        time.sleep(0.01)
+        time.sleep(pause)
+        pause = min(pause * 1.1, 0.05)  # Long waits would otherwise use much CPU time.
 
 
 def sometimes(attempt, attempts=10, what=None):

@@ -188,6 +188,7 @@ def test_server_address_from_the_environment(server):
         assert plain("ls", "--json", env={"ROLLCALL_SERVER": address}).stdout == "[]\n"
 
 
+@pytest.mark.invariant
 def test_passwords(server, tmp_path):
     for name, text in (("password", "open sesame\n"), ("wrong", "x\n")):
         (tmp_path / name).write_text(text)

@@ -269,6 +269,7 @@ def test_failed_export_leaves_the_file_unchanged(server):
     assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
 
 
+@pytest.mark.invariant
 def test_password_is_required(server, tmp_path):
     password = tmp_path / "password"
     password.write_text("sesame\n")
@@ -348,6 +349,7 @@ def test_import_reports_invalid_input(idle):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_large_registry_round_trip(server):
     n = 20000
     one, other = server(options={"registry.output_max": "64k", "server.log_level": "warn"}), \

@@ -1,6 +1,6 @@
 """With default settings, the connections that backends accept follow the weights, whichever way a client resolves the
 name. `make check` runs a sample and `make soak` the rest. With -s, the tests print the results in the load balancing
-guide. ROLLCALL_TEST_SEED repeats the random address plans of an earlier run."""
+guide. ROLLCALL_SEED repeats the random address plans of an earlier run."""
 
 import contextlib
 import ipaddress
@@ -16,7 +16,7 @@ from lan import Lan
 
 pytestmark = pytest.mark.third_party
 
-SEED = int(os.environ.get("ROLLCALL_TEST_SEED", random.randrange(10**6)))
+SEED = int(os.environ["ROLLCALL_SEED"])
 CONNECTIONS, FILLS = 400, 200
 CONNECTIONS_PER_FILL = 3  # Some caches reorder only the responses that follow the first one.
 
@@ -133,7 +133,7 @@ def random_plan(rng, interface):
 def test_random_address_plans(server, tmp_path, programs, server_host, cache, clients, n_plans):
     rng = random.Random(f"{SEED} {server_host} {cache} {n_plans}")
     interfaces = random_interfaces(rng)
-    print(f"ROLLCALL_TEST_SEED={SEED}, client {interfaces}")
+    print(f"ROLLCALL_SEED={SEED}, client {interfaces}")
     with contextlib.closing(Lan(tmp_path, interfaces)) as lan:
         start_path(lan, server, server_host, cache)
         for client, interface in itertools.product(clients, lan.interfaces * n_plans):

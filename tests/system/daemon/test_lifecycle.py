@@ -112,6 +112,7 @@ def test_http_listens_on_the_configured_addresses(server):
     assert server(http="").ready["http"] == []
 
 
+@pytest.mark.invariant
 def test_non_loopback_registry_requires_a_password():
     done = rollcalld("--dev", "--registry", "0.0.0.0:0", "-t")
     assert done.returncode == 1 and "password_file" in done.stderr

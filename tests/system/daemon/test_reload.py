@@ -111,6 +111,7 @@ def test_domains(server):
     assert s.dns.rcode("web.service.local") == "REFUSED" and s.ask("web.internal.example") == ["10.0.0.1"]
 
 
+@pytest.mark.invariant
 def test_allow_list_is_reloaded(site):
     s = site.s
     assert s.dns.rcode("www.service.local") == "NOERROR"
@@ -131,6 +132,7 @@ def test_lease_bounds(site):
         s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "61s")
 
 
+@pytest.mark.invariant
 def test_password_takes_effect_and_changes(site):
     s = site.s
     password = s.write("password", "first\n")
@@ -195,6 +197,7 @@ def test_options_that_need_a_restart_are_logged(site):
     site.s.wait_log("event=restart_needed", 2)
 
 
+@pytest.mark.invariant
 def test_registrations_watches_and_connections_survive(site):
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")

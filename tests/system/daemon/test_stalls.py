@@ -122,6 +122,7 @@ def stop_between_polls(thread, client, dns_sockets):
 
 
 @pytest.mark.seconds(400)
+@pytest.mark.extended
 def test_stalled_worker_blocks_writes_and_bounds_memory(server):
     s = server(options={"server.workers": 2, "server.log_level": "warn"}, config="[service web]\nanswer = all\n",
                env=MEASURED)

@@ -137,6 +137,7 @@ def test_max_answers_does_not_set_tc(server):
 # ── other query types ──
 
 @pytest.mark.parametrize("rdtype,rcode", [("AXFR", 5), ("IXFR", 5)])
+@pytest.mark.invariant
 def test_transfers_are_refused(daemon, rdtype, rcode):
     with daemon.dns.tcp() as t:
         t.send(header() + question("service.local", {"AXFR": 252, "IXFR": 251}[rdtype]))
@@ -193,6 +194,7 @@ def test_responses_and_short_headers_are_dropped(daemon):
         assert s.recv(512)[:2] == b"\0\7", "an invalid packet got a response"
 
 
+@pytest.mark.invariant
 def test_denied_client_is_refused_with_ede(server):
     s = server(options={"dns.allow": "192.0.2.0/24"})
     answer = s.query(NAME, "A", use_edns=0)

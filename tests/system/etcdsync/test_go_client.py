@@ -14,12 +14,12 @@ from waiting import wait_until
 pytestmark = [pytest.mark.xdist_group("registrar"), pytest.mark.third_party,
               pytest.mark.seconds(900)]  # compiling the client takes 70 seconds
 GO = "/usr/share/gocode"
-if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd/clientv3"):
-    pytest.skip("apt-get install golang-go golang-etcd-server-dev", allow_module_level=True)
 
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
+    if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd"):
+        pytest.skip("apt-get install golang-go golang-etcd-server-dev")
     folder = tmp_path_factory.mktemp("registrar")
     env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
            "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}

@@ -281,6 +281,7 @@ def test_source_ports_and_ids_vary(server):
         assert len({query.id for query, _, _ in u.queries}) > 90
 
 
+@pytest.mark.invariant
 def test_denied_client_is_refused(server):
     with Upstream() as u:
         s = forwarding(server, u, forward__allow="10.0.0.0/8")

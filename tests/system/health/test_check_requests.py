@@ -158,6 +158,7 @@ def test_request_is_the_same_through_every_interface(server, t):
         assert (r.method, r.body, r.headers["Authorization"], r.headers["X-Two"]) == (method, b"", None, None)
 
 
+@pytest.mark.invariant
 def test_secrets_stay_with_their_origin(s, t):
     def sent(target, path):
         assert consul(s, HTTP=f"http://u:p@{t.endpoint}/{path}", Method="POST", Body="b",
@@ -173,6 +174,7 @@ def test_secrets_stay_with_their_origin(s, t):
         assert sent(t, f"302?to=http://{other.endpoint}/302?to=http://{t.endpoint}/200") == ("GET", b"", 0)
 
 
+@pytest.mark.invariant
 def test_secrets_stay_out_of_output_and_logs(s, t):
     for query, end in [("echo=Authorization", "*" * 16), ("echo=X-Key", ": *******"), ("echo=X-Key&pad=250", ".*****")]:
         assert native(s, f"http://user:hunter2@{t.endpoint}/500?{query} header=X-Key:hunter3")[1].endswith(end)

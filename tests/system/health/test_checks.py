@@ -133,7 +133,8 @@ def test_host_name_is_resolved(server, target):
     wait_state(s, "passing")
 
 
-def test_unknown_host_name_is_critical(server):
+def test_unknown_host_name_is_critical(server, monkeypatch):
+    monkeypatch.setenv("RES_OPTIONS", "attempts:0")  # glibc then fails without querying the host's name servers
     s = server()
     register(s, 9, "http://nowhere.invalid/ interval=1h")
     wait_state(s, "critical")

@@ -3,6 +3,8 @@
 import socket
 import time
 
+import pytest
+
 from event_stream import EventStream, brief
 from http_client import TOKENS, ask, count
 from memory import MEASURED, resident_kb, scaled_kb
@@ -78,6 +80,7 @@ def test_stream_reports_protection_mode(server):
     assert brief(streams[2].next()) == ("change", "db", "d", "none", "passing")
 
 
+@pytest.mark.invariant
 def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(TOKENS)

@@ -10,6 +10,8 @@ import ssl
 import subprocess
 import time
 
+import pytest
+
 from http_client import TOKENS, ask, count, register
 from waiting import TIMEOUT_S, wait_until
 
@@ -21,6 +23,7 @@ def connect(s):
 
 # ── tokens ──
 
+@pytest.mark.invariant
 def test_token_permissions_are_enforced(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
@@ -41,6 +44,7 @@ def test_token_permissions_are_enforced(server, tmp_path):
     assert ask(s, "GET", "/v1/agent/service/db")[0] == 403
 
 
+@pytest.mark.invariant
 def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
@@ -60,6 +64,7 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     assert ask(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
 
 
+@pytest.mark.invariant
 def test_non_loopback_address_requires_tokens(server):
     done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True,
                           text=True, timeout=TIMEOUT_S)
@@ -171,6 +176,7 @@ def test_cross_site_writes_are_rejected(server):
     assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
+@pytest.mark.invariant
 def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     """Covers request forgery through an image URL, and DNS rebinding."""
     s = server()

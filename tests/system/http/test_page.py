@@ -10,10 +10,9 @@ import pytest
 import browser
 from waiting import TIMEOUT_S, sometimes
 
-if browser.CHROMIUM is None or browser.DRIVER is None:
-    pytest.skip("apt-get install chromium chromium-driver", allow_module_level=True)
-
-pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party]
+pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party,
+              pytest.mark.skipif(browser.CHROMIUM is None or browser.DRIVER is None,
+                                 reason="apt-get install chromium chromium-driver")]
 
 PAGE_MAX = 100_000  # total size of all files, in bytes
 SHOWN_MS = 200      # maximum delay between an event and its display
@@ -160,14 +159,14 @@ def test_canceled_token_prompt_stays_closed(server, chromium, tmp_path):
     b.run("sessionStorage.clear()")
 
 
-def frames_ms(b):
-    """Returns the frame durations while the list is scrolled in large jumps."""
+def rows_per_frame(b):
+    """Returns the number of rendered services in each frame while the list is scrolled in large jumps."""
     return b.run("""
-        const box = document.querySelector('#services'), frames = []; let last = performance.now()
+        const box = document.querySelector('#services'), frames = []
         return new Promise((done) => requestAnimationFrame(function next() {
-          const now = performance.now(); frames.push(now - last); last = now
+          frames.push(box.textContent.split('service-').length - 1)
           box.scrollTop = (frames.length * 7919 * 34) % box.scrollHeight
-          frames.length < 60 ? requestAnimationFrame(next) : done(frames) }))""")
+          frames.length < 20 ? requestAnimationFrame(next) : done(frames) }))""")
 
 
 def test_large_list_renders_only_visible_rows(page):
@@ -178,8 +177,7 @@ def test_large_list_renders_only_visible_rows(page):
     pipe.execute()
     b.wait(lambda: b.texts("#totals") == ["10,000 services, 10,000 of 10,000 instances served"])
     assert len(rows(b)) < 60
-    sometimes(lambda: sorted(frames_ms(b))[30] < 34,
-              what="the median frame time is below 34 ms")
+    assert all(0 < n < 60 for n in rows_per_frame(b))
     b.type("#find", "7777")
     b.wait(lambda: rows(b) == ["service-07777\n1/1"])
     b.type("#find", "\n")

@@ -207,6 +207,7 @@ def test_flood_of_connections_that_reset(server):
     assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
 
 
+@pytest.mark.invariant
 def test_denied_client_is_refused_over_tcp(server):
     s = server(options={"dns.allow": "192.0.2.0/24"})
     with s.dns.tcp() as tcp:

@@ -257,6 +257,7 @@ def test_python_pubsub_handlers_in_a_thread(server):
         thread.join()
 
 
+@pytest.mark.invariant
 def test_python_with_a_password(server, tmp_path):
     path = tmp_path / "password"
     path.write_text("open sesame\n")

@@ -75,6 +75,7 @@ def misses(client, write):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_new_services(client):
     def write(i):
         client.command(f"REGISTER s{i} {address(i)} 80", 5)
@@ -83,6 +84,7 @@ def test_new_services(client):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_replaced_registrations(client):
     def write(i):
         client.command(f"REGISTER web {address(i)} 80 ID one", 5)

@@ -27,6 +27,7 @@ def listed(s):
     return {**instance, **dict.fromkeys(VOLATILE), "checks": [check["check"] for check in instance["checks"]]}
 
 
+@pytest.mark.invariant
 def test_attributes_survive_restart_backup_and_update(server):
     s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"}), server()
     with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAMPLES) + " or SESSION"):

@@ -11,6 +11,7 @@ KILLS = 20
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_acknowledged_writes_survive_sigkill():
     number = choose_seed()
     seen = verify(Kills(random.Random(number), RATE), number, KILLS)

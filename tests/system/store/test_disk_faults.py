@@ -27,7 +27,7 @@ NAME = "all.web.service.local"
 def needs_a_faulty_disk():
     missing = fault_disk.skip_reason()
     if missing:
-        pytest.fail(missing) if os.environ.get("ROLLCALL_TESTS_REQUIRED") else pytest.skip(missing)
+        pytest.skip(missing)
 
 
 @contextlib.contextmanager

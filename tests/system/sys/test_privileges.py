@@ -70,6 +70,7 @@ def test_bind_capability_is_dropped_after_startup(public_program, server):
     assert_serves(s)
 
 
+@pytest.mark.no_sanitizer
 def test_first_script_needs_a_restart(server):
     """If no scripts are configured at startup, the filter forbids executing programs."""
     s = server(config="")

@@ -268,7 +268,8 @@ static void connect_failure_reports_reason(void **state)
     struct fixture *f = *state;
     uint16_t port = grpc_target_port(f->target);
     grpc_free(f->grpc);
-    assert_int_equal(open_client(f, "no-such-host.invalid", port, TIMEOUT_MS), 0);
+    /* The resolver rejects an empty label without sending a query. */
+    assert_int_equal(open_client(f, "no-such-host..invalid", port, TIMEOUT_MS), 0);
     run_until(f, &f->is_closed);
     assert_non_null(strstr(f->reason, "resolve"));
     grpc_free(f->grpc);

@@ -1,6 +1,8 @@
 unit_tests += \
-	tests/unit/sys/test_loop \
-	tests/unit/sys/test_sandbox
+	tests/unit/sys/test_loop
+if WITH_SECCOMP
+unit_tests += tests/unit/sys/test_sandbox
+endif
 
 tests_unit_sys_test_loop_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_sys_test_sandbox_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

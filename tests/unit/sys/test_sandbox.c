@@ -72,8 +72,6 @@ static int call_ptrace(void)
 static int run_sandboxed(struct sandbox_options o, int (*act)(void), char *log, size_t cap)
 {
     int fds[2], status;
-    if (!HAVE_SECCOMP)
-        skip();
     assert_int_equal(pipe(fds), 0);
     pid_t pid = fork();
     if (pid == 0) {

@@ -1,0 +1,80 @@
+"""A pytest plugin that decides which failures tests/twice may retry, and whether a skipped test is a failure.
+
+See docs/design/testing.md."""
+
+import os
+import random
+import re
+from pathlib import Path
+
+import pytest
+
+# All tests in these directories and files count as marked `invariant`.
+INVARIANT_PATHS = {"access", "cluster", "publish", "store", "sys", "test_backup.py", "test_http_cluster.py",
+                   "test_upgrade.py", "test_upgrade_failures.py"}
+
+failures = []
+
+
+def without_group(nodeid):
+    """Removes the suffix that pytest-xdist adds to the ID of a grouped test."""
+    return re.sub(r"@[^\]]*$", "", nodeid)
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "invariant: tests lost writes, linearizability or access; it is never retried")
+    os.environ.setdefault("ROLLCALL_SEED", str(random.SystemRandom().randrange(1 << 32)))  # workers inherit it
+    random.seed(os.environ["ROLLCALL_SEED"])
+
+
+def pytest_collection_modifyitems(items):
+    if os.path.exists(os.environ.get("TESTS_FAILED", "")):
+        failed = Path(os.environ["TESTS_FAILED"]).read_text(encoding="utf-8").splitlines()
+        items[:] = [item for item in items if without_group(item.nodeid) in failed]
+        assert len(items) == len(failed), f"cannot find all of the tests to retry: {failed}"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    random.seed(os.environ["ROLLCALL_SEED"] + without_group(item.nodeid))
+
+
+def reject_skip(report):
+    if report.skipped and os.environ.get("ROLLCALL_TESTS_REQUIRED"):
+        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+        report.outcome, report.longrepr = "failed", f"{reason} (a failure, because ROLLCALL_TESTS_REQUIRED is set)"
+        vars(report).pop("wasxfail", None)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_make_collect_report():
+    reject_skip((yield).get_result())
+
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item):
+    """Fixtures detect a crashed server during teardown, so a failure there is also final."""
+    report = (yield).get_result()
+    is_invariant = item.get_closest_marker("invariant") or INVARIANT_PATHS.intersection(item.path.parts[-2:])
+    report.may_retry = report.failed and report.when != "teardown" and not is_invariant
+    reject_skip(report)
+
+
+def pytest_runtest_logreport(report):
+    if report.failed:
+        failures.append(report)
+
+
+pytest_collectreport = pytest_runtest_logreport
+
+
+def pytest_terminal_summary(terminalreporter):
+    terminalreporter.write_line(f"ROLLCALL_SEED={os.environ['ROLLCALL_SEED']}")
+
+
+def pytest_sessionfinish(session):
+    if ("TESTS_FAILED" in os.environ and not hasattr(session.config, "workerinput")
+            and session.exitstatus == pytest.ExitCode.TESTS_FAILED
+            and all(getattr(report, "may_retry", False) for report in failures)):
+        Path(os.environ["TESTS_FAILED"]).write_text("".join(without_group(r.nodeid) + "\n" for r in failures),
+                                                    encoding="utf-8")

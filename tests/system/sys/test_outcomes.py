@@ -1,0 +1,66 @@
+"""tests/twice, tests/count and the plugin outcomes.py, applied to small test suites."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.third_party
+
+TESTS = Path(__file__).resolve().parents[2]
+FAILS_ONCE = """
+def test_{0}():
+    with open("{0}", "a") as f:
+        is_retry = f.tell() > 0
+        print(os.environ["ROLLCALL_SEED"], random.random(), file=f)
+    assert is_retry
+"""
+
+
+def run_twice(folder, source, *args, required=""):
+    """Runs `source` as the only system test module, and returns the exit status."""
+    (folder / "test_sample.py").write_text(f"import os, random, pytest\n{source}\ndef test_passes(): pass\n")
+    runner = folder / "tests/system/run"
+    runner.parent.mkdir(parents=True)
+    runner.symlink_to(sys.executable)
+    env = {"PATH": os.environ["PATH"], "PYTHONPATH": os.pathsep.join(sys.path), "PYTHONDONTWRITEBYTECODE": "1",
+           "TESTS_TWICE": folder, "ROLLCALL_TESTS_REQUIRED": required}
+    return subprocess.call([TESTS / "twice", runner, "-m", "pytest", "-p", "outcomes", *args], cwd=folder, env=env)
+
+
+def test_retry_repeats_the_seed_and_keeps_the_log(tmp_path):
+    source = FAILS_ONCE.format("a") + "@pytest.mark.xdist_group('g')" + FAILS_ONCE.format("b")
+    assert run_twice(tmp_path, source, "-n1", "--dist=loadgroup") == 0
+    for name in "ab":
+        first, second = (tmp_path / name).read_text().splitlines()
+        assert first == second
+    (log,) = tmp_path.glob("run.*")
+    assert "2 failed" in log.read_text()
+
+
+@pytest.mark.parametrize("directory, marker", [("http", "@pytest.mark.invariant"), ("store", "")])
+def test_invariant_is_not_retried(tmp_path, directory, marker):
+    (tmp_path / directory).mkdir()
+    assert run_twice(tmp_path / directory, FAILS_ONCE.format("a") + marker + FAILS_ONCE.format("b")) == 1
+
+
+@pytest.mark.parametrize("source, required, status", [
+    ("pytest.importorskip('no_such_module')", "1", 2),
+    ("@pytest.mark.skip\ndef test_a(): pass", "1", 1),
+    ("@pytest.mark.skip\ndef test_a(): pass", "", 0)])
+def test_skip_fails_only_if_tests_are_required(tmp_path, source, required, status):
+    assert run_twice(tmp_path, source, required=required) == status
+
+
+@pytest.mark.parametrize("required, total", [("", "3 passed, 0 failed"), ("1", "3 passed, 2 failed")])
+def test_count_lists_skips(tmp_path, required, total):
+    for name, result, log in [("a", "SKIP", "no etcd\nSKIP a (exit status: 77)\n"),
+                              ("b", "PASS", "[ RUN      ] ipv6\n[  SKIPPED ] ipv6\n[  PASSED  ] 3 test(s).\n"
+                                            "[  SKIPPED ] 1 test(s), listed below:\n[  SKIPPED ] ipv6\n")]:
+        (tmp_path / f"{name}.trs").write_text(f":test-result: {result}\n")
+        (tmp_path / f"{name}.log").write_text(log)
+    output = subprocess.check_output(["sh", TESTS / "count", tmp_path], text=True,
+                                     env={**os.environ, "ROLLCALL_TESTS_REQUIRED": required})
+    assert output.splitlines() == ["skipped: a: no etcd", "skipped: b: ipv6", total]
