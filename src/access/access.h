@@ -14,6 +14,7 @@
 #include <stddef.h>
 
 #include "base/err.h"
+#include "registry/spec.h"
 
 #define TOKEN_NAME_MAX 63
 #define PASSWORD_NAME  "default" /* the password's token name, which is the default user of Redis clients */
@@ -61,6 +62,10 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
+
+/* Returns the author (registry/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
+ * `given` comes from the request and may be NULL. It can only lower the privilege. */
+const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
 
 /* Compares in a time that does not reveal how many bytes match. */
 bool access_secret_equals(const char *secret, const char *candidate);

@@ -246,3 +246,12 @@ bool access_allows(const struct access_client *c, enum access_right right, const
     }
     return false;
 }
+
+const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
+{
+    if (access_allows(c, RIGHT_ADMIN, NULL) || (given != NULL && author_check(given, NULL) != 0))
+        return given; /* spec_new reports an invalid one. */
+    _Static_assert(sizeof("remote:") + TOKEN_NAME_MAX <= AUTHOR_SIZE, "every token name fits");
+    strcpy(stpcpy(out, c->is_local && author_reach(given) >= REACH_LOOPBACK ? "local:" : "remote:"), access_name(c));
+    return out;
+}

@@ -14,6 +14,8 @@ libbase_a_SOURCES = \
 	src/base/embed.h \
 	src/base/err.c \
 	src/base/err.h \
+	src/base/fair.c \
+	src/base/fair.h \
 	src/base/hash.c \
 	src/base/hash.h \
 	src/base/json.c \

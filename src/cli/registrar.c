@@ -76,12 +76,16 @@ static int parse(struct registrar *r, const char *path, const char *address)
     return status;
 }
 
-/* Rejects instances that need too many arguments, because the server would close the connection. */
-static int check_arg_counts(const struct registrar *r)
+/* Rejects redacted checks, and instances with so many arguments that the server would close the connection. */
+static int verify_items(const struct registrar *r)
 {
     for (size_t i = 0; i < r->file.n; i++) {
         const struct service_file_item *item = &r->file.items[i];
         const struct instance_spec *d = item->desc;
+        struct err e;
+        for (size_t k = 0; k < d->n_checks; k++)
+            if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
+                return cli_fail(CLI_REFUSED, "%s:%u: %s", r->label, item->line, e.text);
         size_t n = FIXED_ARGS;
         ATTRIBUTE_FOREACH (id)
             n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
@@ -98,7 +102,7 @@ int registrar_read(struct registrar *r, const char *path, const char *address)
 {
     r->label = strcmp(path, "-") == 0 ? "standard input" : path;
     int status = parse(r, path, address);
-    return status == CLI_OK ? check_arg_counts(r) : status;
+    return status == CLI_OK ? verify_items(r) : status;
 }
 
 void registrar_fini(struct registrar *r)

@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libhealth.a
 libhealth_a_SOURCES = \
+	src/health/guard.c \
+	src/health/guard.h \
 	src/health/metrics.c \
 	src/health/options.c \
 	src/health/options.h \

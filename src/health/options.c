@@ -22,7 +22,13 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
 
 static const struct option options[] = {
     {"health", "max_probes", &option_count, AT(max_probes), .value = "2048", .min = 1, .max = 10000,
-     .help = "Maximum number of health check probes that run concurrently. Further probes are queued."},
+     .help = "Maximum number of health check probes that run concurrently. Further probes are queued. A token without "
+             "admin rights gets at most half of them, and one service at most three quarters of its token's share."},
+    {"health", "allow", &option_networks, AT(allow), .count_offset = offsetof(struct config_health, n_allow),
+     .value = "", .sample = "127.0.0.0/8, 10.0.0.0/8",
+     .help = "Networks that health checks may probe, after name resolution and redirects. If empty, all are allowed. "
+             "Link-local, multicast and cloud metadata addresses always need an entry within their own range, such as "
+             "169.254.7.0/24."},
     {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100,
      .help = "Threshold for flap suppression. Each change between healthy and unhealthy increments a counter, which "
              "decays by flap_changes per flap_window. If the counter exceeds the threshold, the instance enters the "

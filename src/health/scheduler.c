@@ -3,8 +3,8 @@
  *
  * An instance with checks has a `plan` with one slot per check. Each slot cycles through three states:
  *
- *          arm(now)            due               below max_probes
- *     new ─────────► wheel ─────────► waiting FIFO ─────────► running
+ *          arm(now)            due               within its share
+ *     new ─────────► wheel ─────────►  fair queue  ─────────► running
  *                      ▲                                         │ health_done
  *                      └──────── max(start + interval, now) ◄────┘
  *
@@ -12,7 +12,7 @@
  * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
  * and its result is discarded.
  *
- * Waiting slots are ordered by due time, to the resolution of the timing wheel. If a probe cannot be allocated, its
+ * A service's slots wait in the order in which they became due. If a probe cannot be allocated, its
  * slot stays at the head of the queue and is retried after RETRY_MS. If a plan cannot be allocated, the caller must
  * call health_resync. */
 #include "health/scheduler.h"
@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/fair.h"
 #include "base/must.h"
 #include "base/wheel.h"
 
@@ -39,6 +40,7 @@ struct slot {
 struct plan { /* one instance's probe schedule, stored in instance->checks->health */
     struct list link;
     struct instance *instance;
+    struct fair_share *share;
     uint32_t epoch;
     uint16_t n_slots;
     struct slot slots[]; /* one per check; the slots of TTL checks are never scheduled */
@@ -47,6 +49,7 @@ struct plan { /* one instance's probe schedule, stored in instance->checks->heal
 struct active_probe {
     struct map_node node; /* in health->runs, keyed by probe ID */
     uint64_t probe;
+    struct fair_share *share;
     struct slot *slot; /* NULL if the check was removed and the result must be discarded */
     uint64_t next_ms;  /* due time of the next probe: start time plus the jittered interval */
     uint32_t epoch;
@@ -58,12 +61,11 @@ struct active_probe {
 
 struct health {
     struct wheel wheel;
-    struct list waiting; /* due slots in FIFO order */
+    struct fair_queue queue; /* due slots */
     struct list plans;
     struct map runs;
     struct active_probe *last; /* last completed probe; the event from health_done points into it */
     struct rng rng;
-    uint32_t max_probes;
     uint64_t first_us; /* pacing clock for the first probes of new checks */
     uint64_t last_probe;
     uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
@@ -79,15 +81,15 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
 {
     must(max_probes > 0);
     struct health *h = calloc(1, sizeof(*h));
-    if (h == NULL || map_init(&h->runs) != 0) {
-        free(h);
+    if (h == NULL)
         return ERR_NOMEM;
-    }
     wheel_init(&h->wheel, now_ms);
-    list_init(&h->waiting);
     list_init(&h->plans);
     h->rng.state = seed;
-    h->max_probes = max_probes;
+    if (map_init(&h->runs) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
+        health_free(h);
+        return ERR_NOMEM;
+    }
     *out = h;
     return 0;
 }
@@ -111,6 +113,7 @@ void health_free(struct health *h)
         run_free(CONTAINER_OF(n, struct active_probe, node));
     }
     map_fini(&h->runs);
+    fair_fini(&h->queue);
     run_free(h->last);
     while (!list_is_empty(&h->plans)) {
         struct plan *plan = CONTAINER_OF(h->plans.next, struct plan, link);
@@ -123,7 +126,7 @@ void health_free(struct health *h)
 void health_set_max_probes(struct health *h, uint32_t max_probes)
 {
     must(max_probes > 0);
-    h->max_probes = max_probes;
+    h->queue.limit = max_probes;
 }
 
 /* ── slots and plans ── */
@@ -140,7 +143,7 @@ static void slot_clear(struct health *h, struct slot *s)
     h->counts.checks -= is_probed(s);
     wheel_disarm(&h->wheel, &s->timer);
     if (!list_is_empty(&s->waiting)) {
-        list_remove(&s->waiting);
+        fair_remove(s->plan->share, &s->waiting);
         h->counts.waiting--;
     }
     if (s->run != NULL) {
@@ -157,6 +160,7 @@ static void plan_remove(struct health *h, struct instance *i)
     for (uint16_t k = 0; k < plan->n_slots; k++)
         slot_clear(h, &plan->slots[k]);
     list_remove(&plan->link);
+    fair_put(&h->queue, plan->share);
     free(plan);
     i->checks->health = NULL;
 }
@@ -188,8 +192,10 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
     if (!has_probes(i))
         return 0;
     struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
-    if (plan == NULL)
+    if (plan == NULL || (plan->share = fair_get(&h->queue, spec_token(i->desc), i->service->name)) == NULL) {
+        free(plan);
         return ERR_NOMEM;
+    }
     plan->instance = i;
     plan->epoch = i->checks->epoch;
     plan->n_slots = instance_n_checks(i);
@@ -256,6 +262,7 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
     uint16_t check = (uint16_t)(s - s->plan->slots);
     *run = (struct active_probe){
         .probe = ++h->last_probe,
+        .share = s->plan->share,
         .slot = s,
         .next_ms = now_ms + with_jitter(&h->rng, i->checks->specs[check].interval_ms),
         .epoch = s->plan->epoch,
@@ -276,7 +283,8 @@ static void enqueue_due(struct health *h, uint64_t now_ms)
 {
     struct wheel_entry *e;
     for (int i = 0; i < HEALTH_BATCH && (e = wheel_pop(&h->wheel, now_ms)) != NULL; i++) {
-        list_push(&h->waiting, &CONTAINER_OF(e, struct slot, timer)->waiting);
+        struct slot *s = CONTAINER_OF(e, struct slot, timer);
+        fair_push(s->plan->share, &s->waiting);
         h->counts.waiting++;
     }
 }
@@ -297,14 +305,14 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     if (now_ms < h->retry_ms)
         return 0;
     size_t n = 0;
-    while (n < cap && h->counts.running < h->max_probes && !list_is_empty(&h->waiting)) {
-        struct slot *s = CONTAINER_OF(h->waiting.next, struct slot, waiting);
+    for (struct list *next; n < cap && (next = fair_peek(&h->queue)) != NULL;) {
+        struct slot *s = CONTAINER_OF(next, struct slot, waiting);
         struct active_probe *run = run_new(h, s, now_ms);
         if (run == NULL) {
             h->retry_ms = now_ms + RETRY_MS;
             break;
         }
-        list_remove(&s->waiting);
+        fair_start(run->share, &s->waiting);
         h->counts.waiting--;
         h->counts.running++;
         h->counts.started++;
@@ -319,6 +327,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
             .instance = s->plan->instance,
             .check = run->check,
             .late_ms = late_ms,
+            .fills_share = fair_is_full(&h->queue, run->share),
         };
     }
     return n;
@@ -340,6 +349,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     struct active_probe *run = run_take(h, probe);
     run_free(h->last);
     h->last = run;
+    fair_finish(&h->queue, run->share);
     h->counts.running--;
     h->counts.results[status]++;
     if (status == CHECK_NONE)
@@ -362,7 +372,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
 
 uint64_t health_next_ms(const struct health *h)
 {
-    if (!list_is_empty(&h->waiting) && h->counts.running < h->max_probes)
+    if (fair_peek(&h->queue) != NULL)
         return h->retry_ms;
     return wheel_next_ms(&h->wheel);
 }

@@ -6,8 +6,8 @@
  *
  * A check's first probe is due immediately, but a burst of new checks is paced at two per millisecond so that existing
  * checks stay on schedule. Later probes are due `interval` +- 10 % after the start of the previous one. At most
- * `max_probes` run concurrently; the rest wait in FIFO order. Probes of one check never overlap. TTL checks are timed
- * by the registry instead. Each call costs O(1) per probe. Control thread only; `now_ms` must be monotonic. */
+ * `max_probes` run concurrently, in shares (base/fair.h). Probes of one check never overlap. TTL checks are timed
+ * by the registry instead. Control thread only; `now_ms` must be monotonic. */
 #ifndef HEALTH_SCHEDULER_H
 #define HEALTH_SCHEDULER_H
 
@@ -35,6 +35,7 @@ struct probe_job {
     const struct host_addresses *resolved;
     uint16_t check;   /* index among the instance's checks */
     uint64_t late_ms; /* delay between the probe's due time and its start */
+    bool fills_share; /* Further probes of this service and token must wait. */
 };
 
 /* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */

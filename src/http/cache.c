@@ -103,6 +103,7 @@ static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache
     q->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
     key_append(q, call->server->datacenter); /* a reload can change it */
     key_append(q, call->args[0]);
+    key_append(q, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
     for (size_t i = 0; i < t->n_params; i++) {
         if (is_ignored_param(t->params[i].name))
             continue;

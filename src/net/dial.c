@@ -40,6 +40,8 @@ struct dial {
     ev_timer timer;     /* timeout of the lookup, and later of each connection attempt */
     ev_tstamp deadline; /* deadline for the whole operation */
     int code;           /* ERR_* code of the last failed attempt */
+    dial_filter_fn *filter;
+    const void *filter_arg;
     bool is_udp;
     char reason[ERR_TEXT_MAX];
 };
@@ -151,6 +153,11 @@ static bool try_next(struct dial *d)
 {
     for (; d->next != NULL; d->next = d->next->ai_next) {
         const struct addrinfo *a = d->next;
+        const char *denial = d->filter != NULL ? d->filter(d->filter_arg, a->ai_addr) : NULL;
+        if (denial != NULL) {
+            snprintf(d->reason, sizeof(d->reason), "%s", denial);
+            continue;
+        }
         int fd = socket(a->ai_family, (d->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
         if (fd >= 0 && (connect(fd, a->ai_addr, a->ai_addrlen) == 0 || errno == EINPROGRESS)) {
             unsigned left = 0;
@@ -283,6 +290,12 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
 void dial_use_udp(struct dial *d)
 {
     d->is_udp = true;
+}
+
+void dial_set_filter(struct dial *d, dial_filter_fn *filter, const void *arg)
+{
+    d->filter = filter;
+    d->filter_arg = arg;
 }
 
 bool dial_is_resolving(const struct dial *d)

@@ -10,6 +10,7 @@
 #include "base/err.h"
 
 struct dial;
+struct sockaddr;
 
 /* Called once from the event loop, after the dial has been freed. On success the callback owns `fd`, a connected
  * non-blocking socket with TCP_NODELAY. Otherwise `reason` describes the last failure, and `fd` is ERR_LIMIT if this
@@ -22,6 +23,10 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
                void *arg, struct dial **out) MUST_CHECK;
 /* Makes a dial that was just started open a connected UDP socket instead. */
 void dial_use_udp(struct dial *d);
+/* Returns NULL to allow an address, or else the reason for skipping it. */
+typedef const char *dial_filter_fn(const void *arg, const struct sockaddr *to);
+/* Makes a dial that was just started pass each address to `filter`, if that is not NULL, before it connects. */
+void dial_set_filter(struct dial *d, dial_filter_fn *filter, const void *arg);
 /* Aborts and frees the dial without calling `done`. Accepts NULL. */
 void dial_cancel(struct dial *d);
 

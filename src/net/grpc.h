@@ -20,6 +20,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "net/dial.h"
 #include "net/tls.h"
 
 #define GRPC_HOST_MAX 255
@@ -48,6 +49,8 @@ struct grpc_options {
     struct ev_loop *loop;
     const char *host; /* host name or address of at most GRPC_HOST_MAX bytes; copied */
     uint16_t port;
+    dial_filter_fn *filter; /* optional */
+    const void *filter_arg;
     struct tls *tls;         /* NULL for plaintext; must outlive the connection */
     const char *server_name; /* name for :authority and the server's certificate, or NULL to use `host` */
     uint32_t open_ms;        /* timeout for connecting and receiving the server's SETTINGS frame */

@@ -234,7 +234,10 @@ int grpc_wire_start(struct grpc *g, const struct grpc_options *o)
         return ERR_NOMEM;
     ev_now_update(g->loop); /* libev's cached time may be stale after a long iteration */
     ev_timer_start(g->loop, &g->timer);
-    return dial_start(g->loop, o->host, o->port, o->open_ms, on_dialled, g, &g->dial);
+    int rc = dial_start(g->loop, o->host, o->port, o->open_ms, on_dialled, g, &g->dial);
+    if (rc == 0)
+        dial_set_filter(g->dial, o->filter, o->filter_arg);
+    return rc;
 }
 
 bool grpc_is_resolving(const struct grpc *g)

@@ -38,7 +38,7 @@ static const struct command table[] = {
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
-    {"LIST", 1, 3, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>] [CONSISTENT]",
+    {"LIST", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service> [SECRETS]] [CONSISTENT]",
      "lists all services, or the instances of one service", command_list},
     {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
      "shows which regions serve the clients of each region", command_regions},

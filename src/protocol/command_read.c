@@ -62,23 +62,29 @@ bool command_is_consistent(const struct command *cmd, const struct command_call 
            !call->client->is_node && access_allows(&call->client->access, RIGHT_ANY, NULL);
 }
 
-/* LIST [<service>] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
+/* LIST [<service> [SECRETS]] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
 enum command_outcome command_list(struct command_call *call)
 {
     struct listing *listing;
     size_t n = call->argc;
     struct err e;
 
-    if (n == 3 && !command_is(&call->argv[2], "CONSISTENT"))
-        return command_bad_arg(call, 2, "CONSISTENT");
-    if (n == 3 || (n == 2 && command_is(&call->argv[1], "CONSISTENT")))
+    if (n > 1 && command_is(&call->argv[n - 1], "CONSISTENT"))
         n--;
+    bool has_secrets = n > 2;
+    if (n == 4 || (has_secrets && !command_is(&call->argv[2], "SECRETS")))
+        return command_bad_arg(call, n - 1, n == 4 ? "CONSISTENT" : "SECRETS or CONSISTENT");
+    if (has_secrets && !command_authorize(call, RIGHT_ADMIN, NULL))
+        return COMMAND_REPLIED;
+    n -= has_secrets;
     if (n == 2 && service_name_check(call->argv[1].text, &e) != 0)
         return command_fail_err(call, &e);
     if (n == 2 && !command_authorize(call, RIGHT_READ, call->argv[1].text))
         return COMMAND_REPLIED;
     if (listing_new(call->server, &call->client->access, n == 2 ? call->argv[1].text : NULL, &listing) != 0)
         return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    if (has_secrets)
+        listing_show_secrets(listing);
     if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
         listing_free(listing);
     else

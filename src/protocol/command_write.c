@@ -98,12 +98,14 @@ static bool register_lease(struct command_call *call, struct register_args *w)
 enum command_outcome command_register(struct command_call *call)
 {
     struct register_args w;
+    char author[AUTHOR_SIZE];
     struct instance_spec *desc;
     struct err e;
 
     w.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
     if (!register_parse(call, &w) || !register_lease(call, &w))
         return COMMAND_REPLIED;
+    w.in.author = access_author(&call->client->access, w.in.author, author);
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
                          &e) != 0)
         return command_fail_err(call, &e);

@@ -14,7 +14,7 @@ struct listing {
     const struct access_client *client;
     struct registry_cursor cursor;
     uint64_t remaining; /* array items still to be written */
-    bool has_begun, lists_services;
+    bool has_begun, lists_services, shows_secrets;
 };
 
 /* Returns the seconds until `then_ms`, rounded up, or 0 if that time has passed or is UINT64_MAX (never). */
@@ -60,20 +60,24 @@ static uint64_t since_s(uint64_t now_ms, uint64_t then_ms)
 }
 
 /* Lists the checks that another node runs too, without results, because backups and exports are built from LIST. */
-static void write_checks(struct resp_writer *w, const struct instance *i, uint64_t now_ms)
+static void write_checks(struct resp_writer *w, const struct listing *l, const struct instance *i, uint64_t now_ms)
 {
     const struct check_state unknown = {.since_ms = now_ms};
     bool is_local = instance_n_checks(i) > 0;
     size_t n_checks = is_local ? instance_n_checks(i) : i->desc->n_checks;
+    bool shows_secrets = l->shows_secrets && access_allows(l->client, RIGHT_ADMIN, NULL);
+    bool shows_body = access_allows(l->client, RIGHT_WRITE, i->service->name);
+    char text[CHECK_SPEC_TEXT_MAX];
     resp_array(w, n_checks);
     for (size_t n = 0; n < n_checks; n++) {
         const struct check_state *c = is_local ? &i->checks->states[n] : &unknown;
+        const struct check_spec *spec = &(is_local ? i->checks->specs : i->desc->more->checks)[n];
         resp_map(w, 5);
-        resp_field_text(w, "check", (is_local ? i->checks->specs : i->desc->more->checks)[n].text);
+        resp_field_text(w, "check", shows_secrets ? spec->text : check_redact(spec, text));
         resp_field_text(w, "from", i->desc->n_checks > 0 ? "instance" : "service");
         resp_field_text(w, "status", check_status_name(c->status));
         resp_field_int(w, "since", since_s(now_ms, c->since_ms));
-        resp_field_text(w, "output", c->output);
+        resp_field_text(w, "output", shows_body ? c->output : check_output_public(c->output, text));
     }
 }
 
@@ -153,7 +157,8 @@ static void write_host(struct resp_writer *w, const struct command_server *s, co
 
 #define INSTANCE_FIELDS 12 /* not counting the attributes and the optional fields */
 
-static void write_instance(struct resp_writer *w, const struct command_server *s, const struct instance *i)
+static void write_instance(struct resp_writer *w, const struct listing *l, const struct command_server *s,
+                           const struct instance *i)
 {
     const struct instance_spec *d = i->desc;
     const char *file = registry_file(s->registry, i), *region = publish_region_of(s->publisher, i);
@@ -186,7 +191,7 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
     if (d->has_host)
         write_host(w, s, i);
     resp_text(w, "checks");
-    write_checks(w, i, now_ms);
+    write_checks(w, l, i, now_ms);
 }
 
 /* ── iteration ── */
@@ -223,6 +228,11 @@ int listing_new(const struct command_server *s, const struct access_client *clie
     return 0;
 }
 
+void listing_show_secrets(struct listing *l)
+{
+    l->shows_secrets = true;
+}
+
 void listing_free(struct listing *l)
 {
     if (l == NULL)
@@ -239,7 +249,7 @@ static void write_next(struct listing *l, const struct command_server *s, struct
     if (service != NULL)
         write_service(out, s->publisher, service, s->time->now_ms);
     else if (i != NULL)
-        write_instance(out, s, i);
+        write_instance(out, l, s, i);
     else
         resp_null(out);
 }

@@ -18,7 +18,8 @@ struct listing;
  * Borrows `client`. Returns 0 or ERR_NOMEM. */
 int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
                 struct listing **out) MUST_CHECK;
-void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
+void listing_show_secrets(struct listing *l); /* lists checks without redaction while the client is an admin */
+void listing_free(struct listing *l);         /* call before freeing the registry; accepts NULL */
 /* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);
 

@@ -1,7 +1,9 @@
 /* All input is untrusted: host names come from registering clients, and their addresses from name servers. */
+#include "config.h" /* _GNU_SOURCE */
 #include "registry/address.h"
 
 #include <arpa/inet.h>
+#include <fnmatch.h>
 #include <string.h>
 
 #include "base/ascii.h"
@@ -129,4 +131,22 @@ char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[I
     else
         inet_ntop(AF_INET6, a->v6[i - a->n_v4], out, IP_ADDRESS_TEXT_MAX);
     return out;
+}
+
+/* For the names, see RFC 6761 section 6.3. */
+bool host_is_loopback(const char *host)
+{
+    static const char *const names[] = {
+        "localhost",     "localhost.",    "*.localhost", "*.localhost.", "localhost.localdomain",
+        "localhost[46]", "ip6-localhost", "ip6-loopback"};
+    struct in6_addr a;
+    bool is_v6 = inet_pton(AF_INET6, host, &a) == 1;
+    if (is_v6 && !IN6_IS_ADDR_V4MAPPED(&a))
+        return IN6_IS_ADDR_LOOPBACK(&a) || IN6_IS_ADDR_UNSPECIFIED(&a);
+    if (is_v6 || inet_aton(host, (struct in_addr *)&a.s6_addr32[3]) != 0)
+        return a.s6_addr[12] == 127 || a.s6_addr32[3] == 0;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (fnmatch(names[i], host, FNM_CASEFOLD) == 0)
+            return true;
+    return false;
 }

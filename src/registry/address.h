@@ -15,6 +15,9 @@
  * be numeric, so that a mistyped IP address is not accepted as a name (RFC 1123 section 2.1). */
 bool host_name_is_valid(const char *name);
 
+/* Returns whether connecting to this IP address or host name, such as "::1" or "localhost", stays on the host. */
+bool host_is_loopback(const char *host);
+
 struct address {
     bool has_v4, has_v6;
     uint8_t v4[4], v6[16];

@@ -136,6 +136,28 @@ const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[C
     return id != NULL || service_id == NULL ? id : check_default_id(service_id, k, d->n_checks, buffer);
 }
 
+/* ── authors ── */
+
+int author_check(const char *author, struct err *e)
+{
+    int len = 0;
+    (void)sscanf(author, author[0] == 'l' ? "local:%*[^\n]%n" : "remote:%*[^\n]%n", &len);
+    if (len > 0 && len < AUTHOR_SIZE && author[len] == '\0')
+        return 0;
+    return err_set(e, ERR_BADARG, "invalid author \"%.64s\": expected local: or remote: and a token name", author);
+}
+
+enum probe_reach author_reach(const char *author)
+{
+    return author == NULL ? REACH_SERVERS : author[0] == 'l' ? REACH_LOOPBACK : REACH_NETWORK;
+}
+
+const char *spec_token(const struct instance_spec *d)
+{
+    const char *author = attribute_text(d, ATTRIBUTE_AUTHOR);
+    return author != NULL ? strchr(author, ':') + 1 : NULL;
+}
+
 /* ── comparison ── */
 
 static bool is_same_attribute(const struct instance_spec *a, const struct instance_spec *b, enum attribute_id id)
@@ -155,7 +177,13 @@ static bool is_same_attribute(const struct instance_spec *a, const struct instan
     return is_same;
 }
 
-#define AND_SAME(keyword, ...) &&is_same_attribute(a, b, ATTRIBUTE_##keyword)
+bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)
+{
+    return (!a->has_extra && !b->has_extra) || is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
+}
+
+#define AND_SAME(keyword, ...)                                                                                         \
+    &&(ATTRIBUTE_##keyword == ATTRIBUTE_AUTHOR || is_same_attribute(a, b, ATTRIBUTE_##keyword))
 
 /* Every repeated REGISTER runs this. Expanding the table and inlining resolves each row at compile time. */
 __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
@@ -165,7 +193,7 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
 
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a->lease_ms == b->lease_ms && spec_equal_except_lease(a, b);
+    return a->lease_ms == b->lease_ms && spec_same_author(a, b) && spec_equal_except_lease(a, b);
 }
 
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)

@@ -33,6 +33,9 @@
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
         "add a health check, such as \"http://:8080/healthz interval=10s\"; repeatable", \
         .type = ATTR_LIST, .stored_as = "check") \
+    ONE(AUTHOR, author, "AUTHOR local|remote:token", "author", "AUTHOR", \
+        "restrict the checks as for the client local:TOKEN or remote:TOKEN (default: set by the server)", \
+        .type = ATTR_STRING, .validate = author_check) \
     ONE(REGION, region, "REGION name", "region", "REGION", "region of the instance; clients prefer their own region", \
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
     MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \

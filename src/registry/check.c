@@ -4,6 +4,7 @@
  * Probe output is untrusted, so check_output_copy sanitizes it before it is stored. */
 #include "registry/check.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -86,6 +87,15 @@ int check_output_copy(const char *text, char **out)
     memcpy(*out, sanitized, len);
     (*out)[len] = '\0';
     return 0;
+}
+
+const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
+{
+    if (output == NULL || (strncmp(output, "HTTP ", 5) != 0 && strncmp(output, "gRPC status ", 12) != 0))
+        return output;
+    const char *body = strstr(output, ": ");
+    snprintf(out, CHECK_OUTPUT_MAX, "%.*s", body != NULL ? (int)(body - output) : CHECK_OUTPUT_MAX - 1, output);
+    return out;
 }
 
 const char *check_status_name(enum check_status s)

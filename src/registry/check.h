@@ -33,6 +33,10 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
  * is empty. Returns 0 or ERR_NOMEM. */
 int check_output_copy(const char *text, char **out) MUST_CHECK;
 
+/* Returns a check's output, which may be NULL, without the HTTP body or gRPC message that the target sent. Only clients
+ * with write access to the service may see those. The result is `output` or `out`. */
+const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
+
 /* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);
 /* The inverse of check_status_name. Returns CHECK_NONE for NULL or an unknown name. */

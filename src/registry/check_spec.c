@@ -249,7 +249,9 @@ static int parse_option(const struct option_row *row, const char *word, struct c
             e, ERR_BADARG,
             "check: invalid %s: expected a closing quote at the end, and only the escapes \\\" \\\\ \\n \\r \\t \\xHH",
             row->key);
-    if (!parse_value(row, value, (size_t)len, &n))
+    if (row->is_secret && len == 1 && word[strlen(row->key) + 1] == '*')
+        s->is_redacted = true;
+    else if (!parse_value(row, value, (size_t)len, &n))
         return err_set(e, ERR_BADARG, "check: invalid %.*s: expected %s", shown < 48 ? shown : 48, word, row->expected);
     set_option(s, row, (uint32_t)n);
     return 0;
@@ -321,16 +323,19 @@ size_t check_userinfo_len(const char *authority)
     return len;
 }
 
-/* Returns the part of a possibly invalid URL that cannot contain a password. */
-static const char *printable_url(const char *word)
+char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX])
 {
-    return strchr(word, '@') != NULL ? strrchr(word, '@') : word;
+    const char *start = strchr(url, '@') != NULL ? strrchr(url, '@') : url, *end = url + strcspn(url, "?=");
+    snprintf(out, CHECK_LABEL_MAX, "%.*s%s", end > start ? (int)(end - start) : 0, start, *end != '\0' ? "..." : "");
+    return out;
 }
 
 static int parse_url(const char *word, const char *rest, char **storage, struct check_spec *s, struct err *e)
 {
     const char *at = parse_host(rest + (has_traits(s->type, HTTP) ? check_userinfo_len(rest) : 0), storage, s);
-    word = printable_url(word);
+    char printable[CHECK_LABEL_MAX];
+    s->is_redacted = strncmp(rest, "*@", 2) == 0 || strcmp(rest + strcspn(rest, "?"), "?*") == 0;
+    word = check_printable_url(word, printable);
     if (at == NULL)
         return err_set(e, ERR_BADARG, INVALID_HOST, word);
     if (*at == ':') {
@@ -375,6 +380,7 @@ static int parse_script(const char *word, const char *name, char **storage, stru
 
 static int parse_type(const char *word, char **storage, struct check_spec *s, struct err *e)
 {
+    char printable[CHECK_LABEL_MAX];
     size_t len = strcspn(word, ":");
     for (s->type = 0; s->type < N_TYPES; s->type++) {
         const struct check_type_row *row = &type_rows[s->type];
@@ -386,7 +392,8 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
         if (skip > 0 && strncmp(word + len, row->delimiter, skip) == 0)
             return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, storage, s, e);
     }
-    return err_set(e, ERR_BADARG, "invalid check \"%.64s\": expected " TYPE_USAGE, printable_url(word));
+    return err_set(e, ERR_BADARG, "invalid check \"%.64s\": expected " TYPE_USAGE,
+                   check_printable_url(word, printable));
 }
 
 /* ── complete specs ── */
@@ -462,17 +469,28 @@ int check_spec_parse(const char *text, char *storage, struct check_spec *out, st
     return verify_options(out, e);
 }
 
-char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX])
+char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
 {
     const struct check_type_row *type = &type_rows[s->type];
     const char *at = s->text + strlen(type->name) + strlen(type->delimiter);
-    at += check_userinfo_len(at);
-    int len = snprintf(out, CHECK_LABEL_MAX, "%s%s%.*s", type->name, type->delimiter, (int)strcspn(at, " "), at);
-    for (at = next_word(s->text); *at != '\0' && len < CHECK_LABEL_MAX; at = next_word(at)) {
+    bool has_userinfo = check_userinfo_len(at) > 1;
+    at += has_userinfo ? check_userinfo_len(at) : 0;
+    size_t len = strcspn(at, "? ");
+    len += at[len] == '?';
+    char *end = out + sprintf(out, "%s%s%s%.*s%s", type->name, type->delimiter, has_userinfo ? "*@" : "", (int)len, at,
+                              at[len] > ' ' ? "*" : "");
+    for (at = next_word(s->text); *at != '\0'; at = next_word(at)) {
         const struct option_row *row = find_option(at);
-        if (row == NULL || !row->is_secret)
-            len += snprintf(out + len, (size_t)(CHECK_LABEL_MAX - len), " %.*s", (int)word_len(at), at);
+        end += row != NULL && row->is_secret ? sprintf(end, " %s=*", row->key)
+                                             : sprintf(end, " %.*s", (int)word_len(at), at);
     }
+    return out;
+}
+
+char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX])
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    snprintf(out, CHECK_LABEL_MAX, "%.*s", CHECK_LABEL_MAX - 1, check_redact(s, text));
     return out;
 }
 
@@ -480,6 +498,10 @@ int check_verify_target(const struct check_spec *s, bool has_instance_port, stru
 {
     char label[CHECK_LABEL_MAX];
     struct in6_addr v6;
+    if (s->is_redacted)
+        return err_set(e, ERR_BADARG,
+                       "check \"%s\" is redacted: replace each * with its secret, or use a file from `rollcall backup`",
+                       check_label(s, label));
     if (s->host[0] != '\0' && !is_server_name(s->host) && inet_pton(AF_INET6, s->host, &v6) != 1)
         return err_set(e, ERR_BADARG, INVALID_HOST, check_label(s, label));
     if (s->port == 0 && !has_instance_port && s->type != CHECK_TTL && s->type != CHECK_SCRIPT)

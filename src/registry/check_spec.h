@@ -63,6 +63,7 @@ struct check_spec {
     uint8_t excerpt;    /* Bytes of a failing response body to keep as output. */
     bool is_consul;     /* Selects Consul's defaults and semantics (mode=consul). */
     bool is_insecure;   /* Skips TLS certificate verification (insecure=yes). */
+    bool is_redacted;   /* check_redact has replaced a secret, so the check cannot be registered. */
 };
 
 /* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size
@@ -74,8 +75,8 @@ size_t check_strings_size(const char *text);
  * Returns 0, ERR_BADARG or ERR_LIMIT. */
 int check_spec_parse(const char *text, char *storage, struct check_spec *out, struct err *e) MUST_CHECK;
 
-/* Returns ERR_BADARG for a target that no probe could reach, such as 10.0.0.256. This is not part of parsing, because
- * earlier versions stored such checks. */
+/* Returns ERR_BADARG for a target that no probe could reach, such as 10.0.0.256, or for a redacted check. This is not
+ * part of parsing, because earlier versions stored such checks. */
 int check_verify_target(const struct check_spec *s, bool has_instance_port, struct err *e) MUST_CHECK;
 
 /* Parses a spec into one block, which the caller frees, and verifies its host. May also return ERR_NOMEM. */
@@ -90,7 +91,12 @@ size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_
 bool check_statuses_contain(const char *set, unsigned status);
 /* Returns the length of the "user:password@" at the start of a URL's authority, or 0 if there is none. */
 size_t check_userinfo_len(const char *authority);
-/* Renders the start of a valid spec for logs, alerts and errors, without credentials, headers and body. */
+/* Renders the part of a possibly invalid URL that cannot contain a password or a query. Returns `out`. */
+char *check_printable_url(const char *url, char out[CHECK_LABEL_MAX]);
+/* Renders a spec with "*" for its URL's credentials and query, each header and the body. The result is never longer
+ * than the original, so clients can parse it within the same limits. Returns `out`. */
+char *check_redact(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
+/* Renders the start of the redacted spec for logs, alerts and errors. */
 char *check_label(const struct check_spec *s, char out[CHECK_LABEL_MAX]);
 
 /* Returns whether checks of a type accept an option. `key` must be the name of an option. */

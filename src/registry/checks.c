@@ -262,14 +262,15 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check
 
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
 {
-    char label[CHECK_LABEL_MAX];
+    char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     uint16_t worst = 0;
     out[0] = '\0';
     if (checks == NULL || checks->n == 0)
         return out;
     for (uint16_t i = 1; i < checks->n; i++)
         worst = checks->states[i].status > checks->states[worst].status ? i : worst;
-    const char *output = checks->states[worst].output != NULL ? checks->states[worst].output : "";
+    const char *output =
+        checks->states[worst].output != NULL ? check_output_public(checks->states[worst].output, text) : "";
     (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", check_label(&checks->specs[worst], label),
                    output[0] != '\0' ? ": " : "", output);
     for (char *c = out; *c != '\0'; c++)

@@ -155,7 +155,8 @@ static bool is_same_target(const struct entry *e, const struct instance_spec *de
 {
     const struct instance_spec *old = e->pub.desc;
     size_t n = owner->n_checks;
-    if (old == NULL || n != instance_n_checks(&e->pub) || !spec_same_endpoint(old, desc))
+    if (old == NULL || n != instance_n_checks(&e->pub) || !spec_same_endpoint(old, desc) ||
+        !spec_same_author(old, desc))
         return false;
     for (size_t i = 0; i < n; i++)
         if (strcmp(e->pub.checks->specs[i].text, owner->more->checks[i].text) != 0)

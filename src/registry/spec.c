@@ -293,7 +293,7 @@ static int fill_checks(struct spec_builder *f, struct err *e)
             return err_set(e, ERR_LIMIT, "the checks have more than %d bytes in total", CHECKS_TEXT_MAX);
         f->at += size;
         char id[CHECK_ID_SIZE];
-        for (size_t j = 0; j < i; j++)
+        for (size_t j = 0; j < i && !f->checks[i].is_redacted; j++)
             if (strcmp(f->checks[j].text, f->checks[i].text) == 0 && spec_check_id(f->d, i, id) == NULL)
                 return err_set(e, ERR_BADARG, "check \"%.128s\" is given twice", check_label(&f->checks[i], label));
         f->d->n_checks++;

@@ -138,7 +138,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
 /* Adds a reference and returns `d`. */
 struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
-/* Compare all fields, with or without the lease duration. The order of tags, metadata and ports is significant. */
+/* Compare all fields, with or without the lease duration and the author. The order of list items is significant. */
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
@@ -162,6 +162,15 @@ char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_
 /* Formats a single address to connect to, preferring IPv4. `resolved` holds the addresses of the instance's host name;
  * if it is NULL, the spec's own address or host name is used. Returns `out`. */
 char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX]);
+
+/* The author of an instance is "remote:TOKEN" or "local:TOKEN", with the name of the token that registered it. It is
+ * NULL for an administrator, a service file or an earlier version. It determines what the checks may probe. */
+enum probe_reach { REACH_NETWORK, REACH_LOOPBACK, REACH_SERVERS }; /* Each includes the previous ones. */
+#define AUTHOR_SIZE 80
+int author_check(const char *author, struct err *e) MUST_CHECK; /* Returns 0 or ERR_BADARG. */
+enum probe_reach author_reach(const char *author);
+const char *spec_token(const struct instance_spec *d); /* Returns the token name of the author, or NULL. */
+bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 
 /* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */
 char *decimal_put(char *out, uint16_t n);

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/fair.h"
 #include "base/hash.h"
 #include "base/map.h"
 #include "base/must.h"
@@ -22,6 +23,7 @@ struct host {
     struct wheel_entry timer; /* timer.deadline_ms is the time of the next lookup, even while disarmed. */
     struct list link;         /* Entry in the cache's `urgent`, `queue` or `idle` list. */
     struct list subscribers;
+    struct fair_share *share; /* That of the first subscriber. */
     struct host_addresses addresses;
     uint64_t v4_ms, v6_ms; /* Time of the last definite response, positive or negative, for A and AAAA. */
     size_t n_subscribers;
@@ -34,9 +36,10 @@ struct host {
 struct host_cache {
     struct map names;
     struct wheel wheel;
-    struct list urgent, queue;
+    struct list urgent;
+    struct fair_queue queue;
     struct list idle; /* Hosts without subscribers, longest unused first. */
-    size_t n_idle, n_running;
+    size_t n_idle;
     uint64_t key;
     struct host_cache_counts counts;
 };
@@ -44,13 +47,12 @@ struct host_cache {
 int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
 {
     struct host_cache *h = calloc(1, sizeof(*h));
-    if (h == NULL || map_init(&h->names) != 0) {
-        free(h);
+    if (h == NULL || map_init(&h->names) != 0 || fair_init(&h->queue, HOST_CACHE_RUNNING_MAX, key) != 0) {
+        host_cache_free(h);
         return ERR_NOMEM;
     }
     wheel_init(&h->wheel, now_ms);
     list_init(&h->urgent);
-    list_init(&h->queue);
     list_init(&h->idle);
     h->key = key;
     *out = h;
@@ -64,6 +66,7 @@ void host_cache_free(struct host_cache *h)
     MAP_FOR_EACH_SAFE (struct host, host, &h->names, node)
         free(host);
     map_fini(&h->names);
+    fair_fini(&h->queue);
     free(h);
 }
 
@@ -86,7 +89,7 @@ static struct host *host_find(const struct host_cache *h, const char *name, char
 }
 
 /* Finds or creates the host. Returns NULL if out of memory. */
-static struct host *host_get(struct host_cache *h, const char *name, uint64_t now_ms)
+static struct host *host_get(struct host_cache *h, const char *name, const struct host_subscriber *sub, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
     uint64_t hash;
@@ -95,8 +98,10 @@ static struct host *host_get(struct host_cache *h, const char *name, uint64_t no
         return host;
     size_t len = strlen(folded);
     host = calloc(1, sizeof(*host) + len + 1);
-    if (host == NULL)
+    if (host == NULL || (host->share = fair_get(&h->queue, sub->token, sub->service)) == NULL) {
+        free(host);
         return NULL;
+    }
     wheel_entry_init(&host->timer);
     host->timer.deadline_ms = now_ms;
     list_init(&host->link);
@@ -109,15 +114,18 @@ static struct host *host_get(struct host_cache *h, const char *name, uint64_t no
 static void enqueue(struct host_cache *h, struct host *host, bool is_urgent)
 {
     wheel_disarm(&h->wheel, &host->timer);
-    list_remove(&host->link);
-    list_push(is_urgent ? &h->urgent : &h->queue, &host->link);
+    fair_remove(host->share, &host->link);
+    if (is_urgent)
+        list_push(&h->urgent, &host->link);
+    else
+        fair_push(host->share, &host->link);
 }
 
 /* Moves a host without subscribers or a running lookup to the idle list, evicting the oldest if the list is full. */
 static void make_idle(struct host_cache *h, struct host *host)
 {
     wheel_disarm(&h->wheel, &host->timer);
-    list_remove(&host->link);
+    fair_remove(host->share, &host->link);
     list_push(&h->idle, &host->link);
     host->is_idle = true;
     if (++h->n_idle <= HOST_CACHE_IDLE_MAX)
@@ -126,6 +134,7 @@ static void make_idle(struct host_cache *h, struct host *host)
     list_remove(&first->link);
     h->n_idle--;
     map_remove(&h->names, &first->node);
+    fair_put(&h->queue, first->share);
     free(first);
 }
 
@@ -140,7 +149,7 @@ static void count_subscribed(struct host_cache *h, const struct host *host, int 
 int host_cache_subscribe(struct host_cache *h, const char *name, uint64_t now_ms, struct host_subscriber *sub)
 {
     must(sub->host == NULL);
-    struct host *host = host_get(h, name, now_ms);
+    struct host *host = host_get(h, name, sub, now_ms);
     if (host == NULL)
         return ERR_NOMEM;
     if (host->is_idle) {
@@ -188,13 +197,10 @@ const char *host_cache_error(const struct host_subscriber *sub)
 
 /* ── lookups ── */
 
-static struct host *next_host(struct host_cache *h)
+static struct host *next_host(const struct host_cache *h)
 {
-    if (!list_is_empty(&h->urgent))
-        return CONTAINER_OF(h->urgent.next, struct host, link);
-    if (!list_is_empty(&h->queue) && h->n_running < HOST_CACHE_RUNNING_MAX)
-        return CONTAINER_OF(h->queue.next, struct host, link);
-    return NULL;
+    struct list *next = !list_is_empty(&h->urgent) ? h->urgent.next : fair_peek(&h->queue);
+    return next != NULL ? CONTAINER_OF(next, struct host, link) : NULL;
 }
 
 size_t host_cache_due(struct host_cache *h, uint64_t now_ms, struct host **out, size_t cap)
@@ -203,11 +209,10 @@ size_t host_cache_due(struct host_cache *h, uint64_t now_ms, struct host **out, 
     struct host *host;
     size_t n = 0;
     while ((e = wheel_pop(&h->wheel, now_ms)) != NULL)
-        list_push(&h->queue, &CONTAINER_OF(e, struct host, timer)->link);
+        enqueue(h, CONTAINER_OF(e, struct host, timer), false);
     while (n < cap && (host = next_host(h)) != NULL) {
-        list_remove(&host->link);
+        fair_start(host->share, &host->link);
         host->is_running = true;
-        h->n_running++;
         h->counts.lookups++;
         out[n++] = host;
     }
@@ -254,7 +259,7 @@ static void stop_running(struct host_cache *h, struct host *host)
 {
     must(host->is_running);
     host->is_running = false;
-    h->n_running--;
+    fair_finish(&h->queue, host->share);
 }
 
 /* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates
@@ -341,9 +346,7 @@ void host_cache_restore(struct host_cache *h, const char *name, const struct hos
 
 uint64_t host_cache_next_ms(const struct host_cache *h)
 {
-    if (!list_is_empty(&h->urgent) || (!list_is_empty(&h->queue) && h->n_running < HOST_CACHE_RUNNING_MAX))
-        return 0;
-    return wheel_next_ms(&h->wheel);
+    return next_host(h) != NULL ? 0 : wheel_next_ms(&h->wheel);
 }
 
 void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out)

@@ -37,7 +37,8 @@ struct host_subscriber {
     /* Called when the addresses change, or when the lookup that a new subscriber waits for ends, successfully or not.
      * Runs only inside host_cache_done and host_cache_restore, and may call any function in this header. */
     void (*on_update)(struct host_subscriber *sub);
-    bool is_urgent; /* Look the name up first, ignoring the concurrency limit. */
+    bool is_urgent;              /* Look the name up first, ignoring the concurrency limit. */
+    const char *token, *service; /* Select the share of that limit (base/fair.h) when subscribing; may be NULL. */
 
     struct list link; /* This and the following members are private to cache.c. */
     struct host *host;

@@ -84,7 +84,7 @@ static int add_entry(struct host_instances *r, struct instance *i, uint64_t now_
     struct host_instance *x = calloc(1, sizeof(*x));
     if (x == NULL)
         return ERR_NOMEM;
-    x->subscriber.on_update = on_update;
+    x->subscriber = (struct host_subscriber){on_update, .token = spec_token(i->desc), .service = i->service->name};
     if (host_cache_subscribe(r->hosts, i->desc->more->host, now_ms, &x->subscriber) != 0) {
         free(x);
         return ERR_NOMEM;

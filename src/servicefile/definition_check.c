@@ -47,10 +47,11 @@ static int store_target(struct decoder *d, const struct field_value *v, void *ta
 static int store_url(struct decoder *d, const struct field_value *v, void *target)
 {
     struct check_fields *c = target;
+    char url[CHECK_LABEL_MAX];
     bool is_https = strncasecmp(v->text, "https://", strlen("https://")) == 0;
     if (!is_https && strncasecmp(v->text, "http://", strlen("http://")) != 0)
         return decoder_error(d, &v->pos, "invalid URL \"%.64s\": expected http://... or https://...",
-                             strchr(v->text, '@') != NULL ? strrchr(v->text, '@') : v->text);
+                             check_printable_url(v->text, url));
     int rc = store_target(d, v, c);
     c->type = is_https ? CHECK_HTTPS : CHECK_HTTP;
     c->target = v->text + strlen(is_https ? "https://" : "http://");

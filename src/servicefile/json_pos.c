@@ -54,7 +54,9 @@ static int syntax_error(const struct json_source *t, const json_error_t *j)
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set(t->err, ERR_NOMEM, "out of memory");
     const char *prefix = json_error_code(j) == json_error_duplicate_key ? "" : "invalid JSON: ";
-    return err_set(t->err, ERR_BADARG, "%s:%d: %s%s", t->label, j->line < 1 ? 1 : j->line, prefix, j->text);
+    const char *string = prefix[0] != '\0' ? strstr(j->text, " near '\"") : NULL; /* It may be a check's secret. */
+    return err_set(t->err, ERR_BADARG, "%s:%d: %s%.*s", t->label, j->line < 1 ? 1 : j->line, prefix,
+                   string != NULL ? (int)(string - j->text) : JSON_ERROR_TEXT_LENGTH, j->text);
 }
 
 int json_source_parse(struct json_source *t, size_t len, struct json_pos *out)

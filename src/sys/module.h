@@ -93,6 +93,8 @@ struct module_env {
     struct forwarding *forwarding;
     struct nameserver *nameserver;
 
+    /* Returns the address of the cluster node at `index`, "" if it is unknown, or NULL past the end. */
+    const char *(*node_address)(const struct module_env *env, size_t index);
     const char *node_name;
     bool is_joining; /* This cluster node has not loaded the registry yet. */
     bool is_leader;  /* Always true on a standalone server. */

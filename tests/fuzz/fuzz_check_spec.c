@@ -25,6 +25,16 @@ static void check_bounds(const struct check_spec *s)
     must(strlen(check_label(s, label)) <= strlen(s->text));
 }
 
+/* Clients parse the redacted text, so it must be valid, and recognizable if it differs. */
+static void check_redaction(const struct check_spec *s)
+{
+    char text[CHECK_SPEC_TEXT_MAX], strings[CHECK_STRINGS_MAX];
+    struct check_spec redacted;
+    must(strlen(check_redact(s, text)) <= strlen(s->text));
+    int rc = check_spec_parse(text, strings, &redacted, NULL);
+    must(rc == 0 && redacted.is_redacted == (strcmp(text, s->text) != 0));
+}
+
 static void check_quoting(const char *text)
 {
     struct buf word;
@@ -59,6 +69,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     check_bounds(s);
+    check_redaction(s);
     int rc = check_spec_new(s->text, &reparsed, NULL);
     must(rc == 0 && is_same(s, reparsed));
     free(s);

@@ -85,7 +85,7 @@ static int select_items(struct restore *r)
 
 static int compare_with_registry(struct restore *r, struct client *c)
 {
-    const struct catalog_reader reader = {false, accept_all, mark_present, r};
+    const struct catalog_reader reader = {.filter = accept_all, .on_service = mark_present, .arg = r};
     struct service_file *file = &r->registrar.file;
     struct server_info info = {.registry_id = ""};
     struct err e = {.code = 0};

@@ -326,19 +326,34 @@ static void names_sort(struct name_list *names)
 
 /* ── reading all services ── */
 
+/* An earlier server rejects the keyword, but does not redact either. */
+static bool knows_secrets_keyword(struct client *c)
+{
+    struct reply r;
+    if (client_call(c, (const char *const[]){"HELP", "LIST"}, 2, &r, NULL) != 0)
+        return true; /* The next request reports the error. */
+    bool is_known = r.n == 0 || strstr(text_of(&r.items[0]), "SECRETS") != NULL;
+    reply_fini(&r);
+    return is_known;
+}
+
 static int read_services(struct client *c, const struct name_list *names, const struct catalog_reader *reader,
                          struct err *e)
 {
     struct collection scratch = {NULL, 0, 0};
     struct buf requests;
     int rc = 0;
+    bool asks_secrets = reader->needs_secrets && knows_secrets_keyword(c);
     buf_init(&requests, 0);
     for (size_t at = 0; at < names->n && rc == 0;) {
         size_t end = names->n - at > BATCH_SIZE ? at + BATCH_SIZE : names->n;
         buf_reset(&requests);
         const char *argv[3];
         for (size_t i = at; i < end; i++)
-            client_encode(&requests, argv, client_list_request(names->items[i], argv));
+            if (asks_secrets)
+                client_encode(&requests, (const char *const[]){"LIST", names->items[i], "SECRETS"}, 3);
+            else
+                client_encode(&requests, argv, client_list_request(names->items[i], argv));
         rc = client_send(c, &requests, e);
         for (; at < end && rc == 0; at++)
             rc = read_service(c, names->items[at], reader, &scratch, e);

@@ -32,6 +32,7 @@ struct catalog_reader {
     /* Called for each service; `s` is valid only during the call. A nonzero result aborts the read. */
     int (*on_service)(void *arg, const struct catalog_service *s, struct err *e);
     void *arg;
+    bool needs_secrets; /* Read the checks without redaction, which needs admin rights. */
 };
 
 /* Reads the named services, or all if n_names is 0, sorted and without duplicates. An unknown service has no instances.

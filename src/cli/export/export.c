@@ -159,7 +159,8 @@ static bool has_enough(const struct export_job *w)
 static int write_text(struct export_job *w, struct client *c, struct err *e)
 {
     const struct format *format = w->x->format;
-    const struct catalog_reader reader = {!w->x->format->is_full_dump, is_selected, write_service, w};
+    const struct catalog_reader reader = {!w->x->format->is_full_dump, is_selected, write_service, w,
+                                          w->x->options.backup != NULL};
     if (format->begin != NULL)
         format->begin(&w->run);
     int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
@@ -197,6 +198,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     buf_init(&w.warnings, 0);
     w.run = (struct format_run){.options = &x->options, .out = &w.text, .warnings = &w.warnings};
     int rc = output_begin(&w.output, x->path, e);
+    w.output.is_secret = x->options.backup != NULL;
     if (rc == 0)
         rc = write_text(&w, c, e);
     if (rc == 0) {

@@ -82,6 +82,9 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     if (d->lease_ms != 0)
         buf_printf(f->out, ", \"lease\": \"%s\"", duration_format(d->lease_ms, text));
     write_attribute(f, s, d, ATTRIBUTE_CHECK);
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (d->more->checks[k].is_redacted)
+            format_warn(f, "%s %s: check %zu is redacted; `rollcall backup` includes secrets", s->name, d->id, k + 1);
     buf_puts(f->out, i->state == STATE_DRAINING ? ", \"draining\": true}" : "}");
 }
 

@@ -153,14 +153,14 @@ static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
     if (old == NULL) {
         mode_t mask = umask(0);
         umask(mask);
-        return fchmod(fd, 0666 & ~mask) == 0 ? 0 : fail(o, "set the mode of", e);
+        return fchmod(fd, o->is_secret ? 0600 : 0666 & ~mask) == 0 ? 0 : fail(o, "set the mode of", e);
     }
     if (fstat(fileno(old), &old_st) != 0 || fstat(fd, &new_st) != 0)
         return fail(o, "read", e);
     if ((old_st.st_uid != new_st.st_uid || old_st.st_gid != new_st.st_gid) &&
         fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
         return fail(o, "preserve the owner of", e);
-    return fchmod(fd, old_st.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
+    return fchmod(fd, o->is_secret ? 0600 : old_st.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
 }
 
 static int sync_directory(const struct output *o, struct err *e)
@@ -204,7 +204,7 @@ int output_commit(struct output *o, const struct output_serial *serial, bool *ch
         rc = fail(o, "read", e);
     if (o->write_errno == 0 && fflush(o->file) != 0)
         o->write_errno = errno;
-    *changed = o->write_errno == 0 && rc == 0 && (old == NULL || !is_same(o->file, old, serial));
+    *changed = o->write_errno == 0 && rc == 0 && (old == NULL || o->is_secret || !is_same(o->file, old, serial));
     if (*changed && serial != NULL)
         write_serial(o, old, serial);
     if (rc == 0 && o->write_errno != 0) {

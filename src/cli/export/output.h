@@ -21,6 +21,7 @@ struct output {
     char *path;      /* destination with symbolic links resolved; owned; NULL for standard output */
     char *temporary; /* path of the temporary file; owned */
     int write_errno; /* errno of the first write that failed */
+    bool is_secret;  /* The caller may set this after output_begin. The file is then always replaced, with mode 0600. */
 };
 
 /* A field of `width` spaces at `offset` in the output, which receives an increasing serial number. It is ignored when

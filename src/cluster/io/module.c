@@ -60,6 +60,14 @@ static const char *token_of(void *arg, const char *name)
     return cluster_token_of(((struct local_node *)arg)->cluster, name);
 }
 
+static const char *node_address(const struct module_env *env, size_t index)
+{
+    struct cluster_node node;
+    if (!cluster_node_at(((struct local_node *)env->cluster->arg)->cluster, index, &node))
+        return NULL;
+    return node.address != NULL ? node.address : "";
+}
+
 /* Another node has saved a value in the store. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
@@ -150,6 +158,7 @@ static int start(void *self, struct module_env *env, const void *password, struc
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
     env->store = cluster_store(n->cluster);
     env->cluster = &n->callbacks;
+    env->node_address = node_address;
     env->node_name = n->name;
     env->is_joining = true;
     env->is_leader = false;

@@ -1,12 +1,20 @@
-/* Connects the core to the prober, and logs probes that start late or cannot start. */
+/* Connects the core to the prober, keeps the prober's guard current, and logs probes that are delayed. */
 #include "core/io/probes.h"
+
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/log.h"
 #include "core/core.h"
+#include "etcd/options.h"
+#include "health/guard.h"
 #include "health/io/prober.h"
 #include "health/options.h"
+#include "net/netconf.h"
+#include "net/sockets.h"
 #include "sys/random.h"
 
+#define GUARD_TTL_MS  1000
 #define PROBE_WARN_MS 10000
 #define PROBE_LATE_MS 1000 /* A probe that starts later than this causes a warning. */
 
@@ -14,7 +22,9 @@ struct probes {
     struct module_env *env;
     struct health *health;
     struct prober *prober;
-    uint64_t probe_warned_ms, late_warned_ms; /* monotonic time of the last warning of each kind */
+    struct guard guard;
+    uint64_t guard_expiry_ms;
+    uint64_t probe_warned_ms, late_warned_ms, share_warned_ms; /* monotonic time of the last warning of each kind */
     bool has_warned_connections;
 };
 
@@ -51,12 +61,15 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
     health_counts(p->health, &n);
+    if (job->fills_share && may_warn(p, &p->share_warned_ms))
+        log_event(LOG_LEVEL_WARN, "probe_share_reached", "service", job->service, "remedy",
+                  "shorten the timeout of hanging checks, or raise [health] max_probes",
+                  spec_token(job->desc) != NULL ? "token" : NULL, spec_token(job->desc), NULL);
     if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
                   LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "reason",
-                  n.running >= health_config(p->env->config)->max_probes
-                      ? "the [health] max_probes limit is reached; many health checks may be timing out"
-                      : "health checks became due faster than the server could start them",
+                  job->fills_share ? "a share of [health] max_probes is reached; many health checks may be timing out"
+                                   : "health checks became due faster than the server could start them",
                   NULL);
     }
     if (n.checks > p->env->max_probe_connections && !p->has_warned_connections) {
@@ -69,11 +82,60 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
     }
 }
 
+static void add_own(void *own, const struct config_network *network, const uint8_t *address)
+{
+    struct in6_addr a = guard_address(network->is_v6, address);
+    buf_append(own, &a, sizeof(a));
+}
+
+static void add_endpoints(struct guard *g, unsigned kind, const struct config_listen *at, size_t n)
+{
+    for (; n > 0; n--, at++) {
+        struct guard_endpoint x = {guard_address(at->is_v6, at->address), at->port, kind};
+        buf_append(&g->endpoints, &x, at->is_unix ? 0 : sizeof(x));
+    }
+}
+
+static void add_cluster(struct guard *g, const struct module_env *env)
+{
+    const struct config_etcd *etcd = etcd_config(env->config);
+    struct config_listen at;
+    const char *text;
+    for (size_t i = 0; env->cluster != NULL && (text = env->node_address(env, i)) != NULL; i++)
+        if (config_listen_parse(text, &at, NULL) == 0)
+            add_endpoints(g, GUARD_PEER, &at, 1);
+    for (size_t i = 0; (env->cluster != NULL || etcd->n_import + etcd->n_export > 0) && i < etcd->n_endpoints; i++) {
+        bool is_name = config_listen_parse(etcd->endpoints[i], &at, NULL) != 0;
+        if (is_name)
+            at = (struct config_listen){.port = (uint16_t)atoi(strrchr(etcd->endpoints[i], ':') + 1)};
+        add_endpoints(g, is_name ? GUARD_ETCD_NAME : GUARD_ETCD, &at, 1);
+    }
+}
+
+/* On failure, running probes keep the previous guard. */
+static int refresh_guard(struct probes *p, struct err *e)
+{
+    const struct sockets *s = p->env->sockets;
+    struct guard next = {.config = p->guard.config}, unused = p->guard;
+    add_endpoints(&next, GUARD_LISTENER, s->dns, s->n_dns);
+    add_endpoints(&next, GUARD_LISTENER, s->registry.at, s->registry.n);
+    add_endpoints(&next, GUARD_LISTENER, s->http.at, s->http.n);
+    add_endpoints(&next, GUARD_LISTENER, s->http_tls.at, s->http_tls.n);
+    add_cluster(&next, p->env);
+    bool is_complete = netconf_networks(add_own, &next.own) == 0 && !next.own.failed && !next.endpoints.failed;
+    *(is_complete ? &p->guard : &unused) = next;
+    p->guard_expiry_ms = is_complete ? p->env->time->mono_ms + GUARD_TTL_MS : 0;
+    buf_fini(&unused.own);
+    buf_fini(&unused.endpoints);
+    return is_complete ? 0 : err_set(e, ERR_IO, "cannot list the addresses of this host");
+}
+
 void probes_run(struct probes *p, const struct probe_job *job)
 {
     struct err e;
     warn_if_overloaded(p, job);
-    if (prober_start(p->prober, job, &e) != 0)
+    if ((p->env->time->mono_ms >= p->guard_expiry_ms && refresh_guard(p, &e) != 0) ||
+        prober_start(p->prober, job, &e) != 0)
         on_done(p, job->probe, CHECK_NONE, e.text);
 }
 
@@ -81,6 +143,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
 {
     struct probes *p = env->probes = self;
     const struct prober_options o = {.loop = env->loop,
+                                     .guard = &p->guard,
                                      .ca_file = health_config(env->config)->ca_file,
                                      .max_idle = env->max_probe_connections,
                                      .seed = random_u64(),
@@ -94,6 +157,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
 static int configure(void *self, const struct config *c, struct err *e)
 {
     struct probes *p = self;
+    p->guard.config = *health_config(c);
     health_set_max_probes(p->health, health_config(c)->max_probes);
     return prober_set_scripts(p->prober, c->scripts, c->n_scripts, e);
 }
@@ -105,7 +169,10 @@ static void collect(const void *self, const struct module_env *env, struct metri
 
 static void stop(void *self)
 {
-    prober_free(((struct probes *)self)->prober);
+    struct probes *p = self;
+    prober_free(p->prober);
+    buf_fini(&p->guard.own);
+    buf_fini(&p->guard.endpoints);
 }
 
 const struct module probes_module = {

@@ -1,7 +1,7 @@
 /* Limits the host name lookups that timed-out probes leave behind. getaddrinfo cannot be cancelled, so its thread runs
  * until the resolver gives up. With unresponsive name servers, each check would accumulate ten such threads, and the
- * process would run out of threads or file descriptors. No probe that needs a lookup starts while the limit is
- * reached. */
+ * process would run out of threads or file descriptors. While the limit is reached, a client that has recently
+ * left a lookup behind cannot start another. `client` is probe_target.client. */
 #ifndef HEALTH_IO_LOOKUPS_H
 #define HEALTH_IO_LOOKUPS_H
 
@@ -9,24 +9,26 @@
 #include <stdint.h>
 
 #define LOOKUPS_ABANDONED_MAX 256
+#define LOOKUPS_CLIENTS       4096
 #define LOOKUPS_STALLED       "too many host name lookups are stalled; check this host's name servers"
 #define LOOKUP_MS             30000 /* assumed lookup duration; by default libc tries two servers twice, 5 s each */
 
-struct lookups {                            /* must be zero-initialised */
-    uint64_t end_ms[LOOKUPS_ABANDONED_MAX]; /* ring of the estimated end times of abandoned lookups */
-    unsigned next;
+struct lookups {                             /* must be zero-initialised */
+    uint64_t end_ms[LOOKUPS_ABANDONED_MAX];  /* ring of the estimated end times of abandoned lookups */
+    uint64_t client_end_ms[LOOKUPS_CLIENTS]; /* the latest of these times, by hash of the client */
+    unsigned next;                           /* index of the oldest entry of the ring */
 };
 
 /* Records that a probe timed out while its lookup was still running. */
-static inline void lookups_abandon(struct lookups *l, uint64_t now_ms)
+static inline void lookups_abandon(struct lookups *l, uint64_t client, uint64_t now_ms)
 {
-    l->end_ms[l->next] = now_ms + LOOKUP_MS;
+    l->end_ms[l->next] = l->client_end_ms[client % LOOKUPS_CLIENTS] = now_ms + LOOKUP_MS;
     l->next = (l->next + 1) % LOOKUPS_ABANDONED_MAX;
 }
 
-static inline bool lookups_at_limit(const struct lookups *l, uint64_t now_ms)
+static inline bool lookups_at_limit(const struct lookups *l, uint64_t client, uint64_t now_ms)
 {
-    return l->end_ms[l->next] > now_ms; /* `next` indexes the oldest entry */
+    return l->end_ms[l->next] > now_ms && l->client_end_ms[client % LOOKUPS_CLIENTS] > now_ms;
 }
 
 #endif

@@ -72,7 +72,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     struct probe *p = timer->data;
     char text[64], timeout[DURATION_TEXT_MAX];
     if (grpc_is_resolving(p->grpc))
-        lookups_abandon(p->owner->lookups, clock_mono_ms());
+        lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
     snprintf(text, sizeof(text), "timeout after %s", duration_format(p->spec->timeout_ms, timeout));
     finish(p, CHECK_CRITICAL, text);
 }
@@ -105,7 +105,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
         snprintf(text, sizeof(text), "%s",
                  status == NOT_SERVING ? "NOT_SERVING" : "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
-        snprintf(text, sizeof(text), "%s", end->reason);
+        snprintf(text, sizeof(text), "gRPC status %d: %.200s", (int)end->status, end->reason);
     finish(p, CHECK_CRITICAL, text);
 }
 
@@ -147,6 +147,8 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     struct grpc_options o = {.loop = g->loop,
                              .host = target_address(&p->target, p->target.host),
                              .port = p->target.port,
+                             .filter = target_filter,
+                             .filter_arg = &p->target,
                              .server_name = check_option(spec, "sni", sni) > 0 ? sni : p->target.host,
                              .open_ms = spec->timeout_ms + MARGIN_MS,
                              .buffer_max = RESPONSE_MAX};

@@ -39,6 +39,8 @@ struct probe_transfer {
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, deadline_ms;
     struct probe_request request; /* valid while the transfer is running */
+    const char *denial;           /* why the guard rejected an address, or NULL */
+    bool has_socket;              /* The guard allowed an address. */
     int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
     char error[CURL_ERROR_SIZE];  /* libcurl's error message */
 };
@@ -97,6 +99,10 @@ static bool is_connect_only(const struct check_spec *spec)
 static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
                                   char out[CHECK_OUTPUT_MAX])
 {
+    if (t->denial != NULL && (!t->has_socket || code == CURLE_ABORTED_BY_CALLBACK)) {
+        snprintf(out, CHECK_OUTPUT_MAX, "%s%s", t->denial, t->request.n_redirects > 0 ? " (after a redirect)" : "");
+        return CHECK_CRITICAL;
+    }
     if (code != CURLE_OK) {
         long os_errno = 0;
         curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno); /* may be left over from an earlier probe */
@@ -134,10 +140,21 @@ static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
     struct probe_transfer *t = arg;
+    if ((t->denial = target_filter(&t->request.target, &at->addr)) != NULL)
+        return CURL_SOCKET_BAD;
+    t->has_socket = true;
     int fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
     if (fd < 0)
         t->open_errno = errno;
     return fd;
+}
+
+/* A reused connection may have been opened by a more privileged check, or before a reload. */
+static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
+{
+    struct probe_transfer *t = arg;
+    t->denial = target_denial(&t->request.target, address, (uint16_t)port);
+    return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
 /* Sets the libcurl options that all probes share. */
@@ -148,6 +165,8 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_PREREQDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
                   /* Otherwise ending a transfer blocks until its resolver thread exits. */
                   curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
@@ -214,6 +233,8 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     struct probe_request *r = &t->request;
     long dns_cache_s = target_needs_lookup(&r->target, r->host) ? DNS_CACHE_S : 0;
     long connects_only = is_connect_only(r->spec), is_fresh = connects_only || r->spec->is_consul;
+    t->denial = NULL;
+    t->has_socket = false;
     t->open_errno = 0;
     t->error[0] = '\0';
     bool is_set = shard_of(n, r, &t->loop) == 0 && request_apply(r, t->easy) &&
@@ -246,7 +267,11 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
     int rc = request_redirect(r, status, location);
     if (rc == ERR_BADARG)
         return fail(t, CURLE_URL_MALFORMAT, "redirect to a location that is not an HTTP or HTTPS URL");
-    if (rc == 0 && lookups_at_limit(n->lookups, now_ms) && target_needs_lookup(&r->target, r->host))
+    char *address = NULL;
+    curl_easy_getinfo(t->easy, CURLINFO_PRIMARY_IP, &address);
+    if (r->has_left_origin)
+        target_redirected(&r->target, address);
+    if (rc == 0 && lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
         return fail(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
     return rc == 0 && transfer_start(n, t, now_ms) == 0 ? CURLE_OK : CURLE_OUT_OF_MEMORY;
 }
@@ -264,7 +289,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
     const struct probe_request *r = &t->request;
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
-        lookups_abandon(n->lookups, clock_mono_ms());
+        lookups_abandon(n->lookups, r->target.client, clock_mono_ms());
     if (r->body.failed)
         code = CURLE_OUT_OF_MEMORY;
     else if (!r->has_headers && responded_us > 0 && !is_connect_only(r->spec) &&

@@ -45,7 +45,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     struct udp_exchange *x = timer->data;
     char match[CHECK_SPEC_TEXT_MAX];
     if (x->dial != NULL && dial_is_resolving(x->dial)) {
-        lookups_abandon(x->owner->lookups, clock_mono_ms());
+        lookups_abandon(x->owner->lookups, x->target.client, clock_mono_ms());
         finish(x, CHECK_CRITICAL, "timeout while resolving the host name");
     } else if (x->dial == NULL) {
         finish(x, check_option(x->spec, "match", match) > 0 ? CHECK_CRITICAL : CHECK_PASSING, "no response");
@@ -96,6 +96,7 @@ int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const stru
         return err_set(e, rc, "cannot start the probe: %s", err_string(rc));
     }
     dial_use_udp(x->dial);
+    dial_set_filter(x->dial, target_filter, &x->target);
     ev_io_init(&x->io, on_readable, -1, 0);
     ev_timer_init(&x->timeout, on_timeout, job->spec->timeout_ms / 1e3, job->spec->timeout_ms / 1e3);
     ev_set_priority(&x->timeout, EV_MINPRI); /* After a stall, a pending ICMP error must win over the timeout. */

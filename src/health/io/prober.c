@@ -33,7 +33,7 @@ struct prober {
     struct probe_net *net;
     struct probe_grpc *grpc;
     struct probe_udp udp;
-    struct own_addresses own;
+    const struct guard *guard;
     struct script_runner *runner;
     struct program_table *scripts;
     struct lookups lookups;
@@ -68,30 +68,34 @@ static int report_invalid(struct prober *p, const struct probe_job *job, struct 
     return 0;
 }
 
+/* A script makes its own connections, so the guard can judge only the instance's address and port. */
+static int start_script(struct prober *p, const struct probe_job *job, const struct probe_target *t, struct err *e)
+{
+    const struct program *s = program_table_find(p->scripts, job->spec->script);
+    const char *denial = target_denial(t, t->instance, t->port);
+    if (s == NULL)
+        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->spec->script);
+    else if (denial != NULL)
+        (void)err_set(e, ERR_BADARG, "%s", denial);
+    return s != NULL && denial == NULL ? script_start(p->runner, s, job, e) : report_invalid(p, job, e);
+}
+
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
 {
     enum check_type type = job->spec->type;
     struct probe_target target;
-    uint64_t now_ms = clock_mono_ms();
-    if (type == CHECK_SCRIPT) {
-        const struct program *s = program_table_find(p->scripts, job->spec->script);
-        if (s != NULL)
-            return script_start(p->runner, s, job, e);
-        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->spec->script);
-        return report_invalid(p, job, e);
-    }
+    target_init(&target, job, p->guard);
+    if (type == CHECK_SCRIPT)
+        return start_script(p, job, &target, e);
     if (type == CHECK_TTL)
         return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(type));
-    int rc = target_init(&target, job, &p->own, now_ms, e);
-    if (rc != 0)
-        return rc;
-    if (lookups_at_limit(&p->lookups, now_ms) && target_needs_lookup(&target, target.host))
+    if (lookups_at_limit(&p->lookups, target.client, clock_mono_ms()) && target_needs_lookup(&target, target.host))
         return err_set(e, ERR_LIMIT, LOOKUPS_STALLED);
     if (type == CHECK_UDP)
         return probe_udp_start(&p->udp, job, &target, e);
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
         return probe_grpc_start(p->grpc, job, &target, e);
-    rc = probe_net_start(p->net, job, &target, e);
+    int rc = probe_net_start(p->net, job, &target, e);
     return rc == ERR_BADARG ? report_invalid(p, job, e) : rc;
 }
 
@@ -120,7 +124,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     struct prober *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    *p = (struct prober){.loop = o->loop, .done = o->done, .arg = o->arg};
+    *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
     p->udp = (struct probe_udp){.loop = o->loop, .lookups = &p->lookups, .done = o->done, .arg = o->arg};
     list_init(&p->udp.running);
     list_init(&p->results);
@@ -149,7 +153,6 @@ void prober_free(struct prober *p)
     probe_net_free(p->net);
     probe_grpc_free(p->grpc);
     probe_udp_fini(&p->udp);
-    buf_fini(&p->own.addresses);
     script_runner_free(p->runner);
     program_table_free(p->scripts);
     ev_timer_stop(p->loop, &p->result_timer);

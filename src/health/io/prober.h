@@ -19,6 +19,7 @@
 #include "config/config.h"
 #include "health/scheduler.h"
 
+struct guard;
 struct lookups;
 struct prober;
 
@@ -29,6 +30,7 @@ typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, 
 
 struct prober_options {
     struct ev_loop *loop;
+    const struct guard *guard; /* must outlive the prober; the owner keeps it current */
     /* PEM file of CA certificates for https and grpcs checks, or NULL for the system's trust store. */
     const char *ca_file;
     const struct config_script *scripts; /* the [script NAME] sections; the prober copies them */

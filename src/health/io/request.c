@@ -139,10 +139,10 @@ static void mask(const struct probe_request *r, const char *secret, size_t secre
     }
 }
 
-/* Masks the parts of the value in "NAME:VALUE" separately, since a response may quote a token without its scheme. */
+/* Masks the parts of the value in "NAME:VALUE" or "?QUERY" separately, since a response may quote only one. */
 static void mask_value(const struct probe_request *r, const char *pair, size_t min_len, char *out)
 {
-    for (const char *at = pair + strcspn(pair, ":"); *at != '\0';) {
+    for (const char *at = pair + (*pair == '?' ? 0 : strcspn(pair, ":")); *at != '\0';) {
         size_t len = strcspn(++at, SECRET_SEPARATORS);
         if (len >= min_len)
             mask(r, at, len, out);
@@ -154,13 +154,18 @@ static void mask_value(const struct probe_request *r, const char *pair, size_t m
 static void format_excerpt(const struct probe_request *r, char out[CHECK_EXCERPT_MAX + 1])
 {
     char value[CHECK_SPEC_TEXT_MAX], header[HEADER_MAX];
-    size_t len = get_credentials(r->spec, value, header) ? r->spec->excerpt : 0;
+    const char *query = r->spec->path + strcspn(r->spec->path, "?");
+    char *decoded = curl_easy_unescape(NULL, query, 0, NULL);
+    size_t len = get_credentials(r->spec, value, header) && decoded != NULL ? r->spec->excerpt : 0;
     len = len < r->body.len ? len : r->body.len;
     for (size_t i = 0; i < len; i++) {
         char c = (char)r->body.data[i];
         out[i] = (unsigned char)c >= ' ' ? c : c == '\r' || c == '\n' || c == '\t' ? ' ' : '?';
     }
     out[len] = '\0';
+    mask_value(r, query, SECRET_MIN, out);
+    mask_value(r, decoded != NULL ? decoded : "", SECRET_MIN, out);
+    curl_free(decoded);
     mask_value(r, value, 1, out);
     mask_value(r, header, SECRET_MIN, out);
     for (const char *cursor = r->spec->text; check_option_next(&cursor, "header", value) > 0;)
@@ -177,7 +182,7 @@ enum check_status request_verdict(const struct probe_request *r, long status, ch
     bool is_warning = check_option(r->spec, "warn", value) > 0 ? check_statuses_contain(value, (unsigned)status)
                                                                : r->spec->is_consul && status == 429 && !is_expected;
     int len = snprintf(out, CHECK_OUTPUT_MAX, "HTTP %d", (int)status);
-    size_t match_len = check_option(r->spec, "match", value);
+    size_t match_len = r->keep_len == REQUEST_BODY_MAX ? check_option(r->spec, "match", value) : 0;
     bool is_match = match_len == 0 || (r->body.len > 0 && memmem(r->body.data, r->body.len, value, match_len) != NULL);
     if (!is_warning && is_expected && is_match)
         return CHECK_PASSING;

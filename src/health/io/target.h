@@ -4,27 +4,28 @@
 #ifndef HEALTH_IO_TARGET_H
 #define HEALTH_IO_TARGET_H
 
-#include "base/buf.h"
+#include "health/guard.h"
 #include "health/scheduler.h"
-
-/* A cache of this node's interface addresses. Zero it before use, and release `addresses` with buf_fini. */
-struct own_addresses {
-    struct buf addresses; /* of struct in6_addr, with IPv4 mapped */
-    uint64_t expiry_ms;
-};
 
 /* Hosts are names or IP addresses without brackets. */
 struct probe_target {
     char host[CHECK_HOST_MAX];       /* the check's host, or else the instance's */
     char instance[ADDRESS_TEXT_MAX]; /* the instance's address; its host name only while that is unresolved */
+    const struct guard *guard;
+    enum probe_reach reach;
+    uint64_t client; /* hash of the author's token, or of the service for an administrator */
     uint16_t port;
     bool is_instance;       /* The check names no host. */
     bool replaces_loopback; /* The check has mode=consul, and the instance is on another host. */
 };
 
-/* Returns 0, or ERR_IO if this node's addresses are needed but unavailable. */
-int target_init(struct probe_target *t, const struct probe_job *job, struct own_addresses *own, uint64_t now_ms,
-                struct err *e) MUST_CHECK;
+void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard);
+/* Applies guard_denial to a numeric address. Returns NULL for a host name. */
+const char *target_denial(const struct probe_target *t, const char *address, uint16_t port);
+/* Applies guard_denial to a socket address. This is a dial_filter_fn whose argument is the probe_target. */
+const char *target_filter(const void *target, const struct sockaddr *to);
+/* Limits the reach to that of a client at `address`, which has chosen the next destination with a redirect. */
+void target_redirected(struct probe_target *t, const char *address);
 /* Returns what to connect to for `host`, which is t->host or the host of a redirect: `host` or t->instance. */
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */

@@ -99,10 +99,10 @@ static size_t run_query(struct http_call *call, struct query *q)
 static void explain_excluded(struct json *j, const struct instance *i)
 {
     const char *output = NULL;
-    char text[CHECK_OUTPUT_MAX + 128];
+    char text[CHECK_OUTPUT_MAX + 128], summary[CHECK_OUTPUT_MAX];
     for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++)
         if (i->checks->states[k].status == CHECK_CRITICAL)
-            output = i->checks->states[k].output;
+            output = check_output_public(i->checks->states[k].output, summary);
     snprintf(text, sizeof(text), "%s is excluded because its state is %s%s%s.", i->desc->id,
              instance_state_name(i->state), output != NULL ? "; check output: " : "", output != NULL ? output : "");
     json_text(j, NULL, text);

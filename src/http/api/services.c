@@ -59,19 +59,20 @@ enum http_outcome api_services(struct http_call *call)
 }
 
 /* The checks that another node runs are listed without results. */
-static void write_checks(struct json *j, const struct instance *i, uint64_t now_ms)
+static void write_checks(struct json *j, const struct http_call *call, const struct instance *i, uint64_t now_ms)
 {
     const struct check_state unknown = {.since_ms = now_ms};
-    bool is_local = instance_n_checks(i) > 0;
+    bool is_local = instance_n_checks(i) > 0, shows_body = http_is_allowed(call, RIGHT_WRITE, i->service->name);
+    char text[CHECK_SPEC_TEXT_MAX];
     json_open(j, "checks", '[');
     for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->desc->n_checks); k++) {
         const struct check_state *c = is_local ? &i->checks->states[k] : &unknown;
         json_open(j, NULL, '{');
-        json_text(j, "check", (is_local ? i->checks->specs : i->desc->more->checks)[k].text);
+        json_text(j, "check", check_redact(&(is_local ? i->checks->specs : i->desc->more->checks)[k], text));
         json_text(j, "from", i->desc->n_checks > 0 ? "instance" : "service");
         json_text(j, "status", check_status_name(c->status));
         json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
-        json_text(j, "output", c->output != NULL ? c->output : "");
+        json_text(j, "output", c->output == NULL ? "" : shows_body ? c->output : check_output_public(c->output, text));
         json_close(j, '}');
     }
     json_close(j, ']');
@@ -114,8 +115,9 @@ static void write_host(struct json *j, const struct core_deps *deps, const struc
     json_text(j, "unresolved", host_instances_error(deps->host_instances, i));
 }
 
-static void write_instance(struct json *j, const struct core_deps *deps, const struct instance *i, uint64_t now_ms)
+static void write_instance(struct json *j, const struct http_call *call, const struct instance *i, uint64_t now_ms)
 {
+    const struct core_deps *deps = call->server->deps;
     char address[ADDRESS_TEXT_MAX];
     json_open(j, NULL, '{');
     json_text(j, "id", i->desc->id);
@@ -138,7 +140,7 @@ static void write_instance(struct json *j, const struct core_deps *deps, const s
             write_ports(j, i->desc);
         else if (id != ATTRIBUTE_CHECK)
             attribute_json(j, i->desc, id);
-    write_checks(j, i, now_ms);
+    write_checks(j, call, i, now_ms);
     json_close(j, '}');
 }
 
@@ -183,7 +185,7 @@ enum http_outcome api_service(struct http_call *call)
     service_members(&j, s != NULL ? s->name : call->args[0], s, now_ms);
     json_open(&j, "instances", '[');
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
-        write_instance(&j, call->server->deps, CONTAINER_OF(at, struct instance, link), now_ms);
+        write_instance(&j, call, CONTAINER_OF(at, struct instance, link), now_ms);
     json_close(&j, ']');
     write_regions(&j, call->server->deps->publisher, s);
     json_close(&j, '}');

@@ -90,7 +90,7 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
     struct consul_check check;
     for (uint16_t k = 0; is_agent_instance(i) && consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
-        consul_check(j, check.id, call->server, i, &check, 0);
+        consul_check(j, check.id, call, i, &check, 0);
         consul_filter(call, j, &mark);
     }
 }
@@ -116,7 +116,7 @@ static void health_entry(struct json *j, const struct http_call *call, const str
     agent_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
-        consul_check(j, NULL, call->server, i, &check, 0);
+        consul_check(j, NULL, call, i, &check, 0);
     json_close(j, ']');
     json_close(j, '}');
 }

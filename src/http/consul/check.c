@@ -86,14 +86,17 @@ static void write_tail(struct json *j, const char *type, uint64_t index)
     json_close(j, '}');
 }
 
-void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                   const struct consul_check *c, uint64_t index)
 {
-    char id[HTTP_ID_MAX];
+    char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
+    struct consul_check shown = *c;
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        shown.output = check_output_public(c->output, output);
     if (key != NULL)
         json_name(j, key);
     json_open(j, NULL, '{');
-    write_head(j, consul_node_name(s, i), c);
+    write_head(j, consul_node_name(call->server, i), &shown);
     json_text(j, "ServiceID", http_service_id(i, id));
     json_text(j, "ServiceName", i->service->name);
     consul_tags(j, "ServiceTags", i);

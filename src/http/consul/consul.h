@@ -82,7 +82,7 @@ struct consul_check {
 /* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
 /* Writes a check object. `key` is its member name, or NULL inside an array. */
-void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                   const struct consul_check *c, uint64_t index);
 void consul_node_check(struct json *j, const char *node); /* writes the always passing serfHealth check */
 

@@ -157,11 +157,42 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
 
 /* ── building the instance spec ── */
 
-int consul_draft_build(struct consul_draft *d, const struct http_server *server, struct instance_spec **out)
+/* Returns whether the new address or port would make a check send its secrets somewhere else. */
+static bool moves_secrets(const struct check_spec *c, const struct instance_spec *old, const struct spec_input *in)
 {
+    char text[CHECK_SPEC_TEXT_MAX];
+    bool follows_address = c->host[0] == '\0' || (c->is_consul && host_is_loopback(c->host));
+    bool has_moved = (follows_address && strcmp(spec_address(old, text), in->address) != 0) ||
+                     (c->port == 0 && old->port != strtoul(in->port, NULL, 10));
+    return has_moved && strcmp(check_redact(c, text), c->text) != 0;
+}
+
+/* A check that the request does not repeat may be another client's. It must neither gain privileges nor be diverted. */
+static int restrict_kept_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
+{
+    const struct instance_spec *old = d->old->desc;
+    for (size_t k = 0; k < old->n_checks; k++) {
+        const struct check_spec *c = &old->more->checks[k];
+        bool is_kept = false;
+        for (size_t i = 0; i < in->n_checks; i++)
+            is_kept |= in->checks[i] == c->text && c->type != CHECK_TTL; /* copy_checks borrows the text. */
+        if (is_kept && author_reach(attribute_text(old, ATTRIBUTE_AUTHOR)) < author_reach(in->author))
+            in->author = attribute_text(old, ATTRIBUTE_AUTHOR);
+        if (is_kept && !http_is_allowed(call, RIGHT_ADMIN, NULL) && moves_secrets(c, old, in))
+            return err_set(
+                &d->error, ERR_BADARG,
+                "Cannot change the address or port: check %zu has secrets; repeat it, or add ?replace-existing-checks",
+                k + 1);
+    }
+    return 0;
+}
+
+int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out)
+{
+    const struct http_server *server = call->server;
     struct definition *def = &d->definition;
     struct spec_input in;
-    char label[INSTANCE_ID_MAX + 1];
+    char label[INSTANCE_ID_MAX + 1], author[AUTHOR_SIZE];
     const char *meta_id, *suffix = d->id_suffix != NULL ? d->id_suffix : d->node;
     const char *id = http_instance_id(d->service, d->service_id, suffix, label, &meta_id);
     bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
@@ -174,9 +205,11 @@ int consul_draft_build(struct consul_draft *d, const struct http_server *server,
     rc = rc == 0 ? definition_add_meta(&d->decoder, def, META_NODE, "", d->node) : rc;
     rc = rc == 0 ? definition_describe_checks(&d->decoder, def, needs_ids ? NULL : d->service_id) : rc;
     rc = rc == 0 ? definition_input(&d->decoder, def, &in) : rc;
+    rc = rc == 0 && d->old != NULL ? restrict_kept_checks(d, call, &in) : rc;
     if (rc != 0)
         return rc;
     in.id = id;
+    in.author = access_author(&call->access, in.author, author);
     in.lease_ms = d->is_copy ? d->old->desc->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
 }

@@ -36,7 +36,7 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
 /* Adds a check from a request, or replaces the one with the same CheckID. */
 int consul_draft_add_check(struct consul_draft *d, const struct definition_check *c) MUST_CHECK;
 /* Validates the draft; call it once. The caller owns the reference in *out. */
-int consul_draft_build(struct consul_draft *d, const struct http_server *server, struct instance_spec **out) MUST_CHECK;
+int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out) MUST_CHECK;
 
 /* Returns the member of an object whose key matches by field_key_equals, or NULL if it is missing or null. */
 json_t *consul_member(const json_t *object, const char *key);

@@ -24,7 +24,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     if (spec_meta(i->desc, META_NODE) == NULL)
         consul_node_check(j, consul_node_name(call->server, i));
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
-        consul_check(j, NULL, call->server, i, &check, http_index(call->server, i->revision));
+        consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
     json_close(j, '}');
     consul_filter(call, j, &mark);
@@ -48,7 +48,7 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
         if (state != NULL && strcmp(state, consul_status(check.status)) != 0)
             continue;
         struct http_mark mark = http_filter_mark(j);
-        consul_check(j, NULL, call->server, i, &check, http_index(call->server, i->revision));
+        consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
         consul_filter(call, j, &mark);
     }
 }

@@ -107,7 +107,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     call->state = r;
     call->free_state = free;
     d->id_suffix = r->has_id_conflict ? call->server->node : NULL;
-    if (consul_draft_build(d, call->server, &desc) != 0)
+    if (consul_draft_build(d, call, &desc) != 0)
         return consul_fail_draft(call, d);
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, desc->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;

@@ -68,7 +68,7 @@ static int write_locked(const struct sqlite_copy *c, const struct sqlite_copy_ro
     char path[PATH_MAX];
     sqlite3 *db;
     snprintf(path, sizeof(path), "%s.new", c->path);
-    int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0640);
+    int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return os_error(path, e);
     int code = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL);
@@ -90,7 +90,7 @@ int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row 
 {
     char path[PATH_MAX];
     snprintf(path, sizeof(path), "%s.lock", c->path); /* Two processes of a node overlap during an upgrade. */
-    int fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
+    int fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return os_error(path, e);
     int rc = flock(fd, LOCK_EX | LOCK_NB) == 0 ? write_locked(c, rows, n, e) : os_error(path, e);

@@ -14,6 +14,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -112,13 +113,23 @@ static int path_error(const char *path, struct err *e)
             : "");
 }
 
+/* Checks contain secrets, and earlier versions let the group read them. Only the owner of a file can change that. */
+static void make_private(const char *path, const char *suffix)
+{
+    char name[PATH_MAX + sizeof("-wal")];
+    struct stat st;
+    snprintf(name, sizeof(name), "%s%s", path, suffix);
+    if (stat(name, &st) == 0 && S_ISREG(st.st_mode))
+        (void)chmod(name, st.st_mode & 0600);
+}
+
 /* Builds the lock file's name from the database's real path, so that symlinks to one database share one lock. Creates a
  * missing database file first, so that a dangling symlink can be resolved. */
 static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
 {
     char *real = realpath(f->path, NULL);
     if (real == NULL && errno == ENOENT) {
-        int fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+        int fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
         if (fd < 0)
             return path_error(f->path, e);
         close(fd); /* Close before SQLite opens the file; a later close would release its POSIX locks. */
@@ -126,6 +137,8 @@ static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
     }
     if (real == NULL)
         return path_error(f->path, e);
+    make_private(real, "");
+    make_private(real, "-wal");
     int n = asprintf(out, "%s.lock", real);
     free(real);
     return n < 0 ? err_set(e, ERR_NOMEM, "out of memory") : 0;
@@ -138,7 +151,7 @@ static int take_lock(struct sqlite_file *f, struct err *e)
     int rc = lock_path(f, &path, e);
     if (rc != 0)
         return rc;
-    f->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+    f->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (f->lock_fd < 0) {
         rc = path_error(path, e);
     } else if (flock(f->lock_fd, LOCK_EX | LOCK_NB) != 0) {

@@ -1,4 +1,6 @@
-"""An HTTP(S) target whose response is selected by the URL: /STATUS?to=LOCATION&body=TEXT&fault=NAME&hops=N&delay=S."""
+"""An HTTP(S) target whose response is selected by the URL: /STATUS?to=LOCATION&body=TEXT&fault=NAME&hops=N&delay=S.
+
+A semicolon may replace the question mark, because the words of a query are masked in check output."""
 
 import collections
 import socket
@@ -17,7 +19,7 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self):
         sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append(Request(self.command, self.path, self.headers, sent))
-        url = urlsplit(self.path)
+        url = urlsplit(self.path.replace(";", "?", 1))
         query = dict(parse_qsl(url.query, encoding="latin-1"))
         fault, hops = query.get("fault"), int(query.get("hops", 0))
         body = "." * int(query.get("pad", 0)) + query.get("body", "") + self.headers.get(query.get("echo", ""), "")

@@ -75,7 +75,7 @@ def test_consul_verdicts(s, t):
         for path in paths:
             assert consul(s, HTTP=f"http://{t.endpoint}{path}")[0] == verdict, path
     assert consul(s, HTTP=f"http://{t.endpoint}/302?to=/200", DisableRedirects=True)[0] == "critical"
-    assert consul(s, HTTP=f"http://{t.endpoint}/429?body=abcdef", OutputMaxSize=3) == ("warning", "HTTP 429: abc")
+    assert consul(s, HTTP=f"http://{t.endpoint}/429;body=abcdef", OutputMaxSize=3) == ("warning", "HTTP 429: abc")
 
 
 def test_native_verdicts(s, t):
@@ -84,15 +84,15 @@ def test_native_verdicts(s, t):
         ("429", "critical", "HTTP 429, expected 200"),
         ("204 expect=200,204", "passing", "HTTP 204"),
         ("404 expect=2xx,4xx", "passing", "HTTP 404"),
-        ("503?body=busy warn=5xx", "warning", "HTTP 503: busy"),
+        ("503;body=busy warn=5xx", "warning", "HTTP 503: busy"),
         ("200?hops=2 redirects=2", "passing", "HTTP 200"),
         ("200?hops=3 redirects=2", "critical", "too many redirects"),
         ('200?pad=40000&body=%00is++up match="is  up"', "passing", "HTTP 200"),
         (f"200?pad=16500&body=up match={'.' * 900}up", "passing", "HTTP 200"),  # spans two reads
-        ("200?body=down match=up", "critical", "HTTP 200, expected a matching body: down"),
+        ("200;body=down match=up", "critical", "HTTP 200, expected a matching body: down"),
         ("302?to=/200&body=up match=up redirects=1", "critical", "HTTP 200, expected a matching body"),
         ("200?fault=endless match=up", "critical", "HTTP 200, expected a matching body: " + "x" * 255),
-        ("500?body=a%00%1b%ff%c2%9b%0a%c3%a9", "critical", "HTTP 500, expected 200: a???? é"),
+        ("500;body=a%00%1b%ff%c2%9b%0a%c3%a9", "critical", "HTTP 500, expected 200: a???? é"),
     ]:
         assert native(s, f"http://{t.endpoint}/{spec}") == tuple(expected), spec
 
@@ -231,13 +231,13 @@ def test_long_quoted_check_is_preserved(server, cluster, t):
     s, c = server(options={"store.type": "sqlite", "store.path": "{folder}/db"}), cluster(nodes=2)
     s.call("REGISTER", "web", "127.0.0.1", 9, "ID", "a", "TTL", 0, "CHECK", spec)
     s.restart()
-    static = server(files={"web.json": s.cli("export", "--format", "services").stdout},
+    static = server(files={"web.json": s.cli("backup", "-").stdout},
                     options={"registry.services_dir": "{folder}"})
     s.cli("backup", s.path("backup.json"))
     c[0].cli("restore", s.path("backup.json"))
     c.wait_answer("web", ["127.0.0.1"])
     for node in s, static, c[1]:
-        assert [entry["check"] for entry in instance(node, "web", "a")["checks"]] == [spec]
+        assert json.loads(node.cli("backup", "-").stdout)["services"][0]["checks"] == [spec]
     assert {r.body for r in t.requests} == {b'a  \\n\n"\0'}
 
 

@@ -12,7 +12,7 @@ from waiting import wait_until
 # All options except SESSION, which belongs to the connection.
 SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
            "PORT": ["stats", "9/udp"],
-           "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
+           "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
 VOLATILE = ("remaining", "registered", "revision", "state", "served")
 
 

@@ -1,6 +1,7 @@
 unit_tests += \
 	tests/unit/base/test_arena \
 	tests/unit/base/test_buf \
+	tests/unit/base/test_fair \
 	tests/unit/base/test_map \
 	tests/unit/base/test_metrics \
 	tests/unit/base/test_nearest \

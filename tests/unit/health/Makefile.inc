@@ -1,4 +1,5 @@
 unit_tests += \
+	tests/unit/health/test_guard \
 	tests/unit/health/test_options \
 	tests/unit/health/test_probe_grpc \
 	tests/unit/health/test_probe_net \

@@ -9,6 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "health/guard.h"
+
 #define WAIT_TIMEOUT_S 30.0
 
 static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
@@ -31,6 +33,8 @@ void fixture_init(struct probe_fixture *f, struct prober_options o)
     assert_non_null(f->desc);
     *f->desc = (struct instance_spec){.refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}};
     strcpy(f->desc->id, "w1");
+    static const struct guard guard;
+    o.guard = &guard;
     o.loop = f->loop;
     o.done = on_done;
     o.arg = f;
@@ -54,6 +58,8 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
         spec.timeout_ms = 20000;
     if (spec.text == NULL)
         spec.text = "";
+    if (spec.host == NULL)
+        spec.host = "";
     f->specs[probe] = spec;
     struct probe_job job = {.probe = probe,
                             .spec = &f->specs[probe],

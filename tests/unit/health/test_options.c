@@ -13,6 +13,7 @@ static void health_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
         {"max_probes", "2048", NULL, "1", "10000", "0", "10001", "5", RELOADS},
+        {"allow", "", NULL, "10.0.0.0/8", "::/0", "10.0.0.1/8", "host", "10.0.0.0/8", RELOADS},
         {"flap_changes", "0", NULL, "0", "100", "-1", "101", "5", RELOADS},
         {"flap_window", "5m", NULL, "10s", "1d", "9s", "25h", "1m", RELOADS},
         {"flap_hold", "30s", NULL, "1s", "10m", "999ms", "25h", "1m", RELOADS},

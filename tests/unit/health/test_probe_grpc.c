@@ -53,7 +53,7 @@ static void unresponsive_server_times_out(void **state)
 static void empty_response_is_critical(void **state)
 {
     struct fixture *f = *state;
-    fixture_expect(&f->probes, spec, CHECK_CRITICAL, "expected exactly one gRPC response message");
+    fixture_expect(&f->probes, spec, CHECK_CRITICAL, "gRPC status 13: expected exactly one gRPC response message");
 }
 
 struct canned_server { /* Sends fixed bytes to the client that connects. */
@@ -109,7 +109,7 @@ static void fd_exhaustion_gives_no_result(void **state)
     struct fixture *f = *state;
     struct rlimit files, none;
     /* Warm up, so that lazily opened descriptors exist before the limit is lowered. */
-    fixture_expect(&f->probes, spec, CHECK_CRITICAL, "expected exactly one gRPC response message");
+    fixture_expect(&f->probes, spec, CHECK_CRITICAL, "gRPC status 13: expected exactly one gRPC response message");
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);

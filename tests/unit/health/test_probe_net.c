@@ -334,7 +334,7 @@ static void slow_resolver_does_not_block(void **state)
         sched_yield();
 }
 
-/* The number of hung lookups is limited. Reaching the limit does not affect probes of IP addresses. */
+/* The number of hung lookups is limited. Reaching the limit affects neither IP addresses nor other services. */
 static void hung_lookups_are_limited(void **state)
 {
     struct fixture *f = *state;
@@ -347,8 +347,13 @@ static void hung_lookups_are_limited(void **state)
         fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 1ms");
     }
     struct err e;
-    const struct probe_job job = {.spec = &s, .desc = f->probes.desc};
+    struct probe_job job = {.spec = &s, .desc = f->probes.desc, .service = "web"};
     assert_int_equal(prober_start(f->probes.prober, &job, &e), ERR_LIMIT);
+    job.service = "other";
+    s.text = "";
+    assert_int_equal(prober_start(f->probes.prober, &job, &e), 0);
+    fixture_wait(&f->probes, 1);
+    sem_post(&may_answer);
     fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     for (unsigned i = 0; i < LOOKUPS_ABANDONED_MAX; i++)
         sem_post(&may_answer);

@@ -189,7 +189,7 @@ static void test_lookups_are_queued_by_urgency(void **state)
         snprintf(name, sizeof(name), "db%d", i);
         subscribe(h, &all[i], name, T0);
     }
-    assert_int_equal(host_cache_due(h, T0, due, N), HOST_CACHE_RUNNING_MAX);
+    assert_int_equal(host_cache_due(h, T0, due, N), 84); /* the share of one service */
     assert_int_equal(host_cache_next_ms(h), UINT64_MAX); /* Nothing is due until a running lookup completes. */
     struct subscriber probe = {.f.is_urgent = true}, last = {.f.is_urgent = true};
     subscribe(h, &probe, "probe", T0);
@@ -202,9 +202,12 @@ static void test_lookups_are_queued_by_urgency(void **state)
     expect_due(h, T0, "probe");
     for (int i = 0; i < 3; i++)
         host_cache_done(h, due[i], &first, T0);
-    expect_due(h, T0, "db128");
+    expect_due(h, T0, "db84");
+    struct subscriber other = {.f.token = "other"};
+    subscribe(h, &other, "other", T0);
+    expect_due(h, T0, "other");
     host_cache_counts(h, &n);
-    assert_int_equal(n.names, N + 1);
+    assert_int_equal(n.names, N + 2);
     host_cache_free(h);
 }
 
@@ -279,7 +282,7 @@ static void test_idle_entries_are_bounded(void **state)
             host_cache_done(h, expect_due(h, T0, name), &first, T0);
         host_cache_unsubscribe(h, &u.f);
     }
-    assert_in_range(heap_live() - before, 1, HOST_CACHE_IDLE_MAX);
+    assert_in_range(heap_live() - before, 1, HOST_CACHE_IDLE_MAX + 2); /* and two shares */
     host_cache_free(h);
 }
 

@@ -1,0 +1,113 @@
+#include "base/fair.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
+{
+    *q = (struct fair_queue){.seed = seed, .limit = limit};
+    list_init(&q->root.waiting);
+    return map_init(&q->shares);
+}
+
+void fair_fini(struct fair_queue *q)
+{
+    MAP_FOR_EACH_SAFE (struct fair_share, s, &q->shares, node)
+        free(s);
+    map_fini(&q->shares);
+}
+
+/* The keyed hash stands for the name. A collision would only make two siblings use one share. */
+static struct fair_share *child_get(struct fair_queue *q, struct fair_share *parent, const char *name)
+{
+    uint64_t hash = name != NULL ? hash_bytes(name, strlen(name), q->seed ^ parent->node.hash) : ~parent->node.hash;
+    MAP_FOR_EACH_HASH (struct fair_share, s, &q->shares, node, hash)
+        if (s->parent == parent) {
+            s->refs++;
+            return s;
+        }
+    struct fair_share *s = malloc(sizeof(*s));
+    if (s == NULL)
+        return NULL;
+    *s = (struct fair_share){.parent = parent, .refs = 1, .is_admin = name == NULL};
+    parent->refs++;
+    list_init(&s->turn);
+    list_init(&s->waiting);
+    map_insert(&q->shares, &s->node, hash);
+    return s;
+}
+
+struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service)
+{
+    struct fair_share *parent = child_get(q, &q->root, token);
+    struct fair_share *s = parent != NULL ? child_get(q, parent, service) : NULL;
+    fair_put(q, parent);
+    return s;
+}
+
+void fair_put(struct fair_queue *q, struct fair_share *s)
+{
+    if (s == NULL || --s->refs > 0 || s == &q->root)
+        return;
+    fair_put(q, s->parent);
+    map_remove(&q->shares, &s->node);
+    free(s);
+}
+
+void fair_push(struct fair_share *s, struct list *item)
+{
+    if (s->parent != NULL && list_is_empty(&s->waiting))
+        fair_push(s->parent, &s->turn);
+    list_push(&s->waiting, item);
+}
+
+void fair_remove(struct fair_share *s, struct list *item)
+{
+    list_remove(item);
+    if (s->parent != NULL && list_is_empty(&s->waiting))
+        fair_remove(s->parent, &s->turn);
+}
+
+static int64_t token_limit(const struct fair_queue *q, const struct fair_share *token)
+{
+    int64_t left = (int64_t)q->limit - (q->root.running - token->running);
+    return left - left / (token->is_admin ? 8 : 2);
+}
+
+/* A service's part shrinks with what is left, because new services cost a client nothing. */
+bool fair_is_full(const struct fair_queue *q, const struct fair_share *s)
+{
+    int64_t limit = token_limit(q, s->parent), left = limit - (s->parent->running - s->running);
+    return s->parent->running >= limit || 4 * limit * s->running >= 3 * left * left;
+}
+
+struct list *fair_peek(const struct fair_queue *q)
+{
+    LIST_FOR_EACH (struct fair_share, token, &q->root.waiting, turn)
+        if (token->running < token_limit(q, token))
+            LIST_FOR_EACH (struct fair_share, service, &token->waiting, turn)
+                if (!fair_is_full(q, service))
+                    return service->waiting.next;
+    return NULL;
+}
+
+void fair_start(struct fair_share *s, struct list *item)
+{
+    fair_remove(s, item);
+    for (s->refs++; s != NULL; s = s->parent) {
+        s->running++;
+        if (s->parent != NULL && !list_is_empty(&s->waiting)) {
+            list_remove(&s->turn);
+            list_push(&s->parent->waiting, &s->turn);
+        }
+    }
+}
+
+void fair_finish(struct fair_queue *q, struct fair_share *s)
+{
+    for (struct fair_share *at = s; at != NULL; at = at->parent)
+        at->running--;
+    fair_put(q, s);
+}

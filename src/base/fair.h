@@ -1,0 +1,44 @@
+/* A queue that divides a limited number of slots among tokens, and each token's slots among its services.
+ *
+ * Tokens take turns, as do the services of a token; the items of one service are FIFO. Running work cannot be
+ * preempted, so each share may take only a part of what the others have left (docs/design/health.md). */
+#ifndef BASE_FAIR_H
+#define BASE_FAIR_H
+
+#include "base/list.h"
+#include "base/map.h"
+
+struct fair_share {
+    struct map_node node;
+    struct fair_share *parent; /* a service's token, or a token's root */
+    struct list turn;          /* in parent->waiting while `waiting` is not empty */
+    struct list waiting;       /* of child shares, or of a service's items */
+    uint32_t refs, running;
+    bool is_admin;
+};
+
+struct fair_queue {
+    struct map shares;
+    struct fair_share root;
+    uint64_t seed;
+    uint32_t limit; /* number of slots; the owner may change it at any time */
+};
+
+int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void fair_fini(struct fair_queue *q);                                          /* Frees all shares. */
+/* Returns a reference to a service's share, or NULL if out of memory. `token` is NULL for administrators. */
+struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service);
+void fair_put(struct fair_queue *q, struct fair_share *s);
+/* Queues an item. The caller keeps a reference to the share while the item waits. */
+void fair_push(struct fair_share *s, struct list *item);
+/* Unlinks an item, which may also be in another list or in none. */
+void fair_remove(struct fair_share *s, struct list *item);
+/* Returns the next item that may start, or NULL. The cost grows with the number of full shares. */
+struct list *fair_peek(const struct fair_queue *q);
+/* Unlinks an item, and holds a slot and a reference until fair_finish. */
+void fair_start(struct fair_share *s, struct list *item);
+void fair_finish(struct fair_queue *q, struct fair_share *s);
+/* Returns whether a service, or its token, has all the slots that it may take now. */
+bool fair_is_full(const struct fair_queue *q, const struct fair_share *s);
+
+#endif

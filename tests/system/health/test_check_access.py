@@ -1,0 +1,177 @@
+"""A check cannot serve as a proxy, disclose its secrets or starve other checks."""
+
+import contextlib
+import itertools
+import json
+import os
+import signal
+import socket
+
+import pytest
+import redis
+
+import hosts
+from http_client import ask, register
+from listing import pairs
+from scripted_target import ScriptedTarget
+from waiting import wait_until
+
+pytestmark = pytest.mark.invariant
+
+ADMIN, APP, OTHER, READER = (letter * 32 for letter in "abcd")
+TOKENS = f"ops {ADMIN} admin\napp {APP} write=*\nother {OTHER} write=*\nreader {READER} read=*\n"
+SQLITE = {"store.type": "sqlite", "store.path": "{folder}/db"}
+SERVERS, LOOPBACK = "denied: only an admin may", "denied: only an admin or a local client"
+SCHEMES = "http", "https", "tcp", "tls", "udp", "grpc", "grpcs"
+IDS = (f"i{n}" for n in itertools.count())
+
+
+@pytest.fixture
+def access(tmp_path, monkeypatch):
+    """Returns the server's options, and makes the command line client an admin."""
+    for name, text in ("tokens", TOKENS), ("admin", ADMIN):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o600)
+    monkeypatch.setenv("ROLLCALL_PASSWORD_FILE", str(tmp_path / "admin"))
+    return {"access.tokens": str(tmp_path / "tokens")}
+
+
+@pytest.fixture
+def t():
+    with ScriptedTarget() as target:
+        yield target
+
+
+def call(s, token, *words):
+    with s.redis(password=token) as client:
+        return client.execute_command(*words)
+
+
+def output(s, id=None, service="web"):
+    def read():
+        return next((pairs(i["checks"][0])["output"] for i in map(pairs, call(s, ADMIN, "LIST", service))
+                     if id in (None, i["id"])), None)
+    wait_until(read, what="the first probe has ended")
+    return read()
+
+
+def probe(s, token, spec, *more, id=None):
+    id = id or next(IDS)
+    call(s, token, "REGISTER", "web", "127.0.0.1", 9, "ID", id, "CHECK", f"{spec} interval=1h timeout=20s", *more)
+    return output(s, id)
+
+
+def test_only_an_admin_probes_our_listeners(server, access, t):
+    s = server(options=access, config="[service auto]\ncheck = http:///healthz\n")
+    assert probe(s, ADMIN, f"http://{s.http}/healthz") == "HTTP 200"
+    assert SERVERS in probe(s, APP, f"http://{s.http}/healthz"), "the admin's connection was reused"
+    for scheme, host in itertools.product(SCHEMES, ("", "0.0.0.0", "[::ffff:7f00:1]")):
+        assert SERVERS in probe(s, APP, f"{scheme}://{host}:{s.registry_port}"), (scheme, host)
+    for token in APP, ADMIN:
+        assert SERVERS in probe(s, token, f"http://{t.endpoint}/302?to=http://{s.http}/healthz redirects=1")
+    call(s, APP, "REGISTER", "auto", *s.http.split(":"))
+    assert SERVERS in output(s, service="auto")
+    with pytest.raises(redis.ResponseError, match="invalid author"):
+        probe(s, APP, f"tcp://{s.http}", "AUTHOR", "admin")
+
+
+def test_remote_client_cannot_probe_loopback(server, access):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(2)) as (here, there):
+        with here:
+            s = server(options=access, registry=f"{here.address}:0", http=f"{here.address}:0", dns="0.0.0.0:53")
+        with there, ScriptedTarget(there.address) as t:
+            assert probe(s, APP, f"http://{t.endpoint}") == "HTTP 200"
+            assert SERVERS in probe(s, APP, f"tcp://{here.address}:53")
+            for scheme in SCHEMES:
+                assert LOOPBACK in probe(s, APP, f"{scheme}://localhost", "AUTHOR", "local:ops")
+                for host in "169.254.169.254", "[fd00:ec2::254]":
+                    assert "metadata" in probe(s, ADMIN, f"{scheme}://{host}")
+            assert LOOPBACK in probe(s, ADMIN, f"http://{t.endpoint}/302?to=http://0x7f.1/ redirects=1")
+            register(s, "api", APP, Address="127.0.0.1", Author="local:ops", Check={"TCP": ":9", "Interval": "1h"})
+            assert LOOPBACK in output(s, service="api")
+
+
+def test_allow_list(server, access, t):
+    config = "[script ok]\ncommand = /bin/true\n[health]\nallow = "
+    s = server(config=config + "127.0.0.1\n", env={"http_proxy": "http://127.0.0.1:9"},
+               options=access)
+    assert probe(s, ADMIN, f"http://{t.endpoint}") == "HTTP 200"
+    assert "not in [health] allow" in probe(s, ADMIN, f"http://{t.endpoint}/302?to=//127.0.0.2/ redirects=1")
+    s.write("rollcalld.conf", config + "127.0.0.2\n")
+    s.signal(signal.SIGHUP)
+    s.wait_log("reloaded")
+    for spec in f"http://{t.endpoint}", "script:ok", *(f"{scheme}://localhost" for scheme in SCHEMES):
+        assert "not in [health] allow" in probe(s, ADMIN, spec)
+
+
+def test_privilege_survives_restart_restore_and_adoption(server, cluster, access, t):
+    s, c = server(options={**access, **SQLITE}), cluster(nodes=2, options=access)
+    for id, token in ("app", APP), ("ops", ADMIN):
+        assert probe(s, token, f"tcp://{c.etcd.endpoints}", "TTL", 0, id=id) == "connected"
+    s.restart()
+    c[0].cli("restore", "-", stdin=s.cli("backup", "-").stdout)
+    wait_until(lambda: SERVERS in probe(c[0], APP, f"tcp://:{c[1].registry_port}"))
+    for node in c:
+        assert SERVERS in output(node, "app") and output(node, "ops") == "connected"
+        node.stop()
+
+
+def test_merged_checks_gain_nothing(server, access, t):
+    s = server(options=access)
+    for name, first, second in ("a", APP, ADMIN), ("b", ADMIN, APP):
+        assert register(s, name, first, Address="127.0.0.1", Check={"TCP": s.http, "Interval": "100ms"}) == 200
+        assert register(s, name, second, Address="127.0.0.1", Tags=["new"]) == 200
+        assert pairs(call(s, ADMIN, "LIST", name)[0])["author"] == "local:app"
+        wait_until(lambda: SERVERS in output(s, service=name))
+    check = {"HTTP": f"http://{t.endpoint}/?key=hunter2", "Interval": "1h"}
+    assert register(s, "c", ADMIN, Address="127.0.0.1", Check=check) == 200
+    assert register(s, "c", APP, Address="127.0.0.2") == 400
+    assert register(s, "c", APP, Address="127.0.0.2", Check=check) == 200
+
+
+def test_secrets_and_bodies(server, access, t):
+    s = server(options={**access, **SQLITE})
+    spec = f"http://u:hunter1@{t.endpoint}/500?pad=9&body=hunter%32 header=X-Key:hunter3 body=hunter4"
+    body = "." * 9
+    assert probe(s, APP, spec, "CHECK", spec.replace("hunter4", "hunter5") + " interval=1h timeout=20s") == \
+        f"HTTP 500, expected 200: {body}*******"
+    s.wait_log("HTTP 500")
+    for token in ADMIN, READER, APP:
+        paths = "services/web", "health/service/web", "health/checks/web", "health/state/any", "agent/checks"
+        for text in str(call(s, token, "LIST", "web")), *(ask(s, "GET", f"/v1/{p}", token=token)[2] for p in paths):
+            assert "HTTP 500" in text and "hunter" not in text and (body in text) == (token != READER)
+    export = s.cli("export", "--format", "services")
+    for text in s.log(), s.cli("events").stdout, export.stdout:
+        assert "hunter" not in text and body not in text
+    assert f"http://*@{t.endpoint}/500?* header=* body=*" in export.stdout and "redacted" in export.stderr
+    with pytest.raises(redis.ResponseError, match="admin"):
+        call(s, APP, "LIST", "web", "SECRETS")
+
+    s.write("backup", "")
+    for name in "backup", "db":
+        os.chmod(s.path(name), 0o644)
+    s.restart()
+    s.cli("backup", s.path("backup"))
+    assert {os.stat(s.path(name)).st_mode & 0o777 for name in ("backup", "db", "db-wal")} == {0o600}
+    backup = json.loads(s.cli("backup", "-").stdout)
+    assert backup["services"][0]["checks"][0].startswith(spec)
+    done = s.cli("restore", "-", stdin=json.dumps({**backup, **json.loads(export.stdout)}), check=False)
+    assert done.returncode != 0 and "is redacted" in done.stderr
+    assert "hunter" not in s.cli("import", "-", stdin='{"body" "hunter"}', check=False).stderr
+    for invalid in "htp://h/?hunter", "http://h?k=a@hunter", "http://h:0/?hunter", "http://1.2/?hunter", "http:///?*":
+        with pytest.raises(redis.ResponseError) as error:
+            probe(s, APP, invalid)
+        assert "hunter" not in str(error.value)
+
+
+@pytest.mark.parametrize("n_services, victim", [(1, APP), (40, OTHER)], ids=["one service", "many services"])
+def test_hanging_checks_leave_slots(server, access, t, n_services, victim):
+    s = server(options={**access, "health.max_probes": 32})
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for n in range(40):
+            call(s, APP, "REGISTER", f"s{n % n_services}", *silent.getsockname(), "ID", n,
+                 "CHECK", "http:// timeout=10m")
+        assert probe(s, victim, f"http://{t.endpoint}") == "HTTP 200"
+        assert "token=app" in s.wait_log("probe_share_reached")[0]
