@@ -70,8 +70,10 @@ void child_signal(const struct child *c, int signo)
 void child_poll(struct child *c)
 {
     int status;
-    if (c->has_exited || waitpid(c->pid, &status, WNOHANG) != c->pid)
-        return;
-    c->has_exited = true;
-    c->status = WIFSIGNALED(status) ? STATUS_SIGNALLED + WTERMSIG(status) : WEXITSTATUS(status);
+    for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) { /* PID 1 also inherits orphans. */
+        if (pid != c->pid)
+            continue;
+        c->has_exited = true;
+        c->status = WIFSIGNALED(status) ? STATUS_SIGNALLED + WTERMSIG(status) : WEXITSTATUS(status);
+    }
 }

@@ -1,14 +1,16 @@
 /* One table defines the command-line options and their help texts. Shortcuts such as --dns set a configuration key.
- * Like -o, they are applied after the file, in command-line order. */
+ * Like -o, they are applied after the file and the environment, in command-line order. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/args.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <getopt.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "daemon/schema.h"
 
@@ -28,6 +30,7 @@ enum {
     ROW_REGISTRY,
     ROW_HTTP,
     ROW_OPTION,
+    ROW_RELOAD,
     ROW_REPLACE,
     ROW_BACKGROUND,
     ROW_READY_FD,
@@ -48,6 +51,7 @@ static const struct row rows[ROWS] = {
                       "listen for the rollcall protocol on these addresses"},
     [ROW_HTTP] = {"http", 0, "ADDRESS:PORT", "http.listen", "listen for HTTP on these addresses"},
     [ROW_OPTION] = {"option", 'o', "SECTION.KEY=VALUE", NULL, "override an option of the configuration file"},
+    [ROW_RELOAD] = {"reload", 0, "PID", NULL, "make a running server reload its files, and report the result"},
     [ROW_REPLACE] = {"replace", 0, NULL, NULL,
                      "graceful upgrade: take over the running server's sockets and registrations"},
     [ROW_BACKGROUND] = {"background", 0, NULL, NULL,
@@ -97,15 +101,29 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
     return 0;
 }
 
-static int set_ready_fd(struct options *o, const char *text, struct err *e)
+/* Treats ROLLCALLD_OPT_DNS_TTL_MIN=1s as -o dns.ttl_min=1s. */
+static int add_variable(struct options *o, const char *variable, struct err *e)
+{
+    char key[64] = "";
+    const char *name = variable + strlen(OPTIONS_ENV_PREFIX);
+    size_t len = strcspn(name, "="), dot = strcspn(name, "_");
+    if (dot + 1 >= len || len >= sizeof(key) || name[len] != '=')
+        return err_set(e, ERR_BADARG, "invalid variable %.*s: expected " OPTIONS_ENV_PREFIX "SECTION_KEY",
+                       (int)strcspn(variable, "="), variable);
+    for (size_t i = 0; i < len; i++)
+        key[i] = (char)(i == dot ? '.' : tolower((unsigned char)name[i]));
+    o->has_variables = true;
+    return add_override(o, key, len, name + len + 1, e);
+}
+
+static int parse_number(size_t row, const char *text, const char *expected, int *out, struct err *e)
 {
     char *end;
     errno = 0;
-    long fd = strtol(text, &end, 10);
-    if (errno != 0 || *end != '\0' || end == text || fd < 1 || fd > INT_MAX)
-        return err_set(e, ERR_BADARG, "invalid --ready-fd \"%s\": expected the number of an open file descriptor",
-                       text);
-    o->ready_fd = (int)fd;
+    long n = strtol(text, &end, 10);
+    if (errno != 0 || *end != '\0' || end == text || n < 1 || n > INT_MAX)
+        return err_set(e, ERR_BADARG, "invalid --%s \"%s\": expected %s", rows[row].name, text, expected);
+    *out = (int)n;
     return 0;
 }
 
@@ -128,6 +146,9 @@ static int apply_option(struct options *o, size_t row, const char *arg, struct e
         if (eq == NULL)
             return err_set(e, ERR_BADARG, "invalid -o \"%s\": expected SECTION.KEY=VALUE, such as -o dns.ttl=10s", arg);
         return add_override(o, arg, (size_t)(eq - arg), eq + 1, e);
+    case ROW_RELOAD:
+        o->action = OPTIONS_RELOAD;
+        return parse_number(row, arg, "the process ID of the server", &o->reload_pid, e);
     case ROW_REPLACE:
         o->replaces = true;
         return 0;
@@ -135,7 +156,7 @@ static int apply_option(struct options *o, size_t row, const char *arg, struct e
         o->is_background = true;
         return 0;
     case ROW_READY_FD:
-        return set_ready_fd(o, arg, e);
+        return parse_number(row, arg, "the number of an open file descriptor", &o->ready_fd, e);
     case ROW_VERSION:
         o->action = OPTIONS_VERSION;
         return 0;
@@ -178,6 +199,9 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
     out->ready_fd = -1;
     out->source.schema = &daemon_schema;
     out->source.overrides = out->overrides;
+    for (char **v = environ; *v != NULL; v++)
+        if (strncmp(*v, OPTIONS_ENV_PREFIX, strlen(OPTIONS_ENV_PREFIX)) == 0 && add_variable(out, *v, e) != 0)
+            return e->code;
     optind = 1;
     for (int value; (value = getopt_long(argc, argv, shorts, longs, NULL)) != -1;) {
         size_t row = row_of(value);

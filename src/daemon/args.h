@@ -9,13 +9,15 @@
 #include "config/config.h"
 
 #define OPTIONS_OVERRIDES_MAX 128
+#define OPTIONS_ENV_PREFIX    "ROLLCALLD_OPT_" /* Kubernetes sets ROLLCALLD_* for a service named rollcalld. */
 
-enum options_action { OPTIONS_RUN, OPTIONS_TEST, OPTIONS_VERSION, OPTIONS_HELP };
+enum options_action { OPTIONS_RUN, OPTIONS_TEST, OPTIONS_RELOAD, OPTIONS_VERSION, OPTIONS_HELP };
 
 struct options {
     enum options_action action;
     int ready_fd; /* descriptor from --ready-fd, or -1 */
-    bool has_config_path;
+    int reload_pid;
+    bool has_config_path, has_variables;
     bool replaces; /* --replace: take over from the running server */
     bool is_background;
     struct config_source source; /* points into this struct and into argv */
@@ -23,7 +25,7 @@ struct options {
     char *names[OPTIONS_OVERRIDES_MAX]; /* owned copies of the section and key names in `overrides` */
 };
 
-/* Parses the command line. Returns 0, ERR_BADARG or ERR_NOMEM. Call options_fini in every case. */
+/* Parses the environment and `argv`. Returns 0, ERR_BADARG or ERR_NOMEM. Call options_fini in every case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *e) MUST_CHECK;
 void options_fini(struct options *o);
 /* Prints the --help text. */

@@ -4,11 +4,20 @@
 
 #include "daemon/inputs.h"
 
+#include <errno.h>
+#include <grp.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "config/io/file.h"
+#include "daemon/server.h"
+#include "health/options.h"
 #include "http/options.h"
+#include "net/tls.h"
+#include "notify/options.h"
 #include "sys/exec_table.h"
 #include "sys/privileges.h"
 #include "sys/secret.h"
@@ -55,6 +64,18 @@ static int default_user(struct config *c, bool is_dev, struct err *e)
     return 0;
 }
 
+/* Appends the fix to a permission error. */
+static int explain(int rc, struct err *e)
+{
+    const struct group *group = getgrgid(getegid());
+    size_t len = strlen(e->text);
+    if (strcasestr(e->text, strerror(EACCES)) != NULL)
+        snprintf(e->text + len, sizeof(e->text) - len,
+                 "; give the server's user access to it and its directories (chgrp %s, chmod g+rX)",
+                 group != NULL ? group->gr_name : "GROUP");
+    return rc;
+}
+
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e)
 {
     struct inputs *in = calloc(1, sizeof(*in));
@@ -75,10 +96,52 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
         rc = check_scripts(in->config, e);
     if (rc != 0) {
         inputs_free(in);
-        return rc;
+        return explain(rc, e);
     }
     *out = in;
     return 0;
+}
+
+static int check_program(const char *command, struct err *e)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof(path), "%.*s", (int)strcspn(command, " \t"), command);
+    return access(path, X_OK) == 0 ? 0 : explain(err_set(e, ERR_IO, "command %s: %s", path, strerror(errno)), e);
+}
+
+static int check_ca(const char *path, struct err *e)
+{
+    struct tls *t = NULL;
+    int rc = path != NULL ? tls_new(&(struct tls_files){.ca = path}, &t, e) : 0;
+    tls_free(t);
+    return rc == 0 ? 0 : explain(rc, e);
+}
+
+/* Checks the files that the server opens only after inputs_load. */
+static int check_late_files(const struct config *c, struct err *e)
+{
+    int rc = check_ca(health_config(c)->ca_file, e);
+    for (size_t i = 0; rc == 0 && i < c->n_scripts; i++)
+        rc = check_program(c->scripts[i].command, e);
+    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
+        const struct config_notify *n = &notify_config(c)[i];
+        rc = n->command != NULL ? check_program(n->command, e) : check_ca(n->ca_file, e);
+    }
+    return rc == 0 && c->server.user != NULL && privileges_uid(c->server.user) == geteuid() ? server_store_check(c, e)
+                                                                                            : rc;
+}
+
+int inputs_test(const struct config_source *src, struct inputs **out, struct err *e)
+{
+    int rc = inputs_load(src, out, e);
+    if (rc == 0 && geteuid() == 0 && privileges_uid((*out)->config->server.user) != 0) {
+        rc = privileges_drop((*out)->config->server.user, e);
+        inputs_free(*out);
+        rc = rc == 0 ? inputs_load(src, out, e) : rc;
+    }
+    if (rc == 0 && (rc = check_late_files((*out)->config, e)) != 0)
+        inputs_free(*out);
+    return rc;
 }
 
 void inputs_free(struct inputs *in)

@@ -17,6 +17,9 @@ struct inputs {
 
 /* Loads and validates all files. Returns 0 or ERR_*. On failure there is nothing to free. */
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
+/* inputs_load for -t. Root permanently switches to the server's user, which must be able to read the files, run the
+ * programs and write the store. */
+int inputs_test(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
 void inputs_free(struct inputs *in); /* accepts NULL */
 
 #endif

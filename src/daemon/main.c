@@ -27,7 +27,7 @@ static void print_error(const char *text)
     fprintf(stderr, "rollcalld: %s\n", text);
 }
 
-static int run(const struct options *o, struct inputs *in)
+static int run(const struct options *o, struct inputs *in, bool is_init)
 {
     struct server s;
     struct err e;
@@ -37,13 +37,16 @@ static int run(const struct options *o, struct inputs *in)
         return report_failure(&e);
     }
     int rc = server_start(&s, &o->source, in, o->replaces, &e);
+    s.main_pid = is_init ? 1 : getpid();
     if (rc == 0 && server_join(&s))
         rc = server_take_over(&s, &e);
     if (rc == 0 && s.env.stop == STOP_NONE) {
+        server_reload_listen(&s);
         server_report_ready(&s, o->ready_fd);
         if (background_fd >= 0)
             daemonize_ready(background_fd);
         server_run(&s);
+        server_hosts_save(&s);
     }
     if (rc == 0)
         server_leave(&s);
@@ -63,10 +66,14 @@ static int test_or_run(struct options *o)
 {
     struct inputs *in;
     struct err e;
-    bool is_test = o->action == OPTIONS_TEST;
+    bool is_test = o->action == OPTIONS_TEST, is_init = getpid() == 1;
+    if (is_init && daemonize_under_init(&e) != 0)
+        return report_failure(&e);
     if (!o->has_config_path && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
         o->source.path = ROLLCALL_CONFIG;
-    int rc = inputs_load(&o->source, &in, &e);
+    int rc = is_test ? inputs_test(&o->source, &in, &e) : inputs_load(&o->source, &in, &e);
+    if (rc != 0 && o->has_variables && strncmp(e.text, "-o", 2) == 0)
+        print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
     if (rc == 0 && !is_test) {
         if (strcmp(in->config->server.log, "syslog") == 0)
             log_open_syslog("rollcalld");
@@ -83,7 +90,7 @@ static int test_or_run(struct options *o)
         inputs_free(in);
         return EXIT_SUCCESS;
     }
-    return run(o, in);
+    return run(o, in, is_init);
 }
 
 int main(int argc, char **argv)
@@ -103,6 +110,9 @@ int main(int argc, char **argv)
         break;
     case OPTIONS_VERSION:
         printf("rollcalld %s\n", PACKAGE_VERSION);
+        break;
+    case OPTIONS_RELOAD:
+        status = server_reload_request(o.reload_pid, &e) == 0 ? EXIT_SUCCESS : report_failure(&e);
         break;
     case OPTIONS_TEST:
     case OPTIONS_RUN:

@@ -7,10 +7,12 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/log.h"
 #include "daemon/server.h"
+#include "daemon/upgrade/handover.h"
 #include "etcd/options.h"
 #include "forward/io/module.h"
 #include "sys/sd_notify.h"
@@ -214,18 +216,67 @@ static int read_and_apply(struct server *s, struct err *e)
     return 0;
 }
 
-void server_reload(struct server *s)
+int server_reload(struct server *s, struct err *e)
 {
-    struct err e;
+    char state[ERR_TEXT_MAX + 32] = "READY=1\nSTATUS=";
     sd_notify_reloading();
-    int rc = read_and_apply(s, &e);
+    int rc = read_and_apply(s, e);
     if (rc == 0) {
         s->reloads++;
         log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
     } else {
         s->failed_reloads++;
-        log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e.text, "impact",
+        log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e->text, "impact",
                   "the previous configuration remains in effect", NULL);
+        snprintf(state, sizeof(state), "READY=1\nSTATUS=Reload failed: %.*s", (int)strcspn(e->text, "\n"), e->text);
     }
-    sd_notify_send("READY=1");
+    sd_notify_send(state);
+    return rc;
+}
+
+static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct err e;
+    pid_t pid;
+    int fd = handover_accept(io->fd, &pid);
+    if (fd >= 0) {
+        handover_send_text(fd,
+                           server_reload(CONTAINER_OF(io, struct server, on_reload_request), &e) == 0 ? "ok" : e.text);
+        close(fd);
+    }
+}
+
+/* The name includes the PID namespace, because containers may share a network namespace. */
+static const char *socket_name(pid_t pid, char out[LISTEN_TEXT_MAX])
+{
+    struct stat ns;
+    snprintf(out, LISTEN_TEXT_MAX, "reload/%u/%d", stat("/proc/self/ns/pid", &ns) == 0 ? (unsigned)ns.st_ino : 0, pid);
+    return out;
+}
+
+void server_reload_listen(struct server *s)
+{
+    char name[LISTEN_TEXT_MAX];
+    ev_io_init(&s->on_reload_request, on_request, handover_listen(socket_name(s->main_pid, name)), EV_READ);
+    if (s->on_reload_request.fd >= 0)
+        ev_io_start(s->env.loop, &s->on_reload_request);
+    else
+        log_event(LOG_LEVEL_WARN, "reload_socket_failed", "remedy", "reload with SIGHUP", NULL);
+}
+
+int server_reload_request(pid_t pid, struct err *e)
+{
+    char name[LISTEN_TEXT_MAX];
+    struct handover_message m;
+    struct stat process;
+    int fd = -1;
+    snprintf(name, sizeof(name), "/proc/%d", pid);
+    bool has_reply = stat(name, &process) == 0 &&
+                     handover_connect(socket_name(pid, name), process.st_uid, &fd, e) == 0 &&
+                     handover_receive(fd, &m) == 0;
+    if (fd >= 0)
+        close(fd);
+    if (!has_reply)
+        return err_set(e, ERR_IO, "no reply from process %d; check the PID, and run as root or the server's user", pid);
+    return strcmp(m.text, "ok") == 0 ? 0 : err_set(e, ERR_BADARG, "reload failed: %s", m.text);
 }

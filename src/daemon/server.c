@@ -105,7 +105,8 @@ static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events
 
 static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
-    server_reload(w->data);
+    struct err e;
+    server_reload(w->data, &e);
 }
 
 /* ── startup ── */
@@ -280,6 +281,8 @@ int server_start(struct server *s, const struct config_source *src, struct input
         core_tick(s->env.core, s->env.time); /* publish a snapshot before the first query arrives */
         watch_signals(s);
     }
+    if (rc == 0 && !replaces)
+        server_hosts_restore(s);
     if (rc == 0 && replaces)
         /* Accept no writes while the old process still serves DNS, because its responses would not reflect them. */
         server_pause(s, true);
@@ -296,9 +299,11 @@ bool server_join(struct server *s)
         if (s->env.upgrade == UPGRADE_TAKING_OVER)
             forwarding_configure_resolver(&s->env);
         main_loop_begin(s->env.main_loop);
+        while (modules_status(&s->modules).is_syncing && s->env.stop == STOP_NONE)
+            ev_run(s->env.loop, 0);
+        if (s->env.upgrade == UPGRADE_NONE && s->env.cluster != NULL)
+            server_hosts_restore(s);
     }
-    while (modules_status(&s->modules).is_syncing && s->env.stop == STOP_NONE)
-        ev_run(s->env.loop, 0);
     return s->env.stop == STOP_NONE;
 }
 
@@ -334,7 +339,7 @@ void server_report_ready(const struct server *s, int fd)
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
               buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->env.n_workers), "store",
               s->env.store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
-    sd_notify_send("READY=1");
+    sd_notify_send("READY=1\nSTATUS=");
     if (fd >= 0)
         write_ready_fd(s, fd);
     buf_fini(&dns);

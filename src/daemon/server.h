@@ -24,7 +24,9 @@ struct server {
     struct incoming_upgrade upgrade_in;
     struct outgoing_upgrade upgrade_out;
     struct ev_signal on_term, on_int, on_hup;
-    char *id; /* server name returned for CHAOS queries */
+    struct ev_io on_reload_request;
+    pid_t main_pid; /* the PID that the supervisor knows: 1 after daemonize_under_init */
+    char *id;       /* server name returned for CHAOS queries */
 
     struct health *health;
     struct host_instances *host_instances;
@@ -57,7 +59,10 @@ void server_free(struct server *s);  /* frees the memory, after server_stop */
 /* ── reload.c ── */
 
 /* Reads and applies all files again. After an error it logs the reason and changes nothing. */
-void server_reload(struct server *s);
+int server_reload(struct server *s, struct err *e);
+/* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
+void server_reload_listen(struct server *s);
+int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
@@ -71,6 +76,7 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 /* ── storage.c, in calling order ── */
 
+int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
 int server_store_select(struct server *s) MUST_CHECK; /* selects the store and creates directories, still as root */
 /* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
@@ -98,6 +104,9 @@ FILE *server_leases_write(const struct server *s);
 void server_leases_read(struct server *s, int fd);
 FILE *server_hosts_write(const struct server *s);
 void server_hosts_read(struct server *s, int fd);
+/* Keep the resolver cache across a restart. server_hosts_restore may run the event loop for up to a second. */
+void server_hosts_save(const struct server *s);
+void server_hosts_restore(struct server *s);
 
 /* ── metrics.c ── */
 

@@ -7,6 +7,7 @@
 #include "daemon/server.h"
 
 #include <errno.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,6 +32,17 @@ static char *store_path(const struct config *c)
     if (store_config(c)->path != NULL)
         return strdup(store_config(c)->path);
     return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
+}
+
+int server_store_check(const struct config *c, struct err *e)
+{
+    char *path = strcmp(store_config(c)->type, store_sqlite.name) == 0 ? store_path(c) : NULL;
+    int rc = 0;
+    if (path != NULL &&
+        ((access(path, R_OK | W_OK) != 0 && errno != ENOENT) || (access(dirname(path), W_OK) != 0 && errno != ENOENT)))
+        rc = err_set(e, ERR_IO, "cannot write %s: %s; it must belong to %s", path, strerror(errno), c->server.user);
+    free(path);
+    return rc;
 }
 
 int server_store_select(struct server *s)

@@ -32,7 +32,8 @@ int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
 int inherited_from_systemd(struct inherited *set)
 {
     const char *pid = getenv("LISTEN_PID"), *count = getenv("LISTEN_FDS");
-    int rc = 0, n = pid != NULL && count != NULL && strtol(pid, NULL, 10) == getpid() ? atoi(count) : 0;
+    bool is_ours = pid != NULL && (atoi(pid) == getpid() || (atoi(pid) == 1 && getppid() == 1)); /* see daemonize.h */
+    int rc = 0, n = is_ours && count != NULL ? atoi(count) : 0;
     for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
         rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
     unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */

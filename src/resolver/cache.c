@@ -349,6 +349,11 @@ uint64_t host_cache_next_ms(const struct host_cache *h)
     return next_host(h) != NULL ? 0 : wheel_next_ms(&h->wheel);
 }
 
+bool host_cache_is_busy(const struct host_cache *h)
+{
+    return h->n_running > 0 || host_cache_next_ms(h) == 0;
+}
+
 void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out)
 {
     *out = h->counts;

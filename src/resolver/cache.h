@@ -92,6 +92,7 @@ enum host_transition host_cache_done(struct host_cache *h, struct host *host, co
 void host_cache_requeue(struct host_cache *h, struct host *host);
 /* Returns when host_cache_due next has work: 0 for immediately, UINT64_MAX for never. */
 uint64_t host_cache_next_ms(const struct host_cache *h);
+bool host_cache_is_busy(const struct host_cache *h); /* Returns true while lookups are queued or running. */
 
 /* Cache statistics, which host_cache_counts copies and host_cache_collect reports as metrics. */
 struct host_cache_counts {

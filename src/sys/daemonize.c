@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -43,4 +44,22 @@ void daemonize_ready(int fd)
 {
     (void)!write(fd, "", 1);
     close(fd);
+}
+
+int daemonize_under_init(struct err *e)
+{
+    sigset_t all, before;
+    sigfillset(&all);
+    sigprocmask(SIG_SETMASK, &all, &before);
+    pid_t child = fork();
+    while (child > 0) {
+        int status, signo = sigwaitinfo(&all, NULL);
+        if (signo > 0 && signo != SIGCHLD)
+            (void)kill(child, signo);
+        for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
+            if (pid == child)
+                _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
+    }
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    return child == 0 ? 0 : err_set(e, ERR_IO, "cannot fork the server from PID 1: %s", strerror(errno));
 }

@@ -8,5 +8,8 @@
  * child calls daemonize_ready(*fd), or with the child's status if it exits first. Call before starting threads. */
 int daemonize_begin(int *fd, struct err *e) MUST_CHECK;
 void daemonize_ready(int fd);
+/* For PID 1, which inherits all orphans and ignores unhandled signals. Forks and returns 0 in the child, or returns
+ * ERR_IO. The parent reaps orphans, forwards signals, and exits with the child's status. */
+int daemonize_under_init(struct err *e) MUST_CHECK;
 
 #endif

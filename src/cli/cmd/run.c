@@ -239,5 +239,7 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive);
-    return status != CLI_OK ? status : r.child.status;
+    /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
+    bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
+    return status != CLI_OK || is_stopped ? status : r.child.status;
 }

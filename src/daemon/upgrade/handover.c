@@ -5,7 +5,9 @@
 #include "daemon/upgrade/handover.h"
 
 #include <errno.h>
+#include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -13,16 +15,13 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "net/listen.h"
-
 #define RECEIVE_TIMEOUT_S 60 /* long enough for the old process to save a million instances */
 #define CONNECT_TIMEOUT_S 5  /* time to wait for room in the listen backlog */
 
-static socklen_t socket_name(const struct config_listen *at, struct sockaddr_un *out)
+static socklen_t socket_name(const char *at, struct sockaddr_un *out)
 {
-    char text[LISTEN_TEXT_MAX];
     *out = (struct sockaddr_un){.sun_family = AF_UNIX};
-    int n = snprintf(out->sun_path + 1, sizeof(out->sun_path) - 1, "rollcalld/%.90s", listen_text(at, text));
+    int n = snprintf(out->sun_path + 1, sizeof(out->sun_path) - 1, "rollcalld/%.90s", at);
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)n);
 }
 
@@ -32,7 +31,7 @@ static bool is_peer_trusted(int fd, uid_t self, struct ucred *peer)
     return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) == 0 && (peer->uid == 0 || peer->uid == self);
 }
 
-int handover_listen(const struct config_listen *at)
+int handover_listen(const char *at)
 {
     struct sockaddr_un name;
     socklen_t len = socket_name(at, &name);
@@ -58,11 +57,10 @@ int handover_accept(int listener, pid_t *pid)
     return fd;
 }
 
-int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct err *e)
+int handover_connect(const char *at, uid_t self, int *fd, struct err *e)
 {
     struct sockaddr_un name;
     struct ucred peer;
-    char text[LISTEN_TEXT_MAX];
     const struct timeval receive_timeout = {.tv_sec = RECEIVE_TIMEOUT_S},
                          connect_timeout = {.tv_sec = CONNECT_TIMEOUT_S};
     socklen_t len = socket_name(at, &name);
@@ -72,14 +70,11 @@ int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct
         connect(*fd, (struct sockaddr *)&name, len) == 0) {
         bool is_allowed = is_peer_trusted(*fd, self, &peer) && (geteuid() == 0 || geteuid() == peer.uid);
         return is_allowed ? 0
-                          : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user",
-                                    listen_text(at, text), (unsigned)peer.uid);
+                          : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user", at,
+                                    (unsigned)peer.uid);
     }
-    return errno == ECONNREFUSED
-               ? err_set(e, ERR_NOTFOUND, "there is no server on %s to replace; start without --replace",
-                         listen_text(at, text))
-               : err_set(e, ERR_IO, "cannot connect to the running server on %s: %s", listen_text(at, text),
-                         errno == EAGAIN ? "connection timed out" : strerror(errno));
+    return err_set(e, errno == ECONNREFUSED ? ERR_NOTFOUND : ERR_IO, "cannot connect to the running server on %s: %s",
+                   at, errno == EAGAIN ? "connection timed out" : strerror(errno));
 }
 
 /* ── messages ── */

@@ -1,13 +1,13 @@
 /* The channel between the old and the new process in a graceful upgrade: an abstract Unix socket named after the first
  * DNS listening address. It exists only while the server runs, leaves no stale file, and is visible within the network
- * namespace. Each message is one line of text in its own packet and may carry descriptors. */
+ * namespace. Each message is one line of text in its own packet and may carry descriptors. A second socket, named after
+ * the PID, serves --reload. */
 #ifndef DAEMON_UPGRADE_HANDOVER_H
 #define DAEMON_UPGRADE_HANDOVER_H
 
 #include <sys/types.h>
 
 #include "base/err.h"
-#include "config/config.h"
 
 #define HANDOVER_TEXT_MAX 4352 /* room for a path and a few short fields */
 #define HANDOVER_FDS_MAX  64
@@ -22,13 +22,13 @@ struct handover_message {
 };
 
 /* Returns a non-blocking listening socket, or -1 with errno set. */
-int handover_listen(const struct config_listen *at) MUST_CHECK;
+int handover_listen(const char *at) MUST_CHECK;
 /* Accepts a peer that runs as root or as the same user, and rejects all others. Returns a non-blocking socket, or -1.
  * Sets *pid to the peer's PID, or to 0 if the peer is in another container. */
 int handover_accept(int listener, pid_t *pid) MUST_CHECK;
 /* Connects to the running server with a blocking socket. `self` is the UID that this process will switch to. Returns 0,
  * ERR_NOTFOUND if no server has this address, ERR_NOAUTH if it runs as a different user, or ERR_IO. */
-int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct err *e) MUST_CHECK;
+int handover_connect(const char *at, uid_t self, int *fd, struct err *e) MUST_CHECK;
 
 /* Sends a message with its descriptors. Returns 0 or ERR_IO. */
 int handover_send(int fd, const struct handover_message *m) MUST_CHECK;

@@ -60,9 +60,12 @@ static int connect_to_old_process(struct incoming_upgrade *p, const struct confi
                                   struct err *e)
 {
     struct handover_message m;
+    char name[LISTEN_TEXT_MAX];
     if (c->dns.n_listen == 0)
         return err_set(e, ERR_BADARG, "--replace requires an address in [dns] listen to locate the running server");
-    int rc = handover_connect(&c->dns.listen[0], privileges_uid(c->server.user), &p->fd, e);
+    int rc = handover_connect(listen_text(&c->dns.listen[0], name), privileges_uid(c->server.user), &p->fd, e);
+    if (rc == ERR_NOTFOUND)
+        return err_set(e, rc, "there is no server on %s to replace; start without --replace", name);
     if (rc == 0 && (rc = receive_reply(p, &m, e)) == 0)
         rc = check_version(m.text, e);
     while (rc == 0 && (rc = receive_reply(p, &m, e)) == 0) {

@@ -131,9 +131,9 @@ static bool is_in_same_cgroup(pid_t pid)
 }
 
 /* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */
-static const char *refusal_reason(pid_t pid)
+static const char *refusal_reason(const struct server *s, pid_t pid)
 {
-    if (getpid() == 1 || pid == 0)
+    if (s->main_pid == 1 || pid == 0)
         return "cannot replace PID 1 of a container, because the container would stop; replace the container";
     if (sd_notify_socket() != NULL && !is_in_same_cgroup(pid))
         return "the server is managed by systemd; use `systemctl reload rollcalld`, "
@@ -314,7 +314,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     if (u->fd < 0)
         return;
     ev_io_stop(loop, io); /* Allow only one upgrade at a time. */
-    const char *reason = refusal_reason(u->pid);
+    const char *reason = refusal_reason(s, u->pid);
     if (reason != NULL) {
         refuse(s, reason);
         return;
@@ -365,7 +365,8 @@ void old_process_tick(struct server *s)
 void old_process_listen(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
-    int fd = s->sockets.n_dns > 0 ? handover_listen(&s->sockets.dns[0]) : -1;
+    char name[LISTEN_TEXT_MAX];
+    int fd = s->sockets.n_dns > 0 ? handover_listen(listen_text(&s->sockets.dns[0], name)) : -1;
     u->fd = -1;
     ev_io_init(&u->on_message, on_message, -1, EV_READ);
     ev_io_init(&u->on_connect, on_connect, fd, EV_READ);

@@ -57,7 +57,7 @@ def test_registers_once_the_port_is_open(server):
         cli.wait_error("registered web 127-0-0-1-")
         assert cli.lines() == ["listening"]  # only the child writes to stdout
         assert s.ask("v1.web.service.local", "A") == ["127.0.0.1"]
-        assert cli.terminate() == 128 + signal.SIGTERM
+        assert cli.terminate() == 0
 
 
 def test_lease_is_renewed(server):
@@ -107,7 +107,7 @@ def test_drain_wait_limits_the_delay(server):
     s = server(options={"dns.ttl": 60})
     with run(s, "--ttl", "1h", "--drain-wait", "0") as cli:
         cli.wait_error("registered")
-        assert cli.terminate() == 128 + signal.SIGTERM
+        assert cli.terminate() == 0
 
 
 def test_second_signal_skips_the_drain_wait(server):
@@ -117,7 +117,7 @@ def test_second_signal_skips_the_drain_wait(server):
         cli.signal(signal.SIGTERM)
         wait_until(lambda: dict_of(s)["state"] == "draining")
         time.sleep(0.6)  # signals in quicker succession count as one
-        assert cli.terminate() == 128 + signal.SIGTERM
+        assert cli.terminate() == 0
 
 
 def test_duplicate_signal_counts_once(server):
@@ -131,7 +131,7 @@ def test_duplicate_signal_counts_once(server):
             wait_until(lambda: dict_of(s)["state"] == "draining")
             cli.signal(signal.SIGTERM)
             began = time.monotonic()
-            assert cli.end() == 128 + signal.SIGTERM
+            assert cli.end() == 0
             return time.monotonic() - began > 1
 
     sometimes(keeps_draining)
@@ -159,7 +159,7 @@ def test_wait_port_0_registers_at_once(server):
     s = server(options={"dns.ttl": 1})
     with run(s, "--wait-port", "0", program=["sleep", "60"]) as cli:
         cli.wait_error("registered")
-        assert cli.terminate() == 128 + signal.SIGTERM
+        assert cli.terminate() == 0
 
 
 def test_signal_before_the_port_is_open(server):
@@ -167,7 +167,7 @@ def test_signal_before_the_port_is_open(server):
     port = free_port()
     with run(s, program=["sleep", "60"], port=port) as cli:
         cli.wait_error(f"waiting for 127.0.0.1 port {port} to open")
-        assert cli.terminate() == 128 + signal.SIGTERM
+        assert cli.terminate() == 0
 
 
 def test_rejected_registration_terminates_the_child(server):
@@ -193,7 +193,7 @@ def test_hung_server_does_not_delay_a_signal(server):
         with run(s, "--wait-port", "0", "--timeout", "1m", "--address", "127.0.0.1", registry=registry,
                  program=["sleep", "60"]) as cli:
             silent.accept()[0].recv(1)  # receive the registration but never reply
-            assert cli.end(signal.SIGTERM) == 128 + signal.SIGTERM
+            assert cli.end(signal.SIGTERM) == 0
 
 
 def test_program_gets_a_clean_signal_mask(server):

@@ -145,11 +145,11 @@ def test_service_manager_is_notified(server, tmp_path):
         manager.bind(path)
         manager.settimeout(TIMEOUT_S)
         s = server(env={"NOTIFY_SOCKET": path})
-        assert manager.recv(256) == b"READY=1"
+        assert manager.recv(256) == b"READY=1\nSTATUS="
         s.signal(signal.SIGHUP)
         reloading = manager.recv(256).split(b"\n")
         assert reloading[0] == b"RELOADING=1" and reloading[1].startswith(b"MONOTONIC_USEC=")
-        assert manager.recv(256) == b"READY=1"
+        assert manager.recv(256) == b"READY=1\nSTATUS="
         s.signal(signal.SIGTERM)
         assert manager.recv(256) == b"STOPPING=1"
 

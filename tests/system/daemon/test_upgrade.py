@@ -190,10 +190,10 @@ def test_service_manager_gets_the_new_pid(server, tmp_path):
         manager.bind(path)
         manager.settimeout(TIMEOUT_S)
         s = server(env={"NOTIFY_SOCKET": path}, **addresses())
-        assert manager.recv(100) == b"READY=1"
+        assert manager.recv(100) == b"READY=1\nSTATUS="
         s.env = {}
         for _ in range(2):
             s.replace()
-            assert [manager.recv(100), manager.recv(100)] == [f"MAINPID={s.pid}".encode(), b"READY=1"]
+            assert [manager.recv(100), manager.recv(100)] == [f"MAINPID={s.pid}".encode(), b"READY=1\nSTATUS="]
         s.stop()
         assert manager.recv(100) == b"STOPPING=1"

@@ -3,6 +3,7 @@
 import json
 import os
 import struct
+import time
 
 import dns.message
 import dns.rcode
@@ -186,3 +187,27 @@ def test_each_node_of_a_cluster_resolves(cluster):
         wait_for(c[1], "db", "10.1.0.2")
         assert c[1].call("DEREGISTER", "db", "db-example-5432") == 1
         wait_for(c[0], "db")
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_first_response_after_a_restart_has_the_addresses(server, has_crashed):
+    """After a clean stop the upstream fails, and after a crash it is slow."""
+    zone, has_restarted = Zone(db=["10.1.0.1"]), False
+
+    def respond(query):
+        response = zone(query)
+        if has_restarted and has_crashed:
+            time.sleep(0.05)
+        elif has_restarted:
+            response.answer.clear()
+            response.set_rcode(dns.rcode.SERVFAIL)
+        return response
+
+    with Upstream(respond) as u:
+        s = server(dev=False, options={"forward.upstreams": u.address})
+        s.call("REGISTER", "db", "db.example", 5432)
+        wait_for(s, "db", "10.1.0.1")
+        if has_crashed:
+            s.kill()
+        has_restarted = True
+        assert s.restart().ask(s.name("db")) == ["10.1.0.1"]

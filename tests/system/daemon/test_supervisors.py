@@ -1,0 +1,102 @@
+"""What systemd and container runtimes rely on: -t, --reload, environment variables and running as PID 1.
+tests/install repeats this with the real programs."""
+
+import os
+import pathlib
+import signal
+import subprocess
+import tempfile
+
+import pytest
+
+from waiting import TIMEOUT_S, wait_until
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
+WEBHOOK = "[notify ops]\ntype = webhook\nurl = https://127.0.0.1:1/\n"
+
+
+def rollcalld(*args, user=None, **env):
+    return subprocess.run([os.environ["ROLLCALLD"], *map(str, args)], env={**os.environ, **env}, capture_output=True,
+                          text=True, timeout=TIMEOUT_S, check=False, user=user)
+
+
+def ttl(s):
+    s.call("REGISTER", "web", "10.0.0.1", 80)
+    return s.query(s.name("web")).answer[0].ttl
+
+
+@needs_root
+@pytest.mark.parametrize("option, content", [
+    ("[dns]\nzone_file", "www 60 A 192.0.2.1"),
+    ("[dns]\ncookie_secret_file", "ab" * 16),
+    ("[registry]\npassword_file", "a-long-enough-secret"),
+    ("[health]\nca_file", ""),
+    ("[script disk]\ncommand", ""),
+    ("[store]\ntype = sqlite\npath", ""),
+    (WEBHOOK + "secret_file", "secret"),
+    (WEBHOOK + "ca_file", ""),
+])
+def test_validation_uses_the_permissions_of_the_server_user(option, content):
+    with tempfile.TemporaryDirectory(prefix="rollcall-test-") as folder:
+        os.chmod(folder, 0o755)
+        private, conf = pathlib.Path(folder, "private"), pathlib.Path(folder, "conf")
+        private.write_text(content + "\n")
+        private.chmod(0o700)
+        conf.write_text(f"[server]\nuser = nobody\n{option} = {private}\n")
+        conf.chmod(0o644)
+        done = rollcalld("--dev", "-t", "-c", conf)
+        assert done.returncode == 1 and str(private) in done.stderr and "permission denied" in done.stderr.lower()
+
+
+def test_reload_command_reports_the_result(server):
+    s = server(config="")
+    s.write("rollcalld.conf", "[dns]\nttl = 7s\n")
+    assert rollcalld("--reload", s.pid).returncode == 0
+    assert ttl(s) == 7
+    s.write("rollcalld.conf", "[dns]\ntll = 9s\n")
+    done = rollcalld("--reload", s.pid)
+    assert done.returncode == 1 and 'unknown key "tll"' in done.stderr
+    assert ttl(s) == 7
+    assert "no reply from process" in rollcalld("--reload", os.getpid()).stderr
+
+
+@needs_root
+@pytest.mark.invariant
+def test_other_users_cannot_reload(public_program, server):
+    s = server()
+    assert rollcalld("--reload", s.pid, user=65534).returncode == 1
+    assert rollcalld("--reload", s.pid).returncode == 0
+    assert s.log().count("event=reloaded") == 1
+
+
+def test_environment_overrides_the_file_but_not_the_command_line(server):
+    given = {"config": "[dns]\nttl = 7s\n", "env": {"ROLLCALLD_OPT_DNS_TTL": "8s"}}
+    assert ttl(server(**given)) == 8
+    assert ttl(server(**given, options={"dns.ttl": "9s"})) == 9
+
+
+@pytest.mark.parametrize("name", ["", "DNS", "DNS_", "DNS_TLL", "DNS_NEGATIVE_TTL", "NO_SECTION", "A_" * 99])
+def test_invalid_variables_are_rejected(name):
+    done = rollcalld("--dev", "-t", **{"ROLLCALLD_OPT_" + name: "x"})
+    assert done.returncode in (1, 2) and "ROLLCALLD_OPT_" in done.stderr
+
+
+def children(pid):
+    return subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, check=False).stdout.split()
+
+
+def test_pid_1_reaps_orphans_and_forwards_signals(server):
+    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
+    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
+        pytest.skip("PID namespaces are not permitted")
+    s = server(through=unshare)
+    init = int(children(s.pid)[0])
+    try:
+        before = children(init)
+        subprocess.run(["nsenter", "-p", "-t", str(init), "setsid", "--fork", "true"], check=True)
+        wait_until(lambda: children(init) == before)
+        os.kill(init, signal.SIGHUP)
+        s.wait_log("event=reloaded")
+    finally:
+        os.kill(init, signal.SIGTERM)
+    assert s.process.wait(TIMEOUT_S) == 0
