@@ -5,6 +5,8 @@ contrib_demo_LDADD =
 
 EXTRA_DIST += \
 	.ci/run \
+	.dockerignore \
+	contrib/container \
 	contrib/debian \
 	contrib/package \
 	contrib/packages.sh \
@@ -17,7 +19,14 @@ EXTRA_DIST += \
 	contrib/try-cluster \
 	tests/count \
 	tests/twice \
-	tests/packages
+	tests/install
+
+# Both targets need root and a Debian mirror. The scripts list their variables.
+.PHONY: check-packages check-container
+check-packages:
+	$(srcdir)/tests/install/packages
+check-container:
+	$(srcdir)/tests/install/container
 
 if WITH_SERVER
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
@@ -44,6 +53,8 @@ examplesdir = $(docdir)/examples
 dist_examples_DATA = \
 	contrib/resolver/README.md \
 	contrib/systemd/rollcalld.socket \
+	contrib/systemd/script-users.conf \
+	contrib/systemd/web.service \
 	$(snippet_files) \
 	contrib/grafana.json \
 	contrib/rollcalld.conf
