@@ -86,7 +86,7 @@ static int verify_items(const struct registrar *r)
         for (size_t k = 0; k < d->n_checks; k++)
             if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
                 return cli_fail(CLI_REFUSED, "%s:%u: %s", r->label, item->line, e.text);
-        size_t n = FIXED_ARGS;
+        size_t n = FIXED_ARGS + 2; /* put_item may add NODE */
         ATTRIBUTE_FOREACH (id)
             n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
         if (n > REQUEST_ARGS_MAX)
@@ -150,6 +150,8 @@ static void put_item(struct registrar_request *w, const struct registrar *r, con
     put(w, "ID", d->id);
     put(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
     put_attributes(w, d);
+    if (r->file.backup.registry[0] != '\0' && attribute_count(d, ATTRIBUTE_NODE) == 0)
+        put(w, "NODE", ""); /* The node that restores a backup is not the one at which the instance registered. */
 }
 
 /* ── sending the requests ── */

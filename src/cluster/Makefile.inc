@@ -13,6 +13,7 @@ libcluster_a_SOURCES = \
 	src/cluster/keys.c \
 	src/cluster/kv.c \
 	src/cluster/leader.c \
+	src/cluster/liveness.c \
 	src/cluster/members.c \
 	src/cluster/nodes.c \
 	src/cluster/private.h \

@@ -33,6 +33,8 @@ static bool has_waited_for_rank(const struct cluster *c, const struct node *owne
 {
     size_t len = strlen(path);
     uint64_t own = weight(c->self, path, len), rank = 0, since_ms = owner->dead_ms;
+    if (owner->owner.is_down)
+        since_ms = owner->grace_from_ms + c->options.grace_ms;
     LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
         if (n->mod == 0 || n == c->self || weight(n, path, len) <= own)
             continue;
@@ -48,6 +50,8 @@ static bool should_adopt(const struct cluster *c, const struct node *owner, cons
         return false;
     if (k->is_lost && owner != c->self && c->now_ms < c->lost_ms)
         return false; /* After an etcd restore, the owner may be about to rewrite its node key. */
+    if (k->binding != KEY_MOVABLE && !k->is_lost) /* It is not adopted, but marked as critical. */
+        return k->binding == KEY_BOUND && owner->owner.is_down && has_waited_for_rank(c, owner, k->path);
     return owner == c->self ? k->is_lost : has_waited_for_rank(c, owner, k->path);
 }
 

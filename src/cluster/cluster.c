@@ -12,7 +12,6 @@
 #define ADDRESS_MAX     256
 #define LEAVE_MS        1000
 #define LOG_INTERVAL_MS 10000
-#define DEAD_LISTED_MS  3600000 /* How long a dead node without instances stays in the node list, for operators. */
 #define RETRY_MIN_MS    50
 #define RETRY_MAX_MS    2000
 
@@ -102,10 +101,8 @@ size_t key_name(const struct cluster *c, const char *name, const char *path, cha
 static int check_options(const struct cluster_options *o, struct err *e)
 {
     size_t len = strnlen(o->prefix, PREFIX_MAX + 1);
-    if (!node_name_is_valid(o->node))
-        return err_set(e, ERR_BADARG,
-                       "invalid node name \"%.64s\": expected 1 to %d letters, digits, dots, hyphens and underscores",
-                       o->node, NODE_NAME_MAX);
+    if (node_name_check(o->node, e) != 0)
+        return ERR_BADARG;
     bool is_valid = len > 0 && len <= PREFIX_MAX && o->prefix[len - 1] == '/';
     for (size_t i = 0; i < len; i++)
         is_valid = is_valid && o->prefix[i] > ' ' && o->prefix[i] <= '~';
@@ -170,6 +167,7 @@ int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps
         cluster_free(c);
         return err_set(e, ERR_NOMEM, "out of memory");
     }
+    node_list_init(c);
     *out = c;
     return 0;
 }
@@ -236,6 +234,7 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
     session_begin(c);
     replica_begin(c);
     view_begin(c);
+    liveness_begin(c);
     adopt_begin(c);
     leader_begin(c);
     audit_begin(c);
@@ -346,22 +345,17 @@ void cluster_status(const struct cluster *c, struct cluster_status *out)
     out->leader = c->leader.node != NULL ? c->leader.node->name : NULL;
 }
 
-static bool is_listed(const struct cluster *c, const struct node *n)
-{
-    return n->mod != 0 || n == c->self || n->n_keys > 0 || c->now_ms - n->dead_ms < DEAD_LISTED_MS;
-}
-
 bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out)
 {
     struct list *at = c->nodes.next;
-    while (at != &c->nodes && (!is_listed(c, CONTAINER_OF(at, struct node, link)) || index-- > 0))
+    while (at != &c->nodes && (!node_is_listed(c, CONTAINER_OF(at, struct node, link)) || index-- > 0))
         at = at->next;
     if (at == &c->nodes)
         return false;
     const struct node *n = CONTAINER_OF(at, struct node, link);
     *out = (struct cluster_node){
         .name = n->name,
-        .address = n->address != NULL ? n->address : "",
+        .address = n->mod != 0 ? n->address : "",
         .is_live = n->mod != 0,
         .is_leader = n == c->leader.node,
         .is_self = n == c->self,

@@ -43,6 +43,7 @@ struct cluster_options {
     uint32_t session_ms;       /* Session TTL (S in the lease protocol): whole seconds, at least 2 (etcd's minimum). */
     uint32_t max_staleness_ms; /* Replica age (H in the lease protocol) at which writes and renewals are rejected. */
     uint32_t stale_ms;         /* Replica age beyond which DNS responses are marked as stale; 0 means never. */
+    uint32_t grace_ms;         /* A node without a session is down once no peer has reached it for this long (G). */
     uint32_t compact_ms;       /* The leader compacts etcd history older than this; 0 disables compaction. */
     uint32_t imbalance; /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
     uint64_t seed;      /* Per-process random seed for the token, the incarnation and jitter. */
@@ -131,6 +132,8 @@ void cluster_status(const struct cluster *c, struct cluster_status *out);
 /* Gets the node at `index`, or returns false past the end. A dead node stays listed for an hour, or as long as it owns
  * instances. The strings are valid until the next event loop iteration. */
 bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out);
+const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the lifetime of the cluster. */
+
 #define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */
 /* Status of an etcd member, polled about every 10 s. cluster_member_at returns false past the last member. */
 struct cluster_member {

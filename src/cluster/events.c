@@ -67,6 +67,11 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
         return ERR_NOMEM;
     }
     track_key(c, k, owner, r.held_until_ms, x);
+    k->binding = key_binding_of(c, r.desc, r.state);
+    if (k->binding != KEY_MOVABLE && owner->owner.host[0] == '\0' && !r.desc->has_host) {
+        char address[ADDRESS_TEXT_MAX]; /* The node may have left before this process started. */
+        snprintf(owner->owner.host, sizeof(owner->owner.host), "%.45s", spec_target(r.desc, NULL, address));
+    }
     k->is_imported = r.desc != NULL && spec_is_imported(r.desc);
     const struct store_record update = {
         .service = r.service,
@@ -95,6 +100,7 @@ static int instance_committed(struct cluster *c, struct write *w, struct revisio
         c->counts.taken_over += was_remote && k->owner->mod != 0;
         c->counts.adopted += was_remote && k->owner->mod == 0;
         track_key(c, k, w->owner, w->until_ms, x);
+        k->binding = w->binding;
     } else if (w->value == NULL) {
         key_free(c, key_find(c, w->path));
     }
@@ -164,6 +170,11 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
         return instance_event(c, rest, kv, is_delete, x);
     if ((rest = skip_prefix(name, "nodes/")) != NULL)
         return node_event(c, rest, kv, is_delete);
+    if ((rest = skip_prefix(name, "kept/" KV_REACHED)) != NULL) {
+        if (node_find(c, rest) != NULL)
+            node_find(c, rest)->grace_from_ms = c->now_ms;
+        return 0;
+    }
     if ((rest = skip_prefix(name, "kept/")) != NULL)
         return cluster_kv_event(c, rest, kv, is_delete);
     if (strcmp(name, "leader") == 0)

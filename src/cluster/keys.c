@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "registry/registry.h"
+
 struct key *key_find(const struct cluster *c, const char *path)
 {
     struct map_node *n = find_named(c, &c->keys, path, offsetof(struct key, path) - offsetof(struct key, node));
@@ -49,6 +51,16 @@ void key_put(struct cluster *c, struct key *k, struct node *owner, uint64_t unti
     k->is_inherited = false;
     k->mod = revision;
     k->until_ms = until_ms;
+}
+
+/* Earlier versions recorded no node. Their instances with a loopback check stay with the current owner. */
+enum key_binding key_binding_of(const struct cluster *c, const struct instance_spec *d, uint8_t state)
+{
+    bool is_unplaced = d != NULL && attribute_count(d, ATTRIBUTE_NODE) == 0;
+    if (is_unplaced ? c->node_list.is_one_host || !spec_probes_loopback(d, NULL, false)
+                    : d == NULL || !spec_is_bound(d))
+        return KEY_MOVABLE;
+    return state < STATE_CRITICAL ? KEY_BOUND : KEY_BOUND_INACTIVE;
 }
 
 void key_free(struct cluster *c, struct key *k)

@@ -46,11 +46,13 @@ struct node *node_find_or_add(struct cluster *c, const char *name)
     n = malloc(sizeof(*n) + len + 1);
     if (n == NULL)
         return NULL;
-    *n = (struct node){.dead_ms = c->now_ms};
+    *n = (struct node){.dead_ms = c->now_ms, .grace_from_ms = c->now_ms};
     memcpy(n->name, name, len + 1);
     n->owner.name = n->name;
     list_init(&n->link);
     list_init(&n->keys);
+    if (!list_is_empty(&c->nodes))
+        CONTAINER_OF(c->nodes.prev, struct node, link)->owner.next = &n->owner;
     list_push(&c->nodes, &n->link);
     map_insert(&c->nodes_by_name, &n->by_name, cluster_hash(c, name));
     return n;
@@ -101,8 +103,8 @@ static void node_left(struct cluster *c, struct node *n)
 {
     if (n->mod != 0)
         cluster_log(c, LOG_LEVEL_INFO, "node_left", n->name, "the node's etcd session ended");
-    clear_key(n);
-    n->dead_ms = n->scan_ms = c->now_ms;
+    n->mod = 0; /* The address and the token remain, because the node may only have lost etcd. */
+    n->dead_ms = n->scan_ms = n->grace_from_ms = c->now_ms;
 }
 
 static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *kv, const struct node_value *v)
@@ -116,6 +118,7 @@ static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *
     if (n->mod == 0)
         cluster_log(c, LOG_LEVEL_INFO, "node_joined", n->name, v->address);
     clear_key(n);
+    node_set_host(c, n, address);
     n->address = address;
     n->token = token;
     n->mod = kv->mod_revision;
@@ -148,6 +151,10 @@ static void on_proxy_reply(void *arg, int code, uint32_t lease_ms, const char *t
     struct item *i = arg;
     struct cluster *c = i->cluster;
     bool is_reached = code != ERR_UNAVAILABLE;
+    if (!is_reached && i->is_bound) { /* UPDATE_FAILED would make the registry take ownership. */
+        item_complete(c, i, UPDATE_DONE, code, "the instance is bound to a node that is unavailable; try again");
+        return;
+    }
     i->update.lease_ms = lease_ms;
     i->text = code != 0 && text != NULL ? strdup(text) : NULL;
     item_complete(c, i, is_reached ? UPDATE_DONE : UPDATE_FAILED, code, i->text != NULL ? i->text : err_string(code));
@@ -176,16 +183,20 @@ int nodes_proxy(struct cluster *c, const struct store_op *op)
     const struct node *n = op->owner != NULL ? CONTAINER_OF(op->owner, struct node, owner) : c->self;
     if (i == NULL)
         return ERR_NOMEM;
+    char path[RECORD_PATH_MAX];
+    (void)record_path(op->service, op->id, path);
+    const struct key *k = key_find(c, path);
+    i->cluster = c;
+    i->is_bound = k != NULL && k->binding != KEY_MOVABLE;
     if (n->mod == 0 || n == c->self) {
-        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE, "the node that owns this lease has left the cluster");
+        on_proxy_reply(i, ERR_UNAVAILABLE, 0, "the node that owns this lease has left the cluster");
         return 0;
     }
-    if (should_take_over(c, n)) {
+    if (!i->is_bound && should_take_over(c, n)) {
         item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE,
                       "the node that owns this lease has too many leases; rebalancing");
         return 0;
     }
-    i->cluster = c;
     list_push(&c->proxied, &i->link);
     c->counts.proxied++;
     const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};

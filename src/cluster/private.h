@@ -13,6 +13,7 @@
  *     freshness.c  the age of the replica, and STORE_SYNC
  *     nodes.c      membership, and proxying to lease owners (STORE_PROXY)
  *     adopt.c      adopts the instances of dead nodes
+ *     liveness.c   decides when a node without a session is down, and maintains the public node list
  *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
  *     history.c    detects that etcd was restored from a backup
@@ -58,13 +59,22 @@ struct node {
     struct list link; /* In cluster->nodes. */
     struct list keys; /* The struct key of each instance that the node owns. */
     uint64_t n_keys;
-    char *address, *token;       /* Owned copies of the values in the node key, or NULL if there is no key. */
-    int64_t mod;                 /* Revision of the node key, or 0 if there is none (the node is dead). */
-    uint32_t generation;         /* Resync generation in which the node key was last seen. */
-    uint64_t dead_ms;            /* When the node key was found to be missing. */
-    uint64_t adopted_ms;         /* When the node last adopted an instance from a dead node. */
-    uint64_t scan_ms, scan_left; /* Adoption scan of its keys: next start time; keys left in the current scan. */
+    char *address, *token;           /* Owned copies of the values in the latest node key, or NULL if none was seen. */
+    int64_t mod;                     /* Revision of the node key, or 0 if there is none (the node is dead). */
+    uint32_t generation;             /* Resync generation in which the node key was last seen. */
+    uint64_t dead_ms;                /* When the node key was found to be missing. */
+    uint64_t adopted_ms;             /* When the node last adopted an instance from a dead node. */
+    uint64_t scan_ms, scan_left;     /* Adoption scan of its keys: next start time; keys left in the current scan. */
+    uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */
+    bool was_reached;                /* It has replied to a ping, and the other nodes have not been told yet. */
     char name[];
+};
+
+/* How an instance depends on its owner. */
+enum __attribute__((packed)) key_binding {
+    KEY_MOVABLE,
+    KEY_BOUND,          /* Host-bound, in a state that must change if the node is down. */
+    KEY_BOUND_INACTIVE, /* Host-bound, and already critical, draining, held or lost. */
 };
 
 /* An etcd key below instances/. */
@@ -78,7 +88,8 @@ struct key {
     bool is_inherited;    /* Owned under this node's name, but delivered before this process held the node key. */
     bool is_imported;     /* Another node wrote it as an imported instance, which has no renewals or client session. */
     bool is_lost;         /* Missing from etcd after etcd was replaced or restored. */
-    uint8_t position;     /* Position within its transaction. Saved because a resync cannot recover it. */
+    enum key_binding binding;
+    uint8_t position; /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];
 };
 
@@ -90,19 +101,21 @@ struct item {
     char *health_reason;     /* Owned storage for the record's health check failure message. */
     int64_t revision;        /* etcd revision of the event behind this update, or 0 if there is none. */
     uint64_t deadline_ms;    /* When a write or STORE_SYNC request times out. */
+    bool is_bound;           /* The proxied request is for a host-bound instance. */
     struct store_update update;
     struct store_record record; /* Holds a reference to its instance spec. */
 };
 
 struct write {
-    struct item item;         /* Must be the first member. */
-    struct map_node node;     /* In cluster->writes, by path, while the write is pending. */
-    struct batch *batch;      /* The transaction that carries the write, or NULL while it is queued. */
-    uint64_t base;            /* Public revision of the instance on which the registry based the write. */
-    int64_t compared;         /* etcd revision that the transaction requires the key to have. */
-    struct node *owner;       /* Owner to write, or NULL for a delete. */
-    uint64_t until_ms;        /* Expiry of a re-registration block on the wall clock, otherwise 0. */
-    uint8_t reason;           /* Reason for a delete (enum change_kind), otherwise 0. */
+    struct item item;     /* Must be the first member. */
+    struct map_node node; /* In cluster->writes, by path, while the write is pending. */
+    struct batch *batch;  /* The transaction that carries the write, or NULL while it is queued. */
+    uint64_t base;        /* Public revision of the instance on which the registry based the write. */
+    int64_t compared;     /* etcd revision that the transaction requires the key to have. */
+    struct node *owner;   /* Owner to write, or NULL for a delete. */
+    uint64_t until_ms;    /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint8_t reason;       /* Reason for a delete (enum change_kind), otherwise 0. */
+    enum key_binding binding;
     const char *path, *value; /* A NULL value deletes the key. */
     size_t key_len, value_len;
     char key[]; /* The full key, which ends with `path`, followed by the value. */
@@ -224,6 +237,8 @@ struct cluster {
     uint64_t incarnation; /* Identifies this process. A later process with the same node name has a higher one. */
     uint64_t now_ms, wall_ms, wall_us, next_ms;
     struct node *self;
+    struct node_list node_list;
+    bool is_list_dirty; /* The version or revision of node_list must be raised. */
 
     struct map nodes_by_name, keys, writes;
     struct list nodes, unowned;
@@ -321,7 +336,8 @@ int64_t updates_delivered(const struct cluster *c);
  * NULL, they are taken from `path`. Returns 0 or ERR_NOMEM. */
 int updates_add(struct cluster *c, const char *path, const struct store_record *r, int64_t revision,
                 size_t position) MUST_CHECK;
-/* Queues an update that makes the registry take ownership of the instance. Returns 0 or ERR_NOMEM. */
+/* Queues an update that makes the registry take ownership of the instance, unless it is host-bound.
+ * Returns 0 or ERR_NOMEM. */
 int updates_add_orphan(struct cluster *c, const char *path) MUST_CHECK;
 /* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
 size_t updates_poll(struct store *s, struct store_update *out, size_t cap);
@@ -356,6 +372,8 @@ struct key *key_find_or_add(struct cluster *c, const char *path);
 /* Records a write of the key. `owner` is NULL if the value is not an instance. */
 void key_put(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms, int64_t revision);
 void key_free(struct cluster *c, struct key *k); /* Removes and frees the key. Accepts NULL. */
+/* Classifies a stored instance. `d` is NULL for any other value. */
+enum key_binding key_binding_of(const struct cluster *c, const struct instance_spec *d, uint8_t state);
 void keys_free(struct cluster *c);
 
 /* ── events.c ── */
@@ -422,6 +440,15 @@ bool node_is_overloaded(const struct cluster *c, const struct node *n);
 /* Proxies a renewal or check report to the lease owner. The result arrives as an update. Returns 0 or ERR_NOMEM. */
 int nodes_proxy(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void nodes_free(struct cluster *c);
+
+/* ── liveness.c ── */
+
+#define KV_REACHED KV_ANY_NODE_PREFIX "reached/" /* + name: a write shows that a peer has just reached that node */
+
+void node_list_init(struct cluster *c);
+void node_set_host(struct cluster *c, struct node *n, const char *address); /* `address` is "IP:PORT". */
+bool node_is_listed(const struct cluster *c, const struct node *n);
+void liveness_begin(struct cluster *c);
 
 /* ── adopt.c, leader.c, audit.c, members.c ── */
 /* Each _begin function runs a component's due work. leader_event applies the key `leader` (0 or ERR_NOMEM). */

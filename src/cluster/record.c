@@ -16,6 +16,9 @@
 static const struct spec_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024, .is_stored = true};
 
+/* These attributes are fields of the header, which earlier versions skip. They would reject an unknown attribute. */
+#define IN_HEADER (1U << ATTRIBUTE_AUTHOR | 1U << ATTRIBUTE_NODE | 1U << ATTRIBUTE_BOUND | 1U << ATTRIBUTE_CLIENT)
+
 struct record_header {
     const char *owner, *state, *reason, *service;
     struct spec_input in;
@@ -37,6 +40,10 @@ static const struct record_field rows[] = {
     {"port", TEXT(in.port)},
     {"weight", TEXT(in.weight)},
     {"priority", TEXT(in.priority)},
+    {"author", TEXT(in.author)},
+    {"node", TEXT(in.node)},
+    {"bound", TEXT(in.bound)},
+    {"client", TEXT(in.client)},
     {"lease_ms", NUMBER(lease_ms)},
     {"held_until_ms", NUMBER(held_until_ms)},
 };
@@ -62,12 +69,6 @@ bool record_path_is_valid(const char *path)
     return strcmp(expected, path) == 0;
 }
 
-bool node_name_is_valid(const char *name)
-{
-    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
-    return len > 0 && len <= NODE_NAME_MAX && name[len] == '\0';
-}
-
 /* ── writing ── */
 
 static const char *number_unless(uint16_t n, int omitted, char out[8])
@@ -89,6 +90,8 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     h.owner = owner;
     h.state = instance_state_name(op->state);
     h.reason = op->checks != NULL ? checks_reason(op->checks, reason) : NULL;
+    if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
+        h.reason = NODE_DOWN_REASON;
     h.is_draining = op->is_draining;
     h.has_passed = op->has_passed;
     h.in.address = spec_address(d, address);
@@ -96,10 +99,13 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     h.in.weight = number_unless(d->weight, 1, weight);
     h.in.priority = number_unless(d->priority, 0, priority);
     h.lease_ms = d->lease_ms;
+    ATTRIBUTE_FOREACH (id)
+        if ((IN_HEADER & 1U << id) != 0)
+            attribute_add(&h.in, NULL, id, NULL, attribute_text(d, id));
     fields_format(rows, N_ROWS, &h, out);
     if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
         buf_putc(out, '\n');
-        spec_text_write(d, out);
+        spec_text_write_except(d, IN_HEADER, out);
     }
 }
 
@@ -150,6 +156,9 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     int rc = 0;
     if (*attributes != '\0')
         rc = spec_text_read(&r->attributes, attributes, &in, e);
+    ATTRIBUTE_FOREACH (id)
+        if ((IN_HEADER & 1U << id) != 0)
+            attribute_add(&in, NULL, id, NULL, attribute_input(&h->in, id));
     return rc == 0 ? spec_new(&in, &limits, &out->desc, e) : rc;
 }
 

@@ -25,7 +25,6 @@
 #include "registry/spec_text.h"
 #include "registry/store.h"
 
-#define NODE_NAME_MAX   63
 #define RECORD_PATH_MAX (SERVICE_NAME_MAX + 1 + INSTANCE_ID_MAX + 1) /* Includes the NUL. */
 
 struct record {
@@ -48,8 +47,6 @@ struct record_reader {
 size_t record_path(const char *service, const char *id, char out[RECORD_PATH_MAX]);
 /* Returns true if `path` is what record_path produces for a valid service name and instance ID. */
 bool record_path_is_valid(const char *path);
-/* Returns true if `name` consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. */
-bool node_name_is_valid(const char *name);
 
 /* Appends the etcd value for `op`: a put, or a delete that blocks re-registration. `wall_ms` is the current time. */
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out);

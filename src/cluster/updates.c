@@ -118,7 +118,8 @@ int updates_add_orphan(struct cluster *c, const char *path)
     struct item *i = item_for_instance(UPDATE_ORPHANED, path, NULL, NULL);
     if (i == NULL)
         return ERR_NOMEM;
-    item_complete(c, i, UPDATE_ORPHANED, 0, NULL);
+    const struct key *k = key_find(c, path);
+    item_complete(c, i, k != NULL && k->binding != KEY_MOVABLE ? UPDATE_STRANDED : UPDATE_ORPHANED, 0, NULL);
     return 0;
 }
 

@@ -119,6 +119,10 @@ static const struct option options[] = {
     {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
      .help = "Time without synchronization with etcd after which this node adds the Extended DNS Error \"Stale "
              "Answer\" to its responses. Queries are still answered. 0 disables the marking."},
+    {"etcd", "node_grace", &option_duration, AT(node_grace_ms), .value = "15s", .min = 2000, .max = DAY,
+     .is_fixed = true,
+     .help = "Time for which a node must be without an etcd session and unreachable for its peers before its "
+             "host-bound instances turn critical. It should cover a restart, and be the same on all nodes."},
     {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",
      .max = 30 * DAY, .is_fixed = true,
      .help = "Maximum age of the local snapshot from which this node answers DNS queries if it starts while etcd is "

@@ -18,7 +18,7 @@ struct config_etcd {
     char *prefix;
     char *node;    /* Node name, or NULL to use the host name. */
     char *address; /* Advertised address, such as "10.0.0.5:5380"; if NULL, config_node_listener selects one. */
-    uint32_t session_s, max_staleness_ms, stale_ms, snapshot_max_age_ms, compact_ms;
+    uint32_t session_s, max_staleness_ms, stale_ms, node_grace_ms, snapshot_max_age_ms, compact_ms;
     uint64_t quota; /* etcd's storage quota, in bytes. */
     bool has_tls;
     char *ca_file, *cert_file, *key_file;

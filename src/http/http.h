@@ -53,6 +53,7 @@ struct http_request {
     const char *if_none_match, *accept;
     const char *namespace_name, *partition; /* X-Consul-Namespace and X-Consul-Partition headers, or NULL */
     const char *peer;                       /* the client's IP address, or NULL if the client is on this machine */
+    const char *forwarded_for;              /* X-Forwarded-For header, or NULL; it grants no permission */
     const char *host;                       /* Host header; NULL if absent or over TLS, where it needs no validation */
     const char *origin;                     /* Origin header, or NULL; browsers may omit it for reads */
     bool is_cross_site;                     /* Sec-Fetch-Site shows that a page of another origin sent the request */
@@ -158,10 +159,11 @@ struct http_server {
     struct http_names names[2];             /* valid Host names besides `node`: DNS domains and [http] names */
     const char *version;
     const char *datacenter;
-    const char *node;         /* the name of this server */
-    const char *node_address; /* this server's IP address, such as "10.0.0.5" */
-    struct rng rng;           /* for timeout jitter */
-    struct http_ids *ids;     /* the creator of this struct frees `ids` and `cache` */
+    const char *node;              /* the name of this server */
+    const char *node_address;      /* this server's IP address, such as "10.0.0.5" */
+    const struct node_list *nodes; /* NULL on a standalone server */
+    struct rng rng;                /* for timeout jitter */
+    struct http_ids *ids;          /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
     struct http_protection_log protection_log;

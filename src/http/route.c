@@ -293,7 +293,9 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
         result = NULL;
     }
     const bool *is_joining = call->server->app.is_joining;
-    if (call->route->can_wait && is_joining != NULL && *is_joining) /* Proxies would trust an empty list. */
+    /* Clients would trust an empty list, or the successful deregistration of an unknown ID. */
+    if (is_joining != NULL && *is_joining &&
+        (call->route->can_wait || (call->is_consul && strncmp(call->route->pattern, "/v1/status/", 11) != 0)))
         return http_fail(call, 503, "this node has not loaded the registry from etcd yet; use another node");
     if (must_sync(call)) {
         call->event = (struct event){.type = EVENT_SYNC};

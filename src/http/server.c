@@ -18,7 +18,8 @@ uint64_t http_index(const struct http_server *s, uint64_t revision)
 
 uint64_t http_latest_index(const struct http_server *s)
 {
-    return http_index(s, registry_revision(s->deps->registry));
+    uint64_t revision = registry_revision(s->deps->registry);
+    return http_index(s, s->nodes != NULL && s->nodes->revision > revision ? s->nodes->revision : revision);
 }
 
 /* A cluster resync delivers revisions out of order, but an index must never decrease. */

@@ -106,6 +106,10 @@ enum command_outcome command_register(struct command_call *call)
     if (!register_parse(call, &w) || !register_lease(call, &w))
         return COMMAND_REPLIED;
     w.in.author = access_author(&call->client->access, w.in.author, author);
+    /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
+    bool names_origin = (w.in.node != NULL && w.in.node[0] != '\0') || w.in.client != NULL;
+    if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
+        return COMMAND_REPLIED;
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
                          &e) != 0)
         return command_fail_err(call, &e);

@@ -5,6 +5,7 @@ libpublish_a_SOURCES = \
 	src/publish/members.c \
 	src/publish/metrics.c \
 	src/publish/names.c \
+	src/publish/nodes.c \
 	src/publish/pick.c \
 	src/publish/private.h \
 	src/publish/publish.c \

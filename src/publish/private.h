@@ -123,6 +123,8 @@ struct publisher {
     struct answer_db *db;
     const struct registry *registry;
     uint64_t key;
+    const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
+    const struct buf *own_addresses;
     struct list dirty, throttled;
     uint64_t throttled_ms; /* Earliest time at which a postponed rebuild is due (lease clock). */
     bool can_wait;         /* No client waits for the effect being processed, so rebuilds may be postponed. */
@@ -308,6 +310,10 @@ void pub_reverse_clear(struct publisher *p);
  * Returns 0 if `name` is not a PTR name or is shadowed by a static name. */
 size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, const struct instance **out);
 
+/* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
+int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
+/* Infers NODE, BOUND and CLIENT for `d`, which was built from `in`. Returns true if it changed `in`. */
+bool pub_place(const struct publisher *p, const char *service, const struct instance_spec *d, struct spec_input *in);
 /* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 

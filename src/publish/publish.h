@@ -97,8 +97,13 @@ void publish_on_spillover(struct publisher *p, publish_spillover_fn *callback, v
 bool publish_has_spillover(const struct service *s, size_t region);
 uint64_t publish_spillover_count(const struct publisher *p, size_t region);
 
+/* Publishes NAME.node.DOMAIN for each listed node; call it again when the list changes. Borrows both arguments.
+ * `own_addresses` has this host's IP addresses between commas, as in ",10.0.0.5,::1,". Returns 0 or ERR_NOMEM. */
+int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses) MUST_CHECK;
+
 /* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
- * a region, the instance keeps its previous region or gets this server's. May modify `in`. */
+ * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE and BOUND are inferred
+ * unless `in` names a node, or "" for none. May modify `in`. */
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in,
                      const struct spec_limits *limits, struct instance_spec **out, struct err *e) MUST_CHECK;
 

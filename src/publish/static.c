@@ -249,5 +249,5 @@ int pub_static_build(struct publisher *p, struct snapshot *snap, const struct pu
         struct builder t = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
         rc = publish_domain(&t);
     }
-    return rc;
+    return rc == 0 ? pub_nodes_build(p, snap) : rc;
 }

@@ -111,6 +111,25 @@ void attribute_add(struct spec_input *in, const struct attribute_lists *lists, e
     }
 }
 
+/* ── host-bound instances ── */
+
+bool spec_is_bound(const struct instance_spec *d)
+{
+    return attribute_count(d, ATTRIBUTE_BOUND) > 0 && attribute_count(d, ATTRIBUTE_NODE) > 0;
+}
+
+bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const struct check_spec *c = d->n_checks > 0 ? d->more->checks : fallback;
+    for (size_t n = d->n_checks > 0 ? d->n_checks : c != NULL; n > 0; n--, c++)
+        if (c->type != CHECK_TTL &&
+            host_is_loopback(c->host[0] != '\0' && (is_local || !c->is_consul) ? c->host
+                                                                               : spec_target(d, NULL, address)))
+            return true;
+    return false;
+}
+
 /* ── check IDs ── */
 
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k)

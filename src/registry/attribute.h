@@ -40,7 +40,13 @@
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
     MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
         "address to return to clients in REGION, for example a NAT address; repeatable", \
-        .type = ATTR_MAP, .stored_as = "addr", .separator = " ")
+        .type = ATTR_MAP, .stored_as = "addr", .separator = " ") \
+    ONE(NODE, node, "NODE name", "node", "NAME", "cluster node of the instance (default: set by the server)", \
+        .type = ATTR_STRING, .validate = node_name_check) \
+    ONE(BOUND, bound, "BOUND", "bound", NULL, "fail together with the node instead of moving to another", \
+        .type = ATTR_FLAG) \
+    ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
+        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \

@@ -98,6 +98,8 @@ enum instance_state health_state(const struct instance_checks *checks)
 
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
 {
+    if (e->pub.owner != NULL && e->pub.owner->is_down)
+        return STATE_CRITICAL;
     if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
         return e->pub.desc->n_checks > 0 || service_of(e)->check_owner != NULL ? STATE_STARTING : STATE_PASSING;
     enum instance_state state = health_state(e->pub.checks);
@@ -322,6 +324,8 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
     const struct instance *i = change->u.change.instance;
     if (change->u.change.reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
+    else if (i->owner != NULL && i->owner->is_down)
+        snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (i->owner != NULL)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
     else

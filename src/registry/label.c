@@ -126,3 +126,18 @@ bool label_is_all(const char *text)
 {
     return strncasecmp(text, "all", 3) == 0 && (text[3] == '\0' || text[3] == '.');
 }
+
+bool node_name_is_valid(const char *name)
+{
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_");
+    return len > 0 && len <= NODE_NAME_MAX && name[len] == '\0';
+}
+
+int node_name_check(const char *name, struct err *e)
+{
+    if (node_name_is_valid(name))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "invalid node name \"%.64s\": expected 1 to %d letters, digits, dots, hyphens and underscores", name,
+                   NODE_NAME_MAX);
+}

@@ -264,7 +264,7 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
         spec_unref(op->desc);
         op->desc = NULL;
     }
-    if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE) {
+    if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND) {
         op_end(r, op, now_ms, out);
         return;
     }

@@ -33,6 +33,7 @@ enum op_cause {
     OP_REMOVE_STATIC,
     /* Operations that occur only in a cluster. */
     OP_ADOPT,
+    OP_STRAND,
     OP_SYNC,
 };
 
@@ -410,6 +411,8 @@ int replica_store_event(struct registry *r, const struct store_update *update, u
                         struct effects *out) MUST_CHECK;
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_owner(struct entry *e, struct owner *owner);
+/* Like entry_set_owner for another node, and also drops the local lease, session and checks. */
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner);
 /* Call the first before applying a committed write, and the second afterwards with the index of the write's first
  * effect. Together they detect revision gaps and mark the changes that watchers must not see. */
 void replica_advance_revision(struct registry *r, uint64_t revision);

@@ -15,6 +15,8 @@
  * health changes are retried after RETRY_MS. */
 #include "registry/private.h"
 
+#include <string.h>
+
 #define TRIES_MAX 5
 #define WAIT_MS   5000 /* Maximum queueing time of a request. By then the client has probably timed out. */
 
@@ -46,7 +48,7 @@ static bool needs_rewrite(const struct op *op)
     const struct entry *e = op->entry;
     if (e->pub.owner == NULL)
         return e->is_delete_in_doubt;
-    return e->pub.owner == op->unreachable || op->binding != NULL;
+    return !spec_is_bound(e->pub.desc) && (e->pub.owner == op->unreachable || op->binding != NULL);
 }
 
 /* Returns whether the reply would depend on local data that another node may have changed. */
@@ -66,10 +68,27 @@ static int take_ownership(struct registry *r, struct op *op, uint64_t now_ms, st
     return rc == 0 ? 1 : rc;
 }
 
+/* Recognizes a host-bound Consul registration of an earlier version, which recorded no node. */
+static bool is_bound_by_address(const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX];
+    return attribute_count(i->desc, ATTRIBUTE_NODE) == 0 && spec_probes_loopback(i->desc, NULL, true) &&
+           strcmp(spec_target(i->desc, NULL, address), i->owner->host) == 0 && !host_is_loopback(address);
+}
+
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
-    if (!r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable)
+    bool is_current = !r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable;
+    bool is_bound = is_current && (spec_is_bound(e->pub.desc) || is_bound_by_address(&e->pub));
+    bool must_fail = is_current && e->pub.owner->is_down && e->pub.state < STATE_CRITICAL;
+    if ((is_current && op->cause == OP_STRAND) || (is_bound && must_fail)) {
+        op->is_draining = e->pub.is_draining;
+        op->state = must_fail ? STATE_CRITICAL : e->pub.state;
+        op_persist(r, op, STORE_STATE, out);
+        return 1;
+    }
+    if (is_current && !is_bound)
         return take_ownership(r, op, now_ms, out);
     op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
     return 1;
@@ -80,7 +99,7 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     struct entry *e = op->entry;
     struct owner *owner = e->pub.owner;
     bool is_registered = entry_is_registered(e);
-    if (op->cause == OP_ADOPT)
+    if (op->cause == OP_ADOPT || op->cause == OP_STRAND)
         return adopt(r, op, now_ms, out);
     if (r->is_paused)
         return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
@@ -167,7 +186,9 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     op->request = must_restart ? 0 : request;
     op_apply(r, op, update, now_ms, out);
     op->request = request;
-    if (is_takeover)
+    if (is_put && update->owner != NULL)
+        entry_hand_over(r, e, update->owner);
+    else if (is_takeover)
         checks_restore(e->pub.checks, op->state);
     e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;
     e->is_delete_in_doubt = false;

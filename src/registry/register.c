@@ -332,13 +332,30 @@ void put_release(struct registry *r, struct op *op)
     op->checks = NULL;
 }
 
-/* Different ServiceIDs, such as Web_1 and web-1, can map to the same instance ID. */
+static bool texts_differ(const char *a, const char *b)
+{
+    return a != NULL && b != NULL && strcmp(a, b) != 0;
+}
+
+/* Different ServiceIDs, such as Web_1 and web-1, can map to the same instance ID, and each node has its own ServiceIDs.
+ * Only a remote client's instance, or one without a recorded node, is recognized at another node by its endpoint. */
 static bool is_other_instance(const struct entry *e, const struct instance_spec *desc)
 {
-    const char *old_id = entry_is_registered(e) ? spec_meta(e->pub.desc, META_ID) : NULL,
-               *id = spec_meta(desc, META_ID);
-    return (old_id != NULL && id != NULL && strcmp(old_id, id) != 0) ||
-           (e->pub.owner != NULL && !spec_same_endpoint(e->pub.desc, desc));
+    const struct instance_spec *old = e->pub.desc;
+    if (old == NULL || texts_differ(spec_meta(old, META_ID), spec_meta(desc, META_ID)))
+        return old != NULL;
+    const char *node = attribute_text(old, ATTRIBUTE_NODE);
+    if (spec_same_endpoint(old, desc) && (node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0))
+        return false;
+    return node != NULL ? texts_differ(node, attribute_text(desc, ATTRIBUTE_NODE)) : e->pub.owner != NULL;
+}
+
+/* Hosts that import the same service file would otherwise replace each other's instances. */
+static bool is_on_other_host(const struct entry *e, const struct instance_spec *desc)
+{
+    return entry_is_registered(e) && e->pub.owner != NULL && e->pub.owner->is_live && spec_is_bound(e->pub.desc) &&
+           spec_is_bound(desc) && !spec_same_endpoint(e->pub.desc, desc) &&
+           texts_differ(e->pub.owner->name, attribute_text(desc, ATTRIBUTE_NODE));
 }
 
 int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -356,8 +373,11 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     }
     if (op->base != NULL && !(entry_is_registered(e) && spec_equal(e->pub.desc, op->base)))
         rc = err_set(&x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", op->desc->id);
-    else if (op->no_takeover && is_other_instance(e, op->desc))
+    else if (op->no_takeover && op->base == NULL && is_other_instance(e, op->desc))
         rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance", op->desc->id);
+    else if (is_on_other_host(e, op->desc))
+        rc = err_set(&x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
+                     op->desc->id, e->pub.owner->name);
     else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
         rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
                      op->desc->id, (e->pub.deadline_ms - now_ms + 999) / 1000);

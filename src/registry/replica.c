@@ -25,6 +25,14 @@ void entry_set_owner(struct entry *e, struct owner *owner)
     e->pub.owner = owner;
 }
 
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
+{
+    entry_unbind(r, e);
+    checks_clear(e->pub.checks);
+    e->pub.deadline_ms = UINT64_MAX;
+    entry_set_owner(e, owner);
+}
+
 /* ── change history ── */
 
 void replica_advance_revision(struct registry *r, uint64_t revision)
@@ -85,12 +93,12 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
 {
     struct entry *e = c->entry;
     if (c->rec->owner != NULL) {
-        entry_unbind(r, e);
-        checks_clear(e->pub.checks);
-        e->pub.deadline_ms = UINT64_MAX;
+        entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-        if (e->pub.owner != NULL || e->pub.state == STATE_NONE)
+        /* If only the node failed, the checks start over, so that neither `rise` nor `remove=` applies. */
+        bool was_down = c->rec->health_reason != NULL && strcmp(c->rec->health_reason, NODE_DOWN_REASON) == 0;
+        if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE))
             checks_restore(e->pub.checks, (enum instance_state)c->rec->state);
     }
     entry_set_owner(e, c->rec->owner);
@@ -200,7 +208,8 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
 
 /* ── orphaned instances ── */
 
-static int handle_orphaned(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+static int handle_orphaned(struct registry *r, const struct store_record *rec, enum op_cause cause, uint64_t now_ms,
+                           struct effects *out)
 {
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     struct op *op;
@@ -213,7 +222,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, u
         entry_reconcile(r, e, NULL, now_ms, out);
         return 0;
     }
-    rc = op_new(OP_ADOPT, e, 0, &op);
+    rc = op_new(cause, e, 0, &op);
     if (rc != 0)
         return rc;
     op->unreachable = e->pub.owner;
@@ -275,7 +284,9 @@ int replica_store_event(struct registry *r, const struct store_update *update, u
     case UPDATE_REPLICATED:
         return handle_replicated(r, update->record, now_ms, out);
     case UPDATE_ORPHANED:
-        return handle_orphaned(r, update->record, now_ms, out);
+        return handle_orphaned(r, update->record, OP_ADOPT, now_ms, out);
+    case UPDATE_STRANDED:
+        return handle_orphaned(r, update->record, OP_STRAND, now_ms, out);
     case UPDATE_PAUSED:
         r->is_paused = true;
         return 0;

@@ -13,6 +13,7 @@
 #include "registry/check_spec.h"
 
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
+#define NODE_NAME_MAX    63
 #define INSTANCE_ID_MAX  63
 /* Only tags that are valid DNS names (tag_is_name) can be queried in DNS. Other tags appear only in the APIs. */
 #define TAG_MAX        4096
@@ -112,6 +113,7 @@ struct spec_input {
     const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
     const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
     uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
+    bool is_from_agent;  /* For publish_spec_new: registered through /v1/agent, so the node is always recorded. */
     const char *const *tags;
     size_t n_tags;
     const struct meta *meta;
@@ -142,6 +144,11 @@ void spec_unref(struct instance_spec *d); /* Frees the spec with its last refere
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
+/* Returns whether only the node in ATTRIBUTE_NODE may own the instance ("Host-bound instances" in lease-protocol.md). */
+bool spec_is_bound(const struct instance_spec *d);
+/* Returns whether a check probes the loopback interface. `fallback` applies if `d` has no checks, and may be NULL.
+ * With mode=consul, localhost means the instance's address unless the instance `is_local` to the probing host. */
+bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec *fallback, bool is_local);
 /* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
 const char *spec_meta(const struct instance_spec *d, const char *key);
 /* Like spec_meta, for a key that ends with the number of the check at index `k`. */
@@ -188,6 +195,9 @@ char *instance_id_derive(const char *text, char out[INSTANCE_ID_MAX + 1]);
 /* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud
  * region names. Region names are compared after label_fold. */
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
+/* A node name consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. The check returns 0 or ERR_BADARG. */
+bool node_name_is_valid(const char *name);
+int node_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
 bool tag_is_label(const char *tag);
 #define TAG_NAME_MAX   249    /* A longer tag leaves no room in a DNS name for a service and a domain. */

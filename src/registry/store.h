@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "registry/address.h"
 #include "registry/kv.h"
 
 struct instance_spec;
@@ -39,10 +40,26 @@ enum store_op_kind {
     STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
 };
 
-/* Another cluster node that can own leases. The store owns this struct, which lives as long as the registry. */
+/* A cluster node, which can own leases. The store owns this struct, which lives as long as the registry. */
 struct owner {
     const char *name;
-    uint64_t n_instances; /* Number of instances that the node owns; maintained by the registry. */
+    uint64_t n_instances;           /* Number of instances that the node owns; maintained by the registry. */
+    const struct owner *next;       /* In struct node_list. */
+    char host[IP_ADDRESS_TEXT_MAX]; /* Its last known IP address, or "". */
+    bool is_live;                   /* It has an etcd session. */
+    bool is_down;                   /* It has no session, and no peer has reached it for the grace period. */
+    bool is_listed;                 /* Clients see it in DNS and the HTTP API. */
+};
+
+#define NODE_DOWN_REASON "the node of this instance is down" /* The stored health reason of a host-bound instance. */
+
+/* All nodes that this one has seen. The cluster owns the list. */
+struct node_list {
+    const struct owner *self;                                                    /* The first element. */
+    const struct owner *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
+    uint64_t version;  /* Increases when the address or a flag of a node changes. */
+    uint64_t revision; /* The revision at which that last happened. */
+    bool is_one_host;  /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
 };
 
 struct store_op {
@@ -103,6 +120,8 @@ enum store_update_kind {
     /* This node must adopt an instance whose owner has left; `record` has only the service and ID. If this node already
      * owns it, the store has lost it and it must be written again. Repeated until resolved. */
     UPDATE_ORPHANED,
+    /* Like UPDATE_ORPHANED for a host-bound instance. It keeps its owner, and turns critical if that node is down. */
+    UPDATE_STRANDED,
     /* The replica may be stale, so this node must not acknowledge requests or expire leases. This is the initial
      * state. */
     UPDATE_PAUSED,
@@ -119,6 +138,7 @@ struct store_update {
     uint32_t lease_ms; /* Duration of the renewed lease, or 0 if permanent. */
     const char *text;  /* Error message if `code` is not 0. Like `record`, valid until the next poll. */
     const struct store_record *record;
+    struct owner *owner; /* For a committed STORE_PUT: the other node to which the instance is bound, or NULL. */
 };
 
 struct store_status {

@@ -27,6 +27,7 @@ enum module_event {
 
     MODULE_HISTORY_CHANGED,   /* The change log or the alert history has new entries. */
     MODULE_UPSTREAMS_CHANGED, /* The upstreams or the host's networks changed without a reload. */
+    MODULE_NODES_CHANGED,     /* The list of cluster nodes has a new version. */
     MODULE_SELF_CHECK,        /* Raise or resolve alerts about the server itself. */
     MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; emitted twice a day. */
 
@@ -88,6 +89,7 @@ struct module_env {
 
     /* Set by the module that owns the object. */
     const struct command_cluster *cluster; /* NULL on a standalone server */
+    const struct node_list *nodes;         /* NULL on a standalone server */
     struct probes *probes;
     struct alerting *alerting;
     struct forwarding *forwarding;

@@ -30,9 +30,11 @@ static void check_ids(struct http_fixture *w)
     for (struct service *s = registry_each(w->registry, NULL); s != NULL; s = registry_each(w->registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
-            must(http_ids_service(w->server.ids, http_service_id(i, id)) != NULL);
+            must(http_ids_service(&(struct http_call){.server = &w->server}, consul_node_name(&w->server, i),
+                                  http_service_id(i, id)) != NULL);
             for (uint16_t k = 0; k < http_n_checks(i); k++)
-                must(http_ids_check(w->server.ids, http_check_id(i, k, id), &check) != NULL);
+                must(http_ids_check(&(struct http_call){.server = &w->server}, consul_node_name(&w->server, i),
+                                    http_check_id(i, k, id), &check) != NULL);
         }
     }
 }

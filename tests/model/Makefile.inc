@@ -3,6 +3,7 @@ model_tests = tests/model/run
 TESTS += $(model_tests)
 dist_check_SCRIPTS += tests/model/run
 EXTRA_DIST += \
+	tests/model/binding.py \
 	tests/model/check.py \
 	tests/model/creation.py \
 	tests/model/expiry.py \

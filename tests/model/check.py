@@ -5,11 +5,12 @@ Each model must satisfy its invariant with all safeguards enabled, and must viol
 import argparse
 import sys
 
+from binding import BindingModel
 from creation import CreationModel
 from expiry import ExpiryModel
 from explore import explore
 
-MODELS = (ExpiryModel, CreationModel)
+MODELS = (ExpiryModel, CreationModel, BindingModel)
 
 
 def print_counterexample(result):

@@ -165,6 +165,8 @@ static void check_write(struct invariants *t, struct tracked_instance *instance,
     if (etcd_log_is_instance(before))
         (void)etcd_log_field(&before->kv, "owner", former);
     bool is_same = strcmp(owner, former) == 0;
+    if (instance->bound_to != NULL && strcmp(owner, instance->bound_to) != 0)
+        invariants_fail(t, "%s: bound to node %s, but owned by %s", instance->name, instance->bound_to, owner);
     if (!is_same || etcd_log_number(&before->kv, "port") != etcd_log_number(&c->kv, "port"))
         instance->idle_us = instance->orphan_us = 0;
     t->counts.adopted += !is_same && former[0] != '\0';
@@ -377,6 +379,15 @@ static bool has_session(const struct invariants *t, const struct node *n)
     return etcd_store_get(etcd(t), key, (size_t)len, INT64_MAX) != NULL;
 }
 
+/* Returns true if another node must act: adopt the instance or, if it is host-bound, mark it as critical. */
+static bool is_orphan(const struct invariants *t, const struct tracked_instance *c)
+{
+    char state[32];
+    const struct node *owner = t->nodes->node[c->owner];
+    bool is_passing = strcmp(etcd_log_field(&latest_change(t, c)->kv, "state", state), "passing") == 0;
+    return !has_session(t, owner) && (c->bound_to == NULL || (!owner->is_up && is_passing));
+}
+
 /* Verifies that an unrenewed instance expires, and that an orphaned one is adopted, in time. Time during which the
  * owner cannot expire leases does not count, and at least half a lease remains after such a pause. */
 static void check_expiry_and_adoption(struct invariants *t, struct tracked_instance *c, uint64_t elapsed_us,
@@ -394,14 +405,16 @@ static void check_expiry_and_adoption(struct invariants *t, struct tracked_insta
         c->idle_us = lifetime / 2;
     c->owner_pauses = owner->n_pauses;
     c->idle_us += is_fresh(owner) ? elapsed_us : 0;
-    c->orphan_us = has_session(t, owner) || !all_fresh ? 0 : c->orphan_us + elapsed_us;
+    c->orphan_us = !is_orphan(t, c) || !all_fresh ? 0 : c->orphan_us + elapsed_us;
+    /* A failed write of a peer restarts its grace period. */
+    uint64_t grace_us = c->bound_to != NULL ? 2 * t->nodes->options.grace_ms * UINT64_C(1000) : 0;
     if (c->idle_us > lifetime && c->idle_us - lifetime > t->counts.max_overdue_us)
         t->counts.max_overdue_us = c->idle_us - lifetime;
-    if (c->orphan_us > t->counts.max_orphan_us)
+    if (c->bound_to == NULL && c->orphan_us > t->counts.max_orphan_us)
         t->counts.max_orphan_us = c->orphan_us;
     if (c->idle_us > lifetime + COMMIT_MAX_US)
         invariants_fail(t, "%s: not renewed for %" PRIu64 " ms", c->name, c->idle_us / 1000);
-    if (c->orphan_us > ADOPTION_MAX_US + t->nodes->n * UINT64_C(1000000))
+    if (c->orphan_us > grace_us + ADOPTION_MAX_US + t->nodes->n * UINT64_C(1000000))
         invariants_fail(t, "%s: has had no owner since %" PRIu64 " ms", c->name, c->orphan_us / 1000);
 }
 
@@ -534,6 +547,9 @@ void invariants_check_converged(struct invariants *t)
             const struct tracked_instance *c = &t->instances[at];
             if (!is_same(c, n, etcd_store_get(etcd(t), c->key, c->key_len, INT64_MAX)))
                 invariants_fail(t, "node %s: %s differs from etcd", n->name, c->name);
+            const struct instance *bound = c->bound_to != NULL ? registry_find(n->registry, c->service, c->id) : NULL;
+            if (bound != NULL && bound->state == STATE_CRITICAL)
+                invariants_fail(t, "node %s: %s has not returned with its node", n->name, c->name);
         }
     }
 }
@@ -562,6 +578,7 @@ void invariants_init(struct invariants *t, struct nodes *nodes)
         struct tracked_instance *c = &t->instances[i];
         c->service = services[i / 3];
         c->id = ids[i % 3];
+        c->bound_to = i == 4 ? "a" : NULL; /* db/y */
         c->lease_ms = leases_ms[i % 3];
         (void)snprintf(c->name, sizeof(c->name), "%s/%s", c->service, c->id);
         char name[sizeof(c->name)]; /* without optimisation, gcc reports an overlap of c->name and c->key */

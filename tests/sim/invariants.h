@@ -23,6 +23,7 @@
 
 struct tracked_instance {
     const char *service, *id;
+    const char *bound_to; /* The node of a host-bound instance, otherwise NULL. */
     uint32_t lease_ms;
     char key[64], name[16];
     size_t key_len;

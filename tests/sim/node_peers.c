@@ -112,6 +112,10 @@ static void on_request(struct vtimer *t)
         send_reply(call, ERR_UNAVAILABLE, 0, "wrong node identity");
         return;
     }
+    if (call->service[0] == '\0') {
+        send_reply(call, ERR_BADARG, 0, "a ping");
+        return;
+    }
     struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
                        .request = call->request,
                        .service = call->service,

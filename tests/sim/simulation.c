@@ -88,6 +88,8 @@ static struct instance_spec *make_spec(const struct tracked_instance *c, unsigne
     const struct spec_input in = {.id = c->id,
                                   .address = "10.0.0.1",
                                   .port = port,
+                                  .node = c->bound_to,
+                                  .bound = c->bound_to != NULL ? ATTRIBUTE_FLAG_SET : NULL,
                                   .lease_ms = c->lease_ms,
                                   .checks = checks,
                                   .n_checks = has_check};
@@ -103,6 +105,7 @@ static void set_options(struct nodes *nodes, const struct simulation_options *o)
                                               .session_ms = o->session_ms,
                                               .max_staleness_ms = o->max_staleness_ms,
                                               .stale_ms = 5000,
+                                              .grace_ms = 5000,
                                               .compact_ms = o->compact_ms,
                                               .imbalance = o->rebalance_threshold};
     nodes->registry =

@@ -5,13 +5,15 @@
  *     test_cluster_scenarios                 replays every scenario
  *     test_cluster_scenarios --write FILE    runs the commands in FILE and prints the actual transcript
  *
- * The nodes are a, b and c. The instances are web/x, web/y and web/z, with leases of 4, 7 and 15 seconds. Commands:
+ * The nodes are a, b and c. The instances are web/x, web/y and web/z, with leases of 4, 7 and 15 seconds, and db/y,
+ * which is bound to node a. The grace period is 5 seconds. Commands:
  *     at SECONDS                                    advances the clock to that time
  *     register NODE INSTANCE PORT | renew, deregister, drain, undrain NODE INSTANCE | list NODE
  *     keep NODE INSTANCE | forget INSTANCE          starts or stops a client that renews at NODE every second
  *     kill, start, leave, stop, resume NODE         SIGKILL, restart, SIGTERM, SIGSTOP, SIGCONT
  *     alone, join NODE                              isolates the node from etcd and its peers, or reconnects it
  *     drop-responses, pass-responses NODE           blocks or unblocks etcd's responses to the node
+ *     cut, uncut NODE                               blocks or unblocks only the node's connection to etcd
  *     majority lost | majority back | leader        etcd loses or regains its quorum, or elects a new leader
  *     restore SECONDS                               restores etcd from a backup of that age
  *     show                                          prints each node's view of the instances */
@@ -23,7 +25,7 @@
 #include "tests/sim/simulation.h"
 #include "tests/sim/transcript.h"
 
-#define INSTANCES 3 /* Scenarios use only the first three tracked instances, those of the service "web". */
+#define INSTANCES TRACKED_INSTANCES
 
 struct scenario {
     struct simulation sim;
@@ -129,6 +131,8 @@ static bool set_fault(struct scenario *s, char *const word[4])
                     {"join", FAULT_ISOLATE, false},
                     {"drop-responses", FAULT_ETCD_NO_RESPONSES, true},
                     {"pass-responses", FAULT_ETCD_NO_RESPONSES, false},
+                    {"cut", FAULT_ETCD_PARTITION, true},
+                    {"uncut", FAULT_ETCD_PARTITION, false},
                     {"leader", FAULT_ELECTION, true}};
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++)
         if (strcmp(commands[i].name, word[0]) == 0) {
@@ -141,7 +145,6 @@ static bool set_fault(struct scenario *s, char *const word[4])
 
 static void show_node(struct scenario *s, const struct node *n)
 {
-    const struct service *web = n->is_up ? registry_service(n->registry, "web") : NULL;
     struct cluster_status status;
     if (!n->is_up) {
         invariants_trace(&s->sim.invariants, n->name, "is not running");
@@ -150,12 +153,12 @@ static void show_node(struct scenario *s, const struct node *n)
     cluster_status(n->cluster, &status);
     char line[256] = "";
     for (unsigned i = 0; i < INSTANCES; i++) {
-        const struct instance *instance =
-            web != NULL ? registry_instance(web, s->sim.invariants.instances[i].id) : NULL;
+        const struct tracked_instance *c = &s->sim.invariants.instances[i];
+        const struct instance *instance = registry_find(n->registry, c->service, c->id);
         size_t len = strlen(line);
         if (instance != NULL)
-            (void)snprintf(line + len, sizeof(line) - len, "; web/%s port %u %s, owner %s", instance->desc->id,
-                           instance->desc->port, instance_state_name(instance->state),
+            (void)snprintf(line + len, sizeof(line) - len, "; %s port %u %s, owner %s", c->name, instance->desc->port,
+                           instance_state_name(instance->state),
                            instance->owner != NULL ? instance->owner->name : n->name);
     }
     invariants_trace(&s->sim.invariants, n->name, "%s%s",

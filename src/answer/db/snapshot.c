@@ -165,6 +165,13 @@ void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answ
 
 /* ── static names ── */
 
+struct answer_node *snapshot_static(const struct answer_db *db, const struct snapshot *snap,
+                                    const struct dns_name *name)
+{
+    struct answer_node *n = table_get(&snap->table, name_hash(db, name), name, 0);
+    return n != NULL && n->is_owned ? n : NULL;
+}
+
 struct static_search {
     const struct dns_name *loose;
     bool or_empty, found;

@@ -129,6 +129,9 @@ void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answ
 void snapshot_move_rotation(struct answer_db *db, struct snapshot *old, struct snapshot *next);
 /* Retires the snapshot, its nodes and the templates of static names. The publisher owns the other templates. */
 void snapshot_retire(struct answer_db *db, struct snapshot *snap);
+/* Returns the published static name that equals the lower-case `name`, or NULL. */
+struct answer_node *snapshot_static(const struct answer_db *db, const struct snapshot *snap,
+                                    const struct dns_name *name);
 /* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
 bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *loose,
                          bool or_empty);

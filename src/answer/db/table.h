@@ -38,7 +38,8 @@ struct answer_node {
     _Atomic uint32_t rotation;  /* Index of the name's rotation positions in each reader, or 0 if none. */
     uint32_t n_children;        /* Number of child nodes. Control thread only. */
     struct answer_node *parent; /* NULL for a zone apex. Control thread only. */
-    bool is_owned;              /* Explicitly published, not just an ancestor of other names. Control thread only. */
+    bool is_owned : 1;          /* Explicitly published, not just an ancestor of other names. Control thread only. */
+    bool is_cluster_node : 1;   /* The name of a cluster node. Control thread only. */
     _Atomic uint8_t role;       /* An enum node_role. */
     uint8_t n_loose, len;
     uint8_t name[];

@@ -9,6 +9,7 @@
 
 #include "cluster/io/module.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -17,8 +18,10 @@
 #include "base/log.h"
 #include "cluster/io/private.h"
 #include "etcd/io/open.h"
+#include "net/netconf.h"
 #include "net/sockets.h"
 #include "notify/io/module.h"
+#include "publish/publish.h"
 #include "store/options.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
@@ -36,6 +39,7 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
         {"leader", "node"},
         {"node_joined", "node", "address"},
         {"node_left", "node", "reason"},
+        {"node_down", "node", "impact"},
         {"session_lost", "node", "reason"},
         {"invalid_etcd_value", "key", "reason"},
         {"sync_completed", "instances"},
@@ -115,6 +119,20 @@ static void set_identity(struct local_node *n)
         n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }
 
+static void add_own_address(void *addresses, const struct config_network *network, const uint8_t *address)
+{
+    char text[IP_ADDRESS_TEXT_MAX];
+    buf_printf(addresses, "%s,", inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, address, text, sizeof(text)));
+}
+
+static void read_own_addresses(struct local_node *n)
+{
+    const char *configured = n->env->config->registry.services_address;
+    buf_reset(&n->own_addresses);
+    buf_printf(&n->own_addresses, ",%s,%s,", n->env->nodes->self->host, configured != NULL ? configured : "");
+    (void)!netconf_networks(add_own_address, &n->own_addresses); /* On failure, the configured addresses remain. */
+}
+
 static int make_cluster(struct local_node *n, struct err *e)
 {
     const struct cluster_options o = {
@@ -124,6 +142,7 @@ static int make_cluster(struct local_node *n, struct err *e)
         .session_ms = n->config->session_s * 1000,
         .max_staleness_ms = n->config->max_staleness_ms,
         .stale_ms = n->config->stale_ms,
+        .grace_ms = n->config->node_grace_ms,
         .compact_ms = n->config->compact_ms,
         .imbalance = IMBALANCE,
         .seed = random_u64(),
@@ -159,6 +178,8 @@ static int start(void *self, struct module_env *env, const void *password, struc
     env->store = cluster_store(n->cluster);
     env->cluster = &n->callbacks;
     env->node_address = node_address;
+    env->nodes = cluster_nodes(n->cluster);
+    read_own_addresses(n);
     env->node_name = n->name;
     env->is_joining = true;
     env->is_leader = false;
@@ -232,6 +253,11 @@ static void update_view(struct local_node *n)
 static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
+    if (n->nodes_version != n->env->nodes->version &&
+        publish_nodes(n->env->publisher, n->env->nodes, &n->own_addresses) == 0) {
+        n->nodes_version = n->env->nodes->version;
+        n->env->emit(n->env, MODULE_NODES_CHANGED);
+    }
     if (cluster_is_superseded(n->cluster)) {
         log_event(
             LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
@@ -260,6 +286,8 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_CERTIFICATE_CHECK) {
         etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
         alerting_check_certificate(n->env->alerting, "etcd client certificate", n->certificate_expiry_us);
+    } else if (event == MODULE_UPSTREAMS_CHANGED) {
+        read_own_addresses(n);
     } else if (event == MODULE_RETAKE) {
         cluster_reclaim_name(n->cluster, n->time->wall_us);
     } else if (event == MODULE_FINISH) {
@@ -305,6 +333,7 @@ static void fini(void *self)
 {
     struct local_node *n = self;
     cluster_free(n->cluster); /* Cancels its watch, so the etcd client must still exist. */
+    buf_fini(&n->own_addresses);
     peers_free(n->peers);
     etcd_client_free(n->etcd);
 }

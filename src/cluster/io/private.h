@@ -16,13 +16,13 @@
 #include "protocol/command.h"
 #include "store/io/sqlite_copy.h"
 
-#define NODE_NAME_MAX 256 /* Size of a host name, including the NUL. */
+#define HOST_NAME_SIZE 256 /* Size of a host name, including the NUL. */
 
 /* State of the election of the node that reports an etcd outage (reporter.c). */
 struct outage_reporter {
-    bool is_self, is_probing;      /* This node is the reporter; a probe of another node is in flight. */
-    uint64_t probe_ms;             /* Earliest time of the next probe, on the monotonic clock. */
-    char after[NODE_NAME_MAX + 1]; /* Sort key of the last node probed. The search continues after it. */
+    bool is_self, is_probing;       /* This node is the reporter; a probe of another node is in flight. */
+    uint64_t probe_ms;              /* Earliest time of the next probe, on the monotonic clock. */
+    char after[HOST_NAME_SIZE + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 
 /* The node's snapshot file (snapshot.c). Times are on the monotonic clock. */
@@ -59,8 +59,10 @@ struct local_node {
     bool is_stale, is_leaving;
     struct outage_reporter reporter;
     struct local_snapshot snapshot;
+    struct buf own_addresses; /* See publish_nodes. */
+    uint64_t nodes_version;   /* The version of the node list that DNS and the modules have. */
     char address[LISTEN_TEXT_MAX];
-    char name[NODE_NAME_MAX];
+    char name[HOST_NAME_SIZE];
 };
 
 /* Determines the snapshot's path. Returns 0 or ERR_NOMEM. */

@@ -17,15 +17,15 @@
 #define PROBE_INTERVAL_MS 10000
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
-static void sort_key(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
+static void sort_key(const struct cluster_node *x, char out[HOST_NAME_SIZE + 1])
 {
-    (void)snprintf(out, NODE_NAME_MAX + 1, "%d%s", !x->is_leader, x->name);
+    (void)snprintf(out, HOST_NAME_SIZE + 1, "%d%s", !x->is_leader, x->name);
 }
 
 /* Finds the next live node after reporter.after and advances that cursor. Returns false if there is none. */
 static bool next_candidate(struct local_node *n, struct cluster_node *out)
 {
-    char key[NODE_NAME_MAX + 1], first[NODE_NAME_MAX + 1] = "";
+    char key[HOST_NAME_SIZE + 1], first[HOST_NAME_SIZE + 1] = "";
     struct cluster_node x;
     for (size_t i = 0; cluster_node_at(n->cluster, i, &x); i++) {
         sort_key(&x, key);

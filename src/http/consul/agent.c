@@ -1,16 +1,11 @@
-/* GET /v1/agent/...: reports the instances that this node owns. Each node of a cluster acts as a separate Consul
- * agent. */
+/* GET /v1/agent/...: reports the instances that were registered at this node. Each node of a cluster acts as a
+ * separate Consul agent. */
 #include "http/consul/consul.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/hash.h"
-
-static bool is_agent_instance(const struct instance *i)
-{
-    return i->owner == NULL && spec_meta(i->desc, META_NODE) == NULL;
-}
 
 /* ── services ── */
 
@@ -41,7 +36,7 @@ static void agent_service(const struct http_call *call, struct json *j, const ch
 static void list_service(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (!is_agent_instance(i))
+    if (!http_is_on_agent(call->server, i))
         return;
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
@@ -60,10 +55,10 @@ enum http_outcome consul_agent_service(struct http_call *call)
 {
     struct json j;
     char hash[17];
-    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
-    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
+    if (i == NULL)
         return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
     if (!consul_begin(call, 0, &j))
         return HTTP_RESPONDED;
@@ -88,7 +83,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
 static void list_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     struct consul_check check;
-    for (uint16_t k = 0; is_agent_instance(i) && consul_check_at(i, k, &check); k++) {
+    for (uint16_t k = 0; http_is_on_agent(call->server, i) && consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
         consul_check(j, check.id, call, i, &check, 0);
         consul_filter(call, j, &mark);
@@ -157,7 +152,7 @@ static enum http_outcome no_service(struct http_call *call, const char *what)
 
 static void list_health(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (is_agent_instance(i))
+    if (http_is_on_agent(call->server, i))
         health_entry(j, call, i);
 }
 
@@ -169,7 +164,7 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     struct json j;
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (is_agent_instance(i) && consul_instance_status(i) > worst)
+        if (http_is_on_agent(call->server, i) && consul_instance_status(i) > worst)
             worst = consul_instance_status(i);
     }
     if (worst == CHECK_NONE)
@@ -179,11 +174,11 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
 
 enum http_outcome consul_agent_health_id(struct http_call *call)
 {
-    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     struct json j;
     if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
         return http_fail(call, 403, "Permission denied");
-    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
+    if (i == NULL)
         return no_service(call, "ServiceId");
     if (health_begin(call, consul_instance_status(i), &j))
         health_entry(&j, call, i);

@@ -10,7 +10,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     struct http_mark mark = http_filter_mark(j);
     json_open(j, NULL, '{');
-    consul_node_members(j, call->server, i);
+    consul_node_members(j, call->server, i, NULL);
     consul_node_meta(j, "NodeMeta", i);
     json_text(j, "ServiceKind", "");
     json_text(j, "ServiceID", http_service_id(i, id));
@@ -100,12 +100,12 @@ enum http_outcome consul_catalog_services(struct http_call *call)
 
 /* ── nodes ── */
 
-static void write_node(struct http_call *call, struct json *j, const struct instance *i)
+static void write_node(struct http_call *call, struct json *j, const struct instance *i, const char *name)
 {
     struct http_mark mark = http_filter_mark(j);
     if (!consul_has_node_meta(call, i))
         return;
-    consul_node(j, NULL, call->server, i);
+    consul_node(j, NULL, call->server, i, name);
     consul_filter(call, j, &mark);
 }
 
@@ -113,19 +113,27 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
     const char *node = spec_meta(i->desc, META_NODE);
-    if (node != NULL && http_ids_node_instance(call->server->ids, node) == i)
-        write_node(call, j, i);
+    if (node != NULL && http_ids_node_instance(call->server->ids, node) == i &&
+        consul_cluster_node(call->server, node) == NULL)
+        write_node(call, j, i, NULL);
 }
 
-static void list_self(struct http_call *call, struct json *j)
+static void write_server(struct http_call *call, struct json *j, const struct owner *node)
 {
-    write_node(call, j, NULL);
+    write_node(call, j, NULL, node->name);
+}
+
+static void list_servers(struct http_call *call, struct json *j)
+{
+    consul_each_node(call, j, write_server);
 }
 
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = list_self, .instance = list_node};
-    uint64_t index = http_index(call->server, call->server->catalog_revision);
+    static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
+    const struct http_server *s = call->server;
+    uint64_t revision = s->nodes != NULL ? s->nodes->revision : 0;
+    uint64_t index = http_index(s, revision > s->catalog_revision ? revision : s->catalog_revision);
     if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
@@ -152,7 +160,8 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 static void open_node(struct http_call *call, struct json *j)
 {
     const struct instance *i = http_ids_node_instance(call->server->ids, call->args[0]);
-    consul_node(j, "Node", call->server, i);
+    const struct owner *node = consul_cluster_node(call->server, call->args[0]);
+    consul_node(j, "Node", call->server, node != NULL ? NULL : i, node != NULL ? node->name : call->server->node);
     json_open(j, "Services", has_array(call) ? '[' : '{');
 }
 
@@ -170,6 +179,7 @@ enum http_outcome consul_catalog_node(struct http_call *call)
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
     if (consul_is_on_node(call->server, NULL, call->args[0]) ||
+        consul_cluster_node(call->server, call->args[0]) != NULL ||
         http_ids_node_instance(call->server->ids, call->args[0]) != NULL)
         return consul_list(call, index, &kind);
     if (consul_begin(call, index, &j))

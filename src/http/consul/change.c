@@ -21,7 +21,7 @@ enum http_outcome consul_deregister(struct http_call *call)
 {
     if (call->step > 0)
         return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
-    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i == NULL)
         return consul_done(call, false);
     return http_is_allowed(call, RIGHT_WRITE, i->service->name) ? prepare_event(call, EVENT_DEREGISTER, i)
@@ -37,7 +37,7 @@ enum http_outcome consul_maintenance(struct http_call *call)
         return http_fail(call, 400, "Missing value for enable: expected enable=true or enable=false");
     if (http_parse_bool(enable) < 0)
         return http_fail(call, 400, "Invalid value for enable: \"%.32s\"", enable);
-    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i == NULL)
         return http_fail(call, 404, "No service registered with ID \"%.200s\"", call->args[0]);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
@@ -62,7 +62,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
         return call->result->u.reply.code == ERR_UNAVAILABLE ? consul_fail_event(call, call->result) : no_ttl(call);
     if (call->step > 0)
         return consul_done(call, false);
-    const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
+    const struct instance *i = http_ids_check(call, NULL, call->args[0], &check);
     if (i == NULL)
         return no_ttl(call);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))

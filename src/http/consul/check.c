@@ -103,15 +103,16 @@ void consul_check(struct json *j, const char *key, const struct http_call *call,
     write_tail(j, c->type, index);
 }
 
-void consul_node_check(struct json *j, const char *node)
+void consul_node_check(struct json *j, const char *node, bool is_down)
 {
-    static const struct consul_check alive = {.id = "serfHealth",
-                                              .name = "Serf Health Status",
-                                              .status = CHECK_PASSING,
-                                              .notes = "",
-                                              .output = "Agent alive and reachable"};
+    const struct consul_check check = {.id = "serfHealth",
+                                       .name = "Serf Health Status",
+                                       .status = is_down ? CHECK_CRITICAL : CHECK_PASSING,
+                                       .notes = "",
+                                       .output =
+                                           is_down ? "Agent not live or unreachable" : "Agent alive and reachable"};
     json_open(j, NULL, '{');
-    write_head(j, node, &alive);
+    write_head(j, node, &check);
     json_text(j, "ServiceID", "");
     json_text(j, "ServiceName", "");
     json_open(j, "ServiceTags", '[');

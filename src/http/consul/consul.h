@@ -28,14 +28,18 @@ const char *consul_status(enum check_status status); /* "passing", "warning" or 
 /* Maps the instance's state to passing, warning or critical. */
 enum check_status consul_instance_status(const struct instance *i);
 
-/* Returns the instance's Consul node: its external node (from catalog/register) or its owner. In all node functions, a
- * NULL instance selects this server. */
-const char *consul_node_name(const struct http_server *s, const struct instance *i);
+/* Returns the listed cluster node with this name or ID, or NULL. */
+const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
+/* Calls `each` for all listed cluster nodes, or for a standalone server itself. */
+typedef void consul_node_fn(struct http_call *call, struct json *j, const struct owner *node);
+void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each);
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
-/* These write a node's ID, name and address members, its metadata, and the complete node object. */
-void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i);
+/* These write a node's ID, name and address members, its metadata, and the complete node object. The node is that of
+ * `i` or, if `i` is NULL, the server called `name`. */
+void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name);
 void consul_node_meta(struct json *j, const char *key, const struct instance *i);
-void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i);
+void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+                 const char *name);
 
 /* Returns the address of an instance's external node. The string points into the spec or `buffer`. */
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
@@ -84,7 +88,7 @@ bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *
 /* Writes a check object. `key` is its member name, or NULL inside an array. */
 void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                   const struct consul_check *c, uint64_t index);
-void consul_node_check(struct json *j, const char *node); /* writes the always passing serfHealth check */
+void consul_node_check(struct json *j, const char *node, bool is_down); /* writes the serfHealth check */
 
 /* ── handlers, described in routes.c ── */
 

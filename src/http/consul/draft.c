@@ -73,6 +73,8 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
     rc = rc == 0 ? definition_decode(&d->decoder, &(struct json_pos){.value = json}, def) : rc;
     if (rc == 0 && (def->lease.ms != 0 || def->draining.text != NULL))
         return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
+    if (rc == 0 && (def->first[ATTRIBUTE_NODE] != NULL || def->first[ATTRIBUTE_CLIENT] != NULL))
+        return err_set(&d->error, ERR_BADARG, "The server sets Node and Client; remove them from the service");
     for (const struct definition_item *i = def->first[ATTRIBUTE_META]; rc == 0 && i != NULL; i = i->next)
         if (i->pos.value != NULL && http_meta_is_reserved(i->key))
             return err_set(&d->error, ERR_BADARG, "Invalid Service Meta: the key '%.64s' is reserved", i->key);
@@ -82,23 +84,37 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
     return rc == 0 ? definition_name_checks(&d->decoder, def, d->service_id) : rc;
 }
 
-/* An instance of another cluster node counts only if it has the same endpoint. It then moves to this node. */
-static const struct instance *find_old(const struct consul_draft *d, const struct http_server *server)
+static bool is_named_after(const char *id, const char *service)
+{
+    size_t len = strlen(service);
+    id += strncmp(id, "service:", strlen("service:")) == 0 ? strlen("service:") : 0;
+    return strncasecmp(id, service, len) == 0 && strchr(":-_.", id[len]) != NULL;
+}
+
+/* Heartbeats carry only an ID, so reusing one requires write permission for the service that has it. However, another
+ * service cannot reserve an ID such as web:8080 against the service web. */
+bool consul_draft_is_blocked(const struct consul_draft *d, const struct http_call *call, const struct instance *holder,
+                             const char *id)
+{
+    return holder != NULL && !http_is_allowed(call, RIGHT_WRITE, holder->service->name) &&
+           (!is_named_after(id, d->service) ||
+            (is_named_after(id, holder->service->name) && strlen(holder->service->name) > strlen(d->service)));
+}
+
+/* An instance of another cluster node counts only if it has the same address. It then moves to this node. */
+static const struct instance *find_old(const struct consul_draft *d, const struct http_call *call)
 {
     char address[ADDRESS_TEXT_MAX];
-    if (d->node != NULL)
-        return http_ids_on_node(server->ids, d->node, d->service_id);
-    const struct instance *i = http_ids_service(server->ids, d->service_id);
-    if (i == NULL || spec_meta(i->desc, META_NODE) != NULL)
-        return NULL;
-    bool is_same_endpoint = strcmp(spec_address(i->desc, address), d->definition.address.text) == 0 &&
-                            i->desc->port == strtoul(d->definition.port.text, NULL, 10);
-    return i->owner == NULL || is_same_endpoint ? i : NULL;
+    const struct instance *i = http_ids_service(call, d->node, d->service_id);
+    if (i != NULL && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        return consul_draft_is_blocked(d, call, i, d->service_id) ? i : NULL;
+    if (i == NULL || d->node != NULL || strcmp(spec_address(i->desc, address), d->definition.address.text) == 0)
+        return i;
+    return http_is_on_agent(call->server, i) ? i : NULL;
 }
 
 /* The existing checks come first, so that repeating a registration yields an equal spec and needs no write. */
-int consul_draft_merge(struct consul_draft *d, const struct http_server *server, const char *address,
-                       bool replaces_checks)
+int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address, bool replaces_checks)
 {
     struct definition *def = &d->definition;
     const struct definition_item *requested = def->first[ATTRIBUTE_CHECK];
@@ -106,8 +122,8 @@ int consul_draft_merge(struct consul_draft *d, const struct http_server *server,
     int rc = definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", is_bare ? ATTRIBUTE_FLAG_SET : NULL);
     def->address.text = def->address.text != NULL ? def->address.text : address;
     def->first[ATTRIBUTE_CHECK] = NULL;
-    d->old = find_old(d, server);
-    if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(server->deps->registry, d->old) == NULL)
+    d->old = find_old(d, call);
+    if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(call->server->deps->registry, d->old) == NULL)
         rc = copy_checks(d, NULL);
     for (; rc == 0 && requested != NULL; requested = requested->next)
         rc = consul_draft_add_check(d, &requested->check);
@@ -187,16 +203,35 @@ static int restrict_kept_checks(struct consul_draft *d, const struct http_call *
     return 0;
 }
 
+/* Selects what publish_spec_new infers. Adding or removing a check can change whether an instance is host-bound. */
+static void set_origin(const struct consul_draft *d, const struct http_server *server, const char *client,
+                       struct spec_input *in)
+{
+    in->is_from_agent = true;
+    if (d->node != NULL || (d->is_copy && !http_is_on_agent(server, d->old)))
+        in->node = in->node != NULL ? in->node : "";
+    else if (!d->is_copy)
+        in->client = client;
+    else if (server->nodes != NULL)
+        in->node = in->bound = NULL;
+}
+
 int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out)
 {
     const struct http_server *server = call->server;
     struct definition *def = &d->definition;
     struct spec_input in;
-    char label[INSTANCE_ID_MAX + 1], author[AUTHOR_SIZE];
-    const char *meta_id, *suffix = d->id_suffix != NULL ? d->id_suffix : d->node;
-    const char *id = http_instance_id(d->service, d->service_id, suffix, label, &meta_id);
+    char label[INSTANCE_ID_MAX + 1], author[AUTHOR_SIZE], address[IP_ADDRESS_TEXT_MAX], unique[2 * HTTP_ID_MAX];
+    const char *meta_id, *client = http_remote_client(call, address);
+    const char *id = http_instance_id(d->service, d->service_id, d->node, label, &meta_id);
+    if (d->has_id_conflict) { /* A remote client's instance can move, so the node does not identify it. */
+        snprintf(unique, sizeof(unique), "%s:%s%s", d->service_id, server->node,
+                 client != NULL ? def->address.text : "");
+        id = instance_id_derive(unique, label);
+        meta_id = d->service_id;
+    }
     bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
-    if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && d->id_suffix == NULL))
+    if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && !d->has_id_conflict))
         id = d->old->desc->id;
     meta_id = d->is_copy ? spec_meta(d->old->desc, META_ID) : meta_id;
     /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to distinguish checks. */
@@ -210,6 +245,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
         return rc;
     in.id = id;
     in.author = access_author(&call->access, in.author, author);
+    set_origin(d, server, client, &in);
     in.lease_ms = d->is_copy ? d->old->desc->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
 }

@@ -15,7 +15,7 @@ struct consul_draft {
     struct definition definition;
     struct err error;                        /* the message of the function that failed */
     const char *service, *service_id, *node; /* from the client; `node` is an external node or NULL */
-    const char *id_suffix;                   /* this node's name if another instance uses the same ID, or NULL */
+    bool has_id_conflict;                    /* another instance uses the derived instance ID */
     const struct instance *old;              /* the current holder of the ServiceID, or NULL */
     bool is_copy;                            /* consul_draft_copy filled the draft */
     bool omits_node_meta;                    /* consul_draft_copy must skip META_NODE_META */
@@ -29,8 +29,11 @@ void consul_draft_fini(struct consul_draft *d);
 int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key) MUST_CHECK;
 /* Completes consul_draft_read: applies the default `address`, sets d->old and, unless `replaces_checks` is set, keeps
  * the checks of d->old that the request does not redefine. */
-int consul_draft_merge(struct consul_draft *d, const struct http_server *server, const char *address,
+int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address,
                        bool replaces_checks) MUST_CHECK;
+/* Returns whether `holder`, which may be NULL, prevents the client from using its ServiceID or CheckID `id`. */
+bool consul_draft_is_blocked(const struct consul_draft *d, const struct http_call *call, const struct instance *holder,
+                             const char *id);
 /* Copies a registered instance, except for the check with the CheckID `without`, which may be NULL. */
 int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without) MUST_CHECK;
 /* Adds a check from a request, or replaces the one with the same CheckID. */

@@ -67,14 +67,6 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
     return err_set(&d->error, ERR_BADARG, "No path to datacenter \"%.64s\"", out->datacenter.text);
 }
 
-/* A ServiceID is unique only within a node, so the node must match too. */
-static const struct instance *service_of_node(const struct http_server *s, const char *node, const char *service_id)
-{
-    const struct instance *i = http_ids_on_node(s->ids, node, service_id);
-    i = i != NULL ? i : http_ids_service(s->ids, service_id);
-    return i != NULL && strcmp(consul_node_name(s, i), node) == 0 ? i : NULL;
-}
-
 /* ── catalog/register ── */
 
 /* Copies the node's metadata from another of its instances. */
@@ -100,12 +92,13 @@ static int read_node_meta(struct consul_draft *d, json_t *meta)
     return rc;
 }
 
-static int read_service(const struct http_server *s, json_t *body, const struct catalog_fields *f,
+static int read_service(const struct http_call *call, json_t *body, const struct catalog_fields *f,
                         struct consul_draft *d)
 {
     char text[ADDRESS_TEXT_MAX];
     const char *address = f->address.text;
-    const struct instance *peer = f->skips_node.text != NULL ? http_ids_node_instance(s->ids, f->node.text) : NULL;
+    const struct instance *peer =
+        f->skips_node.text != NULL ? http_ids_node_instance(call->server->ids, f->node.text) : NULL;
     int rc = consul_draft_read(d, consul_member(body, "service"), "service");
     if (rc == 0 && peer != NULL)
         rc = decoder_copy(&d->decoder, consul_node_address(peer, text), &address);
@@ -113,7 +106,7 @@ static int read_service(const struct http_server *s, json_t *body, const struct 
         address = d->definition.address.text;
     if (rc != 0 || address == NULL)
         return rc != 0 ? rc : err_set(&d->error, ERR_BADARG, "Must provide node and address");
-    rc = consul_draft_merge(d, s, address, false);
+    rc = consul_draft_merge(d, call, address, false);
     if (rc != 0 || d->node == NULL)
         return rc;
     rc = peer != NULL ? copy_node_meta(d, peer->desc) : read_node_meta(d, consul_member(body, "nodemeta"));
@@ -123,7 +116,7 @@ static int read_service(const struct http_server *s, json_t *body, const struct 
 }
 
 /* Without a service in the request, the first check selects the instance to update. */
-static int add_check(const struct http_server *s, const char *node, json_t *json, struct consul_draft *d)
+static int add_check(const struct http_call *call, const char *node, json_t *json, struct consul_draft *d)
 {
     struct catalog_fields f;
     int rc = read_fields(d, json, &f);
@@ -135,7 +128,7 @@ static int add_check(const struct http_server *s, const char *node, json_t *json
         return err_set(&d->error, ERR_BADARG, "Missing ServiceID: node-level checks are not supported");
     if (id == NULL || status == CHECK_NONE)
         return err_set(&d->error, ERR_BADARG, "A check needs a CheckID and the Status passing, warning or critical");
-    const struct instance *i = d->service == NULL ? service_of_node(s, node, service_id) : NULL;
+    const struct instance *i = d->service == NULL ? http_ids_service(call, node, service_id) : NULL;
     rc = i != NULL ? consul_draft_copy(d, i, NULL) : 0;
     if (rc == 0 && (d->service == NULL || strcmp(d->service_id, service_id) != 0)) {
         d->status = 500;
@@ -162,11 +155,11 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
     if (rc == 0 && checks != NULL && !json_is_array(checks))
         return err_set(&d->error, ERR_BADARG, "Invalid Checks: expected a list");
     if (rc == 0 && consul_member(body, "service") != NULL)
-        rc = read_service(call->server, body, &f, d);
+        rc = read_service(call, body, &f, d);
     for (size_t k = 0; rc == 0 && k < json_array_size(checks); k++)
-        rc = add_check(call->server, f.node.text, json_array_get(checks, k), d);
+        rc = add_check(call, f.node.text, json_array_get(checks, k), d);
     if (rc == 0 && check != NULL && !field_is_blank(&(struct json_pos){.value = check}))
-        rc = add_check(call->server, f.node.text, check, d);
+        rc = add_check(call, f.node.text, check, d);
     if (rc == 0 && d->service == NULL)
         return err_set(&d->error, ERR_BADARG, "Must provide a service: nodes without services are not supported");
     return rc;
@@ -228,10 +221,8 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
     int rc = read_request(call, body, d, &f);
     if (rc != 0 || f.check_id.text == NULL)
         return rc;
-    const struct instance *i = http_ids_node_check(call->server->ids, f.node.text, f.check_id.text);
-    i = i != NULL ? i : http_ids_check(call->server->ids, f.check_id.text, &ignored);
-    bool is_found = i != NULL && strcmp(consul_node_name(call->server, i), f.node.text) == 0;
-    return is_found ? consul_draft_copy(d, i, f.check_id.text) : 0;
+    const struct instance *i = http_ids_check(call, f.node.text, f.check_id.text, &ignored);
+    return i != NULL ? consul_draft_copy(d, i, f.check_id.text) : 0;
 }
 
 /* Deregisters the next instance. call->state is the JSON array [node, ServiceID or null]. */
@@ -242,8 +233,11 @@ static enum http_outcome remove_next(struct http_call *call)
     if (call->step > 0 && call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
     const struct instance *i = service_id == NULL ? http_ids_node_instance(call->server->ids, node)
-                               : call->step == 0  ? service_of_node(call->server, node, service_id)
+                               : call->step == 0  ? http_ids_service(call, node, service_id)
                                                   : NULL;
+    const struct owner *member = consul_cluster_node(call->server, node);
+    if (i == NULL && service_id == NULL && (member == NULL ? call->server->nodes != NULL : !member->is_live))
+        i = http_ids_agent_instance(call->server->ids, node); /* A running Consul agent would register them again. */
     if (i == NULL)
         return consul_done(call, true);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))

@@ -18,11 +18,12 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     if ((must_pass && !is_passing(i)) || !consul_has_tags(call, i) || !consul_has_node_meta(call, i))
         return;
     json_open(j, NULL, '{');
-    consul_node(j, "Node", call->server, i);
+    consul_node(j, "Node", call->server, i, NULL);
     consul_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
     if (spec_meta(i->desc, META_NODE) == NULL)
-        consul_node_check(j, consul_node_name(call->server, i));
+        consul_node_check(j, consul_node_name(call->server, i),
+                          i->owner != NULL && !i->owner->is_live && i->state == STATE_CRITICAL);
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
@@ -65,11 +66,33 @@ enum http_outcome consul_health_checks(struct http_call *call)
     return consul_instances(call, &kind);
 }
 
-static void node_check(struct http_call *call, struct json *j)
+static void node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
 {
     struct http_mark mark = http_filter_mark(j);
-    consul_node_check(j, call->server->node);
+    consul_node_check(j, name, is_down);
     consul_filter(call, j, &mark);
+}
+
+/* Clients drop all instances of a critical node, so a node whose instances were all adopted is omitted. */
+static void node_in_state(struct http_call *call, struct json *j, const struct owner *node)
+{
+    bool is_match =
+        strcmp(call->args[0], "any") == 0 || strcmp(call->args[0], node->is_down ? "critical" : "passing") == 0;
+    if (is_match && (!node->is_down || node->n_instances > 0))
+        node_check(call, j, node->name, node->is_down);
+}
+
+static void nodes_in_state(struct http_call *call, struct json *j)
+{
+    if (consul_has_node_meta(call, NULL))
+        consul_each_node(call, j, node_in_state);
+}
+
+static void check_of_node(struct http_call *call, struct json *j)
+{
+    const struct owner *node = consul_cluster_node(call->server, call->args[0]);
+    if (node != NULL || consul_is_on_node(call->server, NULL, call->args[0]))
+        node_check(call, j, node != NULL ? node->name : call->server->node, node != NULL && node->is_down);
 }
 
 static void list_in_state(struct http_call *call, struct json *j, struct instance *i)
@@ -80,14 +103,11 @@ static void list_in_state(struct http_call *call, struct json *j, struct instanc
 
 enum http_outcome consul_health_state(struct http_call *call)
 {
-    static const struct http_list_kind without_node = {.bracket = '[', .instance = list_in_state},
-                                       with_node = {.bracket = '[', .first = node_check, .instance = list_in_state};
-    const char *state = call->args[0];
+    static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
     uint64_t index = http_latest_index(call->server);
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    bool has_node = strcmp(state, "any") == 0 || strcmp(state, "passing") == 0;
-    return consul_list(call, index, has_node && consul_has_node_meta(call, NULL) ? &with_node : &without_node);
+    return consul_list(call, index, &kind);
 }
 
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
@@ -98,10 +118,9 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 
 enum http_outcome consul_health_node(struct http_call *call)
 {
-    static const struct http_list_kind other = {.bracket = '[', .instance = list_of_node},
-                                       self = {.bracket = '[', .first = node_check, .instance = list_of_node};
+    static const struct http_list_kind kind = {.bracket = '[', .first = check_of_node, .instance = list_of_node};
     uint64_t index = http_latest_index(call->server);
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    return consul_list(call, index, consul_is_on_node(call->server, NULL, call->args[0]) ? &self : &other);
+    return consul_list(call, index, &kind);
 }

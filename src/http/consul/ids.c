@@ -17,7 +17,7 @@
 #include "base/list.h"
 #include "base/map.h"
 
-enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
+enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE, ENTRY_AGENT };
 
 struct consul_id_entry {
     struct map_node by_text; /* in the map only if is_newest */
@@ -25,7 +25,6 @@ struct consul_id_entry {
     struct list duplicates; /* ring of entries with the same kind and text, newest first */
     struct instance *instance;
     const char *text; /* borrowed from the instance spec */
-    uint16_t check;
     uint8_t kind;
     bool is_newest;
 };
@@ -50,17 +49,15 @@ bool http_meta_is_reserved(const char *key)
 }
 
 /* Classifies a metadata pair. Returns false if its key is not indexed. */
-static bool kind_of(const struct meta *m, uint8_t *kind, uint16_t *check)
+static bool kind_of(const struct meta *m, uint8_t *kind)
 {
-    *check = 0;
     if (strcmp(m->key, META_ID) == 0)
         *kind = ENTRY_SERVICE;
     else if (strcmp(m->key, META_NODE) == 0)
         *kind = ENTRY_NODE;
-    else if (has_prefix(m->key, META_CHECK)) {
+    else if (has_prefix(m->key, META_CHECK))
         *kind = ENTRY_CHECK;
-        *check = (uint16_t)(strtoul(m->key + strlen(META_CHECK), NULL, 10) - 1);
-    } else
+    else
         return false;
     return true;
 }
@@ -129,21 +126,26 @@ static void drop(struct http_ids *ids, struct consul_id_entry *e)
     free(e);
 }
 
+static void add_entry(struct http_ids *ids, const struct consul_id_entry *e)
+{
+    struct consul_id_entry *new = malloc(sizeof(*new));
+    ids->is_partial |= new == NULL;
+    if (new != NULL)
+        insert(ids, memcpy(new, e, sizeof(*e)));
+}
+
 static void add(struct http_ids *ids, struct instance *i)
 {
     const struct instance_spec *d = i->desc;
+    const char *node = d != NULL && spec_meta(d, META_NODE) == NULL ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
     for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
         struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
-        if (!kind_of(&d->more->meta[k], &e.kind, &e.check))
-            continue;
-        struct consul_id_entry *new = malloc(sizeof(*new));
-        if (new == NULL) {
-            ids->is_partial = true;
-            return;
-        }
-        *new = e;
-        insert(ids, new);
+        if (kind_of(&d->more->meta[k], &e.kind))
+            add_entry(ids, &e);
     }
+    if (node != NULL &&
+        (spec_is_bound(d) || (spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0)))
+        add_entry(ids, &(struct consul_id_entry){.instance = i, .text = node, .kind = ENTRY_AGENT});
 }
 
 static void clear(struct http_ids *ids)
@@ -207,38 +209,6 @@ static struct consul_id_entry *lookup(struct http_ids *ids, uint8_t kind, const 
     return first_entry(ids, kind, text);
 }
 
-/* Metadata set through another interface may refer to a check that does not exist. */
-static bool is_valid(const struct consul_id_entry *e)
-{
-    return e->kind != ENTRY_CHECK || e->check < http_n_checks(e->instance);
-}
-
-/* Ranks instances that share an ID: 0 for this agent, 1 for another cluster node, 2 for an external node. */
-static int distance(const struct instance *i)
-{
-    return spec_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
-}
-
-static struct consul_id_entry *find(struct http_ids *ids, uint8_t kind, const char *text)
-{
-    struct consul_id_entry *best = NULL;
-    for (struct consul_id_entry *e = lookup(ids, kind, text);
-         e != NULL && (best == NULL || distance(best->instance) > 0); e = next_entry(e))
-        if (is_valid(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
-            best = e;
-    return best;
-}
-
-struct instance *http_ids_on_node(struct http_ids *ids, const char *node, const char *service_id)
-{
-    for (struct consul_id_entry *e = lookup(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
-        const char *instance_node = spec_meta(e->instance->desc, META_NODE);
-        if (node != NULL ? instance_node != NULL && strcmp(instance_node, node) == 0 : distance(e->instance) == 0)
-            return e->instance;
-    }
-    return NULL;
-}
-
 /* Finds an instance without META_ID by its implicit ServiceID, such as "web:10-0-0-5-8080". */
 static struct instance *find_implicit(const struct http_ids *ids, const char *text)
 {
@@ -252,12 +222,6 @@ static struct instance *find_implicit(const struct http_ids *ids, const char *te
     return i != NULL && spec_meta(i->desc, META_ID) == NULL ? i : NULL;
 }
 
-struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
-{
-    const struct consul_id_entry *e = find(ids, ENTRY_SERVICE, service_id);
-    return e != NULL ? e->instance : find_implicit(ids, service_id);
-}
-
 bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
 {
     char id[HTTP_ID_MAX];
@@ -267,39 +231,123 @@ bool http_has_check(const struct instance *i, const char *check_id, uint16_t *ch
     return false;
 }
 
+const char *consul_node_name(const struct http_server *s, const struct instance *i)
+{
+    const char *node = i != NULL ? spec_meta(i->desc, META_NODE) : s->node;
+    if (node == NULL && s->nodes != NULL)
+        node = attribute_text(i->desc, ATTRIBUTE_NODE);
+    return node != NULL ? node : i->owner != NULL ? i->owner->name : s->node;
+}
+
+bool http_is_on_agent(const struct http_server *s, const struct instance *i)
+{
+    return spec_meta(i->desc, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
+}
+
+const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX])
+{
+    const char *text = call->request->forwarded_for;
+    if (call->server->nodes == NULL)
+        return NULL;
+    if (text == NULL || sscanf(text + (text[0] == '['), "%45[0-9a-fA-F.:]", out) != 1)
+        return call->request->peer != NULL ? strcpy(out, call->request->peer) : NULL;
+    char *dot = strchr(out, '.');
+    if (dot != NULL) /* Some load balancers append the port. */
+        dot[strcspn(dot, ":")] = '\0';
+    return out;
+}
+
+/* How well an instance matches a request, best first. */
+enum id_rank {
+    RANK_OWN_HERE,
+    RANK_OWN_ELSEWHERE, /* a remote client registered it at another node */
+    RANK_HERE,
+    RANK_UNPLACED,  /* an earlier version registered it without recording the node */
+    RANK_FORBIDDEN, /* any of the above, but the client may not write its service */
+    RANK_NONE,
+};
+
+struct id_search {
+    const struct http_call *call;
+    const char *node, *check_id; /* each may be NULL */
+    struct instance *best[RANK_NONE];
+    bool is_ambiguous[RANK_NONE];
+};
+
+static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
+{
+    char buffer[IP_ADDRESS_TEXT_MAX];
+    const struct instance_spec *d = i->desc;
+    if (s->node != NULL)
+        return strcmp(consul_node_name(s->call->server, i), s->node) == 0 ? RANK_HERE : RANK_NONE;
+    const char *client = attribute_text(d, ATTRIBUTE_CLIENT);
+    bool is_own = client != NULL && http_remote_client(s->call, buffer) != NULL && strcmp(client, buffer) == 0;
+    if (http_is_on_agent(s->call->server, i))
+        return is_own ? RANK_OWN_HERE : RANK_HERE;
+    if (attribute_count(d, ATTRIBUTE_NODE) > 0 || spec_meta(d, META_NODE) != NULL)
+        return is_own ? RANK_OWN_ELSEWHERE : RANK_NONE;
+    return d->n_checks > 0 || spec_meta(d, META_ID) != NULL ? RANK_UNPLACED : RANK_NONE;
+}
+
+/* Among equals, the first offer wins, which is the newest. With tokens, a service cannot capture another's ID. */
+static void offer(struct id_search *s, struct instance *i)
+{
+    uint16_t ignored;
+    enum id_rank rank = i != NULL ? rank_of(s, i) : RANK_NONE;
+    if (rank == RANK_NONE || (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored)))
+        return;
+    rank = http_is_allowed(s->call, RIGHT_WRITE, i->service->name) ? rank : RANK_FORBIDDEN;
+    const struct instance *rival = s->best[rank];
+    if (rival == NULL || (s->call->server->tokens != NULL && rival->service != i->service && i->order < rival->order))
+        s->best[rank] = i;
+    else if (rival != i && rival->service == i->service)
+        s->is_ambiguous[rank] = rank == RANK_OWN_ELSEWHERE || rank == RANK_UNPLACED;
+}
+
+static void offer_all(struct id_search *s, uint8_t kind, const char *text)
+{
+    for (struct consul_id_entry *e = lookup(s->call->server->ids, kind, text); e != NULL; e = next_entry(e))
+        offer(s, e->instance);
+    if (kind == ENTRY_SERVICE)
+        offer(s, find_implicit(s->call->server->ids, text));
+}
+
+static struct instance *best_offer(const struct id_search *s)
+{
+    for (enum id_rank rank = 0; rank < RANK_NONE; rank++)
+        if (s->best[rank] != NULL && !s->is_ambiguous[rank])
+            return s->best[rank];
+    return NULL;
+}
+
+struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id)
+{
+    struct id_search s = {.call = call, .node = node};
+    offer_all(&s, ENTRY_SERVICE, service_id);
+    return best_offer(&s);
+}
+
 /* Default CheckIDs are not indexed, because they contain the ServiceID. */
-static struct instance *find_default_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
 {
     char id[HTTP_ID_MAX];
-    if (!has_prefix(check_id, "service:") || strlen(check_id) >= sizeof(id))
-        return NULL;
-    char *number = strrchr(strcpy(id, check_id + strlen("service:")), ':');
-    struct instance *i = http_ids_service(ids, id);
-    if (http_has_check(i, check_id, check))
-        return i;
-    if (number != NULL)
-        *number = '\0';
-    i = http_ids_service(ids, id);
-    return http_has_check(i, check_id, check) ? i : NULL;
+    struct id_search s = {.call = call, .node = node, .check_id = check_id};
+    offer_all(&s, ENTRY_CHECK, check_id);
+    if (has_prefix(check_id, "service:") && strlen(check_id) < sizeof(id)) {
+        char *number = strrchr(strcpy(id, check_id + strlen("service:")), ':');
+        offer_all(&s, ENTRY_SERVICE, id);
+        if (number != NULL) {
+            *number = '\0';
+            offer_all(&s, ENTRY_SERVICE, id);
+        }
+    }
+    return http_has_check(best_offer(&s), check_id, check) ? best_offer(&s) : NULL;
 }
 
-struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
 {
-    const struct consul_id_entry *e = find(ids, ENTRY_CHECK, check_id);
-    struct instance *i = find_default_check(ids, check_id, check);
-    if (e == NULL || (i != NULL && distance(i) < distance(e->instance)))
-        return i;
-    *check = e->check;
-    return e->instance;
-}
-
-struct instance *http_ids_node_check(struct http_ids *ids, const char *node, const char *check_id)
-{
-    uint16_t check;
-    for (struct consul_id_entry *e = lookup(ids, ENTRY_NODE, node); e != NULL; e = next_entry(e))
-        if (http_has_check(e->instance, check_id, &check))
-            return e->instance;
-    return NULL;
+    struct consul_id_entry *e = lookup(ids, ENTRY_AGENT, node);
+    return e != NULL ? e->instance : NULL;
 }
 
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)

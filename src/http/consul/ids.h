@@ -13,6 +13,7 @@
 #define HTTP_CONSUL_IDS_H
 
 #include "core/core.h"
+#include "http/http.h"
 #include "registry/registry.h"
 
 #define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
@@ -27,14 +28,18 @@ int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
 void http_ids_free(struct http_ids *ids);                                /* accepts NULL */
 void http_ids_change(struct http_ids *ids, const struct effect *change); /* call for every applied registry change */
 
-/* Returns the instance with this ServiceID on an external node, or on this agent if `node` is NULL; NULL if none. */
-struct instance *http_ids_on_node(struct http_ids *ids, const char *node, const char *service_id);
-/* Finds an instance by ServiceID, preferring this node's if several nodes use the ID. Returns NULL if not found. */
-struct instance *http_ids_service(struct http_ids *ids, const char *service_id);
-/* Finds an instance by CheckID and sets *check to the index of that check. Returns NULL if not found. */
-struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check);
-/* Returns the instance of an external node that has this CheckID, or NULL. */
-struct instance *http_ids_node_check(struct http_ids *ids, const char *node, const char *check_id);
+/* Returns the instance's Consul node: its external node (from catalog/register), else the node at which it was
+ * registered, else its owner. A NULL instance selects this server. */
+const char *consul_node_name(const struct http_server *s, const struct instance *i);
+bool http_is_on_agent(const struct http_server *s, const struct instance *i); /* it was registered at this node */
+/* Formats the address of a remote client of a cluster for ATTRIBUTE_CLIENT. Returns `out`, or NULL for other clients. */
+const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX]);
+/* These find an instance of `node` by ServiceID or CheckID, or return NULL. A NULL node means this agent, and a remote
+ * client's own registrations at other nodes. Services that the client may write take precedence. */
+struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id);
+struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
+/* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
+struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
 /* Returns the newest instance of an external node (META_NODE), or NULL. */
 struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
 /* Returns the next older instance of the same external node, or NULL. */

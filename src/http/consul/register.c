@@ -75,8 +75,6 @@ static enum http_outcome next_step(struct http_call *call, bool is_catalog)
     return HTTP_EVENT;
 }
 
-/* Heartbeats carry only an ID. Reusing a ServiceID or CheckID therefore requires write permission for the service that
- * currently has it. */
 static bool may_write(struct http_call *call, const struct consul_draft *d)
 {
     bool is_allowed = http_is_allowed(call, RIGHT_WRITE, d->service) &&
@@ -84,8 +82,8 @@ static bool may_write(struct http_call *call, const struct consul_draft *d)
     for (const struct definition_item *c = d->definition.first[ATTRIBUTE_CHECK]; is_allowed && c != NULL; c = c->next) {
         uint16_t ignored;
         bool is_new = c->check.result == NULL && !http_has_check(d->old, c->check.id, &ignored);
-        const struct instance *i = is_new ? http_ids_check(call->server->ids, c->check.id, &ignored) : NULL;
-        is_allowed = i == NULL || http_is_allowed(call, RIGHT_WRITE, i->service->name);
+        const struct instance *i = is_new ? http_ids_check(call, NULL, c->check.id, &ignored) : NULL;
+        is_allowed = !consul_draft_is_blocked(d, call, i, c->check.id);
     }
     return is_allowed;
 }
@@ -106,7 +104,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
         return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
     call->state = r;
     call->free_state = free;
-    d->id_suffix = r->has_id_conflict ? call->server->node : NULL;
+    d->has_id_conflict = r->has_id_conflict;
     if (consul_draft_build(d, call, &desc) != 0)
         return consul_fail_draft(call, d);
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, desc->id);
@@ -162,7 +160,7 @@ static int prepare_service(struct http_call *call, json_t *body, struct consul_d
     const char *replace = http_param(call, "replace-existing-checks");
     bool replaces_checks = replace != NULL && (replace[0] == '\0' || strcmp(replace, "true") == 0);
     int rc = consul_draft_read(d, body, "name");
-    return rc == 0 ? consul_draft_merge(d, call->server, address, replaces_checks) : rc;
+    return rc == 0 ? consul_draft_merge(d, call, address, replaces_checks) : rc;
 }
 
 enum http_outcome consul_register(struct http_call *call)
@@ -180,7 +178,7 @@ static int prepare_check(struct http_call *call, json_t *body, struct consul_dra
         return rc;
     if (c.service_id == NULL)
         return err_set(&d->error, ERR_BADARG, "Missing ServiceID: node-level checks are not supported");
-    const struct instance *i = http_ids_service(call->server->ids, c.service_id);
+    const struct instance *i = http_ids_service(call, NULL, c.service_id);
     if (i == NULL) {
         d->status = 500;
         return err_set(&d->error, ERR_BADARG, "ServiceID \"%.200s\" does not exist", c.service_id);
@@ -198,7 +196,7 @@ enum http_outcome consul_check_register(struct http_call *call)
 static int prepare_check_removal(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     uint16_t check;
-    const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
+    const struct instance *i = http_ids_check(call, NULL, call->args[0], &check);
     if (strncmp(call->args[0], "_service_maintenance:", strlen("_service_maintenance:")) == 0)
         return err_set(&d->error, ERR_BADARG, "To end maintenance, use /v1/agent/service/maintenance/ID?enable=false");
     if (i == NULL || check >= i->desc->n_checks) /* checks from a [service NAME] section cannot be removed */

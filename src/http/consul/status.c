@@ -1,4 +1,4 @@
-/* Consul's agent and cluster status endpoints. Each server reports itself as the leader and only member. */
+/* Consul's agent and cluster status endpoints. Each server reports itself as the leader. */
 #include "http/consul/consul.h"
 
 #include <stdio.h>
@@ -37,18 +37,19 @@ enum http_outcome consul_peers(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
-static void member(struct json *j, const char *key, const struct http_server *s)
+static void member(struct http_call *call, struct json *j, const struct owner *node)
 {
-    json_open(j, key, '{');
-    json_text(j, "Name", s->node);
-    json_text(j, "Addr", s->node_address);
+    const struct http_server *s = call->server;
+    json_open(j, NULL, '{');
+    json_text(j, "Name", node->name);
+    json_text(j, "Addr", s->nodes != NULL ? node->host : s->node_address);
     json_uint(j, "Port", SERF_PORT);
     json_open(j, "Tags", '{');
     json_text(j, "build", CONSUL_VERSION ":rollcall");
     json_text(j, "dc", s->datacenter);
     json_text(j, "role", "consul");
     json_close(j, '}');
-    json_uint(j, "Status", 1); /* Serf's code for "alive" */
+    json_uint(j, "Status", node->is_down ? 4 : 1); /* Serf's codes for "failed" and "alive" */
     json_uint(j, "ProtocolMin", 1);
     json_uint(j, "ProtocolMax", 5);
     json_uint(j, "ProtocolCur", 2);
@@ -63,7 +64,7 @@ enum http_outcome consul_agent_members(struct http_call *call)
     struct json j;
     if (consul_begin(call, 0, &j)) {
         json_open(&j, NULL, '[');
-        member(&j, NULL, call->server);
+        consul_each_node(call, &j, member);
         json_close(&j, ']');
     }
     return HTTP_RESPONDED;
@@ -88,7 +89,8 @@ enum http_outcome consul_agent_self(struct http_call *call)
     json_close(&j, '}');
     json_open(&j, "DebugConfig", '{');
     json_close(&j, '}');
-    member(&j, "Member", s);
+    json_name(&j, "Member");
+    member(call, &j, s->nodes != NULL ? s->nodes->self : &(struct owner){.name = s->node});
     json_open(&j, "Stats", '{');
     json_close(&j, '}');
     json_open(&j, "Meta", '{');

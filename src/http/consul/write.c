@@ -100,10 +100,23 @@ static bool is_external(const struct instance *i)
     return i != NULL && spec_meta(i->desc, META_NODE) != NULL;
 }
 
-const char *consul_node_name(const struct http_server *s, const struct instance *i)
+const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
 {
-    const char *node = i != NULL ? spec_meta(i->desc, META_NODE) : NULL;
-    return node != NULL ? node : i != NULL && i->owner != NULL ? i->owner->name : s->node;
+    char id[CONSUL_NODE_ID_MAX];
+    for (const struct owner *n = s->nodes != NULL ? s->nodes->self : NULL; n != NULL; n = n->next)
+        if (n->is_listed && (strcasecmp(n->name, name) == 0 ||
+                             (strlen(name) == sizeof(id) - 1 && strcmp(consul_node_id(n->name, id), name) == 0)))
+            return n;
+    return NULL;
+}
+
+void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each)
+{
+    const struct http_server *s = call->server;
+    const struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
+    for (const struct owner *n = s->nodes != NULL ? s->nodes->self : &standalone; n != NULL; n = n->next)
+        if (n->is_listed)
+            each(call, j, n);
 }
 
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
@@ -131,11 +144,15 @@ const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TE
     return address != NULL ? address : consul_address(i, buffer);
 }
 
-void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i)
+void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
 {
     char id[CONSUL_NODE_ID_MAX], address[ADDRESS_TEXT_MAX];
-    const char *name = consul_node_name(s, i), *at = s->node_address;
-    if (name != s->node)
+    name = i != NULL ? consul_node_name(s, i) : name;
+    const struct owner *node = s->nodes != NULL && !is_external(i) ? s->nodes->find(s->nodes, name) : NULL;
+    const char *at = s->node_address;
+    if (node != NULL && node->host[0] != '\0')
+        at = node->host;
+    else if (i != NULL && name != s->node)
         at = consul_node_address(i, address);
     consul_node_id(name, id);
     json_text(j, "ID", id);
@@ -170,10 +187,11 @@ void consul_node_meta(struct json *j, const char *key, const struct instance *i)
         json_text(j, key, NULL);
 }
 
-void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
+void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+                 const char *name)
 {
     json_open(j, key, '{');
-    consul_node_members(j, s, i);
+    consul_node_members(j, s, i, name);
     consul_node_meta(j, "Meta", i);
     json_uint(j, "CreateIndex", 1);
     json_uint(j, "ModifyIndex", 1);

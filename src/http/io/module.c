@@ -67,8 +67,8 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
     return rc;
 }
 
-/* Chooses the advertised address: services_address, else a specific non-loopback listener, else the host's
- * address. A server that listens only on loopback advertises 127.0.0.1. */
+/* Chooses the advertised address: services_address, else the cluster address, else a specific non-loopback listener,
+ * else the host's address. A server that listens only on loopback advertises 127.0.0.1. */
 static void set_address(struct http_state *s)
 {
     const struct config *c = s->env->config;
@@ -79,8 +79,9 @@ static void set_address(struct http_state *s)
                  c->registry.services_address);
         return;
     }
-    snprintf(s->address, sizeof(s->address), "127.0.0.1");
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+    bool has_peers = s->env->nodes != NULL && !s->env->nodes->is_one_host;
+    snprintf(s->address, sizeof(s->address), "%s", has_peers ? s->env->nodes->self->host : "127.0.0.1");
+    for (size_t i = 0; !has_peers && i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             const struct config_listen *at = &lists[i]->at[k];
             if (listen_is_wildcard(at))
@@ -130,6 +131,8 @@ static void on_event(void *self, enum module_event event)
         httpd_flush(s->httpd);
     else if (event == MODULE_PAUSE || event == MODULE_RESUME)
         httpd_pause(s->httpd, event == MODULE_PAUSE);
+    else if (event == MODULE_NODES_CHANGED)
+        httpd_nodes_changed(s->httpd);
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
     else if (event == MODULE_CERTIFICATE_CHECK)

@@ -107,6 +107,11 @@ static void on_reply(void *arg, const struct effect *reply)
     }
 }
 
+void httpd_nodes_changed(struct httpd *h)
+{
+    http_waiters_changed(&h->waiters, "", true);
+}
+
 void httpd_change(struct httpd *h, const struct effect *x)
 {
     char folded[SERVICE_NAME_MAX + 1];
@@ -187,6 +192,7 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
         .version = PACKAGE_VERSION,
         .node = env->node_name,
         .node_address = address,
+        .nodes = env->nodes,
         .rng = {.state = random_u64()},
         .catalog_revision = revision,
         .removal_revision = revision,

@@ -243,6 +243,7 @@ static void read_headers(struct exchange *x, const char *method)
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
     r->client = x->peer->client;
     r->peer = r->client.is_local ? NULL : r->client.address;
+    r->forwarded_for = header(x, "X-Forwarded-For");
     r->last_event_id = header(x, "Last-Event-ID");
     r->if_none_match = header(x, "If-None-Match");
     r->accept = header(x, "Accept");

@@ -12,8 +12,9 @@ from waiting import TIMEOUT_S, wait_until
 pytestmark = pytest.mark.seconds(120)
 
 
-def register(node, **service):
-    assert ask(node, "PUT", "/v1/agent/service/register", json.dumps({"Port": 80, **service}))[0] == 200
+def register(node, headers=None, **service):
+    body = json.dumps({"Port": 80, **service})
+    assert ask(node, "PUT", "/v1/agent/service/register", body, headers=headers)[0] == 200
 
 
 def found(node, query=""):
@@ -71,9 +72,11 @@ def test_change_wakes_a_blocking_query_on_another_node(cluster):
 
 def test_heartbeat_at_another_node_reaches_the_owner(cluster):
     c = cluster(nodes=2)
-    register(c[0], Name="web", ID="host:web:80", Address="10.0.0.1", Check={"TTL": "1h"})
+    register(c[0], {"X-Forwarded-For": "10.0.0.1:4711"}, Name="web", ID="host:web:80", Address="10.0.0.1", Check={"TTL": "1h"})
     assert found(c[1], "consistent&passing") == []
-    assert ask(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar")[0] == 200
+    for client, status in (("10.0.0.2", 500), ("10.0.0.1, 10.9.9.9", 200)):
+        assert ask(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar",
+                   headers={"X-Forwarded-For": client})[0] == status
     assert found(c[0], "passing") == [("n0", "10.0.0.1")]
     wait_until(lambda: found(c[1], "passing") == [("n0", "10.0.0.1")])
 

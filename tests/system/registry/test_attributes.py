@@ -12,7 +12,8 @@ from waiting import wait_until
 # All options except SESSION, which belongs to the connection.
 SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
            "PORT": ["stats", "9/udp"],
-           "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
+           "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
+           "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"]}
 VOLATILE = ("remaining", "registered", "revision", "state", "served")
 
 

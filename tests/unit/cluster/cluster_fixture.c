@@ -328,6 +328,7 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
                                       .session_ms = 6000,
                                       .max_staleness_ms = 2000,
                                       .stale_ms = 10000,
+                                      .grace_ms = 15000,
                                       .compact_ms = 300000,
                                       .imbalance = 100,
                                       .seed = 77 + (uint64_t)name[0] + b->time.now_us};

@@ -150,6 +150,7 @@ static void etcd_options_match_the_specification(void **state)
         {"session", "6s", NULL, "2s", "1h", "1999ms", "61m", "10s", FIXED},
         {"max_staleness", "2s", NULL, "300ms", "1h", "299ms", "61m", "1s", FIXED},
         {"stale_after", "10s", NULL, "0", "1d", "-1", "25h", "1m", FIXED},
+        {"node_grace", "15s", NULL, "2s", "1d", "1s", "25h", "1m", FIXED},
         {"snapshot_max_age", "1d", "0", "0", "30d", "-1", "31d", "5m", FIXED},
         {"compact", "1h", NULL, "0", "30d", "-1", "31d", "5m", FIXED},
         {"quota", "2g", NULL, "1m", "1024g", "1023k", "1025g", "8G", FIXED},

@@ -64,8 +64,8 @@ static void ids_round_trip(void **state)
             fail_msg("%s: %s", rows[i].service_id, one->desc->id);
         assert_string_equal(http_service_id(one, text), rows[i].service_id);
         assert_string_equal(http_check_id(one, 0, text), rows[i].check_id);
-        assert_ptr_equal(http_ids_service(f.server.ids, rows[i].service_id), one);
-        assert_ptr_equal(http_ids_check(f.server.ids, rows[i].check_id, &check), one);
+        assert_ptr_equal(http_ids_service(&(struct http_call){.server = &f.server}, NULL, rows[i].service_id), one);
+        assert_ptr_equal(http_ids_check(&(struct http_call){.server = &f.server}, NULL, rows[i].check_id, &check), one);
         assert_int_equal(http_fetch(&f, REGISTER, body), 200); /* An identical registration is only a renewal. */
         assert_ptr_equal(sole_instance(&f, "web"), one);
         http_fixture_fini(&f);

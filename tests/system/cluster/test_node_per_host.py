@@ -1,0 +1,222 @@
+"""One node on each host, where a host is a network namespace. etcd and the test itself run on a fourth host."""
+
+import concurrent.futures
+import json
+import socket
+
+import pytest
+
+import hosts
+from cluster import Cluster
+from http_client import ask
+from ports import free_port
+from waiting import TIMEOUT_S, stays, wait_until
+
+pytestmark = pytest.mark.seconds(120)
+
+ADDRESSES = [f"{hosts.NETWORK}{n}" for n in (1, 2, 3)]
+SHORT = {"etcd.session": "2s", "etcd.max_staleness": "1s", "etcd.node_grace": "3s"}
+WEB = {"Name": "web", "ID": "web-9001", "Port": 9001}
+LOCALHOST = {"TCP": "localhost:9001", "Interval": "200ms", "Timeout": "10s"}
+
+
+class Fleet(Cluster):
+    def __init__(self, network):
+        super().__init__(nodes=0, hosts=[network[3]])
+        self.network, self.backends = network, []
+
+    def start_nodes(self, options=None):
+        self.options = options or {}
+        for n in range(3):
+            self.add_host(n)
+            with self.network[n]:  # The kernel accepts the probes.
+                self.backends.append(socket.create_server(("127.0.0.1", 9001), backlog=4096))
+
+    def add_host(self, n):
+        at = self.network[n].address
+        with self.network[n]:
+            return self.add(f"host{n}", dns=f"{at}:53", registry=f"{at}:5380", http=f"{at}:8500",
+                            options={"registry.insecure": "yes", "http.insecure": "yes"})
+
+    def restart(self, n):
+        with self.network[n]:
+            self[n].restart()
+
+    def local(self, n, path, body=None):
+        """Sends a write from host `n` to its own node."""
+        with self.network[n]:
+            return put(self[n], path, body)
+
+    def register_web(self):
+        for n in range(3):
+            assert self.local(n, "agent/service/register", {**WEB, "Check": LOCALHOST}) == 200
+        self.wait_answer("web", ADDRESSES)
+
+
+@pytest.fixture
+def fleet(request):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    network = hosts.Hosts(4)
+    with network[3]:
+        f = Fleet(network)
+        request.node.rollcall_servers = f.nodes
+        yield f.start()
+        errors = f.stop()
+    request.node.rollcall_servers = []
+    f.clean()
+    for resource in (*f.backends, network):
+        resource.close()
+    assert not errors
+
+
+def put(node, path, body=None):
+    return ask(node, "PUT", f"/v1/{path}", body and json.dumps(body))[0]
+
+
+def get(node, path):
+    status, _, text = ask(node, "GET", f"/v1/{path}")
+    assert status == 200, text
+    return json.loads(text)
+
+
+def nodes_of(node, service="web", query=""):
+    return sorted(entry["Node"]["Node"] for entry in get(node, f"health/service/{service}?consistent&{query}"))
+
+
+def owners(node, service):
+    return [instance["owner"] or node.node for instance in get(node, f"services/{service}")["instances"]]
+
+
+def backup(node):
+    get(node, "catalog/services?consistent")
+    return json.loads(node.cli("backup", "-").stdout)["services"]
+
+
+def test_dead_host_leaves_dns_and_returns(fleet):
+    fleet.start_nodes(SHORT)
+    fleet.register_web()
+    fleet[2].call("REGISTER", "bare", ADDRESSES[2], 1, "TTL", 0)
+    fleet[2].call("REGISTER", "leased", ADDRESSES[2], 9001, "CHECK", "tcp://127.0.0.1 interval=1h remove=1s")
+    fleet[2].call("REGISTER", "external", "192.0.2.7", 1, "TTL", 0)
+    fleet.etcd.ctl("put", "/rollcall/instances/earlier/x", "owner host2\nstate passing\nservice earlier\nid x\n"
+                   f"address {ADDRESSES[2]}\nport 9001\n\ncheck tcp://localhost interval=1s mode=consul")
+    bound = ("bare", "leased", "earlier")
+    for service in bound:
+        fleet.wait_answer(service, ADDRESSES[2:])
+
+    fleet[2].kill()
+    fleet.wait_answer("web", ADDRESSES[:2])
+    for service in bound:
+        fleet.wait_answer(service, [])
+        assert owners(fleet[0], service) == ["host2"]
+    fleet.wait_answer("external", ["192.0.2.7"])
+    wait_until(lambda: {m["Name"]: m["Status"] for m in get(fleet[0], "agent/members")} ==
+               {"host0": 1, "host1": 1, "host2": 4})
+    assert {check["Status"] for check in get(fleet[0], "health/node/host2")} == {"critical"}
+
+    fleet.restart(2)
+    fleet.wait_answer("web", ADDRESSES)
+    for service in bound:
+        fleet.wait_answer(service, ADDRESSES[2:])
+
+
+def test_restart_leaves_no_gap(fleet):
+    fleet.start_nodes()
+    fleet.register_web()
+    for backend in fleet.backends[:2]:  # An adopted check would now fail.
+        backend.close()
+    assert fleet.local(2, "agent/service/register", {"Name": "job", "Check": {"TTL": "1h"}}) == 200
+    [before] = get(fleet[0], "health/service/web?filter=Node.Node==host2")
+    fleet[2].stop()
+    wait_until(lambda: nodes_of(fleet[0], "job") and owners(fleet[0], "job") != ["host2"])
+    assert [list(get(node, "agent/services")) for node in fleet[:2]] == [["web-9001"]] * 2
+    fleet.restart(2)
+    assert sorted(get(fleet[2], "agent/services")) == ["job", "web-9001"]
+    wait_until(lambda: fleet.local(2, "agent/check/pass/service:job") == 200)
+    assert nodes_of(fleet[0], "job", "passing") == ["host2"]
+    assert get(fleet[0], "health/service/web?filter=Node.Node==host2") == [before], "the instance was written"
+
+
+@pytest.mark.soak
+def test_node_that_loses_only_etcd_stays_in_dns(fleet):
+    fleet.start_nodes(SHORT)
+    fleet.register_web()
+    fleet.network.part(2, 3)
+    fleet[0].wait_log("node_left")
+    stays(lambda: sorted(fleet[0].ask(fleet[0].name("all", "web"), "A")) == ADDRESSES, 8)
+    fleet.network.cut(2)
+    fleet.wait_answer("web", ADDRESSES[:2], nodes=fleet[:2])
+    fleet.network.heal()
+    fleet.wait_answer("web", ADDRESSES)
+
+
+def test_scope_of_ids(fleet):
+    fleet.start_nodes()
+    for service in (WEB, {**WEB, "ID": "web:80"}, {**WEB, "ID": "web", "Address": "192.0.2.7"}):
+        for n in (0, 1, 2, 0, 1, 2):
+            assert fleet.local(n, "agent/service/register", {**service, "Check": {"TTL": "1h"}}) == 200
+        for n in range(3):
+            for _ in range(3):
+                assert fleet.local(n, f"agent/service/deregister/{service['ID']}") == 200
+                assert nodes_of(fleet[n]) == [f"host{k}" for k in range(n + 1, 3)]
+            assert fleet.local(n, f"agent/check/pass/service:{service['ID']}") == 500
+            assert fleet.local(n, f"agent/service/maintenance/{service['ID']}?enable=true") == 404
+
+    # A remote client reaches its own registration at any node. Other clients do not.
+    for n in (1, 0):
+        assert put(fleet[n], "agent/service/register", {**WEB, "Check": {"TTL": "1h"}}) == 200
+        assert [nodes_of(node) for node in fleet] == [[f"host{n}"]] * 3
+    assert put(fleet[1], "agent/check/pass/service:web-9001") == 200
+    for n in (1, 2):
+        with fleet.network[n]:
+            assert put(fleet[1], "agent/service/deregister/web-9001") == 200
+    assert nodes_of(fleet[2], query="passing") == ["host0"] and get(fleet[1], "agent/services") == {}
+    assert put(fleet[2], "agent/service/deregister/web-9001") == 200
+    assert nodes_of(fleet[0]) == []
+
+    # Native IDs are unique in the cluster.
+    fleet[0].call("REGISTER", "db", ADDRESSES[0], 1, "ID", "x", "TTL", 0)
+    refused = fleet[1].cli("register", "db", ADDRESSES[1], 1, "--id=x", "--ttl=0", check=False)
+    assert "in use on node host0" in refused.stderr
+
+
+def test_nodes_are_listed_backed_up_and_removed(fleet):
+    fleet.start_nodes()
+    fleet.register_web()
+    first, expected = fleet[0], {f"host{n}": address for n, address in enumerate(ADDRESSES)}
+    first.call("REGISTER", "node", ADDRESSES[1], 9100, "TTL", 0)
+    assert first.ask(first.name("node"), "A") == [ADDRESSES[1]]
+    assert {node["Node"]: node["Address"] for node in get(first, "catalog/nodes")} == expected
+    assert {node["Name"]: node["Addr"] for node in get(first, "agent/members")} == expected
+    assert {name: first.ask(first.name(name, "node"), "A")[0] for name in expected} == expected
+    assert list(get(first, "catalog/node/host2")["Services"]) == ["web-9001"]
+    index = ask(first, "GET", "/v1/catalog/nodes")[1]["x-consul-index"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(get, first, f"catalog/nodes?index={index}&wait=60s")
+        fleet.add_host(3)
+        assert len(waiting.result(TIMEOUT_S)) == 4
+
+    before = backup(first)
+    first.cli("backup", first.path("backup.json"))
+    fleet.etcd.ctl("del", "--prefix", "/rollcall/instances/")
+    fleet.wait_answer("web", [])
+    fleet[1].cli("restore", "--deregistered", first.path("backup.json"))
+    fleet.wait_answer("web", ADDRESSES)
+    assert backup(fleet[2]) == before and sorted(owners(fleet[1], "web")) == list(expected)
+
+    fleet[2].stop()
+    wait_until(lambda: put(first, "catalog/deregister", {"Node": "host2"}) and nodes_of(first) == ["host0", "host1"])
+    assert put(first, "catalog/deregister", {"Node": "host1"}) == 200 and nodes_of(first) == ["host0", "host1"]
+
+
+def test_agent_is_unavailable_until_the_registry_is_loaded(cluster):
+    c = cluster(nodes=0)
+    c.etcd.stop()
+    address = f"127.0.0.1:{free_port()}"
+    node = c.add("n0", start=False, http=address)
+    node.http = address
+    node.launch()
+    node.wait_log("joining")
+    for path in ("services", "checks", "service/x", "health/service/id/x", "members", "service/deregister/x"):
+        assert ask(node, "GET", f"/v1/agent/{path}")[0] == 503, path
