@@ -265,7 +265,7 @@ static void errors_describe_expected_input(void **state)
         {"PICK web TAG a TAG b\n", "-BADARG argument 4: TAG is given twice"},
         {"PICK web NAME a\n", "-BADARG argument 2 (\"NAME\") must be TAG t or PORT name"},
         {"LIST we!b\n", "-BADARG "},
-        {"LIST web SOON\n", "-BADARG argument 2 (\"SOON\") must be CONSISTENT"},
+        {"LIST web SOON\n", "-BADARG argument 2 (\"SOON\") must be SECRETS or CONSISTENT"},
         {"WATCH we!b\n", "-BADARG "},
         {"WATCH web FORM 5\n", "-BADARG argument 2 (\"FORM\") must be FROM, followed by a revision"},
         {"WATCH FROM x5\n", "-BADARG argument 2 (\"x5\") must be the revision"},
