@@ -351,7 +351,7 @@ uint64_t host_cache_next_ms(const struct host_cache *h)
 
 bool host_cache_is_busy(const struct host_cache *h)
 {
-    return h->n_running > 0 || host_cache_next_ms(h) == 0;
+    return h->queue.root.running > 0 || host_cache_next_ms(h) == 0;
 }
 
 void host_cache_counts(const struct host_cache *h, struct host_cache_counts *out)
