@@ -2,8 +2,11 @@ noinst_LIBRARIES += libcluster.a
 libcluster_a_SOURCES = \
 	src/cluster/adopt.c \
 	src/cluster/audit.c \
+	src/cluster/checks.c \
+	src/cluster/checks.h \
 	src/cluster/cluster.c \
 	src/cluster/cluster.h \
+	src/cluster/confirm.c \
 	src/cluster/epoch.c \
 	src/cluster/events.c \
 	src/cluster/fields.c \
@@ -16,6 +19,7 @@ libcluster_a_SOURCES = \
 	src/cluster/liveness.c \
 	src/cluster/members.c \
 	src/cluster/nodes.c \
+	src/cluster/overlay.c \
 	src/cluster/private.h \
 	src/cluster/record.c \
 	src/cluster/record.h \

@@ -70,7 +70,7 @@ static bool ranks_first(const struct cluster *c, const struct node *owner, const
  * (nodes.c), but imported ones are never renewed. Each takeover is an etcd write, so they are rate limited. */
 static void rebalance_imported(struct cluster *c, struct node *n)
 {
-    if (!node_is_overloaded(c, n) || !is_due(c, c->rebalance_ms))
+    if (!node_is_overloaded(c, n) || c->counts.partition[0] != '\0' || !is_due(c, c->rebalance_ms))
         return;
     c->rebalance_ms = due_in(c, ROUND_MS);
     for (uint64_t left = n->n_keys < REBALANCE_SCAN ? n->n_keys : REBALANCE_SCAN; left > 0; left--) {

@@ -28,6 +28,11 @@ void cluster_wake(struct cluster *c)
     c->deps.wake(c->deps.wake_arg);
 }
 
+bool cluster_can_write(const struct cluster *c)
+{
+    return !c->is_paused && c->counts.error[0] == '\0' && session_fence(c) != 0;
+}
+
 uint64_t jitter(struct cluster *c, uint64_t ms)
 {
     return ms / 2 + rng_below(&c->rng, (uint32_t)ms + 1);
@@ -271,7 +276,7 @@ static int submit(struct store *s, const struct store_op *op)
     case STORE_PUT:
     case STORE_STATE:
     case STORE_DELETE:
-        return writes_submit(c, op);
+        return op->reason == CHANGE_REMOVED && !checks_may_remove(c) ? ERR_UNAVAILABLE : writes_submit(c, op);
     case STORE_PROXY:
         return nodes_proxy(c, op);
     case STORE_SYNC:

@@ -35,6 +35,8 @@
 #include "registry/store.h"
 
 struct cluster;
+struct core;
+struct loop_time;
 
 struct cluster_options {
     const char *prefix;        /* Prefix of all etcd keys, such as "/rollcall/". */
@@ -80,6 +82,12 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us);
 /* Returns the `boot_ms` time at which cluster_begin must next be called. */
 uint64_t cluster_next_ms(const struct cluster *c);
 
+/* Runs confirmations and the overlay for the core's health checks. Call it after each core_begin. The arguments are
+ * borrowed until cluster_stop_checks, which must follow the last callback of a probe or a peer, and accepts NULL. */
+void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_time *time);
+void cluster_stop_checks(struct cluster *c);
+void cluster_receive(struct cluster *c, const struct proxy_request *q); /* Handles a peer's health message. */
+
 /* Returns true if the replica has exceeded max_staleness_ms during this event loop iteration, so that nothing may be
  * acknowledged. Call it before sending the iteration's replies, with a new clock reading in `boot_ms`. */
 bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms);
@@ -120,13 +128,14 @@ struct cluster_node {
 /* Current state and counters of this node, as filled in by cluster_status(). */
 struct cluster_status {
     bool is_fresh, is_stale;
-    bool is_full;               /* etcd rejects writes for lack of space, so even failing instances keep their state. */
+    bool is_full;               /* etcd rejects writes for lack of space. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
     uint64_t writes, transactions, conflicts, unknown_outcomes; /* Counters since startup. */
-    uint64_t proxied, taken_over, adopted, resyncs, repaired;
-    const char *leader;       /* Name of the leader, or NULL if there is none. */
-    char error[ERR_TEXT_MAX]; /* Current etcd error, or "" if etcd is healthy. */
+    uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
+    char partition[ERR_TEXT_MAX]; /* Names an instance that recently only other nodes could reach, or is "". */
+    const char *leader;           /* Name of the leader, or NULL if there is none. */
+    char error[ERR_TEXT_MAX];     /* Current etcd error, or "" if etcd is healthy. */
 };
 void cluster_status(const struct cluster *c, struct cluster_status *out);
 /* Gets the node at `index`, or returns false past the end. A dead node stays listed for an hour, or as long as it owns

@@ -25,6 +25,8 @@ static void member_done(void *arg, int code, const char *reason, const struct et
             .revision = s->header.revision,
         };
         (void)snprintf(to->version, sizeof(to->version), "%s", s->version);
+        if (s->has_no_space && c->full_ms == 0) /* A node that writes nothing would not notice otherwise. */
+            (void)etcd_succeeded(c, ERR_LIMIT, "etcd has exceeded its database space quota");
         if (!s->has_no_space && m->sent_ms > c->full_ms)
             etcd_clear_full(c);
     } else {

@@ -170,8 +170,8 @@ bool node_is_overloaded(const struct cluster *c, const struct node *n)
  * the load is balanced, so renewals write nothing in steady state. */
 static bool should_take_over(struct cluster *c, const struct node *n)
 {
-    bool can_write = c->counts.error[0] == '\0' && session_fence(c) != 0;
-    if (!node_is_overloaded(c, n) || c->now_ms < c->takeover_ms + REBALANCE_MS || !can_write)
+    bool is_able = cluster_can_write(c) && c->counts.partition[0] == '\0';
+    if (!node_is_overloaded(c, n) || c->now_ms < c->takeover_ms + REBALANCE_MS || !is_able)
         return false;
     c->takeover_ms = c->now_ms;
     return true;

@@ -14,6 +14,7 @@
  *     nodes.c      membership, and proxying to lease owners (STORE_PROXY)
  *     adopt.c      adopts the instances of dead nodes
  *     liveness.c   decides when a node without a session is down, and maintains the public node list
+ *     checks.h     confirms failed probes, and shares check results while etcd cannot
  *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
  *     history.c    detects that etcd was restored from a backup
@@ -67,6 +68,7 @@ struct node {
     uint64_t scan_ms, scan_left;     /* Adoption scan of its keys: next start time; keys left in the current scan. */
     uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */
     bool was_reached;                /* It has replied to a ping, and the other nodes have not been told yet. */
+    uint64_t behind_revision, behind_until_ms; /* Its latest PEER_BEHIND, and when that expires. */
     char name[];
 };
 
@@ -271,6 +273,7 @@ struct cluster {
     struct cluster_replica replica;
     struct leader leader;
     struct audit audit;
+    struct cluster_checks *checks; /* NULL until cluster_run_checks. */
     struct members members;
     struct cluster_kv kv;
     struct record_reader reader;
@@ -290,6 +293,7 @@ struct cluster {
 /* ── cluster.c ── */
 /* Logs an event through the log callback, if there is one. */
 void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *subject, const char *reason);
+bool cluster_can_write(const struct cluster *c); /* Returns whether etcd is expected to accept a write. */
 /* Requests another event loop iteration. */
 void cluster_wake(struct cluster *c);
 /* Returns true if `at_ms` has been reached; otherwise schedules a wakeup for it. Use only within cluster_begin. */
@@ -458,6 +462,10 @@ int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete) MU
 void audit_begin(struct cluster *c);
 void audit_resynced(struct cluster *c, int64_t revision); /* Records a completed resync at `revision`. */
 void members_begin(struct cluster *c);
+
+/* ── checks.c ── */
+/* Returns whether `remove=` may delete an instance. Pings peers if necessary, so that a retry can succeed. */
+bool checks_may_remove(struct cluster *c);
 
 /* ── kv.c ── */
 int cluster_kv_init(struct cluster *c) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */

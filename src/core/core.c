@@ -36,6 +36,7 @@
 struct core {
     struct core_deps deps;
     struct core_callbacks callbacks;
+    struct core_confirmer confirmer; /* All zero in standalone mode. */
     struct {
         core_reply_fn *fn;
         void *arg;
@@ -373,11 +374,25 @@ bool core_is_full(const struct core *c)
     return c->n_writes >= WRITES_PER_TICK;
 }
 
+void core_set_confirmer(struct core *c, struct core_confirmer confirmer)
+{
+    c->confirmer = confirmer;
+}
+
+void core_start_probe(struct core *c, struct probe_job *job)
+{
+    job->resolved = registry_addresses(c->deps.registry, job->instance);
+    c->callbacks.probe(c->callbacks.arg, job);
+}
+
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct loop_time *t)
 {
     struct event ev;
-    if (health_done(c->deps.health, probe, status, output, t->now_ms, &ev))
+    if ((probe & CORE_PEER_PROBE) != 0)
+        c->confirmer.peer_probe_done(c->confirmer.arg, probe, status);
+    else if (health_done(c->deps.health, probe, status, output, t->now_ms, &ev) &&
+             (c->confirmer.intercept == NULL || !c->confirmer.intercept(c->confirmer.arg, &ev)))
         core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
     c->has_work = true;
 }
@@ -460,10 +475,8 @@ static void start_probes(struct core *c, const struct loop_time *t)
     /* Start one batch per iteration, because a probe may fork. core_next_ms reports whether more are due. */
     struct probe_job jobs[PROBE_BATCH];
     size_t n = health_due(c->deps.health, t->now_ms, jobs, PROBE_BATCH);
-    for (size_t i = 0; i < n; i++) {
-        jobs[i].resolved = registry_addresses(c->deps.registry, jobs[i].instance);
-        c->callbacks.probe(c->callbacks.arg, &jobs[i]);
-    }
+    for (size_t i = 0; i < n; i++)
+        core_start_probe(c, &jobs[i]);
 }
 
 static void shrink_queue(struct core *c)

@@ -79,6 +79,17 @@ void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
 /* Submits the result of a probe. CHECK_NONE means that the probe could not start. */
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct loop_time *t);
+
+#define CORE_PEER_PROBE (UINT64_C(1) << 63) /* Set in the ID of a probe that another cluster node requested. */
+struct core_confirmer {
+    void *arg;
+    bool (*intercept)(void *arg, const struct event *result); /* Returns true to withhold it from the registry. */
+    void (*peer_probe_done)(void *arg, uint64_t probe, enum check_status status);
+};
+/* Lets a cluster node confirm probe results. core_start_probe runs its probes, which bypass the scheduler. */
+void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
+void core_start_probe(struct core *c, struct probe_job *job);
+
 /* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the
  * replies, wakes the watchers and starts the probes that are due. */
 void core_tick(struct core *c, const struct loop_time *t);

@@ -27,13 +27,15 @@ struct listing;
 struct alert_event;
 struct alert_tracker;
 struct notify;
+struct proxy_request;
 struct watch;
 
-/* Callbacks for mutual authentication of cluster nodes, implemented by cluster/cluster.h. */
+/* Callbacks for connections from other cluster nodes, implemented by cluster/cluster.h. */
 struct command_cluster {
     void *arg;
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);
+    void (*receive)(void *arg, const struct proxy_request *health_message);
 };
 
 /* Access to the notifiers, for NOTIFY TEST. */

@@ -39,6 +39,19 @@ static const struct command *proxied_command(const struct command_call *call)
     return cmd;
 }
 
+static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
+{
+    const struct resp_arg *a = call->argv;
+    struct proxy_request q = {.kind = kind, .service = a[3].text, .id = a[4].text, .from = a[5].text};
+
+    if (!command_number(&a[6], &q.serial) || !command_number(&a[7], &q.value))
+        return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
+    q.status = (uint8_t)check_status_parse(a[8].text);
+    call->server->cluster->receive(call->server->cluster->arg, &q);
+    resp_int(&call->reply, 0);
+    return COMMAND_REPLIED;
+}
+
 /* PASS <number> RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
 enum command_outcome command_pass(struct command_call *call)
 {
@@ -53,6 +66,9 @@ enum command_outcome command_pass(struct command_call *call)
         return command_bad_arg(call, 1, "a number of at most 24 bits");
     resp_array(&call->reply, 2);
     resp_int(&call->reply, number);
+    for (enum peer_kind kind = PEER_PROBE; call->argc == HEALTH_ARGC && kind < PEER_KINDS; kind++)
+        if (strcmp(call->argv[2].text, peer_kind_names[kind]) == 0)
+            return receive_health(call, kind);
     if (cmd == NULL)
         return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PASS");
     call->argv += 2;

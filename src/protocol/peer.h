@@ -18,11 +18,25 @@ struct peer_address {
     const char *token;
 };
 
+/* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/checks.h). */
+enum peer_kind {
+    PEER_LEASE,   /* RENEW or REPORT; with empty names, a ping */
+    PEER_PROBE,   /* requests one probe of the check with the fingerprint `value` */
+    PEER_TAKE,    /* the same, and the receiver takes over the instance if the probe succeeds */
+    PEER_VERDICT, /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
+    PEER_STATE,   /* the current `status` of an instance whose stored revision is `value` */
+    PEER_BEHIND,  /* the sender's replica has stopped at revision `value` */
+    PEER_KINDS
+};
+
 struct proxy_request {
     const char *service, *id;
     uint8_t status;    /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
     const char *note;  /* the REPORT's note, or NULL */
     const char *check; /* the check that the REPORT selects, or NULL */
+    enum peer_kind kind;
+    const char *from; /* the node that sends a health message */
+    uint64_t serial, value;
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

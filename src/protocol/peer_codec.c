@@ -2,6 +2,7 @@
  * of the next reply is then unknown. */
 #include "protocol/peer_codec.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -10,6 +11,8 @@
 
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
 #define MS_PER_S       1000
+
+const char *const peer_kind_names[PEER_KINDS] = {"", "PROBE", "TAKE", "VERDICT", "STATE", "BEHIND"};
 
 void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {
@@ -21,20 +24,30 @@ void proxy_write_node(struct buf *out, const char *own_name, const char *token)
     resp_text(&w, token);
 }
 
+static void write_number(struct resp_writer *w, uint64_t number)
+{
+    char digits[24];
+    (void)snprintf(digits, sizeof(digits), "%" PRIu64, number);
+    resp_text(w, digits);
+}
+
 void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q)
 {
     struct resp_writer w = {.out = out};
-    char digits[16];
-    bool is_report = q->status != CHECK_NONE;
+    bool is_health = q->kind != PEER_LEASE, is_report = !is_health && q->status != CHECK_NONE;
 
-    (void)snprintf(digits, sizeof(digits), "%u", number);
-    resp_array(&w, !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL));
+    resp_array(&w, is_health ? HEALTH_ARGC : !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL));
     resp_text(&w, "PASS");
-    resp_text(&w, digits);
-    resp_text(&w, is_report ? "REPORT" : "RENEW");
+    write_number(&w, number);
+    resp_text(&w, is_health ? peer_kind_names[q->kind] : is_report ? "REPORT" : "RENEW");
     resp_text(&w, q->service);
     resp_text(&w, q->id);
-    if (is_report)
+    if (is_health) {
+        resp_text(&w, q->from);
+        write_number(&w, q->serial);
+        write_number(&w, q->value);
+    }
+    if (is_health || is_report)
         resp_text(&w, check_status_name(q->status));
     if (is_report && q->note != NULL)
         resp_text(&w, q->note);

@@ -3,6 +3,7 @@
  *     NODE a TOKEN-OF-THE-RECEIVER          ► TOKEN-OF-A        mutual authentication with tokens stored in etcd
  *     PASS 7 RENEW web 10-0-0-5-80          ► [7, 30]           the lease duration in seconds
  *     PASS 8 REPORT web a PASSING "42 ms"   ► [8, -MOVED ...]
+ *     PASS 9 STATE web a FROM SERIAL VALUE critical ► [9, 0]    a health message; older nodes reply [9, -BADARG ...]
  *
  * Replies to PASS carry the request number and may arrive in any order, so a request that waits for a store write does
  * not block the others. Performs no I/O. */
@@ -16,6 +17,9 @@
 #include "protocol/peer.h"
 
 #define PROXY_NUMBER_MAX 0xffffffU
+#define HEALTH_ARGC      9 /* Older nodes answer a longer PASS without its number. */
+
+extern const char *const peer_kind_names[PEER_KINDS];
 
 /* These append a NODE or PASS command. `token` is the receiver's; `number` is at most PROXY_NUMBER_MAX. */
 void proxy_write_node(struct buf *out, const char *own_name, const char *token);

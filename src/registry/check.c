@@ -98,6 +98,19 @@ const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
     return out;
 }
 
+/* Initials are omitted where their case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES
+ * and a local firewall rule as EPERM. A false match costs only a confirmation. */
+bool check_output_is_unreachable(const char *output)
+{
+    static const char *const signs[] = {"timeout",          "timed out",    "no response",    "route to host",
+                                        "unreachable",      "is down",      "cannot resolve", "nvalid argument",
+                                        "ermission denied", "not permitted"};
+    for (size_t i = 0; output != NULL && i < sizeof(signs) / sizeof(signs[0]); i++)
+        if (strstr(output, signs[i]) != NULL)
+            return true;
+    return false;
+}
+
 const char *check_status_name(enum check_status s)
 {
     static const char *const names[] = {"none", "passing", "warning", "critical"};

@@ -13,6 +13,7 @@
 struct check_state {
     enum check_status status : 8; /* CHECK_NONE until the first result */
     bool is_external;             /* The registration states the status (META_RESULT), which never expires. */
+    bool is_unconfirmed;          /* No second node has confirmed that the target is unreachable. Suspends `remove=`. */
     uint16_t rise, fall;          /* Current number of consecutive successes and failures. */
     uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
@@ -36,6 +37,8 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 /* Returns a check's output, which may be NULL, without the HTTP body or gRPC message that the target sent. Only clients
  * with write access to the service may see those. The result is `output` or `out`. */
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
+/* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. */
+bool check_output_is_unreachable(const char *output);
 
 /* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);

@@ -61,6 +61,7 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
         checks->health = old->health;
         checks->n_suppressions = old->n_suppressions;
         checks->flap_ms = old->flap_ms;
+        checks->movable_ms = old->movable_ms;
         checks->suppressed_until_ms = old->suppressed_until_ms;
     }
     checks_free(e->pub.checks);
@@ -113,6 +114,16 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
     return e->pub.is_draining ? STATE_DRAINING : entry_health(e, now_ms);
 }
 
+enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
+{
+    return i->is_draining || i->state == STATE_LOST ? i->state : entry_health(entry_of(i), now_ms);
+}
+
+bool instance_is_movable(struct instance *i, uint64_t now_ms)
+{
+    return entry_of(i)->binding == NULL && i->checks->movable_ms <= now_ms; /* A takeover would end a SESSION. */
+}
+
 /* ── deadlines ── */
 
 uint64_t checks_due_ms(const struct entry *e)
@@ -130,7 +141,7 @@ uint64_t remove_due_ms(const struct entry *e)
     for (size_t i = 0; !e->is_static && i < instance_n_checks(&e->pub); i++) {
         const struct check_state *c = &e->pub.checks->states[i];
         uint32_t remove_ms = e->pub.checks->specs[i].remove_ms;
-        if (c->status != CHECK_CRITICAL || remove_ms == 0)
+        if (c->status != CHECK_CRITICAL || remove_ms == 0 || c->is_unconfirmed)
             continue;
         uint64_t end = c->since_ms + remove_ms, earliest = service_of(e)->registry->resumed_ms + remove_ms / 2;
         end = end > earliest ? end
@@ -182,6 +193,8 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
         return rc;
     }
     apply_result(e, ev->u.probe.check, ev->u.probe.status, false, output, now_ms);
+    if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
+        e->pub.checks->states[ev->u.probe.check].is_unconfirmed = ev->u.probe.is_unconfirmed;
     if (e->pending == NULL)
         entry_reconcile(r, e, op, now_ms, out);
     return 0;
@@ -309,7 +322,7 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
             return rc;
         op->state = flap_next_state(r, e, now_ms);
         op->is_draining = e->pub.is_draining;
-        if (op->state != e->pub.state) {
+        if (op->state != instance_stored_state(&e->pub)) {
             op_write_state(r, op, now_ms, out);
             return 0;
         }

@@ -48,8 +48,8 @@ enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_
     const struct registry_options *o = &r->options;
     enum instance_state next = entry_desired_state(e, now_ms);
     bool is_retry = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
-    if (is_retry || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 || !is_flap(e->pub.state, next) ||
-        !count_transition(e->pub.checks, o, now_ms))
+    if (is_retry || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 ||
+        !is_flap(instance_stored_state(&e->pub), next) || !count_transition(e->pub.checks, o, now_ms))
         return next;
     suppress(e->pub.checks, o, now_ms);
     r->counts.suppressions++;

@@ -198,7 +198,8 @@ int op_complete(struct registry *r, const struct store_update *update, uint64_t 
     if (rc != 0)
         return rc;
     op_untrack(r, op);
-    r->counts.store_failures += update->kind != UPDATE_DONE;
+    bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
+    r->counts.store_failures += update->kind != UPDATE_DONE && !is_deferred;
     if (!r->options.is_shared)
         op_apply(r, op, update, now_ms, out);
     else if (proxy_op_complete(r, op, update, now_ms, out))
@@ -285,7 +286,7 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
         *cause = OP_EXPIRE;
     else if (may_retry && remove_due_ms(e) <= now_ms)
         *cause = OP_REMOVE;
-    else if (entry_desired_state(e, now_ms) != e->pub.state || (e->is_unsaved && may_retry))
+    else if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || (e->is_unsaved && may_retry))
         *cause = OP_STATE;
     else
         return false;

@@ -157,9 +157,10 @@ struct registry {
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
 
     /* The remaining members are used only in a cluster. */
-    bool is_paused;      /* The replica may be stale, so requests are rejected and timers are suspended. */
-    bool has_gap;        /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
-    uint64_t resumed_ms; /* Lease clock time at which the last pause ended, or 0. */
+    bool is_paused; /* The replica may be stale, so requests are rejected and timers are suspended. */
+    bool has_gap;   /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
+    uint64_t stored_revision, overlay_revision; /* Latest revision from the store, and latest one issued locally. */
+    uint64_t resumed_ms;                        /* Lease clock time at which the last pause ended, or 0. */
 };
 
 static inline struct entry *entry_of(struct instance *i)
@@ -409,6 +410,7 @@ void syncs_free(struct registry *r);
 /* Handles EVENT_STORE in a cluster: operation results, replicated writes, orphans and pauses. */
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,
                         struct effects *out) MUST_CHECK;
+int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_owner(struct entry *e, struct owner *owner);
 /* Like entry_set_owner for another node, and also drops the local lease, session and checks. */

@@ -17,8 +17,9 @@
 
 #include <string.h>
 
-#define TRIES_MAX 5
-#define WAIT_MS   5000 /* Maximum queueing time of a request. By then the client has probably timed out. */
+#define TRIES_MAX    5
+#define HOLD_DOWN_MS 60000 /* Minimum time from a takeover until failing probes cause the next one. */
+#define WAIT_MS      5000  /* Maximum queueing time of a request. By then the client has probably timed out. */
 
 static const char paused_message[] = "this node has lost contact with the cluster; try again, or use another node";
 static const char sync_failed_message[] =
@@ -190,6 +191,8 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
         entry_hand_over(r, e, update->owner);
     else if (is_takeover)
         checks_restore(e->pub.checks, op->state);
+    if (is_takeover && e->pub.checks != NULL)
+        e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
     e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;
     e->is_delete_in_doubt = false;
     replica_finish_write(r, out, from);

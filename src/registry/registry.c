@@ -187,6 +187,8 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
                                     : op_complete(r, ev->u.update, now_ms, out);
     case EVENT_TIME:
         return time_event(r, now_ms, out);
+    case EVENT_OVERLAY:
+        return overlay_event(r, ev, now_ms, out);
     case EVENT_RESOLVED:
         return resolved_event(r, ev, now_ms, out);
     }

@@ -20,7 +20,7 @@
  * - One node owns each instance, tracks its lease and runs its checks. Other nodes proxy renewals to the owner
  *   (STORE_PROXY), or take ownership if it is unreachable.
  * - Writes from other nodes arrive as UPDATE_REPLICATED and apply immediately. A conflicting request is restarted.
- * - Every change, including an expiry, must commit before it takes effect.
+ * - Every change, including an expiry, must commit before it takes effect. EVENT_OVERLAY is the exception.
  * - Between UPDATE_PAUSED and UPDATE_RESUMED, requests are rejected and leases do not expire. Afterwards, every lease
  *   lasts for at least half its duration.
  * - The owner expires an instance lease_slack_ms + lease/1000 after the acknowledged deadline.
@@ -112,6 +112,7 @@ struct instance_checks {
     uint8_t n_suppressions;       /* Recent flap suppressions. Each doubles the duration of the next. */
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
+    uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
     void *health;                 /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
@@ -131,12 +132,13 @@ struct instance {
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
     /* The node that owns the lease, or NULL for this node. With a remote owner, deadline_ms is UINT64_MAX. */
     struct owner *owner;
-    void *publish;                 /* Private to the publisher, which clears it when the instance is removed. */
-    struct list link;              /* In service->ordered while registered. */
-    uint64_t registered_ms;        /* Time of the first registration, on the lease clock. */
-    uint64_t revision;             /* Revision of the last change or, in a cluster, the last write. */
-    uint64_t order : 48;           /* Registration sequence number, increasing along service->ordered. */
-    enum instance_state state : 8; /* STATE_NONE while not registered */
+    void *publish;                    /* Private to the publisher, which clears it when the instance is removed. */
+    struct list link;                 /* In service->ordered while registered. */
+    uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
+    uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
+    uint64_t order : 48;              /* Registration sequence number, increasing along service->ordered. */
+    enum instance_state state : 8;    /* STATE_NONE while not registered */
+    enum instance_state overlaid : 4; /* The stored state while EVENT_OVERLAY overrides it, otherwise STATE_NONE. */
     bool is_draining : 1;
     bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
@@ -147,6 +149,14 @@ static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the
 {
     return i->checks != NULL ? i->checks->n : 0;
 }
+
+static inline enum instance_state instance_stored_state(const struct instance *i) /* Disregards the overlay. */
+{
+    return i->overlaid != STATE_NONE ? i->overlaid : i->state;
+}
+/* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
+enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
+bool instance_is_movable(struct instance *i, uint64_t now_ms);
 
 struct service {
     struct map_node node; /* In registry->services, keyed by normalized name. */
@@ -208,6 +218,7 @@ enum event_type {
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
     EVENT_STORE,          /* An update from the store. Updates must be submitted in order. */
     EVENT_TIME,           /* Processes the timers that are due. */
+    EVENT_OVERLAY,        /* Overrides an instance's state on this node, until the next write of the instance. */
     EVENT_RESOLVED,       /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
 };
 
@@ -243,8 +254,10 @@ struct event {
             uint16_t check; /* Index into the instance's checks. */
             uint32_t epoch; /* Value of instance_checks.epoch when the probe started. */
             enum check_status status;
-            const char *output; /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
+            const char *output;  /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
+            bool is_unconfirmed; /* See struct check_state. */
         } probe;
+        enum instance_state overlay;
         struct {
             uint64_t session;
         } closed;

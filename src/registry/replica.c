@@ -39,8 +39,11 @@ void replica_advance_revision(struct registry *r, uint64_t revision)
 {
     if (revision > r->revision)
         r->revision = revision;
+    else if (revision > r->stored_revision && revision <= r->overlay_revision) /* The overlay has used this number. */
+        r->overlay_revision = ++r->revision;
     else
         r->has_gap = true;
+    r->stored_revision = revision > r->stored_revision ? revision : r->stored_revision;
 }
 
 /* The gap gets a revision of its own, so that even watchers that have seen the latest revision resynchronize. */
@@ -233,6 +236,24 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
 }
 
 /* ── pauses ── */
+
+/* The change gets a revision for watchers and blocking queries. The instance keeps its own, which writes compare. */
+int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    int rc = effects_reserve(out, 2, 0);
+    if (rc != 0 || i == NULL)
+        return rc;
+    enum instance_state old = i->state, stored = instance_stored_state(i);
+    uint64_t revision = i->revision;
+    entry_set_state(r, entry_of(i), ev->u.overlay);
+    i->overlaid = i->state != stored ? stored : STATE_NONE;
+    r->overlay_revision = ++r->revision;
+    change_add(r, out, entry_of(i), CHANGE_STATE, old);
+    i->revision = revision;
+    protection_update(r, service_of(entry_of(i)), instance_state_is_served(old) && i->is_failed, now_ms, out);
+    return 0;
+}
 
 /* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
 static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)

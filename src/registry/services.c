@@ -269,6 +269,7 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
         r->counts.by_state[state]++;
     }
     e->pub.state = state;
+    e->pub.overlaid = STATE_NONE;
     count_served(r, e, was_served);
     protection_count(e);
     if (!did_exist && service_exists(s))

@@ -54,7 +54,7 @@ void state_apply(struct registry *r, struct op *op, const struct store_update *u
     }
     e->is_unsaved = !ok;
     e->retry_ms = ok ? 0 : now_ms + RETRY_MS;
-    if (op->state != old || op->is_draining != e->pub.is_draining) {
+    if (op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining) {
         e->pub.is_draining = op->is_draining;
         entry_set_state(r, e, op->state);
         revision_advance(r, update->revision);

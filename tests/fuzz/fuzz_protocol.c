@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "protocol/peer.h"
 #include "tests/lib/c/protocol_fixture.h"
 
 static void check_counts(const struct protocol_fixture *w)
@@ -30,7 +31,12 @@ static const char *token_of(void *arg, const char *node)
     return "t";
 }
 
-static const struct command_cluster cluster = {.knows_token = is_valid_token, .token_of = token_of};
+static void receive(void *arg, const struct proxy_request *q)
+{
+    must(q->kind > PEER_LEASE && q->kind < PEER_KINDS && q->status <= CHECK_CRITICAL);
+}
+
+static const struct command_cluster cluster = {.receive = receive, .knows_token = is_valid_token, .token_of = token_of};
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

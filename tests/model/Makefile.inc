@@ -7,4 +7,5 @@ EXTRA_DIST += \
 	tests/model/check.py \
 	tests/model/creation.py \
 	tests/model/expiry.py \
-	tests/model/explore.py
+	tests/model/explore.py \
+	tests/model/health.py

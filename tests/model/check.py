@@ -9,8 +9,9 @@ from binding import BindingModel
 from creation import CreationModel
 from expiry import ExpiryModel
 from explore import explore
+from health import ConfirmationModel, OverlayModel
 
-MODELS = (ExpiryModel, CreationModel, BindingModel)
+MODELS = (ExpiryModel, CreationModel, BindingModel, ConfirmationModel, OverlayModel)
 
 
 def print_counterexample(result):

@@ -1,6 +1,7 @@
 # Simulations run scenarios on a virtual clock and compare the results with text transcripts.
 sim_tests = \
 	tests/sim/test_cluster \
+	tests/sim/test_cluster_checks \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
 	tests/sim/test_region_loss \
@@ -32,5 +33,7 @@ simulation_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tes
 	tests/sim/etcd_log.h
 tests_sim_test_cluster_SOURCES = tests/sim/test_cluster.c $(simulation_sources)
 tests_sim_test_cluster_LDADD = $(PURE_LIBS)
+tests_sim_test_cluster_checks_SOURCES = tests/sim/test_cluster_checks.c $(simulation_sources)
+tests_sim_test_cluster_checks_LDADD = $(PURE_LIBS)
 tests_sim_test_cluster_scenarios_SOURCES = tests/sim/test_cluster_scenarios.c tests/sim/transcript.c tests/sim/transcript.h $(simulation_sources)
 tests_sim_test_cluster_scenarios_LDADD = $(PURE_LIBS)

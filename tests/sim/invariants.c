@@ -349,6 +349,12 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
         invariants_fail(t, "node %s: %s went back from revision %" PRIu64 " to %" PRIu64, n->name, c->name, *last,
                         revision);
     *last = revision;
+    if (n->is_in_overlay) {
+        const struct instance *i = x->u.change.instance;
+        if (x->u.change.kind != CHANGE_STATE || (i->overlaid != STATE_NONE && i->service->n_served == 0))
+            invariants_fail(t, "node %s: the overlay removed %s or emptied its service", n->name, c->name);
+        return;
+    }
     if (e == NULL || revision <= etcd_log_number(e, "offset"))
         return; /* The revision predates an etcd restore and cannot be verified. */
     check_node_view(t, n, x, c, (int64_t)((revision - etcd_log_number(e, "offset")) / REVISION_SCALE));
@@ -585,7 +591,7 @@ void invariants_init(struct invariants *t, struct nodes *nodes)
         strcpy(name, c->name);
         c->key_len = (size_t)snprintf(c->key, sizeof(c->key), "%sinstances/%s", nodes->options.prefix, name);
     }
-    nodes->callbacks = (struct node_callbacks){t, on_request, on_reply, on_change, on_log};
+    nodes->callbacks = (struct node_callbacks){t, on_request, on_reply, on_change, on_log, NULL};
 }
 
 void invariants_fini(struct invariants *t)

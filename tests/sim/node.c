@@ -32,11 +32,43 @@ static void on_reply(void *arg, const struct effect *reply)
         n->all->callbacks.reply(n->all->callbacks.arg, n, reply);
 }
 
+struct simulated_probe {
+    struct vtimer timer;
+    struct list link;
+    uint64_t id;
+    const char *failure;
+};
+
+static void free_probe(struct simulated_probe *p)
+{
+    vtimer_disarm(&p->timer);
+    list_remove(&p->link);
+    free(p);
+}
+
+static void on_probe_done(struct vtimer *t)
+{
+    struct simulated_probe *p = CONTAINER_OF(t, struct simulated_probe, timer);
+    struct node *n = CONTAINER_OF(t->host, struct node, host);
+    core_probe_done(n->core, p->id, p->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING, p->failure, &n->time);
+    free_probe(p);
+}
+
 static void on_probe(void *arg, const struct probe_job *job)
 {
     struct node *n = arg;
-    /* The simulation uses only TTL checks, so probes complete without a result. */
-    core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time);
+    if (n->all->callbacks.probe == NULL) {
+        core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time);
+        return;
+    }
+    struct simulated_probe *p = calloc(1, sizeof(*p));
+    must(p != NULL);
+    p->id = job->probe;
+    p->failure = n->all->callbacks.probe(n->all->callbacks.arg, n, job);
+    bool is_slow = p->failure != NULL && strcmp(p->failure, PROBE_TIMEOUT) == 0;
+    list_push(&n->probes, &p->link);
+    vtimer_init(&p->timer, n->all->time, &n->host, on_probe_done);
+    vtimer_arm(&p->timer, (is_slow ? job->spec->timeout_ms : 1) * UINT64_C(1000));
 }
 
 static void on_changed(void *arg)
@@ -94,6 +126,9 @@ static void begin_iteration(struct vhost *h)
     if (cluster_is_superseded(n->cluster))
         vtimer_arm(&n->exit_timer, 0); /* A newer process has taken the node name; exit, as the daemon does. */
     core_begin(n->core, &n->time);
+    n->is_in_overlay = true;
+    cluster_run_checks(n->cluster, n->core, &n->time);
+    n->is_in_overlay = false;
     vtimer_arm(&n->end, rng_below(&n->all->rng, ITERATION_MAX_US));
     if (n->is_stop_pending)
         vhost_stop(h);
@@ -227,6 +262,9 @@ void node_kill(struct node *n)
     vtimer_disarm(&n->exit_timer);
     etcd_model_shutdown(n->etcd);
     node_peers_abort(n);
+    LIST_FOR_EACH_SAFE (struct simulated_probe, p, &n->probes, link)
+        free_probe(p);
+    cluster_stop_checks(n->cluster);
     vhost_resume(&n->host);
     core_free(n->core);
     changelog_free(n->changelog);
@@ -293,6 +331,7 @@ static struct node *create_node(struct nodes *all, unsigned i)
     n->index = i;
     snprintf(n->name, sizeof(n->name), "%c", 'a' + (int)i);
     snprintf(n->address, sizeof(n->address), "10.9.0.%u:5380", i + 1);
+    list_init(&n->probes);
     vhost_init(&n->host);
     n->host.on_wake = begin_iteration;
     vtimer_init(&n->wake, all->time, &n->host, on_wake);

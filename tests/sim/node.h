@@ -13,7 +13,8 @@
 #include "tests/lib/c/virtual_time.h"
 #include "tests/lib/fakes/etcd_model.h"
 
-#define NODES_MAX 7
+#define NODES_MAX     7
+#define PROBE_TIMEOUT "timeout" /* A probe with this output lasts for the timeout of its check. */
 
 struct node;
 
@@ -24,6 +25,8 @@ struct node_callbacks { /* Called during a node's event loop iteration. */
     void (*reply)(void *arg, struct node *n, const struct effect *reply); /* The node replies to a client. */
     void (*change)(void *arg, struct node *n, const struct effect *change);
     void (*log)(void *arg, struct node *n, const char *event, const char *subject, const char *reason);
+    /* Optional. Returns the output of a probe that fails, or NULL if it passes. */
+    const char *(*probe)(void *arg, const struct node *n, const struct probe_job *job);
 };
 
 /* Safeguards of the lease protocol that a test can disable, to verify that the invariant checker detects the resulting
@@ -97,6 +100,7 @@ struct node {
     struct vtimer restart_timer; /* Restarts a process that exited on its own, as a supervisor would. */
     bool is_leaving;
     bool is_in_iteration;
+    bool is_in_overlay;   /* Changes come from cluster_run_checks, not from etcd. */
     bool is_wake_pending; /* Another event loop iteration must follow immediately. */
     bool is_stop_pending; /* The process will be stopped (SIGSTOP) during its next iteration. */
     uint64_t n_iterations,
@@ -105,6 +109,7 @@ struct node {
     uint64_t n_pauses;        /* Number of times the registry was paused because its view of etcd was stale. */
     struct lease_clock clock;
     struct loop_time time; /* Clock readings of the current event loop iteration. */
+    struct list probes;
     struct node_peers peers;
     struct node_store store;
     struct etcd *etcd;

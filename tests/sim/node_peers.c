@@ -22,6 +22,7 @@ struct simulated_call {
     /* Mutual authentication: the request carries the receiver's token, and the reply carries the sender's token as
      * `proof`. */
     char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
+    struct proxy_request health; /* Used unless its kind is PEER_LEASE. */
     uint8_t status;
     bool has_note;
     struct vtimer delivery, deadline;
@@ -112,6 +113,11 @@ static void on_request(struct vtimer *t)
         send_reply(call, ERR_UNAVAILABLE, 0, "wrong node identity");
         return;
     }
+    if (call->health.kind != PEER_LEASE) {
+        cluster_receive(call->to->cluster, &call->health);
+        send_reply(call, 0, 0, NULL);
+        return;
+    }
     if (call->service[0] == '\0') {
         send_reply(call, ERR_BADARG, 0, "a ping");
         return;
@@ -153,6 +159,10 @@ static void node_peers_send(struct peers *p, const struct peer_address *to, cons
     snprintf(call->token, sizeof(call->token), "%s", to->token);
     call->has_note = request->note != NULL;
     call->status = request->status;
+    call->health = *request;
+    call->health.service = call->service;
+    call->health.id = call->id;
+    call->health.from = from->name;
     call->done = done;
     call->arg = arg;
     list_push(&all->peer_calls, &call->link);

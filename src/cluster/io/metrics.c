@@ -62,6 +62,8 @@ static const struct metric rows[] = {
     {"cluster_proxied", NULL, "Requests proxied to the lease owner.", AT(status.proxied)},
     {"cluster_taken_over", NULL, "Instances taken over from a live node.", AT(status.taken_over)},
     {"cluster_adopted", NULL, "Instances adopted from a node that left or failed.", AT(status.adopted)},
+    {"cluster_confirmations", NULL, "Failed probes that other nodes were asked to repeat.", AT(status.confirmations)},
+    {"cluster_refuted", NULL, "Failed probes that succeeded on another node.", AT(status.refuted)},
     {"cluster_resyncs", NULL, "Full resyncs from etcd.", AT(status.resyncs)},
     {"cluster_repaired", NULL, "Keys corrected by a resync.", AT(status.repaired)},
     {"nodes_connected", NULL, "Open connections to other nodes.", AT(peers.connected)},

@@ -72,6 +72,13 @@ static const char *node_address(const struct module_env *env, size_t index)
     return node.address != NULL ? node.address : "";
 }
 
+static void receive(void *arg, const struct proxy_request *q)
+{
+    struct local_node *n = arg;
+    if (n->env->upgrade < UPGRADE_SETTLING)
+        cluster_receive(n->cluster, q);
+}
+
 /* Another node has saved a value in the store. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
@@ -161,7 +168,8 @@ static int start(void *self, struct module_env *env, const void *password, struc
 {
     struct local_node *n = self;
     *n = (struct local_node){.env = env, .time = env->time, .config = etcd_config(env->config), .view = VIEW_NONE};
-    n->callbacks = (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of};
+    n->callbacks =
+        (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive};
     set_identity(n);
     const struct peers_options peers = {
         .loop = env->loop, .time = n->time, .node = n->name, .verify_token = verify_token, .arg = n};
@@ -271,6 +279,8 @@ static void begin_iteration(struct local_node *n)
         log_waiting(n);
     }
     core_begin(n->env->core, n->time);
+    if (n->env->upgrade < UPGRADE_SETTLING)
+        cluster_run_checks(n->cluster, n->env->core, n->time);
 }
 
 static void on_event(void *self, enum module_event event)
@@ -314,10 +324,14 @@ static uint64_t next_ms(const void *self)
 static void status(const void *self, struct module_status *out)
 {
     const struct local_node *n = self;
+    struct cluster_status st;
+    cluster_status(n->cluster, &st);
     if (n->env->is_joining)
         out->not_ready = "the registry has not been loaded from etcd yet";
     else if (cluster_is_stale(n->cluster))
         out->not_ready = "stale: etcd is unreachable or slow";
+    else if (st.is_full)
+        out->not_ready = "etcd has reached its quota and rejects writes";
     out->is_syncing |= n->env->is_joining;
     out->is_leaving |= n->is_leaving;
     out->has_stalled |= cluster_is_stalled(n->cluster, clock_mono_ms());
@@ -327,6 +341,12 @@ static void collect(const void *self, const struct module_env *env, struct metri
 {
     if (env->cluster != NULL)
         node_collect(self, sink);
+}
+
+static void stop(void *self)
+{
+    node_snapshot_stop(self);
+    cluster_stop_checks(((struct local_node *)self)->cluster);
 }
 
 static void fini(void *self)
@@ -351,6 +371,6 @@ const struct module cluster_module = {
     .next_ms = next_ms,
     .status = status,
     .collect = collect,
-    .stop = node_snapshot_stop,
+    .stop = stop,
     .fini = fini,
 };

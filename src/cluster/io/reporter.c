@@ -92,7 +92,12 @@ void node_self_check(struct local_node *n)
     const struct cluster *c = n->cluster;
     struct cluster_status st;
     struct cluster_node node;
+    char subject[SUBJECT_MAX];
     cluster_status(c, &st);
+    snprintf(subject, sizeof(subject), "health checks of node %.64s", n->name);
+    const struct condition partition = {
+        .subject = subject, .severity = SEVERITY_WARNING, .reason = st.partition[0] != '\0' ? st.partition : NULL};
+    alerting_report(n->env->alerting, &partition);
     if (st.is_stale || st.is_full) {
         const struct condition lost = {.subject = "etcd",
                                        .severity = SEVERITY_CRITICAL,
@@ -103,7 +108,6 @@ void node_self_check(struct local_node *n)
     }
     alerting_report(n->env->alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
     for (size_t i = 0; cluster_node_at(c, i, &node); i++) {
-        char subject[SUBJECT_MAX];
         snprintf(subject, sizeof(subject), "node %s", node.name);
         const struct condition x = {.subject = subject,
                                     .severity = SEVERITY_WARNING,

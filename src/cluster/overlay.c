@@ -1,0 +1,184 @@
+/* Applies check results that etcd cannot deliver, because it accepts no writes or this node cannot read it.
+ *
+ * A periodic scan of the registry sends the results of this node's instances to its peers, and makes each instance's
+ * state follow the latest result. A result is void once the replica has a newer write of its instance. Messages are
+ * repeated every REFRESH_MS, which also repairs allocation failures. No scan runs while all nodes can use etcd. */
+#include "cluster/checks.h"
+
+#include <stdlib.h>
+
+#define SCAN_MS        250
+#define REFRESH_MS     2000
+#define SLICE          2000 /* Instances scanned per event loop iteration. */
+#define UNANSWERED_MAX 4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
+
+struct overlay_result {
+    struct map_node node;           /* In checks->results, by path. */
+    uint64_t revision, received_ms; /* `revision` is that of the instance in the owner's replica. */
+    enum check_status status;
+    char path[];
+};
+
+/* Positions within a transaction can differ between nodes. */
+static bool is_newer(uint64_t revision, uint64_t than)
+{
+    return revision / TXN_POSITIONS > than / TXN_POSITIONS;
+}
+
+static struct overlay_result *find(const struct cluster *c, const struct instance *i, char path[RECORD_PATH_MAX])
+{
+    (void)record_path(i->service->name, i->desc->id, path);
+    return map_entry(find_named(c, &c->checks->results, path, offsetof(struct overlay_result, path)), 0);
+}
+
+static const struct overlay_result *find_valid(const struct cluster *c, const struct instance *i)
+{
+    char path[RECORD_PATH_MAX];
+    const struct overlay_result *r = c->checks->results.len > 0 ? find(c, i, path) : NULL;
+    return r != NULL && !is_newer(i->revision, r->revision) ? r : NULL;
+}
+
+static void record(struct cluster *c, const struct instance *i, const struct proxy_request *q)
+{
+    char path[RECORD_PATH_MAX];
+    struct overlay_result *r = find(c, i, path);
+    if (r == NULL && (r = calloc(1, sizeof(*r) + strlen(path) + 1)) != NULL)
+        map_insert(&c->checks->results, &r->node, cluster_hash(c, strcpy(r->path, path)));
+    if (r == NULL || is_newer(r->revision, q->value))
+        return;
+    r->revision = q->value;
+    r->status = q->status;
+    r->received_ms = c->now_ms;
+    (void)due_in(c, SCAN_MS);
+}
+
+void overlay_receive(struct cluster *c, struct node *from, const struct proxy_request *q)
+{
+    const struct instance *i = registry_find(c->checks->registry, q->service, q->id);
+    if (q->kind == PEER_BEHIND) {
+        if (from->behind_until_ms <= c->now_ms)
+            c->checks->refresh_ms = 0;
+        from->behind_revision = q->value;
+        from->behind_until_ms = c->checks->behind_until_ms = c->now_ms + 3 * REFRESH_MS;
+        cluster_wake(c);
+    } else if (i != NULL) {
+        record(c, i, q);
+    }
+}
+
+/* Returns the state that a result gives the instance. Results do not override draining or an expired lease. */
+static enum instance_state state_with(const struct instance *i, enum check_status status)
+{
+    enum instance_state stored = instance_stored_state(i);
+    if (status == CHECK_NONE || (stored > STATE_CRITICAL && stored != STATE_HELD))
+        return stored;
+    if (status == CHECK_CRITICAL)
+        return instance_state_is_served(stored) ? STATE_CRITICAL : stored;
+    return status == CHECK_PASSING ? STATE_PASSING : STATE_WARNING;
+}
+
+static enum instance_state latest_state(const struct cluster *c, const struct instance *i)
+{
+    const struct overlay_result *r = find_valid(c, i);
+    return state_with(i, r != NULL ? r->status : CHECK_NONE);
+}
+
+/* Records the result of a local instance if etcd lacks it, and sends it to the nodes that cannot get it from etcd. */
+static void announce(struct cluster *c, struct instance *i)
+{
+    const struct cluster_checks *h = c->checks;
+    const struct overlay_result *r = find_valid(c, i);
+    enum instance_state state = instance_checked_state(i, h->time->now_ms);
+    struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->desc->id, .value = i->revision};
+    q.status = state == STATE_PASSING ? CHECK_PASSING : state == STATE_WARNING ? CHECK_WARNING : CHECK_CRITICAL;
+    if (state == STATE_STARTING || (r != NULL && is_newer(r->revision, i->revision)))
+        return; /* There is no result yet, or this node has missed a takeover. */
+    bool is_unsaved = state_with(i, q.status) != instance_stored_state(i) && (r != NULL || !cluster_can_write(c));
+    bool has_changed = r != NULL ? r->status != q.status : is_unsaved;
+    bool is_for_all = has_changed || (r != NULL && h->is_refresh);
+    if (is_unsaved || has_changed)
+        record(c, i, &q);
+    if (!is_for_all && !h->is_refresh && i->revision <= h->scanned_revision)
+        return;
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
+        bool is_behind = n->behind_until_ms > c->now_ms;
+        if (is_behind ? is_for_all || is_newer(i->revision, n->behind_revision) : is_for_all && n->mod != 0)
+            checks_send(c, n, q);
+    }
+}
+
+static bool has_survivor(const struct cluster *c, const struct service *s)
+{
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (!i->is_unresolved && instance_state_is_served(latest_state(c, i)))
+            return true;
+    return false;
+}
+
+/* If all instances have failed, all get their stored states, so that the last to fail does not get all the traffic. */
+static void visit(struct cluster *c, struct instance *i)
+{
+    struct cluster_checks *h = c->checks;
+    if (i->owner == NULL && instance_n_checks(i) > 0)
+        announce(c, i);
+    struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->desc->id};
+    ev.u.overlay = latest_state(c, i);
+    bool is_last = i->service->n_served == (uint32_t)instance_is_healthy(i);
+    if (ev.u.overlay == STATE_CRITICAL && (is_last || !h->has_survivor))
+        ev.u.overlay = instance_stored_state(i);
+    if (ev.u.overlay != i->state)
+        core_event(h->core, &ev, h->time);
+    h->is_applied |= i->overlaid != STATE_NONE;
+}
+
+static void start_scan(struct cluster *c)
+{
+    struct cluster_checks *h = c->checks;
+    uint64_t revision = epoch_public(c, updates_delivered(c), 0);
+    bool is_behind = c->fresh_ms != 0 && c->now_ms - c->fresh_ms >= c->options.max_staleness_ms;
+    registry_walk(h->registry, NULL, &h->cursor);
+    h->is_scanning = true;
+    h->is_applied = false;
+    h->scanned_revision = h->scan_revision;
+    h->scan_revision = registry_revision(h->registry);
+    h->is_refresh = c->now_ms >= h->refresh_ms || is_behind != h->was_behind;
+    if (!h->is_refresh)
+        return;
+    h->refresh_ms = c->now_ms + REFRESH_MS;
+    h->was_behind = is_behind;
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link)
+        if (is_behind && n->mod != 0)
+            checks_send(c, n, (struct proxy_request){.kind = PEER_BEHIND, .service = "", .id = "", .value = revision});
+    MAP_FOR_EACH_SAFE (struct overlay_result, r, &h->results, node) {
+        if (!cluster_can_write(c)) {
+            r->received_ms = c->now_ms;
+        } else if (c->now_ms >= r->received_ms + c->options.session_ms + 2 * REFRESH_MS) {
+            /* If the owner died, another node has adopted the instance with this result by now. */
+            map_remove(&h->results, &r->node);
+            free(r);
+        }
+    }
+}
+
+void overlay_begin(struct cluster *c)
+{
+    struct cluster_checks *h = c->checks;
+    bool is_needed = !cluster_can_write(c) || h->results.len > 0 || h->is_applied || h->behind_until_ms > c->now_ms;
+    if (!h->is_scanning && is_needed && is_due(c, h->scan_ms))
+        start_scan(c);
+    for (size_t n = 0; h->is_scanning && n < SLICE && h->n_unanswered < UNANSWERED_MAX; n++) {
+        struct instance *i = registry_walk_instance(&h->cursor);
+        const struct service *s = i == NULL ? registry_walk_service(&h->cursor) : NULL;
+        if (i != NULL) {
+            visit(c, i);
+        } else if (s != NULL) {
+            h->has_survivor = has_survivor(c, s);
+        } else {
+            registry_walk_end(&h->cursor);
+            h->is_scanning = false;
+            h->scan_ms = due_in(c, SCAN_MS);
+        }
+    }
+    if (h->is_scanning)
+        (void)due_in(c, 1);
+}

@@ -1,0 +1,307 @@
+/* Confirmation and the overlay on virtual time. Each scenario runs with several seeds on three nodes, and compares the
+ * instances that each node serves with the simulated backends. Node 0 registers all of them. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "tests/sim/simulation.h"
+
+#define N_NODES    3
+#define N_BACKENDS 4
+#define ALL        0xf /* Sets of backends are bit masks. */
+#define SEEDS      2
+#define DETECT_S   7 /* Three probes, the timeout of the last, a confirmation and two scans. */
+#define RESUME_S   15
+
+struct fixture {
+    struct simulation t;
+    unsigned dead, refusing, cut[N_NODES]; /* Backends that time out, refuse connections, or are cut off from a node. */
+    unsigned required;                     /* Backends that no node may drop even briefly. */
+    unsigned n_probes[N_NODES];
+};
+
+static const char *on_probe(void *arg, const struct node *n, const struct probe_job *job)
+{
+    struct fixture *f = arg;
+    unsigned bit = 1U << (job->desc->port - 1);
+    f->n_probes[n->index]++;
+    return (f->dead | f->cut[n->index]) & bit ? PROBE_TIMEOUT : f->refusing & bit ? "connection refused" : NULL;
+}
+
+static void on_change(void *arg, struct node *n, const struct effect *x)
+{
+    const struct instance_spec *d = x->u.change.old_desc;
+    if (d != NULL && ((struct fixture *)arg)->required & 1U << (d->port - 1))
+        must(instance_state_is_served(x->u.change.new_state));
+}
+
+static void run(struct fixture *f, unsigned seconds)
+{
+    for (uint64_t end_us = f->t.time.now_us + seconds * SECOND; vtime_step(&f->t.time, end_us);)
+        ;
+}
+
+struct view {
+    unsigned registered, served, owned, overlaid;
+};
+
+static struct view view(const struct fixture *f, unsigned node)
+{
+    struct view v = {0};
+    for (unsigned k = 0; k < N_BACKENDS; k++) {
+        const struct instance *i = registry_find(f->t.nodes.node[node]->registry, "web", (char[]){(char)('1' + k), 0});
+        if (i == NULL)
+            continue;
+        v.registered |= 1U << k;
+        v.served |= (unsigned)instance_is_served(i) << k;
+        v.owned |= (unsigned)(i->owner == NULL) << k;
+        v.overlaid |= (unsigned)(i->overlaid != STATE_NONE) << k;
+    }
+    return v;
+}
+
+static bool serves_after(struct fixture *f, unsigned seconds, unsigned backends)
+{
+    run(f, seconds);
+    for (unsigned n = 0; n < N_NODES; n++)
+        if (f->t.nodes.node[n]->is_up && view(f, n).served != backends)
+            return false;
+    return true;
+}
+
+static void register_all(struct fixture *f, const char *check)
+{
+    struct node *n = f->t.nodes.node[0];
+    n->host.on_wake(&n->host);
+    for (char id[] = "1"; id[0] < '1' + N_BACKENDS; id[0]++) {
+        const struct spec_input in = {.id = id, .address = "10.0.0.1", .port = id, .checks = &check, .n_checks = 1};
+        struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
+        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.desc, NULL) == 0);
+        core_event(n->core, &ev, &n->time);
+        spec_unref(ev.u.reg.desc);
+    }
+}
+
+#define PLAIN    "tcp://:80 interval=1s"
+#define REMOVING PLAIN " remove=5s"
+
+static void begin(struct fixture *f, const char *check)
+{
+    register_all(f, check);
+    must(serves_after(f, 3, ALL));
+}
+
+static void isolate(struct fixture *f, bool is_on)
+{
+    for (unsigned n = 1; n < N_NODES; n++)
+        f->t.nodes.is_blocked[0][n] = f->t.nodes.is_blocked[n][0] = is_on;
+}
+
+/* ── confirmation ── */
+
+static void healthy_and_refusing_backends_cause_no_messages(struct fixture *f)
+{
+    uint64_t n_calls = f->t.nodes.n_peer_calls;
+    begin(f, PLAIN);
+    f->refusing = 1;
+    must(serves_after(f, 20, ALL - 1) && f->t.nodes.n_peer_calls == n_calls);
+}
+
+static void loopback_checks_stay_local(struct fixture *f)
+{
+    begin(f, "tcp://127.0.0.1:80 interval=1s");
+    f->cut[0] = 1;
+    must(serves_after(f, DETECT_S, ALL - 1) && f->n_probes[1] + f->n_probes[2] == 0);
+}
+
+static void takeover_and_hold_down(struct fixture *f)
+{
+    begin(f, REMOVING);
+    f->required = f->cut[0] = f->cut[1] = ALL;
+    must(serves_after(f, DETECT_S, ALL) && view(f, 2).owned == ALL);
+    f->cut[0] = 0;
+    f->cut[2] = ALL;
+    must(serves_after(f, 50, ALL) && view(f, 2).owned == ALL);
+    must(serves_after(f, 20, ALL) && view(f, 0).owned == ALL);
+}
+
+static void one_peer_is_dead(struct fixture *f)
+{
+    begin(f, REMOVING);
+    node_kill(f->t.nodes.node[1]);
+    f->cut[0] = ALL;
+    f->dead = 1;
+    f->required = ALL - 1;
+    must(serves_after(f, DETECT_S, ALL - 1));
+    must(serves_after(f, 7, ALL - 1) && view(f, 2).registered == ALL - 1);
+}
+
+static void registration_at_a_node_that_is_cut_off(struct fixture *f)
+{
+    f->cut[0] = ALL;
+    begin(f, REMOVING);
+    must(view(f, 0).owned == 0);
+}
+
+static void recovery_behind_a_partition(struct fixture *f)
+{
+    begin(f, PLAIN " timeout=100ms");
+    f->dead = f->cut[0] = 1;
+    must(serves_after(f, 30, ALL - 1) && f->n_probes[1] <= 15);
+    f->dead = 0;
+    must(serves_after(f, DETECT_S, ALL));
+}
+
+static void an_isolated_node_removes_nothing(struct fixture *f)
+{
+    begin(f, REMOVING);
+    isolate(f, true);
+    f->cut[0] = 3;
+    f->refusing = 12;
+    must(serves_after(f, 60, 0) && view(f, 1).registered == ALL);
+    isolate(f, false);
+    f->refusing = 8;
+    must(serves_after(f, 40, 7) && view(f, 1).registered == 7);
+}
+
+/* ── the overlay ── */
+
+static void fail_and_recover(struct fixture *f)
+{
+    static const unsigned steps[] = {2, 6, 4, ALL, 3};
+    for (size_t k = 0; k < sizeof(steps) / sizeof(steps[0]); k++) {
+        f->dead = steps[k];
+        must(serves_after(f, DETECT_S + 2, f->dead != ALL ? ALL - f->dead : ALL - 1));
+    }
+}
+
+static void outage(struct fixture *f, bool is_quota)
+{
+    begin(f, PLAIN);
+    f->dead = 1;
+    must(serves_after(f, DETECT_S, ALL - 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, is_quota);
+    etcd_model_faults(f->t.nodes.etcd)->is_full = is_quota;
+    fail_and_recover(f);
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    etcd_model_faults(f->t.nodes.etcd)->is_full = false;
+    f->required = ALL - f->dead;
+    for (unsigned s = 0; s < 2 * RESUME_S; s++)
+        must(serves_after(f, 1, f->required));
+    must((view(f, 0).overlaid | view(f, 1).overlaid) == 0);
+}
+
+static void no_quorum(struct fixture *f)
+{
+    outage(f, false);
+}
+
+static void quota(struct fixture *f)
+{
+    outage(f, true);
+}
+
+static void begin_overlay(struct fixture *f, const char *check)
+{
+    begin(f, check);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    f->refusing = 1;
+    must(serves_after(f, DETECT_S, ALL - 1));
+}
+
+static void partition_and_lost_messages_during_an_outage(struct fixture *f)
+{
+    begin_overlay(f, REMOVING);
+    isolate(f, true);
+    f->refusing = 2;
+    run(f, 30);
+    isolate(f, false);
+    must(serves_after(f, 3, ALL - 2));
+    f->required = f->cut[0] = ALL - 2;
+    must(serves_after(f, 20, ALL - 2) && view(f, 0).registered == ALL);
+}
+
+static void the_owner_dies(struct fixture *f)
+{
+    begin_overlay(f, PLAIN);
+    node_kill(f->t.nodes.node[0]);
+    must(serves_after(f, 30, ALL - 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    for (unsigned s = 0; s < RESUME_S; s++)
+        must(serves_after(f, 1, ALL - 1));
+    must(view(f, 1).overlaid == 0);
+}
+
+static void the_owner_restarts(struct fixture *f)
+{
+    begin_overlay(f, PLAIN);
+    node_kill(f->t.nodes.node[0]);
+    node_start(f->t.nodes.node[0]);
+    f->refusing = 0;
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    must(serves_after(f, RESUME_S, ALL));
+}
+
+static void one_node_loses_etcd(struct fixture *f)
+{
+    begin(f, PLAIN);
+    etcd_model_partition(simulation_random_node(&f->t)->etcd, true, true);
+    for (f->refusing = 1; f->refusing < ALL; f->refusing <<= 1)
+        must(serves_after(f, DETECT_S, ALL - f->refusing));
+}
+
+/* More changes than there are revisions between two etcd transactions. */
+static void watchers_keep_their_history(struct fixture *f)
+{
+    const struct node *n = f->t.nodes.node[1];
+    begin_overlay(f, PLAIN " rise=1 fall=1");
+    for (unsigned k = 0; k < 50; k++) {
+        f->refusing ^= 7;
+        must(serves_after(f, 2, ALL - f->refusing));
+    }
+    uint64_t revision = registry_revision(n->registry);
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    must(serves_after(f, RESUME_S, ALL - 1) && view(f, 1).overlaid == 0 && changelog_covers(n->changelog, revision));
+}
+
+int main(int argc, char **argv)
+{
+    static void (*const scenarios[])(struct fixture *) = {
+        healthy_and_refusing_backends_cause_no_messages,
+        loopback_checks_stay_local,
+        takeover_and_hold_down,
+        one_peer_is_dead,
+        registration_at_a_node_that_is_cut_off,
+        recovery_behind_a_partition,
+        an_isolated_node_removes_nothing,
+        no_quorum,
+        quota,
+        partition_and_lost_messages_during_an_outage,
+        the_owner_dies,
+        the_owner_restarts,
+        one_node_loses_etcd,
+        watchers_keep_their_history,
+    };
+    const struct simulation_options o = {.n_nodes = N_NODES,
+                                         .session_ms = 6000,
+                                         .max_staleness_ms = 2000,
+                                         .rebalance_threshold = 100,
+                                         .has_ideal_network = true};
+    for (uint64_t seed = 1; seed <= (argc > 1 ? strtoull(argv[1], NULL, 10) : SEEDS); seed++) {
+        fprintf(stderr, "seed %" PRIu64 "\n", seed);
+        for (size_t k = 0; k < sizeof(scenarios) / sizeof(scenarios[0]); k++) {
+            struct fixture *f = calloc(1, sizeof(*f));
+            must(f != NULL);
+            simulation_init(&f->t, &o, seed);
+            f->t.nodes.registry.allow_permanent = true;
+            f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .probe = on_probe};
+            simulation_start(&f->t);
+            run(f, 3);
+            scenarios[k](f);
+            simulation_fini(&f->t);
+            free(f);
+        }
+    }
+    return 0;
+}

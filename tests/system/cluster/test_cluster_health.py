@@ -1,0 +1,116 @@
+"""Health checks of real backends while a node cannot reach them or etcd accepts no writes."""
+
+import contextlib
+import json
+import os
+import socket
+
+import pytest
+
+import hosts
+from http_client import ask
+from listing import pairs
+from resp_client import RespClient
+from waiting import wait_until
+
+pytestmark = pytest.mark.seconds(180)
+
+
+@pytest.fixture
+def listen():
+    """Starts TCP backends. The backlog holds all probes of a test."""
+    with contextlib.ExitStack() as stack:
+        yield lambda address, port=0: stack.enter_context(socket.create_server((address, port), backlog=4096))
+
+
+@pytest.fixture
+def network():
+    if reason := hosts.skip_reason() or (os.geteuid() != 0 and "network namespaces require root"):
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(3)) as network, network[0]:
+        yield network
+
+
+def register(node, backend, options=""):
+    address, port = backend.getsockname()
+    node.call("REGISTER", "web", address, port, "TTL", 0, "CHECK", f"tcp://:{port} interval=200ms timeout=1s {options}")
+    return port
+
+
+def owners(node):
+    return [pairs(row).get("owner") for row in node.call("LIST", "web")]
+
+
+@pytest.mark.parametrize("fault", ["drop", "unreachable", "blackhole", "prohibit"])
+def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fault):
+    c = cluster(nodes=0, hosts=[network[0]])
+    for name, host in (("a", network[1]), ("b", network[0])):
+        with host:
+            c.add(name, registry=f"{host.address}:0", dns=f"{host.address}:0", options={"registry.insecure": "yes"})
+    a, b = c
+    target = network[2].address
+    with network[2]:
+        backends = [listen(target) for _ in range(4)]
+    for backend in backends[1:]:
+        register(a, backend, "fall=1 remove=1s")
+    wait_until(lambda: len(b.ask(b.name("all", "web"), "SRV")) == 3)
+    a.wait_log("event=node_joined node=b")
+    if fault == "drop":
+        network.part(1, 2)
+    else:
+        network[1].run("ip", "route", "add", fault, target)
+    register(a, backends[0], "remove=1s")
+    wait_until(lambda: owners(a) == ["b"] * 4 and len(a.ask(a.name("all", "web"), "SRV")) == 4)
+    wait_until(lambda: "node a cannot reach web/" in str(a.call("EVENTS")))
+    if fault == "drop":
+        network.cut(2)
+        wait_until(lambda: not owners(a), what="remove= applies once both nodes fail to reach the instances")
+
+
+def fill(etcd):
+    with pytest.raises(AssertionError, match="space exceeded"):
+        for _ in range(100):
+            etcd.ctl("put", "/other", "x" * 100000)
+
+
+def free_space(etcd):
+    etcd.ctl("compact", "--physical", str(etcd.revision()))
+    etcd.ctl("defrag")
+    etcd.ctl("alarm", "disarm")
+
+
+def consul_passing(node, index=0):
+    _, headers, body = ask(node, "GET", f"/v1/health/service/web?passing&index={index}")
+    return int(headers["x-consul-index"]), sorted(entry["Service"]["Address"] for entry in json.loads(body))
+
+
+@pytest.mark.parametrize("fault", ["down", "quota", pytest.param("no quorum", marks=pytest.mark.soak)])
+def test_results_apply_while_etcd_accepts_no_writes(cluster, listen, fault):
+    c = cluster(nodes=0, members=2 if fault == "no quorum" else 1, args=["--quota-backend-bytes", "600000"])
+    a, b = (c.add(name, http="127.0.0.1:0") for name in "ab")
+    x, y = "127.0.0.2", "127.0.0.3"
+    first, second = listen(x), listen(y)
+    port, _ = register(a, first), register(b, second)
+    c.wait_answer("web", [x, y])
+    index, _ = consul_passing(b)
+    with RespClient((b.registry_host, b.registry_port)) as watcher:
+        watcher.call("WATCH")
+        while watcher.read()[0] != "live":
+            pass
+        fill(c.etcd) if fault == "quota" else c.etcd.members[0].kill()
+        first.close()
+        new_index, passing = consul_passing(b, index)
+        assert new_index > index and passing == [y]
+        assert watcher.read()[5:7] == ["passing", "critical"]
+    c.wait_answer("web", [y])
+    if fault == "quota":
+        wait_until(lambda: ask(a, "GET", "/readyz")[0] == ask(b, "GET", "/readyz")[0] == 503)
+    second.close()
+    c.wait_answer("web", [x, y])  # The overlay never empties a service.
+    listen(x, port)
+    c.wait_answer("web", [x])
+    free_space(c.etcd) if fault == "quota" else c.etcd.members[0].start()
+    c.etcd.wait_healthy()
+    wait_until(lambda: "critical" in c.etcd.ctl("get", "--prefix", "/rollcall/instances/web/127-0-0-3"))
+    wait_until(lambda: ask(b, "GET", "/readyz")[0] == 200)
+    c.wait_answer("web", [x])
