@@ -23,17 +23,17 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature; tests/layers enforces their dependency order. The client needs only the first six.
+# One directory per feature; tests/layers enforces their dependency order. The client needs only the first seven.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/registry/Makefile.inc
 include src/access/Makefile.inc
+include src/net/Makefile.inc
 include src/servicefile/Makefile.inc
 include src/cli/Makefile.inc
 if WITH_SERVER
 include src/config/Makefile.inc
 include src/sys/Makefile.inc
-include src/net/Makefile.inc
 include src/etcd/Makefile.inc
 include src/store/Makefile.inc
 include src/answer/Makefile.inc
@@ -66,8 +66,9 @@ PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libnotify.a li
 	libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
 	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libstore_io.a \
-	libnet.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) $(SQLITE_LIBS) \
-	$(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) $(SECCOMP_LIBS)
+	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
+	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
+	$(SECCOMP_LIBS)
 
 include tests/lib/Makefile.inc
 if TESTS_ON

@@ -46,6 +46,7 @@ AC_DEFUN([RC_LIB], [
 ])
 RC_PKG([LDNS], [ldns], [libldns-dev])
 RC_PKG([JANSSON], [jansson >= 2.11], [libjansson-dev])
+RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
 AS_IF([test $enable_server = yes], [
   RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
   RC_PKG([INIH], [inih], [libinih-dev])
@@ -53,7 +54,6 @@ AS_IF([test $enable_server = yes], [
   RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
   RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])
   RC_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
-  RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
   RC_PKG([PROTOBUF_C], [libprotobuf-c], [libprotobuf-c-dev])
   AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])
   AS_IF([test -z "$PROTOC_C"], [missing="$missing protobuf-c-compiler"])

@@ -99,4 +99,5 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-rollcall_LDADD = libcli.a libservicefile.a libregistry.a libdns.a libbase_io.a libbase.a $(LDNS_LIBS) $(JANSSON_LIBS)
+CLI_LIBS = libcli.a libnet_tls.a $(OPENSSL_LIBS)
+rollcall_LDADD = $(CLI_LIBS) libservicefile.a libregistry.a libdns.a libbase_io.a libbase.a $(LDNS_LIBS) $(JANSSON_LIBS)

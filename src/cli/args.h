@@ -34,7 +34,16 @@ struct args {
 };
 
 /* Keys of the global options, which every command accepts. */
-enum args_key { ARGS_SERVER = 1000, ARGS_JSON, ARGS_PASSWORD_FILE, ARGS_TIMEOUT, ARGS_HELP, ARGS_VERSION };
+enum args_key {
+    ARGS_SERVER = 1000,
+    ARGS_JSON,
+    ARGS_PASSWORD_FILE,
+    ARGS_TLS,
+    ARGS_TLS_CA,
+    ARGS_TIMEOUT,
+    ARGS_HELP,
+    ARGS_VERSION
+};
 extern const struct arg_row args_global[];
 
 /* Prepares to parse `argv`, which excludes the program name and is reordered in place. */

@@ -138,6 +138,12 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
         case ARGS_PASSWORD_FILE:
             cli->client.password_file = a->value;
             break;
+        case ARGS_TLS:
+            cli->client.has_tls = true;
+            break;
+        case ARGS_TLS_CA:
+            cli->client.tls_ca = a->value;
+            break;
         case ARGS_TIMEOUT:
             a->failed = !timeout_set(cli, a->value);
             break;

@@ -12,6 +12,7 @@
 #include <netinet/tcp.h>
 #include <arpa/inet.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -20,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "net/tls.h"
 
 #define PASSWORD_MAX 1024
 #define SERVER_MAX   (NI_MAXHOST + 16)
@@ -56,38 +58,36 @@ static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
     }
 }
 
+enum transfer { TRANSFER_READ, TRANSFER_WRITE, TRANSFER_HANDSHAKE };
+
+/* Waits until the operation makes progress. OpenSSL may raise SIGPIPE, which must still end `rollcall ls | head`. */
+static ssize_t transfer(struct client *c, enum transfer what, void *data, size_t len, struct err *e)
+{
+    void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
+    ssize_t n = 0;
+    while (n == 0) {
+        n = what == TRANSFER_READ    ? transport_read(c->fd, c->tls, data, len, e)
+            : what == TRANSFER_WRITE ? transport_write(c->fd, c->tls, data, len, e)
+                                     : tls_handshake(c->tls, e);
+        bool wants_write = c->tls != NULL ? tls_wants_write(c->tls) : what == TRANSFER_WRITE;
+        if (n == 0)
+            n = wait_for(&c->wait, c->fd, wants_write ? POLLOUT : POLLIN, e);
+    }
+    signal(SIGPIPE, on_pipe);
+    return n != ERR_MORE ? n : what == TRANSFER_READ ? 0 : ERR_IO;
+}
+
 static int source_read(void *arg, void *to, size_t cap, struct err *e)
 {
-    struct client *c = arg;
-    for (;;) {
-        ssize_t n = recv(c->fd, to, cap, 0);
-        if (n >= 0)
-            return (int)n;
-        if (errno == EINTR)
-            continue;
-        if (errno != EAGAIN)
-            return err_set(e, ERR_IO, "%s", strerror(errno));
-        int rc = wait_for(&c->wait, c->fd, POLLIN, e);
-        if (rc != 0)
-            return rc;
-    }
+    return (int)transfer(arg, TRANSFER_READ, to, cap, e);
 }
 
 static int send_all(struct client *c, const struct buf *b, struct err *e)
 {
-    for (size_t at = 0; at < b->len;) {
-        ssize_t n = send(c->fd, b->data + at, b->len - at, MSG_NOSIGNAL);
-        if (n >= 0) {
-            at += (size_t)n;
-            continue;
-        }
-        if (errno != EAGAIN && errno != EINTR)
-            return err_set(e, ERR_IO, "%s", strerror(errno));
-        int rc = wait_for(&c->wait, c->fd, POLLOUT, e);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    ssize_t n = 0;
+    for (size_t at = 0; n >= 0 && at < b->len; at += (size_t)n)
+        n = transfer(c, TRANSFER_WRITE, b->data + at, b->len - at, e);
+    return n < 0 ? (int)n : 0;
 }
 
 /* ── connecting ── */
@@ -166,10 +166,10 @@ static void server_at(const char *list, size_t number, char out[SERVER_MAX])
     out[len] = '\0';
 }
 
-/* Accepts "unix:/path", "/path", "host:port", "[v6]:port", or a host or IPv6 address without a port. */
-static int connect_server(const char *server, struct client_wait *w, struct err *e)
+/* Accepts "unix:/path", "/path", "host:port", "[v6]:port", or a host or IPv6 address without a port. Sets `host`
+ * unless the server is a Unix socket. */
+static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
 {
-    char host[NI_MAXHOST];
     if (strncmp(server, "unix:", 5) == 0)
         return connect_unix(server + 5, w, e);
     if (server[0] == '/')
@@ -188,7 +188,7 @@ static int connect_server(const char *server, struct client_wait *w, struct err 
         port = colon + 1;
     }
     size_t len = (size_t)(end - begin);
-    if (len == 0 || len >= sizeof(host))
+    if (len == 0 || len >= NI_MAXHOST)
         return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
     memcpy(host, begin, len);
     host[len] = '\0';
@@ -201,12 +201,17 @@ void client_init(struct client *c, const struct client_options *options)
 {
     c->fd = -1;
     c->server_index = 0;
+    c->tls = NULL;
     c->options = options;
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
 void client_close(struct client *c)
 {
+    void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
+    tls_close(c->tls);
+    signal(SIGPIPE, on_pipe);
+    c->tls = NULL;
     if (c->fd >= 0)
         close(c->fd);
     c->fd = -1;
@@ -253,8 +258,20 @@ static int authenticate(struct client *c, struct err *e)
     return rc;
 }
 
+static int connect_one(struct client *c, const char *server, struct tls *tls, struct err *e)
+{
+    char host[NI_MAXHOST] = "";
+    int rc = c->fd = connect_server(server, host, &c->wait, e);
+    if (rc >= 0 && tls != NULL && host[0] != '\0')
+        rc = tls_open(tls, c->fd, host, &c->tls) == 0 ? (int)transfer(c, TRANSFER_HANDSHAKE, NULL, 0, e)
+                                                      : err_set(e, ERR_NOMEM, "out of memory");
+    if (rc < 0)
+        client_close(c);
+    return rc < 0 ? rc : c->fd;
+}
+
 /* Tries the servers in order, dividing the timeout equally among them. */
-static int connect_any(struct client *c, struct err *e)
+static int connect_any(struct client *c, struct tls *tls, struct err *e)
 {
     char server[SERVER_MAX];
     size_t n = client_server_count(c);
@@ -265,7 +282,7 @@ static int connect_any(struct client *c, struct err *e)
         server_at(c->options->server, c->server_index, server);
         c->wait = wait_begin(c->options);
         c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / n;
-        fd = connect_server(server, &c->wait, e);
+        fd = connect_one(c, server, tls, e);
     }
     return fd;
 }
@@ -274,16 +291,20 @@ int client_open(struct client *c, struct err *e)
 {
     struct err cause = {.code = 0};
     client_close(c);
-    int fd = connect_any(c, &cause);
+    struct tls *tls = NULL;
+    const struct tls_files files = {.ca = c->options->tls_ca, .is_resp = true};
+    if ((c->options->has_tls || files.ca != NULL) && tls_new(&files, &tls, &cause) != 0)
+        return err_set(e, ERR_BADARG, "cannot read the CA file %s", cause.text);
+    int fd = connect_any(c, tls, &cause);
+    tls_free(tls);
     if (fd < 0)
         return err_set(e, fd,
                        fd == ERR_BADARG ? "invalid server address \"%s\": %s" : "cannot reach rollcalld at %s: %s",
                        c->options->server, cause.text);
-    c->fd = fd;
     reply_source_init(&c->source, source_read, c);
     int rc = c->options->password_file != NULL ? authenticate(c, e) : 0;
-    if (rc != 0)
-        client_close(c);
+    if (rc != 0 && c->fd >= 0)
+        client_failover(c); /* During a rotation, the next node may know the token. */
     return rc;
 }
 

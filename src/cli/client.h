@@ -19,6 +19,8 @@ struct client_options {
      * Borrowed. */
     const char *server;
     const char *password_file; /* borrowed; NULL disables authentication */
+    const char *tls_ca;        /* borrowed; implies has_tls; read again for each connection */
+    bool has_tls;              /* does not apply to Unix sockets */
     uint32_t timeout_ms;       /* timeout for connecting (to all servers combined) and for each reply */
     int interrupt_fd;          /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
 };
@@ -31,6 +33,7 @@ struct client_wait {
 
 struct client {
     int fd; /* -1 if not connected */
+    struct tls_conn *tls;
     const struct client_options *options;
     size_t server_index;     /* index of the server in use, or of the next one to try */
     struct client_wait wait; /* time limit of the current request */

@@ -2,7 +2,8 @@
  *
  * After NOLEASE (a server restart or a deregistration), the client registers again. Connection failures, UNAVAILABLE
  * and LIMIT are retried with backoff. With several cluster nodes, the first two also cause a failover to the next node,
- * and the timeout is at most a third of the lease. Any other error is permanent and is returned to the caller. */
+ * and the timeout is at most a third of the lease. Any other error ends the command only before the first registration.
+ * Afterwards it is retried on a new connection, for which the client reads its token and CA files again. */
 #include "cli/keepalive.h"
 
 #include <string.h>
@@ -28,22 +29,29 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
     client_init(&k->client, &k->options);
 }
 
-/* Schedules a retry with backoff. Only the first of consecutive failures is printed. */
+/* Schedules a retry with backoff, early enough to save the lease. A repeated failure is printed once. */
 static int schedule_retry(struct keepalive *k, const char *reason)
 {
-    if (k->backoff.ms == 0)
+    if (k->backoff.ms == 0 || strcmp(k->reason, reason) != 0)
         (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
+    snprintf(k->reason, sizeof(k->reason), "%s", reason);
     k->is_registered = false;
-    k->next_ms = clock_mono_ms() + backoff_next_ms(&k->backoff);
+    uint64_t pause_ms = backoff_next_ms(&k->backoff);
+    k->next_ms = clock_mono_ms() + (k->renew_ms > 0 && pause_ms > k->renew_ms ? k->renew_ms : pause_ms);
     return CLI_OK;
+}
+
+static int handle_failure(struct keepalive *k, const struct err *e)
+{
+    return e->code == ERR_IO || k->never_fails ? schedule_retry(k, e->text) : cli_fail_err(e);
 }
 
 static int handle_error(struct keepalive *k, struct reply *r)
 {
     bool is_transient = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
-    if (reply_is_unavailable(r) && client_server_count(&k->client) > 1)
+    if (!is_transient || (reply_is_unavailable(r) && client_server_count(&k->client) > 1))
         client_failover(&k->client);
-    int status = is_transient ? schedule_retry(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
+    int status = is_transient || k->never_fails ? schedule_retry(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
     reply_fini(r);
     return status;
 }
@@ -84,7 +92,7 @@ static void on_registered(struct keepalive *k, struct reply *r)
         k->options.timeout_ms = (uint32_t)k->renew_ms;
     if (is_new)
         print_registered(k, r->items[1].number, r->items[2].number);
-    k->was_registered = true;
+    k->was_registered = k->never_fails = true;
 }
 
 static int call_register(struct keepalive *k)
@@ -93,13 +101,19 @@ static int call_register(struct keepalive *k)
     struct reply r;
     struct err e = {.code = 0};
     if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
-        return e.code == ERR_IO ? schedule_retry(k, e.text) : cli_fail_err(&e);
+        return handle_failure(k, &e);
+    if (k->local_address != NULL && !k->was_registered)
+        client_local_address(&k->client, k->local_address);
     if (client_call(&k->client, argv, registration_argv(k->registration, argv), &r, &e) != 0)
-        return e.code == ERR_IO ? schedule_retry(k, e.text) : cli_fail_err(&e);
+        return handle_failure(k, &e);
     if (r.type == REPLY_ERROR)
         return handle_error(k, &r);
-    if (r.type != REPLY_LIST || r.n < 3 || r.items[0].type != REPLY_TEXT)
-        return cli_expect(&r, REPLY_LIST, SIZE_MAX);
+    if (r.type != REPLY_LIST || r.n < 3 || r.items[0].type != REPLY_TEXT) {
+        reply_fini(&r);
+        client_failover(&k->client);
+        (void)err_set(&e, ERR_FORMAT, "unexpected reply format; check that the client and server versions match");
+        return handle_failure(k, &e);
+    }
     on_registered(k, &r);
     reply_fini(&r);
     return CLI_OK;
@@ -131,12 +145,26 @@ int keepalive_step(struct keepalive *k)
     return k->is_registered && k->client.fd >= 0 && k->has_lease ? call_renew(k) : call_register(k);
 }
 
+/* Sends DRAIN or DEREGISTER. The token may have been revoked, or the connection closed, since the last renewal. */
+static int call_at_exit(struct keepalive *k, const char *const argv[3], struct reply *r)
+{
+    struct err e = {.code = 0};
+    if (k->client.fd >= 0 && client_call(&k->client, argv, 3, r, &e) == 0) {
+        if (r->type != REPLY_ERROR)
+            return CLI_OK;
+        reply_fini(r);
+    } else if (e.code != 0 && clock_mono_ms() >= k->client.wait.deadline_ms) {
+        return cli_fail_err(&e); /* A second timeout would only delay the exit. */
+    }
+    return client_open(&k->client, &e) == 0 ? cli_call(&k->client, argv, 3, r) : cli_fail_err(&e);
+}
+
 void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
 {
     struct reply r;
     const char *const argv[] = {"DRAIN", k->registration->service, k->id};
     *safe_ms = 0;
-    if (!k->is_registered || k->client.fd < 0 || cli_call(&k->client, argv, 3, &r) != CLI_OK)
+    if (!k->was_registered || call_at_exit(k, argv, &r) != CLI_OK)
         return;
     if (r.type == REPLY_NUMBER && r.number > 0)
         *safe_ms = clock_mono_ms() + (uint64_t)r.number * 1000;
@@ -146,16 +174,12 @@ void keepalive_drain(struct keepalive *k, uint64_t *safe_ms)
 int keepalive_end(struct keepalive *k)
 {
     struct reply r;
-    struct err e = {.code = 0};
     int status = CLI_OK;
     const char *const argv[] = {"DEREGISTER", k->registration->service, k->id};
     if (k->options.timeout_ms > DEREGISTER_TIMEOUT_MS)
         k->options.timeout_ms = DEREGISTER_TIMEOUT_MS;
     if (k->was_registered) {
-        if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
-            status = cli_fail_err(&e);
-        else
-            status = cli_call(&k->client, argv, 3, &r);
+        status = call_at_exit(k, argv, &r);
         if (status == CLI_OK)
             reply_fini(&r);
     }

@@ -32,6 +32,10 @@ struct keepalive {
     bool is_registered;  /* the last REGISTER or RENEW succeeded */
     bool was_registered; /* a registration has succeeded at least once */
     char id[KEEPALIVE_ID_MAX];
+    char reason[ERR_TEXT_MAX]; /* the last failure that was printed */
+    /* The caller may set these after keepalive_init. */
+    bool never_fails;    /* retry even if the first registration is rejected */
+    char *local_address; /* receives the connection's local address before the first registration */
 };
 
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages);

@@ -46,6 +46,7 @@ struct config_clients { /* a list of client networks, such as "local, 10.0.0.0/8
     size_t n;
 };
 
+enum config_tls_mode { CONFIG_TLS_REQUIRE, CONFIG_TLS_PREFER, CONFIG_TLS_ALLOW };
 enum config_sandbox { CONFIG_SANDBOX_YES, CONFIG_SANDBOX_STRICT, CONFIG_SANDBOX_NO };
 
 struct config_clusters {                   /* failover clusters, such as "dc2.service.local, dc3.service.local" */
@@ -125,6 +126,8 @@ struct config {
         struct config_listen listen[CONFIG_LIST_MAX];
         size_t n_listen;
         char *password_file;
+        char *tls_cert, *tls_key, *tls_ca;
+        enum config_tls_mode tls_mode;
         char *services_dir;     /* directory that contains the service files, or NULL */
         char *services_address; /* default address of instances in service files; if NULL, the host's address */
         bool insecure;

@@ -61,6 +61,7 @@ static bool cpus_is_equal(const struct option *row, const void *a, const void *b
 
 static const struct option_type option_cpus = {"processors", cpus_set, cpus_is_equal, NULL};
 static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
+static const char *const tls_mode_words[] = {"require", "prefer", "allow", NULL};
 static const char *const sandbox_words[] = {"yes", "strict", "no", NULL};
 static const char *const log_words[] = {"stderr", "syslog", NULL};
 
@@ -141,6 +142,10 @@ static int registry_finish(const struct ini_section *s, struct config *c, struct
         return ini_error(s, "lease_min", e, "%s exceeds lease_max, which is %s", low, high);
     if (o->lease_default_ms < o->lease_min_ms || o->lease_default_ms > o->lease_max_ms)
         return ini_error(s, "lease_default", e, "must be between lease_min and lease_max (%s to %s)", low, high);
+    if (c->registry.tls_cert != NULL && c->registry.tls_key == NULL)
+        return ini_error(s, "tls_key", e, "required when tls_cert is set");
+    if (c->registry.tls_cert == NULL && (c->registry.tls_key != NULL || c->registry.tls_ca != NULL))
+        return ini_error(s, "tls_cert", e, "required when tls_key or tls_ca is set");
     c->registry.options.expiry_slice = EXPIRY_SLICE;
     return verify_registry_listen(s, c, e);
 }
@@ -155,6 +160,20 @@ static const struct option registry_options[] = {
      .sample = "/etc/rollcall/password",
      .help = "File whose first line is a password. The password acts as an admin token named default, on the rollcall "
              "protocol and on HTTP. See [access] tokens."},
+    {"registry", "tls_cert", &option_path, AT(registry.tls_cert), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/server.pem",
+     .help = "PEM file with the server certificate and its intermediate certificates. It enables TLS on the listen "
+             "addresses. In a cluster, it must contain the node's IP address. A reload reads the TLS files again."},
+    {"registry", "tls_key", &option_path, AT(registry.tls_key), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/server.key",
+     .help = "PEM file with the private key for tls_cert. The server's user must be able to read it."},
+    {"registry", "tls_ca", &option_path, AT(registry.tls_ca), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/ca.pem",
+     .help = "PEM file with the CA certificates used to verify other nodes. If empty, the system trust store is used."},
+    {"registry", "tls_mode", &option_choice, AT(registry.tls_mode), .value = "require", .words = tls_mode_words,
+     .help = "How the server uses TLS if tls_cert is set. With require, it accepts cleartext only on Unix sockets. "
+             "With prefer, it also accepts cleartext over TCP. With allow, it also connects to other nodes in "
+             "cleartext. To move a running cluster to TLS, reload all nodes with allow, then prefer, then require."},
     {"registry", "services_dir", &option_path, AT(registry.services_dir), .value = "/etc/rollcall/services.d",
      .dev_value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/services.d",
      .help = "Directory of service definition files (*.json), described in rollcall-services(5). The server watches "
@@ -186,8 +205,8 @@ static const struct option registry_options[] = {
      .help = "Number of recent registry changes retained so that clients can resume the WATCH command from an earlier "
              "revision. A client that requests an older revision receives a full snapshot first."},
     {"registry", "clients", &option_count, AT(registry.clients), .value = "10000", .min = 1, .max = 1000000,
-     .help = "Maximum number of rollcall protocol connections. Further connections receive an error and are closed. If "
-             "tokens are required, the oldest unauthenticated connection is closed instead, if there is one."},
+     .help = "Maximum number of rollcall protocol connections, plus one eighth for new clients. At the limit, the "
+             "server closes unauthenticated connections first, then those of the token that has the most."},
     {"registry", "line_max", &option_size, AT(registry.line_max), .value = "256k", .min = KIB, .max = 16 * MIB,
      .help = "Maximum size of a rollcall protocol request, in bytes. The default is enough to restore the largest "
              "instance from a backup."},

@@ -85,6 +85,15 @@ int modules_start(struct modules *m, enum module_stage stage, struct module_env 
     return rc;
 }
 
+int modules_check(const struct modules *m, const struct module_files *files, struct err *e)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < N_MODULES; i++)
+        if (m->is_running[i] && table[i]->check != NULL)
+            rc = table[i]->check(m->state[i], files->of[i], e);
+    return rc;
+}
+
 int modules_configure(struct modules *m, const struct config *c, struct err *e)
 {
     int rc = 0;

@@ -20,6 +20,7 @@ void modules_unload(struct module_files *files);
 int modules_open(struct modules *m, struct module_env *env, struct err *e) MUST_CHECK;
 int modules_start(struct modules *m, enum module_stage stage, struct module_env *env, const struct module_files *files,
                   struct err *e) MUST_CHECK;
+int modules_check(const struct modules *m, const struct module_files *files, struct err *e) MUST_CHECK;
 int modules_configure(struct modules *m, const struct config *c, struct err *e) MUST_CHECK;
 void modules_reloaded(struct modules *m, const struct module_files *files);
 void modules_emit(struct modules *m, enum module_event event);

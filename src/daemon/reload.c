@@ -192,6 +192,11 @@ static int read_and_apply(struct server *s, struct err *e)
     int rc = inputs_load(&s->source, &next, e);
     if (rc != 0)
         return rc;
+    rc = modules_check(&s->modules, &next->files, e);
+    if (rc != 0) {
+        inputs_free(next);
+        return rc;
+    }
     rc = server_apply(s, next, e);
     if (rc != 0) {
         struct err rollback_err;
@@ -210,6 +215,7 @@ static int read_and_apply(struct server *s, struct err *e)
     s->env.config = next->config;
     s->env.tokens = next->tokens;
     modules_reloaded(&s->modules, &next->files);
+    modules_emit(&s->modules, MODULE_CERTIFICATE_CHECK);
     if (s->inputs != s->initial)
         inputs_free(s->inputs);
     s->inputs = next;

@@ -21,6 +21,7 @@
 #include "health/options.h"
 #include "http/options.h"
 #include "resolver/io/cares.h"
+#include "net/admission.h"
 #include "sys/privileges.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
@@ -117,7 +118,8 @@ static void size_resources(struct server *s)
     const struct config *c = s->inputs->config;
     unsigned n_cpus = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
     s->env.n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
-    uint64_t needed = RESERVED_FDS + c->registry.clients + http_config(c)->clients +
+    uint64_t clients = c->registry.clients + http_config(c)->clients;
+    uint64_t needed = RESERVED_FDS + clients + ADMISSION_RESERVE(clients) +
                       (uint64_t)s->env.n_workers * c->dns.tcp_clients +
                       FDS_PER_PROBE * (uint64_t)health_config(c)->max_probes;
     uint64_t limit = privileges_raise_files(needed + IDLE_PROBES_MAX);

@@ -52,13 +52,11 @@ static const struct option options[] = {
     {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .sample = "0.0.0.0:8501", .is_fixed = true,
      .help =
          "Addresses on which the server accepts HTTPS. Requires tls_cert and tls_key. If empty, HTTPS is disabled."},
-    {"http", "tls_cert", &option_path, AT(tls_cert), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .sample = "/etc/rollcall/http.pem",
+    {"http", "tls_cert", &option_path, AT(tls_cert), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/http.pem",
      .help = "PEM file with the HTTPS server certificate and its intermediate certificates."},
-    {"http", "tls_key", &option_path, AT(tls_key), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .sample = "/etc/rollcall/http.key",
-     .help = "PEM file with the private key for tls_cert. The server reads it before dropping root privileges."},
-    {"http", "tls_client_ca", &option_path, AT(tls_client_ca), .value = "", .max = PATH_BYTES, .is_fixed = true,
+    {"http", "tls_key", &option_path, AT(tls_key), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/http.key",
+     .help = "PEM file with the private key for tls_cert. The server's user must be able to read it on reload."},
+    {"http", "tls_client_ca", &option_path, AT(tls_client_ca), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/clients.pem",
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs."},
@@ -76,9 +74,11 @@ static const struct option options[] = {
      .help = "Datacenter name that the Consul API reports. Requests for any other datacenter fail. Use the same name "
              "on all nodes of a cluster."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
-     .help = "Maximum number of HTTP connections. Further connections receive status 429 and are closed."},
+     .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
+             "unauthenticated connections first, then those of the token that has the most."},
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,
-     .help = "Maximum number of HTTP connections from one client address. Lower it if untrusted clients have read "
+     .help = "Maximum number of HTTP connections without a token from one client address, counted separately for "
+             "new, reading and writing connections. Lower it if untrusted clients have read "
              "access, because connections that leave large responses unread can block large responses to other clients "
              "for a minute."},
     {"http", "body_max", &option_size, AT(body_max), .value = "512k", .min = KIB, .max = 64 * MIB,

@@ -1,9 +1,20 @@
+# The client also uses TLS.
+noinst_LIBRARIES += libnet_tls.a
+libnet_tls_a_SOURCES = \
+	src/net/dial_error.c \
+	src/net/dial_error.h \
+	src/net/tls.c \
+	src/net/tls.h
+
+if WITH_SERVER
 noinst_LIBRARIES += libnet.a
 libnet_a_SOURCES = \
 	src/net/accept.c \
 	src/net/accept.h \
 	src/net/acl.c \
 	src/net/acl.h \
+	src/net/admission.c \
+	src/net/admission.h \
 	src/net/curl_loop.c \
 	src/net/curl_loop.h \
 	src/net/dial.c \
@@ -12,6 +23,8 @@ libnet_a_SOURCES = \
 	src/net/grpc.h \
 	src/net/grpc_private.h \
 	src/net/grpc_wire.c \
+	src/net/handshakes.c \
+	src/net/handshakes.h \
 	src/net/inherited.c \
 	src/net/inherited.h \
 	src/net/listen.c \
@@ -21,6 +34,5 @@ libnet_a_SOURCES = \
 	src/net/sockets.c \
 	src/net/sockets.h \
 	src/net/sockopt.c \
-	src/net/sockopt.h \
-	src/net/tls.c \
-	src/net/tls.h
+	src/net/sockopt.h
+endif

@@ -46,25 +46,6 @@ struct dial {
     char reason[ERR_TEXT_MAX];
 };
 
-const char *dial_strerror(int os_errno)
-{
-    switch (os_errno) { /* Common errors have their own lower-case messages. */
-    case ECONNREFUSED:
-        return "connection refused";
-    case ETIMEDOUT:
-        return "request timed out";
-    case ECONNRESET:
-        return "connection reset by peer";
-    case EHOSTUNREACH:
-        return "no route to host";
-    case ENETUNREACH:
-        return "network is unreachable";
-    case EMFILE:
-        return "too many open files";
-    }
-    return strerror(os_errno);
-}
-
 /* ── name resolution ── */
 
 static void lookup_release(struct dial_lookup *l)

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "net/dial_error.h"
 
 struct dial;
 struct sockaddr;
@@ -32,8 +33,5 @@ void dial_cancel(struct dial *d);
 
 /* Returns true while the host name is being resolved. The lookup thread keeps running after dial_cancel. */
 bool dial_is_resolving(const struct dial *d);
-
-/* Returns a static description of an errno value for use inside a message, such as "connection refused". */
-const char *dial_strerror(int os_errno);
 
 #endif

@@ -1,4 +1,4 @@
-/* One SSL_CTX holds the trusted CAs and the client certificate, and each connection has its own SSL object. SSL_read
+/* One SSL_CTX holds the trusted CAs and the own certificate, and each connection has its own SSL object. SSL_read
  * and SSL_write perform the handshake implicitly. An untrusted or mismatched certificate fails the connection with
  * OpenSSL's error message. Each new connection reloads the files if their modification time or size has changed.
  *
@@ -18,13 +18,13 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "net/dial.h"
+#include "net/dial_error.h"
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
 struct tls {
     SSL_CTX *ctx;
-    bool is_insecure;
+    bool is_insecure, is_resp;
     struct {
         char *path; /* NULL if this file is not configured */
         struct timespec mtime;
@@ -75,16 +75,23 @@ static int load_files(SSL_CTX *ctx, const struct tls *t)
     return FILES;
 }
 
+/* Rejects an encrypted key. By default, OpenSSL would wait for input from the terminal. */
+static int no_passphrase(char *out, int cap, int is_writing, void *arg)
+{
+    return -1;
+}
+
 static int load(struct tls *t, struct err *e)
 {
     static const unsigned char h2[] = {2, 'h', '2'};
     ERR_clear_error();
-    SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+    SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     if (ctx == NULL || SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1 ||
-        SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) != 0) {
+        (!t->is_resp && SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) != 0)) {
         SSL_CTX_free(ctx);
         return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     }
+    SSL_CTX_set_default_passwd_cb(ctx, no_passphrase);
     int bad_file = load_files(ctx, t);
     if (bad_file != FILES) {
         const char *path = t->files[bad_file].path;
@@ -95,6 +102,12 @@ static int load(struct tls *t, struct err *e)
     SSL_CTX_set_verify(ctx, t->is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
+    if (t->is_resp) { /* RESP detects truncation itself. A peer must not cause unbounded work within one read. */
+        SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_RENEGOTIATION);
+        SSL_CTX_clear_mode(ctx, SSL_MODE_AUTO_RETRY);
+        SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+        SSL_CTX_set_num_tickets(ctx, 0);
+    }
     SSL_CTX_free(t->ctx);
     t->ctx = ctx;
     return 0;
@@ -114,6 +127,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     if (rc == 0) {
         t->is_insecure = files->is_insecure;
+        t->is_resp = files->is_resp;
         files_changed(t);
         rc = load(t, e);
     }
@@ -135,16 +149,51 @@ void tls_free(struct tls *t)
     free(t);
 }
 
+static uint64_t expiry_of(const X509 *certificate)
+{
+    struct tm end = {.tm_year = 0};
+    bool is_known = certificate != NULL && ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1;
+    return is_known ? (uint64_t)timegm(&end) * 1000000 : 0;
+}
+
 uint64_t tls_certificate_expiry_us(const char *pem)
 {
     BIO *in = BIO_new_mem_buf(pem, -1);
     X509 *certificate = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
-    struct tm end = {.tm_year = 0};
-    bool is_known = certificate != NULL && ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1;
+    uint64_t expiry_us = expiry_of(certificate);
     X509_free(certificate);
     BIO_free(in);
     ERR_clear_error();
-    return is_known ? (uint64_t)timegm(&end) * 1000000 : 0;
+    return expiry_us;
+}
+
+uint64_t tls_expiry_us(const struct tls *t)
+{
+    return expiry_of(SSL_CTX_get0_certificate(t->ctx));
+}
+
+int tls_check(const struct tls *t, const char *address, struct err *e)
+{
+    X509 *own = SSL_CTX_get0_certificate(t->ctx);
+    const char *path = t->files[FILE_CERT].path;
+    int age = X509_cmp_timeframe(NULL, X509_get0_notBefore(own), X509_get0_notAfter(own));
+    if (age != 0)
+        return err_set(e, ERR_BADARG, "%s: the certificate %s", path, age > 0 ? "has expired" : "is not valid yet");
+    if (address == NULL)
+        return 0;
+    STACK_OF(X509) *chain = NULL;
+    X509_STORE_CTX *v = X509_STORE_CTX_new();
+    int code = X509_V_ERR_OUT_OF_MEM;
+    SSL_CTX_get0_chain_certs(t->ctx, &chain);
+    if (v != NULL && X509_STORE_CTX_init(v, SSL_CTX_get_cert_store(t->ctx), own, chain) == 1 &&
+        X509_STORE_CTX_set_default(v, "ssl_server") == 1 &&
+        X509_VERIFY_PARAM_set1_ip_asc(X509_STORE_CTX_get0_param(v), address) == 1)
+        code = X509_verify_cert(v) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(v);
+    X509_STORE_CTX_free(v);
+    if (code == X509_V_OK)
+        return 0;
+    return err_set(e, ERR_BADARG, "%s: %s; other nodes require a certificate for %s that tls_ca has signed", path,
+                   X509_verify_cert_error_string(code), address);
 }
 
 /* ── connections ── */
@@ -168,16 +217,21 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx)
 
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
-    if (files_changed(t))
+    if (!t->is_resp && files_changed(t))
         (void)load(t, NULL);
     struct tls_conn *c = calloc(1, sizeof(*c));
     if (c != NULL)
         c->ssl = SSL_new(t->ctx);
-    if (c == NULL || c->ssl == NULL || !set_peer_name(c->ssl, name) || SSL_set_fd(c->ssl, fd) != 1) {
+    if (c == NULL || c->ssl == NULL || (name != NULL && !set_peer_name(c->ssl, name)) || SSL_set_fd(c->ssl, fd) != 1) {
         tls_close(c);
         return ERR_NOMEM;
     }
-    SSL_set_connect_state(c->ssl);
+    if (name != NULL) {
+        SSL_set_connect_state(c->ssl);
+    } else {
+        SSL_set_verify(c->ssl, SSL_VERIFY_NONE, NULL);
+        SSL_set_accept_state(c->ssl);
+    }
     *out = c;
     return 0;
 }
@@ -211,6 +265,8 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
     long verified = SSL_get_verify_result(c->ssl);
     if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))
         return err_set(e, ERR_IO, "invalid peer certificate: %s", X509_verify_cert_error_string(verified));
+    if (ERR_GET_REASON(ERR_peek_error()) == SSL_R_WRONG_VERSION_NUMBER)
+        return err_set(e, ERR_IO, "TLS: the peer does not use TLS on this port");
     return err_set(e, ERR_IO, "TLS: %s", last_error());
 }
 
@@ -232,7 +288,32 @@ ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *
     return rc == 1 ? (ssize_t)n : translate_error(c, rc, errno, e);
 }
 
+int tls_handshake(struct tls_conn *c, struct err *e)
+{
+    ERR_clear_error();
+    errno = 0;
+    int rc = SSL_do_handshake(c->ssl);
+    return rc == 1 ? 1 : (int)translate_error(c, rc, errno, e);
+}
+
 bool tls_wants_write(const struct tls_conn *c)
 {
     return c->wants_write;
+}
+
+static ssize_t socket_result(ssize_t n, struct err *e)
+{
+    if (n < 0)
+        return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_strerror(errno));
+    return n > 0 ? n : err_set(e, ERR_MORE, "connection closed by peer");
+}
+
+ssize_t transport_read(int fd, struct tls_conn *c, void *to, size_t cap, struct err *e)
+{
+    return c != NULL ? tls_read(c, to, cap, e) : socket_result(recv(fd, to, cap, 0), e);
+}
+
+ssize_t transport_write(int fd, struct tls_conn *c, const void *from, size_t len, struct err *e)
+{
+    return c != NULL ? tls_write(c, from, len, e) : socket_result(send(fd, from, len, MSG_NOSIGNAL), e);
 }

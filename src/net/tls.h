@@ -1,5 +1,5 @@
-/* An OpenSSL client for connected non-blocking sockets. It requires TLS 1.2 or later and offers HTTP/2 (ALPN "h2"). The
- * server's certificate and name are verified unless `is_insecure` is set. */
+/* OpenSSL on connected non-blocking sockets, with TLS 1.2 or later. A client verifies the server's certificate and name
+ * unless `is_insecure` is set. A server requests no certificate. */
 #ifndef NET_TLS_H
 #define NET_TLS_H
 
@@ -12,12 +12,13 @@
 
 struct tls_files {    /* paths of PEM files */
     const char *ca;   /* trusted CA certificates, or NULL for the system trust store */
-    const char *cert; /* client certificate chain, or NULL */
-    const char *key;  /* private key of the client certificate */
+    const char *cert; /* own certificate chain, or NULL */
+    const char *key;  /* private key of that certificate */
     bool is_insecure; /* Do not verify the server's certificate. */
+    bool is_resp;     /* For the rollcall protocol: do not offer HTTP/2 (ALPN "h2"), and read the files only once. */
 };
 
-struct tls; /* trusted CAs and client certificate, shared by many connections */
+struct tls; /* trusted CAs and own certificate, shared by many connections */
 
 /* Loads the files and copies their paths. Returns 0, ERR_NOMEM, or ERR_BADARG if a file is missing or invalid. */
 int tls_new(const struct tls_files *files, struct tls **out, struct err *e) MUST_CHECK;
@@ -28,18 +29,28 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx);
 
 /* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
 uint64_t tls_certificate_expiry_us(const char *pem);
+uint64_t tls_expiry_us(const struct tls *t); /* the same for the certificate of `t` */
+/* Checks that the certificate of `t` is valid now. With an IP `address`, also checks that a client with the CAs of `t`
+ * would accept it from that address. Returns 0 or ERR_BADARG. */
+int tls_check(const struct tls *t, const char *address, struct err *e) MUST_CHECK;
 
 struct tls_conn;
 
 /* Starts TLS on `fd`, which the caller still owns. The server's certificate must match `name` (copied), a host name or
  * an address. Changed files are reloaded first, so a renewed certificate needs no restart; if they are invalid, the
- * previous contents stay in use. Returns 0 or ERR_NOMEM. */
+ * previous contents stay in use. If `name` is NULL, this side is the server. The connection may outlive `t`. Returns 0
+ * or ERR_NOMEM. */
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out) MUST_CHECK;
 void tls_close(struct tls_conn *c); /* accepts NULL */
-/* Read or write data, performing the handshake as needed. Return the byte count, ERR_MORE if the server closed the
+/* Read or write data, performing the handshake as needed. Return the byte count, ERR_MORE if the peer closed the
  * connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write() is true. */
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
+int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK; /* Returns 1 once complete; otherwise as above. */
 bool tls_wants_write(const struct tls_conn *c);
+
+/* Like tls_read and tls_write, but use `fd` without encryption if `c` is NULL. */
+ssize_t transport_read(int fd, struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
+ssize_t transport_write(int fd, struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
 
 #endif

@@ -35,4 +35,5 @@ libprotocol_io_a_SOURCES = \
 	src/protocol/io/server.h \
 	src/protocol/io/server_conn.c \
 	src/protocol/io/server_output.c \
-	src/protocol/io/server_private.h
+	src/protocol/io/server_private.h \
+	src/protocol/io/server_tls.c

@@ -29,7 +29,7 @@ enum module_event {
     MODULE_UPSTREAMS_CHANGED, /* The upstreams or the host's networks changed without a reload. */
     MODULE_NODES_CHANGED,     /* The list of cluster nodes has a new version. */
     MODULE_SELF_CHECK,        /* Raise or resolve alerts about the server itself. */
-    MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; emitted twice a day. */
+    MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; twice a day and on reload. */
 
     /* Startup, graceful upgrade and shutdown. */
     MODULE_RESTORED, /* All modules of MODULE_STAGE_RESTORED have started. */
@@ -90,6 +90,7 @@ struct module_env {
     /* Set by the module that owns the object. */
     const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct node_list *nodes;         /* NULL on a standalone server */
+    struct tls *node_tls;                  /* for connections to other nodes, or NULL; replaced by a reload */
     struct probes *probes;
     struct alerting *alerting;
     struct forwarding *forwarding;
@@ -98,8 +99,9 @@ struct module_env {
     /* Returns the address of the cluster node at `index`, "" if it is unknown, or NULL past the end. */
     const char *(*node_address)(const struct module_env *env, size_t index);
     const char *node_name;
-    bool is_joining; /* This cluster node has not loaded the registry yet. */
-    bool is_leader;  /* Always true on a standalone server. */
+    const char *node_ip; /* the address that other nodes connect to; NULL on a standalone server */
+    bool is_joining;     /* This cluster node has not loaded the registry yet. */
+    bool is_leader;      /* Always true on a standalone server. */
     enum upgrade_state upgrade;
     enum stop_reason stop;
 
@@ -120,6 +122,8 @@ struct module {
     void (*unload)(void *files);
     int (*open)(void *self, struct module_env *env, struct err *e);
     int (*start)(void *self, struct module_env *env, const void *files, struct err *e);
+    /* Compares reloaded files with those in use, before anything changes. An error rejects the reload. */
+    int (*check)(const void *self, const void *files, struct err *e);
     /* Applies the options that can fail: after MODULE_STAGE_CORE, on reload, and to roll a failed reload back. */
     int (*configure)(void *self, const struct config *c, struct err *e);
     /* Applies the other options after a successful reload. The previous configuration is freed afterwards. */

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define KEY_FILE_MAX      (1024 * 1024)
 #define PASSWORD_MAX      512
 #define PASSWORD_FILE_MAX 4096
 
@@ -66,6 +67,14 @@ int secret_load(const char *path, const char *option, size_t max, bool is_privat
         return fail(path, option, e);
     int rc = load_fd(fd, path, option, max, is_private, out, len, e);
     close(fd);
+    return rc;
+}
+
+int secret_check(const char *path, const char *option, struct err *e)
+{
+    char *text = NULL;
+    int rc = secret_load(path, option, KEY_FILE_MAX, true, &text, &(size_t){0}, e);
+    secret_free(text);
     return rc;
 }
 

@@ -12,6 +12,8 @@
  * or ERR_NOMEM. */
 int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
                 struct err *e) MUST_CHECK;
+/* Checks that a private file, which a library will read, is readable and protected. Errors are as above. */
+int secret_check(const char *path, const char *option, struct err *e) MUST_CHECK;
 /* Reads a password, which is the first line of a private file; free it with secret_free. Does nothing if `path` is
  * NULL. Returns the errors of secret_load, or ERR_BADARG if the line is empty or too long. */
 int password_load(const char *path, const char *option, char **out, struct err *e) MUST_CHECK;

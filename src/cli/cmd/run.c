@@ -5,9 +5,9 @@
  *                                          ▼
  *                                        drain ──► wait for DNS caches ──► forward the signal ──► child exits
  *
- * The child may exit at any time, even before its port opens. If the server is unreachable, the child keeps running and
- * the registration is retried (cli/keepalive.c). If the registration fails permanently or the port never opens, clients
- * cannot find the child, so it is terminated and the command fails. */
+ * The child may exit at any time, even before its port opens. If the server is unreachable or rejects the
+ * registration, the child keeps running and the registration is retried (cli/keepalive.c). If the port never opens, the
+ * child is terminated and the command fails. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -183,34 +183,35 @@ static int wait_for_port(struct run *r)
 }
 
 /* Keeps the instance registered and handles signals until the child exits. */
-static int supervise(struct run *r)
+static void supervise(struct run *r)
 {
     while (!r->child.has_exited) {
-        int status = r->stop_signal == 0 ? keepalive_step(&r->keepalive) : CLI_OK;
-        if (status != CLI_OK)
-            return status;
+        if (r->stop_signal == 0)
+            (void)keepalive_step(&r->keepalive);
         handle_signal(r, signals_wait(clock_earlier(r->keepalive.next_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;
         }
     }
-    return CLI_OK;
 }
 
-/* Without --address, uses the local address of a connection to the server. */
+/* Without --address, uses the local address of a connection to the server, which needs no credentials. */
 static void find_local_address(struct run *r)
 {
     struct client c;
     struct err e;
     if (r->registration.address != NULL)
         return;
-    client_init(&c, &r->cli->client);
+    const struct client_options *o = &r->cli->client;
+    const struct client_options bare = {
+        .server = o->server, .timeout_ms = o->timeout_ms, .interrupt_fd = o->interrupt_fd};
+    client_init(&c, &bare);
     if (client_open(&c, &e) != 0)
-        client_close(&c); /* fall back to the loopback address and continue */
+        client_close(&c); /* fall back to the loopback address until the server is reachable */
     client_local_address(&c, r->local_address);
     client_close(&c);
-    r->registration.address = r->local_address;
+    r->registration.address = r->keepalive.local_address = r->local_address;
 }
 
 int cli_cmd_run(struct cli *cli, struct args *a)
@@ -231,12 +232,13 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     status = child_start(&r.child, a->operands);
     if (status != CLI_OK)
         return status;
-    find_local_address(&r);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
+    r.keepalive.never_fails = true;
+    find_local_address(&r);
     status = wait_for_port(&r);
     if (status == CLI_OK)
-        status = supervise(&r);
-    if (status != CLI_OK)
+        supervise(&r);
+    else
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */

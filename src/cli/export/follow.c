@@ -36,6 +36,7 @@ struct export_watcher {
     uint64_t written_ms; /* clock_mono_ms of the last attempt to write the file */
     bool is_stale;       /* the registry has changed since the file was written */
     bool has_write_failed;
+    bool has_started; /* the server has accepted the credentials once, so a later rejection is retried */
     bool is_stopping; /* a termination signal has arrived */
 };
 
@@ -204,6 +205,7 @@ static int follow(struct export_watcher *f, struct err *e)
         uint64_t now = clock_mono_ms(), due = f->written_ms + f->x->interval_ms;
         uint64_t poll_at_ms = now + IDLE_TIMEOUTS * (uint64_t)f->x->cli->client.timeout_ms;
         f->backoff.ms = 0;
+        f->has_started = true;
         if (f->is_stale && now >= due)
             rc = write_file(f, e);
         else
@@ -217,6 +219,7 @@ static int follow(struct export_watcher *f, struct err *e)
 int export_follow(struct export *x)
 {
     struct export_watcher f = {.x = x, .backoff = backoff_new()};
+    struct err previous = {.code = 0};
     f.signal_fd = signals_block();
     x->cli->client.interrupt_fd = f.signal_fd;
     client_init(&f.watch, &x->cli->client);
@@ -229,10 +232,11 @@ int export_follow(struct export *x)
         (void)wait_for(&f, -1, 0); /* check whether a signal interrupted the request */
         if (rc == 0 || f.is_stopping)
             break;
-        if (rc == ERR_BADARG || rc == ERR_NOAUTH)
+        if (!f.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH))
             return cli_fail_err(&e);
-        if (f.backoff.ms == 0)
+        if (f.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
             (void)cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
+        previous = e;
         (void)wait_for(&f, -1, clock_mono_ms() + backoff_next_ms(&f.backoff));
     }
     return CLI_OK;

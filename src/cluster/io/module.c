@@ -120,6 +120,9 @@ static void set_identity(struct local_node *n)
         snprintf(n->address, sizeof(n->address), "%s", n->config->address);
     else
         listen_text(&n->env->sockets->registry.at[config_node_listener(n->env->config)], n->address);
+    struct config_listen at;
+    if (config_listen_parse(n->address, &at, NULL) == 0)
+        inet_ntop(at.is_v6 ? AF_INET6 : AF_INET, at.address, n->ip, sizeof(n->ip));
     if (n->config->node != NULL)
         snprintf(n->name, sizeof(n->name), "%s", n->config->node);
     else if (gethostname(n->name, sizeof(n->name) - 1) != 0)
@@ -171,8 +174,12 @@ static int start(void *self, struct module_env *env, const void *password, struc
     n->callbacks =
         (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive};
     set_identity(n);
-    const struct peers_options peers = {
-        .loop = env->loop, .time = n->time, .node = n->name, .verify_token = verify_token, .arg = n};
+    const struct peers_options peers = {.loop = env->loop,
+                                        .time = n->time,
+                                        .node = n->name,
+                                        .tls = &env->node_tls,
+                                        .verify_token = verify_token,
+                                        .arg = n};
     int rc = etcd_open(env->loop, n->config, password, &n->etcd, e);
     if (rc == 0)
         rc = peers_new(&peers, &n->peers);
@@ -189,6 +196,7 @@ static int start(void *self, struct module_env *env, const void *password, struc
     env->nodes = cluster_nodes(n->cluster);
     read_own_addresses(n);
     env->node_name = n->name;
+    env->node_ip = n->ip;
     env->is_joining = true;
     env->is_leader = false;
     return 0;

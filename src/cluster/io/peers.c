@@ -16,6 +16,7 @@
 
 #include "cluster/io/peers.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +29,7 @@
 #include "net/dial.h"
 #include "net/listen.h"
 #include "net/sockopt.h"
+#include "net/tls.h"
 #include "protocol/peer_codec.h"
 
 #define SLOT_BITS      16
@@ -54,6 +56,7 @@ struct peer {
     struct list link;
     struct peer_pool *peers;
     ev_io io;
+    struct tls_conn *tls; /* NULL without encryption. */
     enum peer_state state;
     bool is_verified;      /* The peer has completed the handshake. */
     bool is_down_logged;   /* The peer has been logged as unreachable. */
@@ -167,6 +170,8 @@ static void disconnect(struct peer *peer)
     if (peer->state == PEER_CLOSED)
         return;
     ev_io_stop(peer->peers->options.loop, &peer->io);
+    tls_close(peer->tls);
+    peer->tls = NULL;
     close(peer->io.fd);
     buf_fini(&peer->in);
     buf_fini(&peer->out);
@@ -202,15 +207,15 @@ static void set_events(struct peer *peer, int events)
 static void send_output(struct peer *peer)
 {
     while (peer->sent < peer->out.len) {
-        ssize_t n = send(peer->io.fd, peer->out.data + peer->sent, peer->out.len - peer->sent, MSG_NOSIGNAL);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0 && errno == EAGAIN) {
-            set_events(peer, EV_READ | EV_WRITE);
+        struct err e;
+        ssize_t n =
+            transport_write(peer->io.fd, peer->tls, peer->out.data + peer->sent, peer->out.len - peer->sent, &e);
+        if (n == 0) { /* If the TLS handshake waits for input, peers_flush retries. */
+            set_events(peer, peer->tls == NULL || tls_wants_write(peer->tls) ? EV_READ | EV_WRITE : EV_READ);
             return;
         }
         if (n < 0) {
-            fail_peer(peer, dial_strerror(errno));
+            fail_peer(peer, e.text);
             return;
         }
         peer->sent += (size_t)n;
@@ -278,12 +283,12 @@ static int read_replies(struct peer *peer, struct err *reason)
 
     if (to == NULL)
         return err_set(reason, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    n = recv(peer->io.fd, to, READ_MAX, 0);
-    if (n < 0)
-        return errno == EAGAIN || errno == EINTR ? 0 : err_set(reason, ERR_IO, "%s", dial_strerror(errno));
-    if (n == 0 && !list_is_empty(&peer->pending))
+    n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
+    if (n <= 0 && n != ERR_MORE)
+        return (int)n;
+    if (n == ERR_MORE && !list_is_empty(&peer->pending))
         return err_set(reason, ERR_IO, "the peer closed the connection");
-    if (n == 0) {
+    if (n == ERR_MORE) {
         disconnect(peer); /* Not a failure: the peer is stopping or restarting, and no request is pending. */
         return 0;
     }
@@ -320,17 +325,23 @@ static int connect_peer(struct peer *peer, struct err *e)
 {
     struct config_listen at;
     struct listen_address address;
+    struct tls *tls = *peer->peers->options.tls;
+    char ip[INET6_ADDRSTRLEN];
     int fd, rc = config_listen_parse(peer->address, &at, e);
 
     if (rc != 0 || at.is_unix)
         return rc != 0 ? rc : err_set(e, ERR_BADARG, "the peer's address is a Unix socket; expected address:port");
     listen_address(&at, &address);
+    inet_ntop(address.addr.ss_family, at.address, ip, sizeof(ip));
     fd = socket(address.addr.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return err_set(e, ERR_IO, "%s", dial_strerror(errno));
     tune_connection(fd);
-    if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS) {
+    if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS)
         rc = err_set(e, ERR_IO, "%s", dial_strerror(errno));
+    else if (tls != NULL && tls_open(tls, fd, ip, &peer->tls) != 0)
+        rc = err_set(e, ERR_IO, "%s", err_string(ERR_NOMEM));
+    if (rc != 0) {
         close(fd);
         return rc;
     }
@@ -392,6 +403,8 @@ static struct peer *get_connection(struct peer_pool *p, const struct peer_addres
         strcpy(peer->address, to->address);
         peer->reconnect_ms = 0;
     }
+    if (peer->tls == NULL && *p->options.tls != NULL)
+        disconnect(peer); /* A reload has enabled TLS. */
     if (peer->state == PEER_CLOSED && peer->reconnect_ms > now_ms(p))
         return NULL;
     if (peer->state == PEER_CLOSED && connect_peer(peer, &e) != 0) {

@@ -61,7 +61,7 @@ struct local_node {
     struct local_snapshot snapshot;
     struct buf own_addresses; /* See publish_nodes. */
     uint64_t nodes_version;   /* The version of the node list that DNS and the modules have. */
-    char address[LISTEN_TEXT_MAX];
+    char address[LISTEN_TEXT_MAX], ip[LISTEN_TEXT_MAX];
     char name[HOST_NAME_SIZE];
 };
 

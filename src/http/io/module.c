@@ -1,13 +1,10 @@
-/* The TLS key may be readable only by root, so it is read before privileges are dropped. The server starts after the
- * stored instances and the service files are loaded, because it indexes the whole registry once. */
+/* The server starts after the stored instances and the service files are loaded, because it indexes the registry. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/log.h"
 #include "http/io/module.h"
 #include "http/io/server.h"
 #include "http/options.h"
@@ -15,16 +12,11 @@
 #include "net/sockets.h"
 #include "net/tls.h"
 #include "notify/io/module.h"
-#include "sys/secret.h"
-
-#define FILE_MAX (1024 * 1024) /* maximum size of a PEM file, in bytes */
 
 struct http_state {
     struct module_env *env;
     struct httpd *httpd;
-    struct httpd_tls tls;         /* wiped after the startup */
-    const char *certificate_path; /* NULL without HTTPS */
-    uint64_t certificate_digest, certificate_expiry_us;
+    struct httpd_tls *tls; /* borrowed from httpd; NULL without HTTPS */
     char address[ADDRESS_TEXT_MAX];
 };
 
@@ -33,30 +25,16 @@ static bool is_enabled(const struct config *c)
     return http_config(c)->n_listen + http_config(c)->n_tls_listen > 0;
 }
 
-static int read_tls_files(void *self, struct module_env *env, struct err *e)
+static int load(struct config *c, void **files, struct err *e)
 {
-    struct http_state *s = self;
-    const struct config_http *c = http_config(env->config);
-    size_t len;
-    if (c->n_tls_listen == 0)
-        return 0;
-    s->certificate_path = c->tls_cert;
-    s->certificate_digest = netconf_file_digest(c->tls_cert);
-    int rc = secret_load(c->tls_cert, "tls_cert", FILE_MAX, false, &s->tls.certificate, &len, e);
-    if (rc == 0)
-        rc = secret_load(c->tls_key, "tls_key", FILE_MAX, true, &s->tls.key, &len, e);
-    if (rc == 0 && c->tls_client_ca != NULL)
-        rc = secret_load(c->tls_client_ca, "tls_client_ca", FILE_MAX, false, &s->tls.client_ca, &len, e);
-    return rc;
+    return http_config(c)->n_tls_listen > 0 ? httpd_tls_load(c, (struct httpd_tls **)files, e) : 0;
 }
 
-static void wipe_tls_files(void *self)
+static int check(const void *self, const void *files, struct err *e)
 {
-    struct http_state *s = self;
-    secret_free(s->tls.certificate);
-    secret_free(s->tls.key);
-    secret_free(s->tls.client_ca);
-    s->tls = (struct httpd_tls){.certificate = NULL};
+    const struct httpd_tls *old = ((const struct http_state *)self)->tls, *tls = files;
+    bool is_working = old != NULL && tls_check(old->parsed, NULL, NULL) == 0;
+    return tls != NULL && is_working ? tls_check(tls->parsed, NULL, e) : 0;
 }
 
 static int listen_to(struct http_state *s, const struct socket_list *list, bool is_tls)
@@ -94,34 +72,27 @@ static void set_address(struct http_state *s)
     }
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
-{
-    struct http_state *s = self;
-    bool has_tls = s->certificate_path != NULL;
-    s->env = env;
-    s->certificate_expiry_us = has_tls ? tls_certificate_expiry_us(s->tls.certificate) : 0;
-    set_address(s);
-    int rc = httpd_new(env, s->address, has_tls ? &s->tls : NULL, &s->httpd, e);
-    wipe_tls_files(s);
-    if (rc != 0)
-        return rc;
-    httpd_configure(s->httpd, env->config, env->tokens);
-    rc = listen_to(s, &env->sockets->http, false);
-    return rc == 0 ? listen_to(s, &env->sockets->http_tls, true) : rc;
-}
-
-/* Tools that renew certificates usually request a reload, but the server may no longer be able to read the key. */
 static void reloaded(void *self, const void *files)
 {
     struct http_state *s = self;
-    httpd_configure(s->httpd, s->env->config, s->env->tokens);
-    uint64_t digest = s->certificate_digest != 0 ? netconf_file_digest(s->certificate_path) : 0;
-    if (digest != 0 && digest != s->certificate_digest) {
-        log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "reason",
-                  "the certificate file changed, but a reload does not read it; "
-                  "restart the server or run rollcalld --replace",
-                  NULL);
+    if (files != NULL) {
+        s->tls = (struct httpd_tls *)(uintptr_t)files;
+        httpd_set_tls(s->httpd, s->tls);
     }
+    httpd_configure(s->httpd, s->env->config, s->env->tokens);
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct http_state *s = self;
+    s->env = env;
+    set_address(s);
+    int rc = httpd_new(env, s->address, &s->httpd, e);
+    if (rc != 0)
+        return rc;
+    reloaded(s, files);
+    rc = listen_to(s, &env->sockets->http, false);
+    return rc == 0 ? listen_to(s, &env->sockets->http_tls, true) : rc;
 }
 
 static void on_event(void *self, enum module_event event)
@@ -135,8 +106,8 @@ static void on_event(void *self, enum module_event event)
         httpd_nodes_changed(s->httpd);
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
-    else if (event == MODULE_CERTIFICATE_CHECK)
-        alerting_check_certificate(s->env->alerting, "HTTPS certificate", s->certificate_expiry_us);
+    else if (event == MODULE_CERTIFICATE_CHECK && s->tls != NULL)
+        alerting_check_certificate(s->env->alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
 }
 
 static void on_change(void *self, const struct effect *change)
@@ -176,7 +147,9 @@ const struct module http_module = {
     .size = sizeof(struct http_state),
     .stage = MODULE_STAGE_RESTORED,
     .is_enabled = is_enabled,
-    .open = read_tls_files,
+    .load = load,
+    .unload = httpd_tls_unref,
+    .check = check,
     .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
@@ -185,5 +158,4 @@ const struct module http_module = {
     .status = status,
     .collect = collect,
     .stop = stop,
-    .fini = wipe_tls_files,
 };

@@ -17,6 +17,7 @@
 #include "http/cache.h"
 #include "http/consul/ids.h"
 #include "http/io/server_private.h"
+#include "net/sockets.h"
 #include "notify/io/module.h"
 #include "sys/random.h"
 
@@ -60,26 +61,25 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     (void)MHD_run(CONTAINER_OF(io, struct httpd_daemon, io)->mhd);
 }
 
-static int start_daemon(struct httpd *h, int which, const struct httpd_tls *tls)
+/* libmicrohttpd requires a source of certificates, but peer_start_tls replaces it in each connection. */
+static int no_certificate(void)
+{
+    return -1;
+}
+
+static int start_daemon(struct httpd *h, int which)
 {
     struct httpd_daemon *d = &h->daemons[which];
-    struct MHD_OptionItem tls_options[] = {
-        {MHD_OPTION_HTTPS_MEM_CERT, 0, tls != NULL ? (void *)(uintptr_t)tls->certificate : NULL},
-        {MHD_OPTION_HTTPS_MEM_KEY, 0, tls != NULL ? (void *)(uintptr_t)tls->key : NULL},
-        {tls != NULL && tls->client_ca != NULL ? MHD_OPTION_HTTPS_MEM_TRUST : MHD_OPTION_END, 0,
-         tls != NULL ? (void *)(uintptr_t)tls->client_ca : NULL},
-        {MHD_OPTION_END, 0, NULL}};
-    if (tls == NULL)
-        tls_options[0].option = MHD_OPTION_END;
+    bool is_tls = which == DAEMON_TLS;
     d->httpd = h;
     d->mhd = MHD_start_daemon(
-        MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET | (tls != NULL ? MHD_USE_TLS : 0), 0, NULL,
-        NULL, exchange_request, h, MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h, MHD_OPTION_NOTIFY_COMPLETED,
+        MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET | (is_tls ? MHD_USE_TLS : 0), 0, NULL, NULL,
+        exchange_request, h, MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h, MHD_OPTION_NOTIFY_COMPLETED,
         exchange_completed, h, MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)MEMORY_LIMIT, MHD_OPTION_CONNECTION_LIMIT, 1000000U, MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
-        MHD_OPTION_ARRAY, tls_options, MHD_OPTION_END);
+        is_tls ? MHD_OPTION_HTTPS_CERT_CALLBACK : MHD_OPTION_END, no_certificate, MHD_OPTION_END);
     if (d->mhd == NULL)
-        return tls != NULL ? ERR_BADARG : ERR_NOMEM;
+        return ERR_NOMEM;
     ev_io_init(&d->io, on_ready, MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, EV_READ);
     ev_io_start(h->loop, &d->io);
     return 0;
@@ -175,8 +175,7 @@ void httpd_finish(struct httpd *h)
 
 /* ── lifecycle ── */
 
-int httpd_new(struct module_env *env, const char *address, const struct httpd_tls *tls, struct httpd **out,
-              struct err *e)
+int httpd_new(struct module_env *env, const char *address, struct httpd **out, struct err *e)
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
@@ -217,14 +216,12 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
     if (rc == 0 && (h->server.cache = http_cache_new(random_u64())) == NULL)
         rc = ERR_NOMEM;
     if (rc == 0)
-        rc = start_daemon(h, DAEMON_PLAIN, NULL);
-    if (rc == 0 && tls != NULL)
-        rc = start_daemon(h, DAEMON_TLS, tls);
-    h->requires_client_cert = tls != NULL && tls->client_ca != NULL;
+        rc = start_daemon(h, DAEMON_PLAIN);
+    if (rc == 0 && env->sockets->http_tls.n > 0)
+        rc = start_daemon(h, DAEMON_TLS);
     if (rc != 0) {
         httpd_free(h);
-        return err_set(e, rc, "http: %s",
-                       rc == ERR_BADARG ? "cannot load the TLS certificate and key" : err_string(rc));
+        return err_set(e, rc, "http: %s", err_string(rc));
     }
     h->last_id = core_add_reply_handler(env->core, on_reply, h); /* returns the base for this module's request IDs */
     *out = h;
@@ -238,6 +235,8 @@ void httpd_free(struct httpd *h)
     listeners_fini(&h->listeners);
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_drop(exchange); /* MHD cannot stop with suspended connections */
+    LIST_FOR_EACH (struct http_connection, p, &h->handshaking, handshaking)
+        peer_close(p);
     for (int i = 0; i < N_DAEMONS; i++) {
         if (h->daemons[i].mhd != NULL) {
             ev_io_stop(h->loop, &h->daemons[i].io);
@@ -249,12 +248,15 @@ void httpd_free(struct httpd *h)
     http_waiters_fini(&h->waiters);
     map_fini(&h->pending);
     peers_fini(h);
+    httpd_tls_unref(h->tls);
     free(h);
 }
 
 void httpd_configure(struct httpd *h, const struct config *c, const struct access_tokens *tokens)
 {
     h->config = http_config(c);
+    h->admission.limit = h->config->clients;
+    h->admission.source_limit = h->config->clients_per_address;
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;

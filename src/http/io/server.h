@@ -23,15 +23,22 @@
 
 struct httpd;
 
-struct httpd_tls { /* PEM strings, which the TLS library copies */
-    char *certificate, *key;
-    char *client_ca; /* NULL if client certificates are not required */
+/* The HTTPS certificate, key and client CAs. Each connection holds a reference, so a reload can replace them. */
+struct httpd_tls {
+    unsigned refs;
+    struct tls *parsed; /* for tls_check and tls_expiry_us */
+    struct gnutls_certificate_credentials_st *credentials;
+    bool requires_client_cert;
 };
+/* Returns 0, ERR_NOMEM, ERR_IO or ERR_BADARG. The caller releases `*out` even after an error. */
+int httpd_tls_load(const struct config *c, struct httpd_tls **out, struct err *e) MUST_CHECK;
+void httpd_tls_unref(void *tls); /* accepts NULL */
+/* Takes a reference to `tls` and uses it for new connections, and to verify the clients of existing ones. */
+void httpd_set_tls(struct httpd *h, struct httpd_tls *tls);
 
-/* Borrows `env` and `address`, the IP address that is reported for this node. `tls` is NULL without HTTPS listeners.
- * Call httpd_configure before httpd_listen. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable certificate. */
-int httpd_new(struct module_env *env, const char *address, const struct httpd_tls *tls, struct httpd **out,
-              struct err *e) MUST_CHECK;
+/* Borrows `env` and `address`, the IP address that is reported for this node. Call httpd_configure, and for HTTPS
+ * httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
+int httpd_new(struct module_env *env, const char *address, struct httpd **out, struct err *e) MUST_CHECK;
 /* Closes all connections. Call it before core_free. Accepts NULL. */
 void httpd_free(struct httpd *h);
 /* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. Returns 0 or ERR_NOMEM. */

@@ -39,11 +39,19 @@ static void finish(struct exchange *x)
     resume(x);
 }
 
+static void update_rank(struct exchange *x, bool is_write)
+{
+    const char *token = access_is_authenticated(&x->call.access) ? access_name(&x->call.access) : NULL;
+    admission_use(&x->httpd->admission, &x->peer->admission, token != NULL || is_write ? RANK_TRUSTED : RANK_READER,
+                  token);
+}
+
 /* Submits the handler's event. If memory is short, the core may deliver the result before core_event returns. */
 static void submit_event(struct exchange *x)
 {
     struct httpd *h = x->httpd;
     struct event ev = x->call.event;
+    update_rank(x, ev.type != EVENT_SYNC);
     x->id = ++h->last_id;
     ev.request = x->id;
     map_insert(&h->pending, &x->node, x->id);
@@ -187,6 +195,7 @@ void *exchange_new(void *httpd, const char *target, struct MHD_Connection *conne
     x->connection = connection;
     x->peer = info->socket_context;
     x->peer->exchange = x;
+    list_remove(&x->peer->handshaking);
     x->target = strdup(target);
     http_waiter_init(&x->waiter);
     list_init(&x->queue_link);
@@ -278,9 +287,10 @@ void exchange_begin(struct exchange *x)
         (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
     else if (x->body.failed)
         (void)http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    else if (!peer_verify(x->peer, x->connection))
+    else if (!peer_verify(x->peer))
         (void)http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
     else if (http_call_begin(call, &x->httpd->server, &x->request)) {
+        update_rank(x, false);
         exchange_run(x, NULL, false);
         return;
     }
@@ -314,7 +324,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
 {
     struct exchange *x = *exchange;
     struct httpd *h = httpd;
-    if (x == NULL || x->target == NULL)
+    if (x == NULL || x->target == NULL || x->peer->is_closed)
         return MHD_NO;
     if (x->request.method_name == NULL) {
         read_headers(x, method);
@@ -356,6 +366,8 @@ static void cancel_waits(struct exchange *x)
 void exchange_reauthorize(struct exchange *x)
 {
     bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
+    if (!is_sent && !peer_verify(x->peer))
+        peer_close(x->peer);
     if (is_sent || x->call.route == NULL || http_call_authorize(&x->call))
         return;
     if (x->id != 0)

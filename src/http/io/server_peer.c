@@ -4,8 +4,8 @@
  * suspended. Each connection therefore has a deadline for its next complete request, and a separate epoll set reports
  * disconnects. To end a connection, the server shuts the socket down and lets the library close it.
  *
- * A connection over the total or per-address limit gets 429. If file descriptors run out, a reserved one is used to
- * send 503. An allocation failure closes the connection. */
+ * At a connection limit, net/admission.h chooses a connection to evict. If file descriptors run out, a reserved one is
+ * used to send 503. An allocation failure closes the connection. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <netinet/in.h>
@@ -16,7 +16,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/hash.h"
 #include "http/io/server_private.h"
 #include "net/acl.h"
 #include "net/sockopt.h"
@@ -32,75 +31,35 @@
 static const char too_many[] = REFUSAL("429 Too Many Requests", "too many connections\n", "21");
 static const char no_descriptor[] = REFUSAL("503 Service Unavailable", "no more file descriptors\n", "25");
 
-/* ── addresses ── */
-
-/* Extracts the IP address. Returns false for a Unix socket. */
-static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
-{
-    memset(out, 0, 16);
-    if (from->ss_family == AF_INET)
-        memcpy(out, &((const struct sockaddr_in *)from)->sin_addr, 4);
-    else if (from->ss_family == AF_INET6)
-        memcpy(out, &((const struct sockaddr_in6 *)from)->sin6_addr, 16);
-    return from->ss_family == AF_INET || from->ss_family == AF_INET6;
-}
-
-static struct httpd_source *source_find(struct httpd *h, const uint8_t address[16], uint64_t hash)
-{
-    MAP_FOR_EACH_HASH (struct httpd_source, s, &h->sources, node, hash)
-        if (memcmp(s->address, address, 16) == 0)
-            return s;
-    return NULL;
-}
-
-/* Increments the connection count of an address. Returns NULL without counting if out of memory. */
-static struct httpd_source *source_ref(struct httpd *h, const uint8_t address[16])
-{
-    uint64_t hash = hash_bytes(address, 16, h->key);
-    struct httpd_source *s = source_find(h, address, hash);
-    if (s == NULL && (s = calloc(1, sizeof(*s))) != NULL) {
-        memcpy(s->address, address, 16);
-        map_insert(&h->sources, &s->node, hash);
-    }
-    if (s != NULL)
-        s->n++;
-    return s;
-}
-
-static void source_unref(struct httpd *h, struct httpd_source *s)
-{
-    if (s != NULL && --s->n == 0) {
-        map_remove(&h->sources, &s->node);
-        free(s);
-    }
-}
-
 /* ── accepting ── */
 
-static void refuse(struct httpd *h, int fd, bool is_tls, const char *response)
+void peer_refused(void *httpd, int fd, int daemon)
 {
+    struct httpd *h = httpd;
     char unread[2048];
     /* Read pending input first. Closing with unread data would reset the connection and discard the response. */
     (void)!recv(fd, unread, sizeof(unread), MSG_DONTWAIT);
-    if (!is_tls)
-        (void)!send(fd, response, strlen(response), MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (daemon != DAEMON_TLS)
+        (void)!send(fd, no_descriptor, strlen(no_descriptor), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
     h->counts.refused++;
 }
 
-void peer_refused(void *httpd, int fd, int daemon)
+void peer_close(struct http_connection *p)
 {
-    refuse(httpd, fd, daemon == DAEMON_TLS, no_descriptor);
+    (void)shutdown(p->fd, SHUT_RDWR);
+    if (handshake_cancel(&p->handshake))
+        MHD_resume_connection(p->connection);
+    p->is_closed = p->httpd->must_run = true;
 }
 
-static bool is_full(struct httpd *h, const struct sockaddr_storage *from)
+static void on_evicted(struct admission_entry *entry)
 {
-    uint8_t address[16];
-    if (h->counts.open >= h->config->clients)
-        return true;
-    const struct httpd_source *s =
-        address_of(from, address) ? source_find(h, address, hash_bytes(address, 16, h->key)) : NULL;
-    return s != NULL && s->n >= h->config->clients_per_address;
+    struct http_connection *p = CONTAINER_OF(entry, struct http_connection, admission);
+    if (p->tls == NULL && (p->exchange == NULL || !p->exchange->is_received))
+        (void)!send(p->fd, too_many, strlen(too_many), MSG_NOSIGNAL | MSG_DONTWAIT);
+    p->httpd->counts.refused++;
+    peer_close(p);
 }
 
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon)
@@ -111,11 +70,8 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
     /* This fails harmlessly on a Unix socket. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent));
     h->must_run = true;
-    if (is_full(h, from))
-        refuse(h, fd, daemon == DAEMON_TLS, too_many);
-    else
-        /* MHD_add_connection closes the socket on failure */
-        (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
+    /* MHD_add_connection closes the socket on failure */
+    (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
 }
 
 /* ── connection lifecycle ── */
@@ -129,20 +85,20 @@ void peer_arm_timeout(struct http_connection *p)
 static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
 {
     int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-    struct sockaddr_storage from = {.ss_family = AF_UNIX};
-    socklen_t len = sizeof(from);
-    uint8_t address[16];
     struct http_connection *p = calloc(1, sizeof(*p));
     if (p == NULL) {
         (void)shutdown(fd, SHUT_RDWR);
         return;
     }
-    *p = (struct http_connection){.httpd = h, .fd = fd, .client.is_http = true};
+    *p = (struct http_connection){.httpd = h, .fd = fd, .connection = connection, .client.is_http = true};
     wheel_entry_init(&p->deadline);
     peer_arm_timeout(p);
-    if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address))
-        p->source = source_ref(h, address);
+    list_init(&p->handshaking);
     acl_identify(fd, &p->client);
+    if (admission_add(&h->admission, &p->admission, p->client.address) != 0)
+        peer_close(p);
+    if (peer_is_tls(connection))
+        peer_start_tls(p);
     struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
     (void)epoll_ctl(h->hangups, EPOLL_CTL_ADD, fd, &ev); /* on failure, the next send detects a disconnect */
     h->counts.accepted++;
@@ -158,7 +114,10 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
         start(h, connection, peer);
     } else if (p != NULL) {
         wheel_disarm(&h->deadlines, &p->deadline);
-        source_unref(h, p->source);
+        admission_remove(&h->admission, &p->admission);
+        handshake_cancel(&p->handshake);
+        list_remove(&p->handshaking);
+        httpd_tls_unref(p->tls);
         (void)epoll_ctl(h->hangups, EPOLL_CTL_DEL, p->fd, NULL);
         h->counts.open--;
         free(p);
@@ -174,8 +133,7 @@ void peers_expire(struct httpd *h)
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);
         h->counts.timed_out += p->exchange != NULL && !p->is_hung_up; /* excludes idle and disconnected clients */
-        (void)shutdown(p->fd, SHUT_RDWR);
-        h->must_run = true;
+        peer_close(p);
     }
 }
 
@@ -201,8 +159,10 @@ static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
 int peers_init(struct httpd *h)
 {
     wheel_init(&h->deadlines, h->server.time->now_ms);
+    list_init(&h->handshaking);
+    handshakes_init(&h->handshakes, h->loop, peer_handshake);
     h->hangups = epoll_create1(EPOLL_CLOEXEC);
-    if (h->hangups < 0 || map_init(&h->sources) != 0)
+    if (h->hangups < 0 || admission_init(&h->admission, on_evicted) != 0)
         return ERR_NOMEM;
     ev_io_init(&h->on_hangup, on_hangup, h->hangups, EV_READ);
     ev_io_start(h->loop, &h->on_hangup);
@@ -215,5 +175,6 @@ void peers_fini(struct httpd *h)
         ev_io_stop(h->loop, &h->on_hangup);
         close(h->hangups);
     }
-    map_fini(&h->sources);
+    admission_fini(&h->admission);
+    handshakes_fini(&h->handshakes);
 }

@@ -16,6 +16,8 @@
 #include "http/options.h"
 #include "http/waiters.h"
 #include "net/accept.h"
+#include "net/admission.h"
+#include "net/handshakes.h"
 
 enum { DAEMON_PLAIN, DAEMON_TLS, N_DAEMONS };
 
@@ -25,23 +27,21 @@ struct httpd_daemon {
     struct httpd *httpd;
 };
 
-/* Number of open connections from one client address. */
-struct httpd_source {
-    struct map_node node;
-    uint8_t address[16];
-    uint32_t n;
-};
-
 /* A client connection. It exists between libmicrohttpd's start and close notifications. */
 struct http_connection {
     struct httpd *httpd;
     int fd;
     struct wheel_entry deadline; /* request timeout; armed until a complete request arrives */
-    struct httpd_source *source; /* per-address connection counter, or NULL if not counted */
+    struct admission_entry admission;
+    struct MHD_Connection *connection;
+    struct httpd_tls *tls;      /* NULL for plain HTTP */
+    struct handshake handshake; /* the connection is suspended while this waits */
+    struct list handshaking;    /* in httpd->handshaking until the first request starts */
     struct access_client client;
-    struct exchange *exchange; /* the request that is being answered */
-    bool is_verified;          /* the client certificate is valid or not required */
-    bool is_hung_up;           /* the client has closed at least its sending side */
+    bool is_closed;               /* by peer_close */
+    struct exchange *exchange;    /* the request that is being answered */
+    uint64_t verified_generation; /* httpd->tls_generation when the client certificate was last found valid */
+    bool is_hung_up;              /* the client has closed at least its sending side */
 };
 
 /* A request and its response. */
@@ -77,15 +77,20 @@ struct httpd {
     struct listeners listeners; /* each listener's `kind` is an index into `daemons` */
     struct http_waiters waiters;
     struct wheel deadlines;
-    struct map sources, pending;
-    struct list exchanges, run_queue;
+    struct admission admission;
+    struct handshakes handshakes;
+    struct httpd_tls *tls;
+    uint64_t tls_generation;
+    struct http_connection *stepping; /* the connection whose handshake may read now */
+    unsigned reads_left;              /* for `stepping` */
+    struct map pending;
+    struct list exchanges, run_queue, handshaking;
     uint64_t last_id, key;
     size_t request_bytes, response_bytes; /* total sizes of the buffered bodies */
     uint64_t busy_since_ms;               /* clock_mono_ms at the first request of this loop iteration, or 0 */
     int hangups;                          /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
-    bool requires_client_cert; /* TLS clients must present a certificate */
-    bool must_run;             /* a connection was added, resumed or shut down, so MHD_run is due */
+    bool must_run; /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;
 };
 
@@ -103,12 +108,15 @@ void peer_refused(void *httpd, int fd, int daemon);
 /* libmicrohttpd callback for the start and the close of a connection. */
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode code);
 void peer_arm_timeout(struct http_connection *p); /* starts the timeout for the next complete request */
+void peer_close(struct http_connection *p);       /* makes libmicrohttpd close the connection when it next runs */
 void peers_expire(struct httpd *h);               /* shuts down connections whose deadline has passed */
 
 /* server_tls.c */
+void peer_start_tls(struct http_connection *p);
+void peer_handshake(struct handshake *handshake); /* the callback of httpd->handshakes */
 bool peer_is_tls(struct MHD_Connection *connection);
 /* Returns false if the connection requires a client certificate and has no valid one. */
-bool peer_verify(struct http_connection *p, struct MHD_Connection *connection);
+bool peer_verify(struct http_connection *p);
 
 /* server_exchange.c: libmicrohttpd callbacks for the start, the data and the end of a request. */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);

@@ -1,9 +1,58 @@
-/* Verifies client certificates. libmicrohttpd requests one if [http] tls_client_ca is set, but does not verify it. */
+/* Adds what libmicrohttpd lacks to its GnuTLS sessions: replaceable certificates, verification of client certificates,
+ * and a limit on handshake work. The library would run all ready handshakes at once, so until the first request, a read
+ * outside the connection's turn suspends the connection. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include <errno.h>
 #include <gnutls/gnutls.h>
+#include <stdlib.h>
 
 #include "http/io/server_private.h"
+#include "net/tls.h"
+#include "sys/secret.h"
+
+#define READS_PER_STEP 32 /* GnuTLS reads twice per record */
+
+int httpd_tls_load(const struct config *config, struct httpd_tls **out, struct err *e)
+{
+    const struct config_http *c = http_config(config);
+    const char *ca = c->tls_client_ca;
+    struct httpd_tls *t = *out = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    *t = (struct httpd_tls){.refs = 1, .requires_client_cert = ca != NULL};
+    int rc = secret_check(c->tls_key, "tls_key", e);
+    if (rc == 0) /* Any CA file avoids parsing the system trust store. */
+        rc = tls_new(&(struct tls_files){.ca = ca != NULL ? ca : c->tls_cert, .cert = c->tls_cert, .key = c->tls_key},
+                     &t->parsed, e);
+    if (rc != 0)
+        return rc;
+    rc = gnutls_certificate_allocate_credentials(&t->credentials);
+    if (rc >= 0)
+        rc = gnutls_certificate_set_x509_key_file(t->credentials, c->tls_cert, c->tls_key, GNUTLS_X509_FMT_PEM);
+    if (rc >= 0 && ca != NULL)
+        rc = gnutls_certificate_set_x509_trust_file(t->credentials, ca, GNUTLS_X509_FMT_PEM);
+    return rc >= 0 ? 0 : err_set(e, ERR_BADARG, "cannot load the TLS files of [http]: %s", gnutls_strerror(rc));
+}
+
+void httpd_tls_unref(void *tls)
+{
+    struct httpd_tls *t = tls;
+    if (t == NULL || --t->refs > 0)
+        return;
+    if (t->credentials != NULL)
+        gnutls_certificate_free_credentials(t->credentials);
+    tls_free(t->parsed);
+    free(t);
+}
+
+void httpd_set_tls(struct httpd *h, struct httpd_tls *tls)
+{
+    tls->refs++;
+    httpd_tls_unref(h->tls);
+    h->tls = tls;
+    h->tls_generation++;
+}
 
 static gnutls_session_t session_of(struct MHD_Connection *connection)
 {
@@ -16,12 +65,66 @@ bool peer_is_tls(struct MHD_Connection *connection)
     return session_of(connection) != NULL;
 }
 
-bool peer_verify(struct http_connection *p, struct MHD_Connection *connection)
+static ssize_t pull(void *arg, void *to, size_t cap)
 {
+    struct http_connection *p = arg;
+    struct httpd *h = p->httpd;
+    if (p->is_closed)
+        return 0;
+    if (list_is_empty(&p->handshaking))
+        return recv(p->fd, to, cap, 0);
+    if (h->stepping == p && h->reads_left > 0) {
+        h->reads_left--;
+        ssize_t n = recv(p->fd, to, cap, 0);
+        if (n >= 0 || errno != EAGAIN)
+            return n;
+        h->reads_left = 0;
+    }
+    if (p->handshake.scheduler == NULL) {
+        MHD_suspend_connection(p->connection);
+        handshake_wait(&h->handshakes, &p->handshake, p->fd, EV_READ, p->admission.source);
+    }
+    errno = EAGAIN;
+    return -1;
+}
+
+void peer_handshake(struct handshake *handshake)
+{
+    struct http_connection *p = CONTAINER_OF(handshake, struct http_connection, handshake);
+    struct httpd *h = p->httpd;
+    h->stepping = p;
+    h->reads_left = READS_PER_STEP;
+    MHD_resume_connection(p->connection);
+    (void)MHD_run(h->daemons[DAEMON_TLS].mhd);
+    h->stepping = NULL;
+}
+
+void peer_start_tls(struct http_connection *p)
+{
+    gnutls_session_t session = session_of(p->connection);
+    void *read_arg, *write_arg;
+    p->tls = p->httpd->tls;
+    p->tls->refs++;
+    list_push(&p->httpd->handshaking, &p->handshaking);
+    (void)gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, p->tls->credentials); /* or the handshake fails */
+    if (p->tls->requires_client_cert)
+        gnutls_certificate_server_set_request(session, GNUTLS_CERT_REQUEST);
+    gnutls_transport_get_ptr2(session, &read_arg, &write_arg);
+    gnutls_transport_set_ptr2(session, p, write_arg);
+    gnutls_transport_set_pull_function(session, pull);
+}
+
+bool peer_verify(struct http_connection *p)
+{
+    const struct httpd *h = p->httpd;
     unsigned status = 0;
-    if (!p->httpd->requires_client_cert || p->is_verified)
+    if (p->tls == NULL || !h->tls->requires_client_cert || p->verified_generation == h->tls_generation)
         return true;
-    gnutls_session_t session = session_of(connection);
-    p->is_verified = session == NULL || (gnutls_certificate_verify_peers2(session, &status) == 0 && status == 0);
-    return p->is_verified;
+    gnutls_session_t session = session_of(p->connection);
+    /* The current CAs apply, also to a connection from before a reload. */
+    if (gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, h->tls->credentials) == 0 &&
+        gnutls_certificate_verify_peers2(session, &status) == 0 && status == 0)
+        p->verified_generation = h->tls_generation;
+    (void)gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, p->tls->credentials);
+    return p->verified_generation == h->tls_generation;
 }

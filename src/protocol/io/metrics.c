@@ -7,11 +7,13 @@ static const struct metric rows[] = {
     {"maxclients", NULL, "Maximum number of protocol connections.", AT(max_open)},
     {"watching_clients", "rollcall_watchers", "Protocol connections that watch for changes.", AT(watching)},
     {"accepted_total", NULL, "Protocol connections accepted.", AT(accepted)},
-    {"refused_total", "rollcall_clients_refused_total", "Protocol connections rejected at the limit.", AT(refused)},
+    {"refused_total", "rollcall_clients_refused_total", "Protocol connections closed at the limit.", AT(refused)},
     {"requests_total", "rollcall_requests_total", "Protocol requests received.", AT(requests)},
     {"slow_watchers_total", NULL, "Watchers dropped for reading too slowly.", AT(slow_watchers)},
     {"framing_errors_total", NULL, "Requests with invalid framing.", AT(framing_errors)},
     {"auth_failures_total", NULL, "Failed authentication attempts.", AT(auth_failures)},
+    {"cleartext_clients", NULL, "Open protocol connections over TCP without TLS.", AT(cleartext)},
+    {"tls_failures_total", NULL, "Failed TLS handshakes and rejected cleartext connections.", AT(tls_failures)},
 };
 const struct metric_table protocol_metrics = METRIC_TABLE(INFO_CLIENTS, rows);
 

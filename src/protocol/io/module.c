@@ -4,14 +4,18 @@
 
 #include <stdlib.h>
 
+#include "base/log.h"
 #include "net/sockets.h"
+#include "net/tls.h"
 #include "notify/io/module.h"
 #include "protocol/io/server.h"
+#include "sys/secret.h"
 
 struct protocol_state {
     struct module_env *env;
     struct protocol_server *server; /* NULL once the module has stopped */
     struct command_notifiers notifiers;
+    struct tls *tls; /* the loaded files, or NULL */
 };
 
 /* ── NOTIFY TEST ── */
@@ -64,6 +68,29 @@ static void start_test(void *self, const char *name, uint64_t request)
 
 /* ── module ── */
 
+static int load(struct config *c, void **files, struct err *e)
+{
+    const struct tls_files paths = {
+        .ca = c->registry.tls_ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
+    if (paths.cert == NULL)
+        return 0;
+    int rc = secret_check(paths.key, "tls_key", e);
+    return rc == 0 ? tls_new(&paths, (struct tls **)files, e) : rc;
+}
+
+static void unload(void *tls)
+{
+    tls_free(tls);
+}
+
+/* If the certificate in use is invalid too, the reload proceeds, because it may revoke a token. */
+static int check(const void *self, const void *tls, struct err *e)
+{
+    const struct protocol_state *p = self;
+    bool is_working = p->tls == NULL || tls_check(p->tls, p->env->node_ip, NULL) == 0;
+    return tls != NULL && is_working ? tls_check(tls, p->env->node_ip, e) : 0;
+}
+
 static void reloaded(void *self, const void *files)
 {
     struct protocol_state *p = self;
@@ -71,6 +98,12 @@ static void reloaded(void *self, const void *files)
     const struct protocol_limits limits = {
         .clients = c->registry.clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
     protocol_server_configure(p->server, &limits, &c->registry.options, p->env->tokens);
+    p->tls = (struct tls *)(uintptr_t)files;
+    p->env->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;
+    protocol_server_set_tls(p->server, p->tls, p->tls != NULL && c->registry.tls_mode == CONFIG_TLS_REQUIRE);
+    struct err e;
+    if (p->tls != NULL && tls_check(p->tls, p->env->node_ip, &e) != 0) /* not fatal, because DNS still works */
+        log_event(LOG_LEVEL_ERROR, "certificate_invalid", "reason", e.text, NULL);
 }
 
 static int start(void *self, struct module_env *env, const void *files, struct err *e)
@@ -99,6 +132,8 @@ static void on_event(void *self, enum module_event event)
         protocol_server_pause(p->server, event == MODULE_PAUSE);
     else if (event == MODULE_FINISH)
         protocol_server_finish(p->server);
+    else if (event == MODULE_CERTIFICATE_CHECK && p->tls != NULL)
+        alerting_check_certificate(p->env->alerting, "registry certificate", tls_expiry_us(p->tls));
 }
 
 static void status(const void *self, struct module_status *out)
@@ -126,6 +161,9 @@ static void stop(void *self)
 const struct module protocol_module = {
     .size = sizeof(struct protocol_state),
     .stage = MODULE_STAGE_CORE,
+    .load = load,
+    .unload = unload,
+    .check = check,
     .start = start,
     .reloaded = reloaded,
     .on_event = on_event,

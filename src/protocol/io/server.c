@@ -12,9 +12,8 @@
  * For fairness, requests get RUN_MS per iteration. The core also limits the number of writes, because most of their
  * cost comes later. Connections with requests left over queue in `resuming`, which is served in order before new input.
  *
- * When the client limit is reached or file descriptors run out, a new client receives an error and is disconnected; the
- * latter case uses a spare descriptor. At the client limit, the oldest unauthenticated connection is evicted first, so
- * that an attacker cannot occupy all slots. */
+ * When file descriptors run out, a spare one is used to send a new client an error. At the client limit,
+ * net/admission.h chooses a connection to evict. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "protocol/io/server.h"
@@ -30,6 +29,7 @@
 #include "protocol/io/server_private.h"
 
 #define SLOTS_MIN       16
+#define CLIENTS_MAX     ((7U << CONN_SLOT_BITS) / 8) /* leaves slots for ADMISSION_RESERVE */
 #define NO_SLOT         UINT32_MAX
 #define RUN_MS          10 /* request time budget per loop iteration; bounds the delay of lease expiry and other work */
 #define SEQ_MASK        ((1ULL << REPLY_SEQ_BITS) - 1)
@@ -63,7 +63,7 @@ static int grow_slots(struct protocol_server *c)
 }
 
 /* Creates a connection in a free slot. On success, the connection owns `fd`. */
-static int add_client(struct protocol_server *c, int fd)
+static int add_client(struct protocol_server *c, int fd, bool is_unix)
 {
     uint32_t slot;
     struct conn *conn;
@@ -78,6 +78,9 @@ static int add_client(struct protocol_server *c, int fd)
     c->slots[slot].conn = conn;
     c->n_conns++;
     c->counts.accepted++;
+    conn->is_unix = is_unix;
+    if (admission_add(&c->admission, &conn->admission, conn->client.access.address) != 0)
+        conn_release(conn);
     return 0;
 }
 
@@ -93,6 +96,7 @@ static void release_slot(struct conn *conn)
     s->next_free = c->free_slot;
     c->free_slot = conn->slot;
     c->n_conns--;
+    c->counts.cleartext -= conn->is_cleartext && !conn->is_unix;
     c->n_watching -= !list_is_empty(&conn->watching);
     c->n_streaming -= conn->is_streaming;
     conn_free(conn);
@@ -129,16 +133,25 @@ static void on_refused(void *server, int fd, int kind)
     refuse(server, fd, "-LIMIT the server has no more file descriptors; try again later\r\n");
 }
 
+static void on_evicted(struct admission_entry *entry)
+{
+    static const char reply[] = "-LIMIT too many clients; the limit is set by [registry] clients\r\n";
+    struct conn *conn = CONTAINER_OF(entry, struct conn, admission);
+
+    /* The client must not mistake the error for the reply to a request that has run. */
+    if (conn->handshake.scheduler == NULL && conn->out.len == 0 && reply_fifo_is_empty(&conn->pending) &&
+        !conn->is_streaming)
+        (void)!transport_write(conn->io.fd, conn->tls, reply, sizeof(reply) - 1, NULL);
+    conn->server->counts.refused++;
+    conn_release(conn);
+}
+
 static void on_accepted(void *server, int fd, const struct sockaddr_storage *from, socklen_t len, int kind)
 {
     struct protocol_server *c = server;
 
     tune_connection(fd);
-    if (c->n_conns >= c->limits.clients && !list_is_empty(&c->pre_auth))
-        conn_release(CONTAINER_OF(c->pre_auth.next, struct conn, pre_auth));
-    if (c->n_conns >= c->limits.clients)
-        refuse(c, fd, "-LIMIT too many clients; the limit is set by [registry] clients\r\n");
-    else if (add_client(c, fd) != 0)
+    if (add_client(c, fd, from->ss_family == AF_UNIX) != 0)
         refuse(c, fd, "-UNAVAILABLE out of memory\r\n");
 }
 
@@ -262,8 +275,10 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
     const struct core_deps *deps = core_deps(env->core);
     struct protocol_server *c = calloc(1, sizeof(*c));
 
-    if (c == NULL)
+    if (c == NULL || admission_init(&c->admission, on_evicted) != 0) {
+        free(c);
         return ERR_NOMEM;
+    }
     c->loop = env->loop;
     c->core = env->core;
     c->request_tag = core_add_reply_handler(env->core, on_reply, c);
@@ -287,7 +302,7 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
     list_init(&c->resuming);
     list_init(&c->watching);
     list_init(&c->lingering);
-    list_init(&c->pre_auth);
+    handshakes_init(&c->handshakes, c->loop, conn_handshake);
     listeners_init(&c->listeners, c->loop,
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
     ev_timer_init(&c->wake, on_wake, 0., 0.);
@@ -307,6 +322,8 @@ void protocol_server_free(struct protocol_server *c)
             release_slot(c->slots[i].conn);
     ev_timer_stop(c->loop, &c->wake);
     ev_timer_stop(c->loop, &c->linger);
+    handshakes_fini(&c->handshakes);
+    admission_fini(&c->admission);
     listeners_fini(&c->listeners);
     resp_request_fini(&c->request);
     buf_fini(&c->scratch);
@@ -318,8 +335,7 @@ void protocol_server_configure(struct protocol_server *c, const struct protocol_
                                const struct registry_options *registry, const struct access_tokens *tokens)
 {
     c->limits = *limits;
-    if (c->limits.clients > 1U << CONN_SLOT_BITS)
-        c->limits.clients = 1U << CONN_SLOT_BITS;
+    c->admission.limit = c->limits.clients = limits->clients < CLIENTS_MAX ? limits->clients : CLIENTS_MAX;
     c->shared.options = registry;
     c->shared.tokens = tokens;
     for (uint32_t i = 0; i < c->n_slots; i++)

@@ -22,7 +22,7 @@
 struct protocol_server;
 
 struct protocol_limits {
-    uint32_t clients;  /* maximum connections; further clients receive -LIMIT and are disconnected */
+    uint32_t clients;  /* maximum connections; see net/admission.h */
     size_t line_max;   /* maximum request size, in bytes */
     size_t output_max; /* maximum unsent bytes per connection; a larger reply is replaced by -LIMIT */
 };
@@ -37,6 +37,9 @@ int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
 /* Applies new settings from the next request on. Borrows `registry` and `tokens`; the old tokens must still exist. */
 void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
                                const struct registry_options *registry, const struct access_tokens *tokens);
+
+/* Borrows `tls`, which may be NULL, for new connections. If TLS is required, cleartext TCP connections close. */
+void protocol_server_set_tls(struct protocol_server *c, struct tls *tls, bool is_required);
 
 /* Sets whether the registry is still loading. Commands that read it are rejected meanwhile. */
 void protocol_server_set_starting(struct protocol_server *c, bool is_starting);
@@ -59,6 +62,7 @@ void protocol_server_flush(struct protocol_server *c);
 struct protocol_counts {
     uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* totals since startup */
     uint64_t open, watching, max_open; /* current connections, watchers and limit */
+    uint64_t cleartext, tls_failures;
 };
 void protocol_server_counts(const struct protocol_server *c, struct protocol_counts *out);
 

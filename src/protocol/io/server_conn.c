@@ -14,7 +14,6 @@
  * After a framing error, the server sends an error and closes the connection. It lingers until the client stops
  * sending, because closing with unread data would reset the connection and lose the error. A connection is also dropped
  * if memory runs out, or if its watch falls behind the change log. */
-#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,14 +48,6 @@ static void record_address(struct command_client *client, int fd)
     client->address_len = (uint8_t)from.len;
 }
 
-static void update_pre_auth(struct conn *c)
-{
-    if (c->server->shared.tokens == NULL || access_is_authenticated(&c->client.access) || c->client.is_node)
-        list_remove(&c->pre_auth);
-    else if (list_is_empty(&c->pre_auth))
-        list_push(&c->server->pre_auth, &c->pre_auth);
-}
-
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
 {
     struct conn *c = calloc(1, sizeof(*c));
@@ -69,7 +60,6 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     list_init(&c->resuming);
     list_init(&c->watching);
     list_init(&c->closing);
-    list_init(&c->pre_auth);
     buf_init(&c->in, 0);
     buf_init(&c->out, server->limits.output_max + CONN_OUTPUT_SOFT);
     reply_fifo_init(&c->pending);
@@ -77,7 +67,6 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     record_address(&c->client, fd);
     acl_identify(fd, &c->client.access);
     access_login(&c->client.access, server->shared.tokens, NULL);
-    update_pre_auth(c);
     ev_io_init(&c->io, on_ready, fd, EV_READ);
     ev_io_start(server->loop, &c->io);
     return c;
@@ -89,7 +78,9 @@ void conn_free(struct conn *c)
     list_remove(&c->resuming);
     list_remove(&c->watching);
     list_remove(&c->closing);
-    list_remove(&c->pre_auth);
+    admission_remove(&c->server->admission, &c->admission);
+    handshake_cancel(&c->handshake);
+    tls_close(c->tls);
     ev_io_stop(c->server->loop, &c->io);
     close(c->io.fd);
     buf_fini(&c->in);
@@ -135,9 +126,12 @@ static void conn_abort(struct conn *c)
 
 void conn_reauthorize(struct conn *c)
 {
-    if (!access_reload(&c->client.access, c->server->shared.tokens) && c->is_streaming)
+    if (access_reload(&c->client.access, c->server->shared.tokens) || c->client.is_node)
+        return;
+    c->has_written = false;
+    admission_demote(&c->server->admission, &c->admission);
+    if (c->is_streaming)
         conn_abort(c);
-    update_pre_auth(c);
 }
 
 /* ── requests ── */
@@ -293,6 +287,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     c->server->counts.requests++;
     outcome = command_run(cmd, &call);
     if (outcome == COMMAND_EVENT) {
+        c->has_written = true;
         run_event(c, &call.event);
         return;
     }
@@ -303,7 +298,6 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     reply_end(c, out, mark);
     c->is_ending |= outcome == COMMAND_CLOSE;
     log_auth_failure(c);
-    update_pre_auth(c);
     if (c->client.watch != watch)
         update_watchers(c);
     if (c->client.watch != watch || c->client.listing != NULL)
@@ -403,12 +397,26 @@ static size_t process_requests(struct conn *c, char *data, size_t len)
     return c->is_ending ? len : at;
 }
 
+static void update_rank(struct conn *c)
+{
+    const struct access_client *client = &c->client.access;
+    const char *token = c->client.is_node                 ? "cluster nodes"
+                        : access_is_authenticated(client) ? access_name(client)
+                                                          : NULL;
+
+    if (token != NULL || access_allows(client, RIGHT_ANY, NULL))
+        admission_use(&c->server->admission, &c->admission,
+                      token != NULL || c->has_written ? RANK_TRUSTED : RANK_READER, token);
+}
+
 /* Runs the requests in data[0..len). Returns the number of bytes consumed. */
 static size_t run_requests(struct conn *c, char *data, size_t len)
 {
     size_t done = process_requests(c, data, len);
 
     run_renewals(c->server);
+    if (done > 0)
+        update_rank(c);
     return done;
 }
 
@@ -449,6 +457,12 @@ void conn_finish(struct conn *c)
     conn_mark_dirty(c);
 }
 
+void conn_refuse(struct conn *c, const char *reply)
+{
+    buf_puts(&c->out, reply);
+    conn_finish(c);
+}
+
 void conn_resume(struct conn *c)
 {
     run_buffered(c);
@@ -464,12 +478,15 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     conn_mark_dirty(c);
     if ((events & EV_READ) == 0)
         return;
-    n = recv(io->fd, server->read_buffer, sizeof(server->read_buffer), 0);
+    if (!c->is_cleartext && c->tls == NULL && !c->is_ending && !conn_detect_tls(c))
+        return;
+    /* The buffer holds a whole TLS record, so no input remains in OpenSSL, where the event loop would miss it. */
+    n = transport_read(io->fd, c->tls, server->read_buffer, sizeof(server->read_buffer), NULL);
     if (n > 0 && !c->is_ending)
         handle_input(c, server->read_buffer, (size_t)n);
-    else if (n == 0)
+    else if (n == ERR_MORE)
         c->is_eof = true;
-    else if (n < 0 && errno != EAGAIN && errno != EINTR)
+    else if (n < 0)
         conn_abort(c);
 }
 
@@ -511,7 +528,7 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
 static void update_io_events(struct conn *c)
 {
     bool is_lingering = !list_is_empty(&c->closing);
-    bool reads = !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
+    bool reads = c->handshake.scheduler == NULL && !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
     int events = (reads ? EV_READ : 0) | (conn_unsent(c) > 0 ? EV_WRITE : 0);
 
     if (events == (c->io.events & (EV_READ | EV_WRITE)) && (events == 0) == !ev_is_active(&c->io))
@@ -527,7 +544,9 @@ static void close_or_linger(struct conn *c)
 {
     struct protocol_server *server = c->server;
 
-    if (c->is_eof || shutdown(c->io.fd, SHUT_WR) != 0) {
+    tls_close(c->tls);
+    c->tls = NULL;
+    if (handshake_cancel(&c->handshake) || c->is_eof || shutdown(c->io.fd, SHUT_WR) != 0) {
         conn_release(c);
         return;
     }

@@ -5,9 +5,6 @@
  *
  * If a client does not read, its replies and further requests wait. A watcher that falls behind the change log is
  * disconnected. */
-#include <errno.h>
-#include <sys/socket.h>
-
 #include "base/log.h"
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
@@ -30,11 +27,9 @@ void conn_update_streaming(struct conn *c)
 static bool send_output(struct conn *c)
 {
     while (conn_unsent(c) > 0) {
-        ssize_t n = send(c->io.fd, c->out.data + c->sent, conn_unsent(c), MSG_NOSIGNAL);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return errno == EAGAIN;
+        ssize_t n = transport_write(c->io.fd, c->tls, c->out.data + c->sent, conn_unsent(c), NULL);
+        if (n <= 0)
+            return n == 0;
         c->sent += (size_t)n;
     }
     c->sent = 0;

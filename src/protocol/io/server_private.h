@@ -10,6 +10,9 @@
 
 #include "base/list.h"
 #include "net/accept.h"
+#include "net/admission.h"
+#include "net/handshakes.h"
+#include "net/tls.h"
 #include "protocol/io/server.h"
 #include "protocol/reply_fifo.h"
 #include "protocol/resp.h"
@@ -31,7 +34,9 @@ struct conn {
     struct list resuming; /* in server->resuming if buffered requests can run in the next iteration */
     struct list watching; /* in server->watching while client.watch is set */
     struct list closing;  /* in server->lingering while waiting for the client to close */
-    struct list pre_auth; /* in server->pre_auth until the client has authenticated */
+    struct admission_entry admission;
+    struct handshake handshake; /* watches the socket instead of `io` during the TLS handshake */
+    struct tls_conn *tls;
     struct resp_progress progress;
     struct buf in;  /* received requests that have not run yet */
     struct buf out; /* replies and watch frames; the first `sent` bytes have been sent */
@@ -42,6 +47,8 @@ struct conn {
     uint64_t linger_until_ms;
     uint32_t auth_failures; /* value of client.auth_failures when the metrics were last updated */
     uint8_t sync;           /* enum conn_sync */
+    bool is_unix, has_written;
+    bool is_cleartext;      /* the first byte has arrived and does not start a TLS handshake */
     bool is_waiting;        /* buffered requests are waiting for earlier replies, output space or time budget */
     bool waits_for_replies; /* the next request is a read and must wait for all pending replies */
     bool is_eof;            /* the client has closed its sending side */
@@ -67,13 +74,16 @@ struct protocol_server {
     uint32_t n_slots, free_slot, n_conns, n_watching, n_streaming;
     uint64_t last_client;      /* ID of the most recently accepted client */
     uint64_t next_auth_log_ms; /* monotonic time before which authentication failures are not logged */
-    struct list dirty, resuming, watching, lingering, pre_auth;
+    struct list dirty, resuming, watching, lingering;
+    struct admission admission;
+    struct handshakes handshakes;
+    struct tls *tls; /* NULL if TLS is not configured */
     struct listeners listeners;
     ev_timer wake; /* zero-delay timer that forces another event loop iteration */
     ev_timer linger;
     bool has_run;        /* a request has run in this event loop iteration */
     bool is_over_budget; /* no more requests may run in this event loop iteration */
-    bool is_paused;
+    bool is_paused, requires_tls;
     struct resp_request request;          /* parser scratch space, shared by all connections */
     struct buf scratch;                   /* scratch buffer for a reply that must queue behind pending ones */
     struct event renewals[RENEWAL_BATCH]; /* the current connection's batch; the names point into its input */
@@ -91,6 +101,10 @@ void protocol_wake(struct protocol_server *c);       /* schedules another event 
 void protocol_arm_linger(struct protocol_server *c); /* starts the timer that closes lingering connections */
 void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
 
+/* server_tls.c. Both functions may free the connection. */
+bool conn_detect_tls(struct conn *c); /* Inspects the first byte. Returns true if requests follow in cleartext. */
+void conn_handshake(struct handshake *h);
+
 /* server_conn.c */
 /* Takes ownership of `fd` on success. Returns NULL if memory runs out. */
 struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot);
@@ -102,6 +116,7 @@ void conn_mark_dirty(struct conn *c);
 void conn_reauthorize(struct conn *c);
 /* Runs the buffered requests of a connection that was waiting. */
 void conn_resume(struct conn *c);
+void conn_refuse(struct conn *c, const char *reply); /* like conn_finish, with an encoded error as the only reply */
 void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */
 /* These complete request `seq`, with the core's reply or with the output of `write`. */
 void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);

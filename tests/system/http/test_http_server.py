@@ -109,10 +109,6 @@ def test_tls_with_a_client_certificate(server, tmp_path):
     s.signal(signal.SIGHUP)
     s.wait_log("event=reloaded")
     assert "event=restart_needed" not in s.log()
-    certificates(tmp_path)
-    s.signal(signal.SIGHUP)
-    line, = s.wait_log("event=restart_needed")
-    assert "tls_cert" in line
 
 
 # ── requests ──
@@ -254,11 +250,9 @@ def test_connection_limit_per_address(server):
     s = server(options={"http.clients_per_address": 5})
     held = [connect(s) for _ in range(5)]
     wait_until(lambda: count(s, "http_connections") == 5)
-    with connect(s) as one_more:
-        assert one_more.recv(1000).startswith(b"HTTP/1.1 429 ")
-    held.pop().close()
-    wait_until(lambda: count(s, "http_connections") == 4)
     assert ask(s, "GET", "/v1/status/leader")[0] == 200
+    assert held[0].recv(1000).startswith(b"HTTP/1.1 429 ")
+    wait_until(lambda: count(s, "http_connections") == 4)
     for c in held:
         c.close()
 

@@ -319,7 +319,7 @@ def test_client_limit_is_enforced(server):
     s = server(options={"registry.clients": 5})
     clients = [connect(s) for _ in range(5)]
     assert all(c.call("PING") == "PONG" for c in clients)
-    with connect(s) as c:
+    with connect(s) as c, connect(s):  # the reserve holds one connection
         assert c.read().startswith("LIMIT too many clients")
         assert c.is_closed()
     clients.pop().close()
@@ -404,11 +404,13 @@ def test_limits_change_on_reload(server):
     s = server(dev=False, config="[server]\n[dns]\n[registry]\nclients = 3\n")
     clients = [connect(s) for _ in range(3)]
     assert all(c.call("PING") == "PONG" for c in clients)
-    with connect(s) as c:
+    with connect(s) as c, connect(s):  # the reserve holds one connection
         assert c.read().startswith("LIMIT too many clients")
     s.write("rollcalld.conf", "[registry]\nclients = 50\nline_max = 1k\n")
     s.signal(signal.SIGHUP)
-    wait_until(lambda: accepts_client(s), what="the new limit applies")
+    s.wait_log("event=reloaded")
+    clients += [connect(s) for _ in range(10)]
+    assert all(c.call("PING") == "PONG" for c in reversed(clients))
     assert clients[0].call("PING", "x" * 2000).startswith("LIMIT the request is longer than 1024 bytes")
     for c in clients:
         c.close()

@@ -58,8 +58,10 @@ static int setup(void **state)
     n_received = 0;
     received[0] = 0;
     memset(results, 0, sizeof(results));
-    return peers_new(&(struct peers_options){.loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
-                     &peers);
+    static struct tls *const no_tls = NULL;
+    return peers_new(
+        &(struct peers_options){.tls = &no_tls, .loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
+        &peers);
 }
 
 static int teardown(void **state)

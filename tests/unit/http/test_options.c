@@ -14,9 +14,9 @@ static void http_options_match_the_specification(void **state)
     static const struct option_spec specs[] = {
         {"listen", "127.0.0.1:8500", NULL, "127.0.0.1:0", "unix:/s,[::1]:1", NULL, "10.0.0.1:80", "127.0.0.1:1", FIXED},
         {"tls_listen", "", NULL, NULL, NULL, "x", "127.0.0.1:8501", NULL, FIXED},
-        {"tls_cert", "", NULL, "/c", NULL, NULL, "c", "/c", FIXED},
-        {"tls_key", "", NULL, "/k", NULL, NULL, "k", "/k", FIXED},
-        {"tls_client_ca", "", NULL, "/a", NULL, NULL, "a", "/a", FIXED},
+        {"tls_cert", "", NULL, "/c", NULL, NULL, "c", "/c", RELOADS},
+        {"tls_key", "", NULL, "/k", NULL, NULL, "k", "/k", RELOADS},
+        {"tls_client_ca", "", NULL, "/a", NULL, NULL, "a", "/a", RELOADS},
         {"tokens", "", NULL, "/t", NULL, NULL, "t", "/t", RELOADS},
         {"insecure", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"allowed_hosts", "", NULL, "a", "b.c.d.", NULL, ".", "rollcall.example.com", RELOADS},

@@ -1,0 +1,135 @@
+/* An owner exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
+#include "net/admission.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "sys/random.h"
+
+struct admission_owner {
+    struct map_node node;
+    struct list link;    /* in admission.by_size */
+    struct list entries; /* least recently used first */
+    enum admission_rank rank;
+    uint32_t n;
+};
+
+static struct admission_owner *find(const struct admission *a, enum admission_rank rank, uint64_t id)
+{
+    return map_entry(map_first(&a->owners, id + rank), offsetof(struct admission_owner, node));
+}
+
+static struct admission_owner *largest(const struct admission *a, enum admission_rank rank)
+{
+    for (int i = ADMISSION_SIZES; i-- > 0;)
+        if (!list_is_empty(&a->by_size[rank][i]))
+            return CONTAINER_OF(a->by_size[rank][i].next, struct admission_owner, link);
+    return NULL;
+}
+
+static void resize(struct admission *a, struct admission_owner *o, uint32_t n)
+{
+    a->n[o->rank] = a->n[o->rank] - o->n + n;
+    o->n = n;
+    list_remove(&o->link);
+    if (n > 0) {
+        list_push(&a->by_size[o->rank][ADMISSION_SIZES - 1 - __builtin_clz(n)], &o->link);
+    } else {
+        map_remove(&a->owners, &o->node);
+        free(o);
+    }
+}
+
+void admission_remove(struct admission *a, struct admission_entry *entry)
+{
+    if (entry->owner == NULL)
+        return;
+    list_remove(&entry->link);
+    resize(a, entry->owner, entry->owner->n - 1);
+    entry->owner = NULL;
+}
+
+static void evict_from(struct admission *a, struct admission_owner *o)
+{
+    struct admission_entry *victim = CONTAINER_OF(o->entries.next, struct admission_entry, link);
+    admission_remove(a, victim);
+    a->evict(victim);
+}
+
+static int assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
+{
+    struct admission_owner *o = find(a, rank, id);
+    if (o == NULL) {
+        if ((o = calloc(1, sizeof(*o))) == NULL)
+            return ERR_NOMEM;
+        o->rank = rank;
+        list_init(&o->link);
+        list_init(&o->entries);
+        map_insert(&a->owners, &o->node, id + rank);
+    }
+    admission_remove(a, entry);
+    entry->owner = o;
+    list_push(&o->entries, &entry->link);
+    resize(a, o, o->n + 1);
+    return 0;
+}
+
+int admission_add(struct admission *a, struct admission_entry *entry, const char *address)
+{
+    entry->source = hash_bytes(address, strlen(address), a->key);
+    struct admission_owner *own = find(a, RANK_NEW, entry->source);
+    bool is_full = a->n[RANK_NEW] + a->n[RANK_READER] + a->n[RANK_TRUSTED] >= a->limit;
+    if (own != NULL && own->n >= a->source_limit)
+        evict_from(a, own);
+    else if (is_full && a->n[RANK_NEW] >= ADMISSION_RESERVE(a->limit))
+        evict_from(a, largest(a, RANK_NEW));
+    return assign(a, entry, RANK_NEW, entry->source);
+}
+
+/* Frees a place for an owner with `n_own` connections, at the expense of a lower rank or of a larger owner. */
+static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_own)
+{
+    if (a->n[RANK_READER] + a->n[RANK_TRUSTED] < a->limit)
+        return true;
+    struct admission_owner *o = largest(a, a->n[RANK_READER] > 0 ? RANK_READER : rank);
+    if (o == NULL || (o->rank == rank && o->n <= n_own + 1))
+        return false;
+    evict_from(a, o);
+    return true;
+}
+
+void admission_use(struct admission *a, struct admission_entry *entry, enum admission_rank rank, const char *token)
+{
+    if (entry->owner == NULL)
+        return;
+    list_remove(&entry->link);
+    list_push(&entry->owner->entries, &entry->link);
+    if (rank <= entry->owner->rank)
+        return;
+    uint64_t id = token != NULL ? hash_bytes(token, strlen(token), a->key + 1) : entry->source;
+    const struct admission_owner *own = find(a, rank, id);
+    uint32_t n_own = own != NULL ? own->n : 0;
+    if ((token != NULL || n_own < a->source_limit) && (entry->owner->rank != RANK_NEW || make_room(a, rank, n_own)))
+        (void)assign(a, entry, rank, id); /* Without memory, the connection keeps its rank. */
+}
+
+void admission_demote(struct admission *a, struct admission_entry *entry)
+{
+    if (entry->owner != NULL && entry->owner->rank != RANK_NEW)
+        (void)assign(a, entry, RANK_NEW, entry->source);
+}
+
+int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry))
+{
+    *a = (struct admission){.evict = evict, .source_limit = UINT32_MAX, .key = random_u64()};
+    for (int rank = 0; rank < N_RANKS; rank++)
+        for (int i = 0; i < ADMISSION_SIZES; i++)
+            list_init(&a->by_size[rank][i]);
+    return map_init(&a->owners);
+}
+
+void admission_fini(struct admission *a)
+{
+    map_fini(&a->owners);
+}

@@ -1,0 +1,49 @@
+/* Decides which connection a server closes at its connection limit. A server cannot know who is connecting before it
+ * has read a request, so it always accepts, and evicts the connection with the weakest claim.
+ *
+ * A connection has a rank and an owner, which is a token, an IP address or the user of a Unix socket. The victim is the
+ * least recently used connection of the owner that has the most in that rank (to within a factor of two). Connections
+ * of RANK_NEW replace only each other. All operations take constant time. Control thread only. */
+#ifndef NET_ADMISSION_H
+#define NET_ADMISSION_H
+
+#include "base/list.h"
+#include "base/map.h"
+
+/* Connections of RANK_NEW that may be open even if the higher ranks occupy the whole limit. */
+#define ADMISSION_RESERVE(limit) ((limit) / 8 + 1)
+#define ADMISSION_SIZES          32
+
+enum admission_rank {
+    RANK_NEW,     /* has made no permitted request, or exceeds its owner's share */
+    RANK_READER,  /* has made a permitted request without a credential */
+    RANK_TRUSTED, /* has presented a valid credential, or has made a permitted write without one */
+    N_RANKS
+};
+
+struct admission_entry { /* embedded in a connection, and initially zero */
+    struct list link;
+    struct admission_owner *owner; /* NULL once removed or evicted */
+    uint64_t source;               /* keyed hash of the client's address or user ID */
+};
+
+struct admission {
+    uint32_t limit, source_limit; /* set by the server; source_limit applies per rank, and not to tokens */
+    void (*evict)(struct admission_entry *entry); /* closes a connection, which has already been removed */
+    uint64_t key;
+    uint32_t n[N_RANKS];
+    struct map owners;
+    struct list by_size[N_RANKS][ADMISSION_SIZES]; /* owners, by the binary logarithm of their connection count */
+};
+
+int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry)) MUST_CHECK; /* or ERR_NOMEM */
+void admission_fini(struct admission *a); /* Remove all entries first. */
+/* Adds a connection with RANK_NEW, and may evict another. Returns 0 or ERR_NOMEM. */
+int admission_add(struct admission *a, struct admission_entry *entry, const char *address) MUST_CHECK;
+/* Records a request, raises the rank if the connection is entitled to a place, and may evict another connection.
+ * `token` is the name of the credential, or NULL. */
+void admission_use(struct admission *a, struct admission_entry *entry, enum admission_rank rank, const char *token);
+void admission_demote(struct admission *a, struct admission_entry *entry); /* to RANK_NEW, after a revocation */
+void admission_remove(struct admission *a, struct admission_entry *entry); /* idempotent */
+
+#endif

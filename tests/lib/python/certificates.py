@@ -1,0 +1,66 @@
+"""Certificate authorities and token files for tests."""
+
+import os
+import signal
+import ssl
+import subprocess
+
+EC = ("ec", "-pkeyopt", "ec_paramgen_curve:P-256")
+
+
+def openssl(*args, stdin=None):
+    return subprocess.run(["openssl", *map(str, args)], input=stdin, check=True, capture_output=True).stdout
+
+
+def write_secret(path, text):
+    """Replaces the file atomically, because a running program may read it at any time."""
+    new = path.with_name(path.name + ".new")
+    new.write_text(text)
+    new.chmod(0o600)
+    os.replace(new, path)
+    return path
+
+
+def reload(server, outcome="reloaded"):
+    """Reloads a server and returns the log line of the expected outcome."""
+    seen = server.log().count("event=reload")
+    server.signal(signal.SIGHUP)
+    line = server.wait_log("event=reload", seen + 1)[-1]
+    assert f"event={outcome}" in line
+    return line
+
+
+class Authority:
+    def __init__(self, folder, name):
+        self.pem, self.key = folder / f"{name}.pem", folder / f"{name}.key"
+        openssl("req", "-x509", "-newkey", *EC, "-nodes", "-keyout", self.key, "-out", self.pem, "-subj", f"/CN={name}",
+                "-addext", "keyUsage=keyCertSign", "-days", 400)
+        self._context = self.context()
+
+    def issue(self, stem, names="IP:127.0.0.1", days=365, key_type=EC):
+        """Writes STEM.pem and STEM.key, and returns their paths."""
+        pem, key = stem.with_suffix(".pem"), stem.with_suffix(".key")
+        request = openssl("req", "-newkey", *key_type, "-nodes", "-keyout", key, "-subj", f"/CN={stem.name}",
+                          "-addext", f"subjectAltName={names}")
+        openssl("x509", "-req", "-CA", self.pem, "-CAkey", self.key, "-copy_extensions", "copy", "-days", days,
+                "-out", pem, stdin=request)
+        return pem, key
+
+    def context(self):
+        return ssl.create_default_context(cafile=self.pem)
+
+    def wrap(self, sock):
+        return self._context.wrap_socket(sock, server_hostname="127.0.0.1")
+
+    def client_hello(self):
+        out = ssl.MemoryBIO()
+        try:
+            self._context.wrap_bio(ssl.MemoryBIO(), out, server_hostname="127.0.0.1").do_handshake()
+        except ssl.SSLWantReadError:
+            return out.read()
+
+
+def tls_options(pem, key, ca):
+    """Server options that enable TLS for the rollcall protocol and HTTPS."""
+    return {"registry.tls_cert": pem, "registry.tls_key": key, "registry.tls_ca": ca,
+            "http.tls_listen": "127.0.0.1:0", "http.tls_cert": pem, "http.tls_key": key}

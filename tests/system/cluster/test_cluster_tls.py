@@ -1,0 +1,174 @@
+"""TLS between nodes, and replacing every credential of a running cluster."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import itertools
+import pathlib
+import re
+import shutil
+import ssl
+import subprocess
+import threading
+
+import pytest
+
+from certificates import Authority, reload, tls_options, write_secret
+from cli_process import CliProcess
+from ports import free_ports
+from resp_client import Closed, RespClient
+from waiting import TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.invariant
+
+
+def register_at_each(c, **login):
+    for i, node in enumerate(c):
+        node.redis_unix(**login).execute_command("REGISTER", "web", f"10.0.0.{i + 1}", 80, "ID", node.node)
+    c.wait_answer("web", [f"10.0.0.{i + 1}" for i in range(len(c))])
+
+
+def renew_everywhere(c):
+    for node, owner in itertools.product(c, c):
+        assert node.redis_unix().execute_command("RENEW", "web", owner.node) > 0
+
+
+def https_status(node, ca, token):
+    c = http.client.HTTPSConnection(node.ready["https"][0], timeout=TIMEOUT_S,
+                                    context=ssl.create_default_context(cafile=ca))
+    with contextlib.closing(c):
+        c.request("GET", "/v1/health/service/web", headers={"X-Consul-Token": token})
+        return c.getresponse().status
+
+
+def test_running_cluster_moves_to_tls(cluster, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    pem, key = ca.issue(tmp_path / "node")
+    c = cluster(nodes=0)
+    for name in "abc":
+        c.add(name, config="")
+    register_at_each(c)
+    cleartext = RespClient((c[0].registry_host, c[0].registry_port))
+    for mode in "allow", "prefer", "require":
+        assert cleartext.call("PING") == "PONG"
+        for node in c:
+            node.write("rollcalld.conf",
+                       f"[registry]\ntls_cert={pem}\ntls_key={key}\ntls_ca={ca.pem}\ntls_mode={mode}\n")
+            reload(node)
+            renew_everywhere(c)
+        if mode == "prefer":
+            wait_until(lambda: [node.redis_unix().info()["cleartext_clients"] for node in c] == [1, 0, 0])
+    assert cleartext.is_closed()
+    assert [node.redis_unix().info()["tls_failures_total"] for node in c] == [0, 0, 0]
+
+    ca.issue(tmp_path / "node", "IP:127.0.0.9")
+    assert "IP address mismatch" in reload(c[0], "reload_failed")
+    c.add("d", options=tls_options(pem, key, ca.pem)).wait_log("certificate_invalid")
+    register_at_each(c)
+    c[0].redis_unix().execute_command("RENEW", "web", "d")
+    c[0].wait_log("invalid peer certificate: IP address mismatch")
+    Authority(tmp_path, "unknown").issue(tmp_path / "node")
+    assert "issuer" in reload(c[0], "reload_failed")
+
+
+def test_rotating_every_credential_loses_nothing(cluster, tmp_path):
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    ca = write_secret(tmp_path / "ca.pem", old.pem.read_text())
+    tokens = write_secret(tmp_path / "tokens", "app old-token-123 admin\n")
+    token = write_secret(tmp_path / "token", "old-token-123")
+    old.issue(tmp_path / "server")
+    etcd_pem, etcd_key = old.issue(tmp_path / "client")
+    c = cluster(nodes=0, tls=tmp_path, options={"access.tokens": tokens, "etcd.tls": "yes", "etcd.ca_file": ca,
+                                                "etcd.cert_file": etcd_pem, "etcd.key_file": etcd_key})
+    for name in "abc":
+        dns, registry, secure = (f"127.0.0.1:{port}" for port in free_ports(3))
+        c.add(name, dev=False, config="", dns=dns, registry=registry, http="",
+              options={**tls_options(*old.issue(tmp_path / name), ca), "http.tls_listen": secure,
+                       "etcd.address": registry})
+    register_at_each(c, password=token.read_text())
+    done, rounds = threading.Event(), [0, 0]
+
+    def query(node):
+        assert len(node.ask(node.name("all", "web"))) == 3 and node.ask(node.name("job"))
+
+    def renew(node):
+        """An upgrade closes connections, and an etcd restart suspends renewals. Nothing else may fail."""
+        try:
+            with RespClient((node.registry_host, node.registry_port)) as r:
+                r.socket = ssl.create_default_context(cafile=ca).wrap_socket(r.socket, server_hostname="127.0.0.1")
+                assert r.call("AUTH", token.read_text()) == "OK"
+                replies = [r.call("RENEW", "web", name) for name in "abc"]
+            assert all(isinstance(x, int) or x.startswith("UNAVAILABLE") for x in replies), replies
+            assert https_status(node, ca, token.read_text()) == 200
+            return not all(isinstance(x, int) for x in replies)
+        except (OSError, Closed) as error:
+            assert is_upgrading and not isinstance(error, ssl.SSLCertVerificationError), error
+            return True
+
+    def load(i, step):
+        while not done.wait(0.02 if step is query else 0.1):
+            rounds[i] += not any([step(node) for node in c])
+
+    def settle():
+        """Waits until a round that started after the last change has succeeded at every node."""
+        until = [n + 2 for n in rounds]
+        wait_until(lambda: any(f.done() and f.result() for f in loads) or all(map(int.__ge__, rounds, until)))
+
+    def reload_all():
+        for node in c:
+            reload(node)
+        settle()
+
+    is_upgrading = False
+    env = {"ROLLCALL_PASSWORD_FILE": str(token), "ROLLCALL_TLS_CA": str(ca)}
+    with CliProcess(c[0], *"run --service job --port 1 --wait-port 0 --ttl 15s -- sleep 600".split(), env=env) as run, \
+            concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
+        stack.callback(done.set)
+        c.wait_answer("job", ["127.0.0.1"])
+        loads = [pool.submit(load, *args) for args in enumerate((query, renew))]
+        write_secret(ca, old.pem.read_text() + new.pem.read_text())
+        write_secret(tokens, "app old-token-123 admin\napp new-token-123 admin\n")
+        reload_all()
+        write_secret(token, "new-token-123")
+        for name in "a", "b", "c", "client", "server":
+            new.issue(tmp_path / name)
+        reload_all()
+        write_secret(ca, new.pem.read_text())
+        write_secret(tokens, "app new-token-123 admin\n")
+        reload_all()
+        c.etcd.members[0].kill()  # etcd reads its CA file only at startup
+        c.etcd.start()
+        for node in c:
+            wait_until(lambda: node.cli("register", "later", "10.0.0.9", 80, env=env, check=False).returncode == 0)
+            assert https_status(node, ca, "old-token-123") == 403
+        run.wait_error("registered again")
+        is_upgrading = True
+        for node in c:
+            node.replace()  # replaces the node's own token
+        settle()
+        assert run.process.poll() is None
+    for future in loads:
+        future.result()
+
+
+def test_setup_cluster_leaves_only_dns_open(cluster, tmp_path):
+    script = pathlib.Path(__file__).parents[3] / "contrib/setup-cluster"
+    subprocess.run([script, "prepare", "--tls", tmp_path, "a=127.0.0.2"], check=True, capture_output=True)
+    host, etcd = tmp_path / "a", tmp_path / "etcd"
+    environment = (host / "etcd.env").read_text()
+    assert "http:" not in environment and environment.count("CLIENT_CERT_AUTH=true") == 2
+    shutil.copytree(host, etcd)
+    for suffix in "pem", "key":
+        shutil.copy(host / f"member.{suffix}", etcd / f"server.{suffix}")
+    config = re.sub("/etc/rollcall/(etcd-)?", f"{host}/", (host / "rollcalld.conf").read_text())
+    port, = free_ports(1)
+    config = re.sub(r":(53|8501)\b", ":0", config).replace(":5380", f":{port}")
+    node = cluster(nodes=0, tls=etcd).add("a", dev=False, config=config, dns=None, registry=None, http=None,
+                                          options={"etcd.address": f"127.0.0.2:{port}"})
+    tls, password = ("--tls-ca", host / "ca.pem"), ("--password-file", host / "password")
+    for address in node.ready["registry"]:
+        assert "requires TLS" in node.cli("-s", address, *password, "ls", check=False).stderr
+        assert "NOAUTH" in node.cli("-s", address, *tls, "ls", check=False).stderr
+        node.cli("-s", address, *tls, *password, "ls")
+    assert node.ready["http"] == [] and "certificate_invalid" not in node.log()
+    assert https_status(node, tls[1], "") == 403 and https_status(node, tls[1], password[1].read_text().strip()) == 200
