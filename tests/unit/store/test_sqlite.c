@@ -365,7 +365,7 @@ static void test_invalid_rows_are_rejected(void **state)
         {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
         {"UPDATE instance SET state = 'passing', lease_ms = -1", "lease_ms -1"},
         {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
-        {"UPDATE instance SET lease_ms = 1000, more = 'tag'", "tag, meta, port, check, author, region or addr"},
+        {"UPDATE instance SET lease_ms = 1000, more = 'tag'", "tag, meta, port, check, author, region, addr"},
         {"UPDATE instance SET more = 'check nonsense'", "nonsense"},
         {"UPDATE instance SET more = NULL, id = 'a b'", "\"a b\""},
     };
