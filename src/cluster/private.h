@@ -67,7 +67,7 @@ struct node {
     uint64_t adopted_ms;             /* When the node last adopted an instance from a dead node. */
     uint64_t scan_ms, scan_left;     /* Adoption scan of its keys: next start time; keys left in the current scan. */
     uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */
-    bool was_reached;                /* It has replied to a ping, and the other nodes have not been told yet. */
+    bool was_reached;                /* It has replied to a ping, and KV_REACHED has yet to be written. */
     uint64_t behind_revision, behind_until_ms; /* Its latest PEER_BEHIND, and when that expires. */
     char name[];
 };

@@ -144,7 +144,7 @@ void spec_unref(struct instance_spec *d); /* Frees the spec with its last refere
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
-/* Returns whether only the node in ATTRIBUTE_NODE may own the instance ("Host-bound instances" in lease-protocol.md). */
+/* Returns whether only the node in ATTRIBUTE_NODE may own the instance (docs/design/lease-protocol.md). */
 bool spec_is_bound(const struct instance_spec *d);
 /* Returns whether a check probes the loopback interface. `fallback` applies if `d` has no checks, and may be NULL.
  * With mode=consul, localhost means the instance's address unless the instance `is_local` to the probing host. */

@@ -32,7 +32,7 @@ void http_ids_change(struct http_ids *ids, const struct effect *change); /* call
  * registered, else its owner. A NULL instance selects this server. */
 const char *consul_node_name(const struct http_server *s, const struct instance *i);
 bool http_is_on_agent(const struct http_server *s, const struct instance *i); /* it was registered at this node */
-/* Formats the address of a remote client of a cluster for ATTRIBUTE_CLIENT. Returns `out`, or NULL for other clients. */
+/* Formats the address of a cluster's remote client for ATTRIBUTE_CLIENT. Returns `out`, or NULL for others. */
 const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX]);
 /* These find an instance of `node` by ServiceID or CheckID, or return NULL. A NULL node means this agent, and a remote
  * client's own registrations at other nodes. Services that the client may write take precedence. */

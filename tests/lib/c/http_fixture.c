@@ -7,6 +7,7 @@
 #include "base/must.h"
 #include "http/cache.h"
 #include "http/consul/ids.h"
+#include "publish/private.h"
 
 #define REQUEST_ID 1
 
@@ -16,6 +17,8 @@
 #define RUNS_MAX       10000
 
 /* ── stub publisher ── */
+
+static struct publisher empty_publisher; /* publish_spec_new is not a stub, and reads the regions and nodes. */
 
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 {
@@ -83,7 +86,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     must(changelog_new(8, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(8, 1, w->registry, &w->alert_events) == 0);
     struct core_deps deps = {.registry = w->registry,
-                             .publisher = (struct publisher *)w,
+                             .publisher = &empty_publisher,
                              .health = w->health,
                              .changelog = w->changelog,
                              .store_vtable = &store_memory,

@@ -205,6 +205,7 @@ def test_nodes_are_listed_backed_up_and_removed(fleet):
     fleet.wait_answer("web", ADDRESSES)
     assert backup(fleet[2]) == before and sorted(owners(fleet[1], "web")) == list(expected)
 
+    assert fleet.local(2, "agent/service/register", {**WEB, "ID": "web:80", "Check": {"TTL": "1h"}}) == 200
     fleet[2].stop()
     wait_until(lambda: put(first, "catalog/deregister", {"Node": "host2"}) and nodes_of(first) == ["host0", "host1"])
     assert put(first, "catalog/deregister", {"Node": "host1"}) == 200 and nodes_of(first) == ["host0", "host1"]

@@ -14,8 +14,8 @@ SQLITE = {"store.type": "sqlite", "store.path": "{folder}/registry.db"}
 NODE = {"Node": "ext", "Address": "10.0.0.9"}
 
 
-def put(s, path, **body):
-    status, _, text = ask(s, "PUT", "/v1/" + path, json.dumps(body))
+def put(s, path, headers=None, **body):
+    status, _, text = ask(s, "PUT", "/v1/" + path, json.dumps(body), headers=headers)
     assert status == 200, text
 
 
@@ -221,11 +221,12 @@ def test_identity_survives_restart_and_backup(server):
 @pytest.mark.seconds(120)
 def test_heartbeat_through_another_node_selects_its_check(cluster):
     c = cluster(nodes=2)
-    register(c[0], "web", ID="w", Tags=["", "w"], Checks=[TTL, TTL])
+    remote = {"X-Forwarded-For": "10.0.0.1"}
+    put(c[0], "agent/service/register", remote, Name="web", ID="w", Tags=["", "w"], Checks=[TTL, TTL])
     put(c[0], "catalog/register", **NODE, Service={"Service": "db"}, Check={"Name": "c", "ServiceID": "db"})
     assert get(c[1], "health/service/db?consistent&passing") == []
-    put(c[1], "agent/check/fail/service:w:1?note=down")
-    put(c[1], "agent/check/pass/service:w:2")
+    put(c[1], "agent/check/fail/service:w:1?note=down", remote)
+    put(c[1], "agent/check/pass/service:w:2", remote)
     assert checks(c[0]) == {"service:w:1": "critical", "service:w:2": "passing"}
     put(c[1], "catalog/register", **NODE, Check={"Name": "c", "ServiceID": "db", "Status": "passing"})
     assert len(get(c[0], "health/service/db?consistent&passing")) == 1

@@ -72,7 +72,8 @@ def test_change_wakes_a_blocking_query_on_another_node(cluster):
 
 def test_heartbeat_at_another_node_reaches_the_owner(cluster):
     c = cluster(nodes=2)
-    register(c[0], {"X-Forwarded-For": "10.0.0.1:4711"}, Name="web", ID="host:web:80", Address="10.0.0.1", Check={"TTL": "1h"})
+    register(c[0], {"X-Forwarded-For": "10.0.0.1:4711"}, Name="web", ID="host:web:80", Address="10.0.0.1",
+             Check={"TTL": "1h"})
     assert found(c[1], "consistent&passing") == []
     for client, status in (("10.0.0.2", 500), ("10.0.0.1, 10.9.9.9", 200)):
         assert ask(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar",

@@ -186,6 +186,7 @@ static void handle_update(struct host *h, const struct store_update *update)
         on_replicated(h, update);
         break;
     case UPDATE_ORPHANED:
+    case UPDATE_STRANDED:
         if (!h->is_quiet)
             append_trace(h, "orphaned %s/%s", update->record->service, update->record->id);
         if (h->adopts_orphans)
