@@ -104,6 +104,7 @@ def test_allow_list(server, access, t):
     s.wait_log("reloaded")
     for spec in f"http://{t.endpoint}", "script:ok", *(f"{scheme}://localhost" for scheme in SCHEMES):
         assert "not in [health] allow" in probe(s, ADMIN, spec)
+    assert len(t.requests) == 2, "a denied probe used an open connection"
 
 
 def test_privilege_survives_restart_restore_and_adoption(server, cluster, access, t):
