@@ -38,6 +38,7 @@ struct cluster_checks {
     bool is_scanning, is_refresh, was_behind;
     bool has_survivor, is_applied; /* The cursor's service has a healthy instance; the scan saw an overlaid state. */
     uint64_t scan_ms, refresh_ms;  /* When the next scan is due, and the next one that repeats all messages. */
+    uint64_t newest_revision;      /* The latest instance write that any node is known to have. */
     uint64_t behind_until_ms;      /* The latest node.behind_until_ms. */
     uint64_t scan_revision, scanned_revision; /* Registry revision at the start of this scan and the previous one. */
 };

@@ -46,11 +46,19 @@ static bool is_local(const struct instance *i, const struct check_spec *spec)
 {
     char address[ADDRESS_TEXT_MAX];
     bool is_instance = spec->host[0] == '\0' || (spec->is_consul && host_is_loopback(spec->host));
-    return spec->type == CHECK_SCRIPT || spec_is_bound(i->desc) ||
+    return spec->type == CHECK_SCRIPT ||
            host_is_loopback(is_instance ? spec_target(i->desc, NULL, address) : spec->host);
 }
 
 /* ── the owner ── */
+
+static bool is_host_bound(const struct cluster *c, const struct event *ev)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(ev->service, ev->id, path);
+    const struct key *k = key_find(c, path);
+    return k != NULL && k->binding != KEY_MOVABLE;
+}
 
 static struct confirmation *find(const struct cluster *c, uint64_t hash)
 {
@@ -108,7 +116,7 @@ bool confirm_intercept(void *cluster, const struct event *ev)
         discard(c, x);
     struct check_state next = i->checks->states[ev->u.probe.check];
     (void)check_step(&next, spec, ev->u.probe.status, false, 0);
-    if (!is_unreachable || next.status != CHECK_CRITICAL || is_local(i, spec))
+    if (!is_unreachable || next.status != CHECK_CRITICAL || is_local(i, spec) || is_host_bound(c, ev))
         return false;
     enqueue(c, i, ev, hash);
     return true;

@@ -9,6 +9,7 @@
 
 #define SCAN_MS        250
 #define REFRESH_MS     2000
+#define NEIGHBOURS     3
 #define SLICE          2000 /* Instances scanned per event loop iteration. */
 #define UNANSWERED_MAX 4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
 
@@ -52,10 +53,35 @@ static void record(struct cluster *c, const struct instance *i, const struct pro
     (void)due_in(c, SCAN_MS);
 }
 
+static void send_revision(struct cluster *c, const struct node *to, enum peer_kind kind, uint64_t revision)
+{
+    checks_send(c, to, (struct proxy_request){.kind = kind, .service = "", .id = "", .value = revision});
+}
+
+/* Contacts all peers only once this node has missed a write, so that an outage of etcd does not create a full mesh. */
+static void subscribe(struct cluster *c)
+{
+    uint64_t revision = epoch_public(c, updates_delivered(c), 0);
+    size_t n_left = c->checks->newest_revision > revision ? SIZE_MAX : NEIGHBOURS;
+    for (int has_wrapped = 0; has_wrapped <= 1; has_wrapped++) { /* Each node starts after its own name. */
+        LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
+            if (n_left > 0 && n->mod != 0 && n != c->self && (strcmp(n->name, c->self->name) < 0) == has_wrapped) {
+                send_revision(c, n, PEER_BEHIND, revision);
+                n_left--;
+            }
+        }
+    }
+}
+
 void overlay_receive(struct cluster *c, struct node *from, const struct proxy_request *q)
 {
     const struct instance *i = registry_find(c->checks->registry, q->service, q->id);
+    uint64_t revision = q->kind == PEER_AHEAD ? q->value : epoch_public(c, c->last, 0);
+    if (revision > c->checks->newest_revision)
+        c->checks->newest_revision = revision;
     if (q->kind == PEER_BEHIND) {
+        if (c->checks->newest_revision > q->value)
+            send_revision(c, from, PEER_AHEAD, c->checks->newest_revision);
         if (from->behind_until_ms <= c->now_ms)
             c->checks->refresh_ms = 0;
         from->behind_revision = q->value;
@@ -134,7 +160,6 @@ static void visit(struct cluster *c, struct instance *i)
 static void start_scan(struct cluster *c)
 {
     struct cluster_checks *h = c->checks;
-    uint64_t revision = epoch_public(c, updates_delivered(c), 0);
     bool is_behind = c->fresh_ms != 0 && c->now_ms - c->fresh_ms >= c->options.max_staleness_ms;
     registry_walk(h->registry, NULL, &h->cursor);
     h->is_scanning = true;
@@ -146,9 +171,8 @@ static void start_scan(struct cluster *c)
         return;
     h->refresh_ms = c->now_ms + REFRESH_MS;
     h->was_behind = is_behind;
-    LIST_FOR_EACH (const struct node, n, &c->nodes, link)
-        if (is_behind && n->mod != 0)
-            checks_send(c, n, (struct proxy_request){.kind = PEER_BEHIND, .service = "", .id = "", .value = revision});
+    if (is_behind)
+        subscribe(c);
     MAP_FOR_EACH_SAFE (struct overlay_result, r, &h->results, node) {
         if (!cluster_can_write(c)) {
             r->received_ms = c->now_ms;

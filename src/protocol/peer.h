@@ -26,6 +26,7 @@ enum peer_kind {
     PEER_VERDICT, /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
     PEER_STATE,   /* the current `status` of an instance whose stored revision is `value` */
     PEER_BEHIND,  /* the sender's replica has stopped at revision `value` */
+    PEER_AHEAD,   /* answers PEER_BEHIND: some node has reached revision `value` */
     PEER_KINDS
 };
 

@@ -16,9 +16,10 @@
 
 struct fixture {
     struct simulation t;
-    unsigned dead, refusing, cut[N_NODES]; /* Backends that time out, refuse connections, or are cut off from a node. */
-    unsigned required;                     /* Backends that no node may drop even briefly. */
-    unsigned n_probes[N_NODES];
+    unsigned dead, refusing,
+        cut[NODES_MAX]; /* Backends that time out, refuse connections, or are cut off from a node. */
+    unsigned required;  /* Backends that no node may drop even briefly. */
+    unsigned n_probes[NODES_MAX];
 };
 
 static const char *on_probe(void *arg, const struct node *n, const struct probe_job *job)
@@ -64,7 +65,7 @@ static struct view view(const struct fixture *f, unsigned node)
 static bool serves_after(struct fixture *f, unsigned seconds, unsigned backends)
 {
     run(f, seconds);
-    for (unsigned n = 0; n < N_NODES; n++)
+    for (unsigned n = 0; n < f->t.nodes.n; n++)
         if (f->t.nodes.node[n]->is_up && view(f, n).served != backends)
             return false;
     return true;
@@ -94,7 +95,7 @@ static void begin(struct fixture *f, const char *check)
 
 static void isolate(struct fixture *f, bool is_on)
 {
-    for (unsigned n = 1; n < N_NODES; n++)
+    for (unsigned n = 1; n < f->t.nodes.n; n++)
         f->t.nodes.is_blocked[0][n] = f->t.nodes.is_blocked[n][0] = is_on;
 }
 
@@ -251,6 +252,21 @@ static void one_node_loses_etcd(struct fixture *f)
         must(serves_after(f, DETECT_S, ALL - f->refusing));
 }
 
+/* Runs on NODES_MAX nodes, so the owner is not a neighbour of node 1. */
+static void large_cluster(struct fixture *f)
+{
+    begin(f, PLAIN);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    run(f, 5); /* Each new subscriber causes one extra round. */
+    uint64_t n_calls = f->t.nodes.n_peer_calls;
+    must(serves_after(f, 20, ALL) && f->t.nodes.n_peer_calls - n_calls <= NODES_MAX * 30);
+    etcd_model_partition(f->t.nodes.node[1]->etcd, true, true);
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    run(f, RESUME_S);
+    f->refusing = 1;
+    must(serves_after(f, DETECT_S + 2, ALL - 1));
+}
+
 /* More changes than there are revisions between two etcd transactions. */
 static void watchers_keep_their_history(struct fixture *f)
 {
@@ -282,17 +298,16 @@ int main(int argc, char **argv)
         the_owner_restarts,
         one_node_loses_etcd,
         watchers_keep_their_history,
+        large_cluster,
     };
-    const struct simulation_options o = {.n_nodes = N_NODES,
-                                         .session_ms = 6000,
-                                         .max_staleness_ms = 2000,
-                                         .rebalance_threshold = 100,
-                                         .has_ideal_network = true};
+    struct simulation_options o = {
+        .session_ms = 6000, .max_staleness_ms = 2000, .rebalance_threshold = 100, .has_ideal_network = true};
     for (uint64_t seed = 1; seed <= (argc > 1 ? strtoull(argv[1], NULL, 10) : SEEDS); seed++) {
         fprintf(stderr, "seed %" PRIu64 "\n", seed);
         for (size_t k = 0; k < sizeof(scenarios) / sizeof(scenarios[0]); k++) {
             struct fixture *f = calloc(1, sizeof(*f));
             must(f != NULL);
+            o.n_nodes = scenarios[k] == large_cluster ? NODES_MAX : N_NODES;
             simulation_init(&f->t, &o, seed);
             f->t.nodes.registry.allow_permanent = true;
             f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .probe = on_probe};
