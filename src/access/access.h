@@ -15,6 +15,7 @@
 
 #include "base/err.h"
 #include "registry/spec.h"
+#include "registry/store.h"
 
 #define TOKEN_NAME_MAX 63
 #define PASSWORD_NAME  "default" /* the password's token name, which is the default user of Redis clients */
@@ -37,6 +38,7 @@ struct access_client {
     bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
     bool is_local;                    /* The client is on this machine. */
     char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
+    char actor[ACTOR_MAX];            /* set by access_login, for event.actor */
 };
 
 /* Each source may be NULL. */
@@ -66,6 +68,14 @@ const char *access_name(const struct access_client *c);      /* the token's name
 /* Returns the author (registry/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
  * `given` comes from the request and may be NULL. It can only lower the privilege. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
+
+struct actor_fields {
+    char token[TOKEN_NAME_MAX + 1], client[INET6_ADDRSTRLEN], interface[8];
+};
+/* Splits an actor, which may be NULL or come from another node. Missing fields are empty. */
+struct actor_fields actor_split(const char *actor);
+/* The last pairs of a log_event call. Without an actor, the first key is NULL and ends the list. */
+#define ACTOR_LOG(f) (f).token[0] != '\0' ? "token" : NULL, (f).token, "client", (f).client, "interface", (f).interface
 
 /* Compares in a time that does not reveal how many bytes match. */
 bool access_secret_equals(const char *secret, const char *candidate);

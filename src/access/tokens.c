@@ -1,6 +1,7 @@
 /* The token file is parsed at startup and on reload. Lookup is a linear search, because servers have few tokens. */
 #include "access/access.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -206,6 +207,15 @@ void access_login(struct access_client *c, const struct access_tokens *t, const 
     c->token = t != NULL ? find(t, secret != NULL ? secret : "") : &unrestricted;
     if (c->token != NULL && c->token->is_http_only && !c->is_http)
         c->token = NULL;
+    snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
+}
+
+struct actor_fields actor_split(const char *actor)
+{
+    struct actor_fields f = {.token = ""};
+    if (actor != NULL)
+        (void)sscanf(actor, "%63s %45s %7s", f.token, f.client, f.interface);
+    return f;
 }
 
 bool access_reload(struct access_client *c, const struct access_tokens *t)

@@ -30,6 +30,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/status.c \
 	src/cli/cmd/table.c \
 	src/cli/cmd/table.h \
+	src/cli/cmd/token.c \
 	src/cli/cmd/watch.c \
 	src/cli/doctor/balance.c \
 	src/cli/doctor/dns_query.c \
@@ -100,4 +101,5 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
 CLI_LIBS = libcli.a libnet_tls.a $(OPENSSL_LIBS)
-rollcall_LDADD = $(CLI_LIBS) libservicefile.a libregistry.a libdns.a libbase_io.a libbase.a $(LDNS_LIBS) $(JANSSON_LIBS)
+rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libdns.a libbase_io.a libbase.a \
+	$(LDNS_LIBS) $(JANSSON_LIBS)

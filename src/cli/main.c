@@ -44,8 +44,10 @@ static int run(struct cli *cli, int argc, char **argv)
 
 int main(int argc, char **argv)
 {
-    const char *server = getenv("ROLLCALL_SERVER"), *password_file = getenv("ROLLCALL_PASSWORD_FILE");
     const char *tls_ca = getenv("ROLLCALL_TLS_CA");
+    const char *server = getenv("ROLLCALL_SERVER"), *password_file = getenv("ROLLCALL_TOKEN_FILE");
+    if (password_file == NULL || password_file[0] == '\0')
+        password_file = getenv("ROLLCALL_PASSWORD_FILE");
     struct cli cli = {
         .client.server = server != NULL && server[0] != '\0' ? server : CLIENT_DEFAULT_SERVER,
         .client.password_file = password_file != NULL && password_file[0] != '\0' ? password_file : NULL,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "access/access.h"
 #include "base/hash.h"
 
 #define PREFIX_MAX      128
@@ -371,12 +372,7 @@ bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node 
 
 bool cluster_verify_token(const struct cluster *c, const char *token)
 {
-    char padded[PEER_TOKEN_MAX] = "";
-    unsigned differs = strlen(token) != strlen(c->token);
-    (void)snprintf(padded, sizeof(padded), "%s", token);
-    for (size_t i = 0; i < sizeof(padded); i++)
-        differs |= (unsigned)(padded[i] ^ c->token[i]);
-    return differs == 0;
+    return access_secret_equals(c->token, token);
 }
 
 const char *cluster_token_of(const struct cluster *c, const char *node)

@@ -12,6 +12,7 @@
  * Keys below the prefix (see record.h for the values):
  *     instances/SERVICE/ID   owner, registration and state; the names are folded; no etcd lease
  *     last                   written by every instance transaction: the writer and the reason for removals
+ *     actors                 a line "SERVICE/ID ACTOR" for each client's write in one transaction
  *     nodes/NODE             address, token and incarnation; attached to the node's session (an etcd lease)
  *     leader                 the node that performs cluster-wide tasks; attached to that node's session
  *     epoch                  the offset of public revisions

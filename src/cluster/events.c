@@ -19,6 +19,7 @@ struct revision_context {
     int64_t revision;
     size_t position; /* Position of the next instance change within the transaction. */
     struct last_writer last;
+    char actor[ACTOR_MAX];
 };
 
 /* ── instances ── */
@@ -38,10 +39,28 @@ static struct owner *reported_owner(const struct cluster *c, struct key *k)
     return k->owner == c->self && !k->is_inherited ? NULL : &k->owner->owner;
 }
 
+/* Returns the actor of the transaction's write to `path`, or NULL. The lines have the order of the events. */
+static const char *find_actor(struct revision_context *x, const char *path)
+{
+    size_t skip = strlen(path) + 1, left = x->last.actors_len;
+    for (const char *at = x->last.actors, *end; left > 0 && (end = memchr(at, '\n', left)) != NULL; at = end + 1) {
+        size_t len = (size_t)(end - at);
+        left -= len + 1;
+        if (len > skip && len - skip < ACTOR_MAX && at[skip - 1] == ' ' && memcmp(at, path, skip - 1) == 0) {
+            x->last.actors = end + 1;
+            x->last.actors_len = left;
+            x->actor[len - skip] = '\0';
+            return memcpy(x->actor, at + skip, len - skip);
+        }
+    }
+    return NULL;
+}
+
 /* Reports a removed instance to the registry. A manual delete in etcd has no reason and counts as a deregistration. */
 static int report_removed(struct cluster *c, const char *path, struct revision_context *x)
 {
-    const struct store_record removal = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED};
+    const struct store_record removal = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED,
+                                         .actor = find_actor(x, path)};
     return updates_add(c, path, &removal, x->revision, x->position++);
 }
 
@@ -84,6 +103,7 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
         .hold_ms = r.held_until_ms > c->wall_ms ? r.held_until_ms - c->wall_ms : r.held_until_ms != 0,
         .owner = owner != NULL ? reported_owner(c, k) : NULL,
         .reason = x->last.reason,
+        .actor = find_actor(x, path),
     };
     rc = updates_add(c, path, &update, x->revision, x->position++);
     spec_unref(r.desc);
@@ -243,6 +263,10 @@ static bool read_last(const struct cluster *c, const struct etcd_event *events, 
             last_read(c, &events[i].kv, out);
         else if (strcmp(name, "epoch") == 0)
             epoch = epoch_offset(&events[i].kv);
+        if (strcmp(name, "actors") == 0) { /* follows `last` */
+            out->actors = events[i].kv.value;
+            out->actors_len = events[i].kv.value_len;
+        }
     }
     epoch = epoch != 0 ? epoch : out->epoch;
     return epoch == 0 || epoch == c->epoch.offset;

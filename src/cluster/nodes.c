@@ -19,12 +19,14 @@
 struct node_value {
     const char *address, *token;
     uint64_t incarnation;
+    uint64_t accepts_actor;
 };
 
 static const struct record_field rows[] = {
     {"address", offsetof(struct node_value, address), false},
     {"token", offsetof(struct node_value, token), false},
     {"incarnation", offsetof(struct node_value, incarnation), true},
+    {"accepts_actor", offsetof(struct node_value, accepts_actor), true},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -81,7 +83,7 @@ void nodes_free(struct cluster *c)
 
 void node_write(const struct cluster *c, struct buf *out)
 {
-    const struct node_value v = {c->options.address, c->token, c->incarnation};
+    const struct node_value v = {c->options.address, c->token, c->incarnation, .accepts_actor = 1};
     fields_format(rows, N_ROWS, &v, out);
 }
 
@@ -121,6 +123,7 @@ static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *
     node_set_host(c, n, address);
     n->address = address;
     n->token = token;
+    n->accepts_actor = v->accepts_actor != 0;
     n->mod = kv->mod_revision;
     return 0;
 }
@@ -200,8 +203,12 @@ int nodes_proxy(struct cluster *c, const struct store_op *op)
     list_push(&c->proxied, &i->link);
     c->counts.proxied++;
     const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};
-    const struct proxy_request q = {
-        .service = op->service, .id = op->id, .status = op->status, .note = op->note, .check = op->check};
+    const struct proxy_request q = {.service = op->service,
+                                    .id = op->id,
+                                    .status = op->status,
+                                    .note = op->note,
+                                    .check = op->check,
+                                    .actor = n->accepts_actor ? op->actor : NULL};
     c->deps.peers->vtable->request(c->deps.peers, &to, &q, PROXY_MS, on_proxy_reply, i);
     return 0;
 }

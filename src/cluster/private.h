@@ -69,6 +69,7 @@ struct node {
     uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */
     bool was_reached;                /* It has replied to a ping, and KV_REACHED has yet to be written. */
     uint64_t behind_revision, behind_until_ms; /* Its latest PEER_BEHIND, and when that expires. */
+    bool accepts_actor;                        /* The node understands PASS ... BY, which earlier versions reject. */
     char name[];
 };
 
@@ -101,6 +102,7 @@ struct item {
     struct cluster *cluster; /* Set only for requests proxied to another node. */
     char *text;              /* Owned storage for the record's names or a peer's error message, or NULL. */
     char *health_reason;     /* Owned storage for the record's health check failure message. */
+    char *actor;             /* Owned copy of the actor of a write or a record, or NULL. */
     int64_t revision;        /* etcd revision of the event behind this update, or 0 if there is none. */
     uint64_t deadline_ms;    /* When a write or STORE_SYNC request times out. */
     bool is_bound;           /* The proxied request is for a host-bound instance. */
@@ -138,9 +140,11 @@ struct batch {
 struct last_writer {
     const char *node;
     uint64_t incarnation;
-    uint64_t batch;  /* Batch number, or 0 if another process wrote the transaction. */
-    uint64_t reason; /* Reason for the transaction's deletes (enum change_kind). */
-    uint64_t epoch;  /* The writer's public revision offset, or 0 if not given. */
+    uint64_t batch;     /* Batch number, or 0 if another process wrote the transaction. */
+    uint64_t reason;    /* Reason for the transaction's deletes (enum change_kind). */
+    uint64_t epoch;     /* The writer's public revision offset, or 0 if not given. */
+    const char *actors; /* Unread part of the key `actors` of the same transaction; not NUL-terminated. */
+    size_t actors_len;
 };
 
 /* A linearizable read of the key `last`, which establishes how fresh the replica is. */

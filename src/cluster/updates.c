@@ -29,6 +29,7 @@ void item_free(struct item *i)
     list_remove(&i->link);
     spec_unref(i->record.desc);
     free(i->health_reason);
+    free(i->actor);
     free(i->text);
     free(i);
 }
@@ -95,7 +96,8 @@ int updates_add(struct cluster *c, const char *path, const struct store_record *
     struct item *i = item_for_instance(UPDATE_REPLICATED, path, r->service, r->id);
     if (i == NULL)
         return ERR_NOMEM;
-    if (check_output_copy(r->health_reason, &i->health_reason) != 0) {
+    if (check_output_copy(r->health_reason, &i->health_reason) != 0 ||
+        (r->actor != NULL && (i->actor = strdup(r->actor)) == NULL)) {
         item_free(i);
         return ERR_NOMEM;
     }
@@ -104,6 +106,7 @@ int updates_add(struct cluster *c, const char *path, const struct store_record *
     i->record.service = names.service;
     i->record.id = names.id;
     i->record.health_reason = i->health_reason;
+    i->record.actor = i->actor;
     i->record.desc = r->desc != NULL ? spec_ref(r->desc) : NULL;
     i->update.revision = i->record.revision = epoch_public(c, revision, position);
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */

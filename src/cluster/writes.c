@@ -6,6 +6,7 @@
  *     compare  MOD(nodes/SELF) == fence
  *     then     put `last`: writer, batch number, reason for deletes
  *              one nested transaction per write:  compare MOD(key) == base,  then put or delete
+ *              put `actors`, if clients requested any of the writes: a delete has no value that could name them
  *
  * The watch determines the outcome (events.c). `last` identifies the batch, and each write with an event has committed.
  * The others lost a conflict with an earlier event. etcd's response matters only if it is a failure.
@@ -25,7 +26,7 @@
 #include "base/must.h"
 #include "cluster/fields.h"
 
-#define BATCH_OPS   100          /* Writes per transaction. With the put of `last`, must fit ETCD_TXN_OPS. */
+#define BATCH_OPS   100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
 #define BATCHES_MAX 8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
 #define SCAN_MAX    1000         /* Maximum queued writes examined to fill one batch. */
 #define BATCH_BYTES (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
@@ -130,8 +131,10 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     (void)record_path(op->service, op->id, path);
     size_t key_len = key_name(c, "instances/", path, key);
     struct write *w = !c->value.failed ? calloc(1, sizeof(*w) + key_len + 1 + c->value.len) : NULL;
-    if (w == NULL)
+    if (w == NULL || (op->actor != NULL && (w->item.actor = strdup(op->actor)) == NULL)) {
+        free(w);
         return ERR_NOMEM;
+    }
     if (write_find(c, path) != NULL) /* A second write to an instance means that the registry abandoned the first. */
         write_abandon(c, write_find(c, path));
     list_init(&w->item.link);
@@ -294,17 +297,26 @@ static size_t fill_batch(struct cluster *c, struct batch *b, struct write *write
 static void send_batch(struct cluster *c, struct batch *b, struct write *const writes[], size_t n)
 {
     struct etcd_compare compares[BATCH_OPS + 1];
-    struct etcd_op changes[BATCH_OPS], ops[BATCH_OPS + 1];
+    struct etcd_op changes[BATCH_OPS], ops[BATCH_OPS + 2];
     struct etcd_txn txns[BATCH_OPS];
-    char self[KEY_MAX], last[KEY_MAX];
-    const struct last_writer writer = {c->options.node, c->incarnation, b->number, b->reason, c->epoch.offset};
+    char self[KEY_MAX], last[KEY_MAX], actors[KEY_MAX];
+    const struct last_writer writer = {c->options.node, c->incarnation, b->number, b->reason, c->epoch.offset, NULL, 0};
     buf_reset(&c->value);
     fields_format(last_rows, N_LAST_ROWS, &writer, &c->value);
+    size_t last_len = c->value.len;
+    for (size_t i = 0; i < n; i++)
+        if (writes[i]->item.actor != NULL)
+            buf_printf(&c->value, "%s %s\n", writes[i]->path, writes[i]->item.actor);
+    ops[n + 1] = (struct etcd_op){.type = ETCD_PUT,
+                                  .key = actors,
+                                  .key_len = key_name(c, "actors", "", actors),
+                                  .value = (char *)c->value.data + last_len,
+                                  .value_len = c->value.len - last_len};
     ops[0] = (struct etcd_op){.type = ETCD_PUT,
                               .key = last,
                               .key_len = key_name(c, "last", "", last),
                               .value = (char *)c->value.data,
-                              .value_len = c->value.len};
+                              .value_len = last_len};
     compares[0] = (struct etcd_compare){ETCD_MOD, self, key_name(c, "nodes/", c->options.node, self), b->fence};
     for (size_t i = 0; i < n; i++) {
         const struct write *w = writes[i];
@@ -317,7 +329,8 @@ static void send_batch(struct cluster *c, struct batch *b, struct write *const w
         txns[i] = (struct etcd_txn){.compares = &compares[i + 1], .n_compares = 1, .then = &changes[i], .n_then = 1};
         ops[i + 1] = (struct etcd_op){.type = ETCD_TXN, .txn = &txns[i]};
     }
-    const struct etcd_txn txn = {.compares = compares, .n_compares = 1, .then = ops, .n_then = n + 1};
+    const struct etcd_txn txn = {
+        .compares = compares, .n_compares = 1, .then = ops, .n_then = n + 1 + (c->value.len > last_len)};
     c->deps.etcd->vtable->txn(c->deps.etcd, &txn, CALL_MS, batch_done, b);
 }
 

@@ -289,6 +289,8 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
     if (result != NULL && call->event.type == EVENT_SYNC) {
         if (result->u.reply.code != 0)
             return http_fail(call, 500, "%s", result->u.reply.text);
+        if (!http_call_authorize(call)) /* A reload may have revoked the token meanwhile. */
+            return HTTP_RESPONDED;
         call->is_synced = true;
         result = NULL;
     }

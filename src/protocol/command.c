@@ -22,11 +22,12 @@
 #define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
 #define USAGE_MANY(keyword, name, usage, ...) " [" usage "]..."
 
-/* The table is searched linearly, so RENEW, the most frequent command, comes first. */
+/* The table is searched linearly, so RENEW, the most frequent command, comes first. Commands that change the client's
+ * identity have COMMAND_READS, so that batched renewals keep their actor. */
 static const struct command table[] = {
     {"RENEW", 3, 3, RIGHT_WRITE, 0, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 9, RIGHT_NONE, COMMAND_HIDDEN, "<number> RENEW|REPORT ...",
+    {"PASS", 5, 11, RIGHT_NONE, COMMAND_HIDDEN, "<number> [BY actor] RENEW|REPORT ...",
      "runs a request proxied by another cluster node (internal)", command_pass},
     {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
@@ -42,7 +43,7 @@ static const struct command table[] = {
      "lists all services, or the instances of one service", command_list},
     {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
      "shows which regions serve the clients of each region", command_regions},
-    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS] [FROM revision]",
+    {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS|AUDIT] [FROM revision]",
      "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
     {"SUBSCRIBE", 2, ANY_NUMBER, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>|* ...",
      "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
@@ -56,12 +57,14 @@ static const struct command table[] = {
      "lists the notifiers; TEST sends a test notification and returns the result", command_notify},
     {"EVENTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
      "lists recent alerts and recoveries, oldest first", command_events},
+    {"AUDIT", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
+     "like EVENTS, but also lists the changes that clients made", command_events},
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
-    {"AUTH", 2, 3, RIGHT_NONE, 0, "[name] <token>", "authenticates the connection", command_auth},
-    {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, 0, "[2|3 [AUTH name token] [SETNAME name]]",
+    {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
+    {"HELLO", 1, ANY_NUMBER, RIGHT_NONE, COMMAND_READS, "[2|3 [AUTH name token] [SETNAME name]]",
      "selects RESP2 or RESP3 and returns server information", command_hello},
     {"INFO", 1, 2, RIGHT_ANY, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines",
      command_info},
@@ -69,7 +72,8 @@ static const struct command table[] = {
     {"QUIT", 1, 1, RIGHT_NONE, 0, "", "closes the connection", command_quit},
     {"ECHO", 2, 2, RIGHT_ANY, COMMAND_HIDDEN | COMMAND_BINARY, "message",
      "returns the message; required by redis-cli --pipe", command_echo},
-    {"RESET", 1, 1, RIGHT_NONE, COMMAND_HIDDEN, "", "resets the connection to its initial state", command_reset},
+    {"RESET", 1, 1, RIGHT_NONE, COMMAND_READS | COMMAND_HIDDEN, "", "resets the connection to its initial state",
+     command_reset},
     {"CLIENT", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "ID|GETNAME|SETNAME name|SETINFO key value",
      "gets or sets the connection's name, or returns its ID", command_client},
     {"SELECT", 2, 2, RIGHT_ANY, COMMAND_HIDDEN, "0", "selects database 0, the only one (for Redis clients)",

@@ -104,8 +104,9 @@ struct command_call {
 enum command_outcome {
     COMMAND_REPLIED,
     COMMAND_EVENT,
-    COMMAND_TEST,  /* the caller must call command_notifiers.test with argv[2] */
-    COMMAND_CLOSE, /* the reply is written; close the connection after sending it */
+    COMMAND_TEST,     /* the caller must call command_notifiers.test with argv[2] */
+    COMMAND_SILENCED, /* the reply is written; the caller logs the silence in argv */
+    COMMAND_CLOSE,    /* the reply is written; close the connection after sending it */
 };
 
 struct command {
@@ -139,8 +140,18 @@ struct command_test {
     const char *reason, *remedy, *transcript; /* see struct notifier_result */
 };
 void command_write_test(struct resp_writer *w, const struct command_test *t);
-/* Writes an alert event as a RESP map, for EVENTS and WATCH ... EVENTS. */
-void command_write_alert(struct resp_writer *w, const struct alert_event *n);
+/* A position in the alert history, merged by time with the changes that clients made. */
+struct event_cursor {
+    uint64_t number;                 /* last alert event read */
+    uint64_t revision;               /* last change read; UINT64_MAX selects only alerts */
+    const struct alert_event *alert; /* the current item, or NULL if it is `change` */
+    const struct change *change;
+};
+/* Advances to the next readable item about `service` (folded; "" for all). Returns false at the end. */
+bool event_cursor_next(struct event_cursor *c, const struct command_server *s, const struct access_client *client,
+                       const char *service);
+uint64_t event_cursor_number(const struct event_cursor *c); /* the number from which a client can resume */
+void event_cursor_write(const struct event_cursor *c, struct resp_writer *w); /* writes the item as a map */
 /* Releases the references held by the event that a command returned with COMMAND_EVENT. */
 void command_event_release(struct event *ev);
 /* Encodes the registry's reply to an event of the given type as RESP. */

@@ -1,22 +1,19 @@
-/* EVENTS, which lists the alert history, and SILENCE, which temporarily suppresses notifications. */
+/* EVENTS and AUDIT, which list the history, and SILENCE, which temporarily suppresses notifications. */
+#include <string.h>
 
 #include "base/duration.h"
 #include "notify/alert_event.h"
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 
-#define DEFAULT_COUNT  100 /* number of events returned if COUNT is omitted */
-#define US_PER_S       1000000
-#define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
-
-static bool may_read(const struct command_call *call, const char *service)
-{
-    return access_allows(&call->client->access, RIGHT_READ, service);
-}
+#define DEFAULT_COUNT     100   /* number of events returned if COUNT is omitted */
+#define AUDIT_CHANGES_MAX 10000 /* bounds the time of one request if [registry] history is large */
+#define US_PER_S          1000000
+#define SILENCE_MS_MAX    (UINT64_C(366) * 24 * 3600 * 1000)
 
 /* ── EVENTS ── */
 
-void command_write_alert(struct resp_writer *w, const struct alert_event *n)
+static void write_alert(struct resp_writer *w, const struct alert_event *n)
 {
     uint64_t duration_ms;
     resp_map(w, 10);
@@ -36,7 +33,62 @@ void command_write_alert(struct resp_writer *w, const struct alert_event *n)
         resp_null(w);
 }
 
-/* EVENTS [<service>] [COUNT n] */
+uint64_t event_cursor_number(const struct event_cursor *c)
+{
+    return c->revision == UINT64_MAX || c->number > 2 * c->revision ? c->number : 2 * c->revision;
+}
+
+static void write_change(struct resp_writer *w, const struct change *c, uint64_t number)
+{
+    const struct actor_fields by = actor_split(c->actor);
+    char address[ADDRESS_TEXT_MAX];
+
+    resp_map(w, 12);
+    resp_field_text(w, "severity", "audit");
+    resp_field_text(w, "event", change_kind_name(c->kind));
+    resp_field_text(w, "service", c->service);
+    resp_field_text(w, "id", c->desc->id);
+    resp_field_int(w, "number", number);
+    resp_field_int(w, "time_us", c->wall_us);
+    resp_field_text(w, "address", spec_address(c->desc, address));
+    resp_field_int(w, "port", c->desc->port);
+    resp_field_text(w, "state", instance_state_name(c->new_state));
+    resp_field_text(w, "token", by.token);
+    resp_field_text(w, "client", by.client);
+    resp_field_text(w, "interface", by.interface);
+}
+
+void event_cursor_write(const struct event_cursor *c, struct resp_writer *w)
+{
+    if (c->alert != NULL)
+        write_alert(w, c->alert);
+    else
+        write_change(w, c->change, event_cursor_number(c));
+}
+
+bool event_cursor_next(struct event_cursor *c, const struct command_server *s, const struct access_client *client,
+                       const char *service)
+{
+    for (char folded[SERVICE_NAME_MAX + 1];;) {
+        c->alert = alert_history_next(s->alerts, c->number);
+        c->change = changelog_after(s->changelog, c->revision);
+        if (c->change != NULL && (c->alert == NULL || c->change->wall_us <= c->alert->wall_us)) {
+            c->alert = NULL;
+            c->revision = c->change->revision;
+            if (c->change->actor != NULL && access_allows(client, RIGHT_READ, c->change->service) &&
+                (service[0] == '\0' || strcmp(label_fold(c->change->service, folded), service) == 0))
+                return true;
+        } else if (c->alert != NULL) {
+            c->number = c->alert->number;
+            if (alert_event_matches(c->alert, service) && access_allows(client, RIGHT_READ, c->alert->service))
+                return true;
+        } else {
+            return false;
+        }
+    }
+}
+
+/* EVENTS|AUDIT [<service>] [COUNT n] */
 enum command_outcome command_events(struct command_call *call)
 {
     const struct command_server *s = call->server;
@@ -44,7 +96,9 @@ enum command_outcome command_events(struct command_call *call)
     const char *service = call->argc == 2 || call->argc == 4 ? call->argv[1].text : NULL;
     char folded[SERVICE_NAME_MAX + 1] = "";
     uint64_t count = DEFAULT_COUNT, n = 0;
-    const struct alert_event *x;
+    const struct event_cursor start = {.revision = command_is(&call->argv[0], "AUDIT")
+                                                       ? changelog_before(s->changelog, AUDIT_CHANGES_MAX)
+                                                       : UINT64_MAX};
     struct err e;
 
     if (count_at != 0 && !command_is(&call->argv[count_at], "COUNT"))
@@ -57,12 +111,12 @@ enum command_outcome command_events(struct command_call *call)
         return COMMAND_REPLIED;
     if (service != NULL)
         (void)label_fold(service, folded);
-    for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
-        n += alert_event_matches(x, folded) && may_read(call, x->service);
+    for (struct event_cursor c = start; event_cursor_next(&c, s, &call->client->access, folded);)
+        n++;
     resp_array(&call->reply, n < count ? n : count);
-    for (x = alert_history_next(s->alerts, 0); x != NULL; x = alert_history_next(s->alerts, x->number))
-        if (alert_event_matches(x, folded) && may_read(call, x->service) && n-- <= count)
-            command_write_alert(&call->reply, x);
+    for (struct event_cursor c = start; event_cursor_next(&c, s, &call->client->access, folded);)
+        if (n-- <= count)
+            event_cursor_write(&c, &call->reply);
     return COMMAND_REPLIED;
 }
 
@@ -75,10 +129,10 @@ static enum command_outcome list_silences(struct command_call *call)
     size_t n = 0;
 
     for (size_t i = 0; notify_silence_at(s->notify, i, &x); i++)
-        n += may_read(call, x.service);
+        n += access_allows(&call->client->access, RIGHT_READ, x.service);
     resp_array(&call->reply, n);
     for (size_t i = 0; notify_silence_at(s->notify, i, &x); i++) {
-        if (!may_read(call, x.service))
+        if (!access_allows(&call->client->access, RIGHT_READ, x.service))
             continue;
         uint64_t remaining_us = x.until_us > s->time->wall_us ? x.until_us - s->time->wall_us : 0;
         resp_map(&call->reply, 3);
@@ -108,5 +162,8 @@ enum command_outcome command_silence(struct command_call *call)
     const struct notify_silence x = {.service = call->argv[1].text,
                                      .until_us = ms > 0 ? s->time->wall_us + ms * 1000 : 0,
                                      .note = call->argc > 3 ? call->argv[3].text : ""};
-    return notify_silence(s->notify, &x, s->time, &e) == 0 ? command_ok(call) : command_fail_err(call, &e);
+    if (notify_silence(s->notify, &x, s->time, &e) != 0)
+        return command_fail_err(call, &e);
+    (void)command_ok(call);
+    return COMMAND_SILENCED;
 }

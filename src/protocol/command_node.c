@@ -2,7 +2,7 @@
  *
  * Each process stores a token in etcd. The connecting node presents this node's token, which proves that it can read
  * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PASS, but
- * hardly any other command, regardless of the server's password.
+ * hardly any other command, regardless of the client tokens.
  *
  * If another process has taken over the address or node name since etcd was read, the tokens differ. The connecting
  * node then gets an error and re-evaluates its request. */
@@ -31,8 +31,8 @@ enum command_outcome command_node(struct command_call *call)
 /* Returns the command wrapped in PASS, or NULL unless it is RENEW or REPORT with a valid argument count. */
 static const struct command *proxied_command(const struct command_call *call)
 {
-    const struct command *cmd = command_find(&call->argv[2]);
-    size_t n = call->argc - 2;
+    const struct command *cmd = command_find(&call->argv[0]);
+    size_t n = call->argc;
 
     if (cmd == NULL || (cmd->run != command_renew && cmd->run != command_report) || n < cmd->min || n > cmd->max)
         return NULL;
@@ -52,10 +52,10 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     return COMMAND_REPLIED;
 }
 
-/* PASS <number> RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
+/* PASS <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
 enum command_outcome command_pass(struct command_call *call)
 {
-    const struct command *cmd = proxied_command(call);
+    const char *actor = command_is(&call->argv[2], "BY") ? call->argv[3].text : NULL;
     size_t mark = call->reply.out->len;
     uint64_t number;
 
@@ -69,14 +69,16 @@ enum command_outcome command_pass(struct command_call *call)
     for (enum peer_kind kind = PEER_PROBE; call->argc == HEALTH_ARGC && kind < PEER_KINDS; kind++)
         if (strcmp(call->argv[2].text, peer_kind_names[kind]) == 0)
             return receive_health(call, kind);
+    call->argv += actor != NULL ? 4 : 2;
+    call->argc -= actor != NULL ? 4 : 2;
+    const struct command *cmd = proxied_command(call);
     if (cmd == NULL)
         return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PASS");
-    call->argv += 2;
-    call->argc -= 2;
     if (cmd->run(call) != COMMAND_EVENT)
         return COMMAND_REPLIED;
     call->reply.out->len = mark;
     call->event.is_proxied = true;
+    call->event.actor = actor;
     call->event.request = number;
     return COMMAND_EVENT;
 }

@@ -10,10 +10,11 @@ static enum command_outcome no_memory(struct command_call *call)
     return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
 }
 
-/* WATCH [<service>|*] [EVENTS] [FROM revision]; a second WATCH replaces the first. */
+/* WATCH [<service>|*] [EVENTS|AUDIT] [FROM revision]; a second WATCH replaces the first. */
 enum command_outcome command_watch(struct command_call *call)
 {
-    bool has_events = call->argc % 2 == 1 && call->argc > 1 && command_is(&call->argv[2], "EVENTS");
+    bool is_audit = call->argc > 2 && command_is(&call->argv[2], "AUDIT");
+    bool has_events = call->argc % 2 == 1 && call->argc > 1 && (is_audit || command_is(&call->argv[2], "EVENTS"));
     size_t n = call->argc - has_events;           /* argument count without the EVENTS keyword */
     size_t from_at = n >= 3 ? call->argc - 2 : 0; /* argv index of FROM, or 0 if absent */
     const char *service = n % 2 == 0 && !command_is(&call->argv[1], "*") ? call->argv[1].text : NULL;
@@ -22,7 +23,7 @@ enum command_outcome command_watch(struct command_call *call)
     struct err e;
 
     if (n == 5)
-        return command_bad_arg(call, 2, "EVENTS");
+        return command_bad_arg(call, 2, "EVENTS or AUDIT");
     if (from_at != 0 && !command_is(&call->argv[from_at], "FROM"))
         return command_bad_arg(call, from_at, "FROM, followed by a revision");
     if (from_at != 0 && !command_number(&call->argv[from_at + 1], &from))
@@ -35,7 +36,7 @@ enum command_outcome command_watch(struct command_call *call)
         return command_fail(
             call, ERR_BADARG,
             "cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first");
-    if ((has_events ? watch_new_events(call->server, service, from, &watch)
+    if ((has_events ? watch_new_events(call->server, service, from, is_audit, &watch)
                     : watch_new(call->server, service, from_at != 0 ? &from : NULL, &watch)) != 0)
         return no_memory(call);
     watch_free(call->client->watch);

@@ -114,6 +114,7 @@ enum command_outcome command_register(struct command_call *call)
                          &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = desc->id};
+    call->event.actor = call->client->access.actor;
     call->event.u.reg.desc = desc;
     call->event.u.reg.session = w.in.session != NULL ? call->client->id : 0;
     call->client->has_session |= w.in.session != NULL;
@@ -125,6 +126,7 @@ enum command_outcome command_register(struct command_call *call)
 static void init_event(struct command_call *call, enum event_type type)
 {
     call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
+    call->event.actor = call->client->access.actor;
 }
 
 enum command_outcome command_renew(struct command_call *call)

@@ -38,6 +38,7 @@ struct proxy_request {
     enum peer_kind kind;
     const char *from; /* the node that sends a health message */
     uint64_t serial, value;
+    const char *actor; /* the client that sent the request (ACTOR_MAX), or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

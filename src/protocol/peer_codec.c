@@ -36,9 +36,14 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
     struct resp_writer w = {.out = out};
     bool is_health = q->kind != PEER_LEASE, is_report = !is_health && q->status != CHECK_NONE;
 
-    resp_array(&w, is_health ? HEALTH_ARGC : !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL));
+    size_t n = is_health ? HEALTH_ARGC : !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL);
+    resp_array(&w, q->actor != NULL ? n + 2 : n);
     resp_text(&w, "PASS");
     write_number(&w, number);
+    if (q->actor != NULL) {
+        resp_text(&w, "BY");
+        resp_text(&w, q->actor);
+    }
     resp_text(&w, is_health ? peer_kind_names[q->kind] : is_report ? "REPORT" : "RENEW");
     resp_text(&w, q->service);
     resp_text(&w, q->id);

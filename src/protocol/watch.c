@@ -24,7 +24,8 @@ struct subscription {
 
 struct watch {
     bool is_subscription, is_alert_stream, in_snapshot, is_live_pending;
-    uint64_t revision;                  /* last revision processed, or the last event number for WATCH ... EVENTS */
+    uint64_t revision;                  /* last revision processed */
+    struct event_cursor events;         /* position of an alert stream */
     char service[SERVICE_NAME_MAX + 1]; /* normalised name of the watched service, or "" for all services */
     struct registry_cursor walk;        /* snapshot position, valid while in_snapshot is set */
     struct subscription *channels;      /* owned array of n_channels entries */
@@ -52,12 +53,18 @@ static int new_stream(const struct command_server *s, const char *service, struc
     return 0;
 }
 
-int watch_new_events(const struct command_server *s, const char *service, uint64_t from, struct watch **out)
+int watch_new_events(const struct command_server *s, const char *service, uint64_t from, bool is_audit,
+                     struct watch **out)
 {
     if (new_stream(s, service, out) != 0)
         return ERR_NOMEM;
     (*out)->is_alert_stream = true;
-    (*out)->revision = from;
+    (*out)->events = (struct event_cursor){.number = from, .revision = UINT64_MAX};
+    if (is_audit) { /* One number stands for two positions, so it can be ahead of either history. */
+        uint64_t newest = alert_history_tail(s->alerts, 0);
+        (*out)->events.number = from < newest ? from : newest;
+        (*out)->events.revision = from / 2 < (*out)->revision ? from / 2 : (*out)->revision;
+    }
     return 0;
 }
 
@@ -283,21 +290,16 @@ bool watch_is_lost(const struct watch *w, const struct command_server *s)
 static enum watch_result pump_events(struct watch *w, const struct command_server *s,
                                      const struct access_client *client, struct resp_writer *out, size_t end)
 {
-    const struct alert_event *n;
-
-    while ((n = alert_history_next(s->alerts, w->revision)) != NULL) {
-        if (out->out->len >= end || out->out->failed)
-            return WATCH_MORE;
-        w->revision = n->number;
-        if (!alert_event_matches(n, w->service) || !access_allows(client, RIGHT_READ, n->service))
-            continue;
+    while (event_cursor_next(&w->events, s, client, w->service)) {
         resp_push(out, 3);
         resp_text(out, "event");
-        resp_int(out, n->number);
-        command_write_alert(out, n);
+        resp_int(out, event_cursor_number(&w->events));
+        event_cursor_write(&w->events, out);
+        if (out->out->len >= end || out->out->failed)
+            return WATCH_MORE;
     }
     if (w->is_live_pending)
-        write_live(out, w->revision);
+        write_live(out, event_cursor_number(&w->events));
     w->is_live_pending = false;
     return WATCH_CURRENT;
 }

@@ -25,8 +25,9 @@ struct watch;
 /* Watches `service`, or all services if it is NULL. Resumes after revision *from, or starts with a snapshot if `from`
  * is NULL or outside the change log. Returns 0 or ERR_NOMEM. */
 int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out) MUST_CHECK;
-/* Watches the alert events numbered above `from`, for WATCH ... EVENTS. Returns 0 or ERR_NOMEM. */
-int watch_new_events(const struct command_server *s, const char *service, uint64_t from, struct watch **out) MUST_CHECK;
+/* Watches the alert events numbered above `from`, and with `is_audit` the clients' changes. Returns 0 or ERR_NOMEM. */
+int watch_new_events(const struct command_server *s, const char *service, uint64_t from, bool is_audit,
+                     struct watch **out) MUST_CHECK;
 /* Creates a Pub/Sub watch without channels, starting at the current revision. Returns 0 or ERR_NOMEM. */
 int watch_new_subscription(const struct command_server *s, struct watch **out) MUST_CHECK;
 void watch_free(struct watch *w);                  /* call before freeing the registry; accepts NULL */

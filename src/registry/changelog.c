@@ -73,7 +73,8 @@ void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall
     if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
         return;
     desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    service = strdup(x->u.change.service->name);
+    const char *name = x->u.change.service->name, *actor = x->u.change.actor;
+    service = malloc(strlen(name) + 1 + (actor != NULL ? strlen(actor) + 1 : 0));
     if (service == NULL) {
         changelog_reset(c, x->u.change.revision);
         return;
@@ -86,7 +87,8 @@ void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall
         .kind = x->u.change.kind,
         .old_state = x->u.change.old_state,
         .new_state = x->u.change.new_state,
-        .service = service,
+        .service = strcpy(service, name),
+        .actor = actor != NULL ? strcpy(service + strlen(name) + 1, actor) : NULL,
         .desc = spec_ref(desc),
     };
 }

@@ -16,6 +16,7 @@ struct change {
     enum change_kind kind;
     enum instance_state old_state, new_state;
     char *service;              /* Service name in its original spelling. */
+    const char *actor;          /* See ACTOR_MAX. Shares the allocation of `service`. */
     struct instance_spec *desc; /* Reference to the new spec, or to the last one if the instance was removed. */
 };
 

@@ -187,7 +187,7 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     if (rc != 0)
         return rc;
     if (e->pending == NULL)
-        rc = op_new(OP_STATE, e, 0, &op);
+        rc = op_new(OP_STATE, e, NULL, &op);
     if (rc != 0) {
         free(output);
         return rc;

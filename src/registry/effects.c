@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/must.h"
 
@@ -63,7 +64,7 @@ static int texts_reserve(struct effects *x, size_t size)
 
 int effects_reserve(struct effects *x, size_t more, size_t replies)
 {
-    if (replies > 0 && texts_reserve(x, replies * ERR_TEXT_MAX) != 0)
+    if (replies > 0 && texts_reserve(x, replies * (ERR_TEXT_MAX + ACTOR_MAX)) != 0)
         return ERR_NOMEM;
     if (x->cap - x->n >= more)
         return 0;
@@ -84,6 +85,18 @@ struct effect *effects_add(struct effects *x, enum effect_type type)
     struct effect *at = &x->items[x->n++];
     at->type = type;
     return at;
+}
+
+void effects_set_actor(struct effects *x, size_t from, const char *actor)
+{
+    struct effect_texts *t = x->texts;
+    if (actor[0] == '\0')
+        return;
+    must(t != NULL && t->cap - t->len >= ACTOR_MAX);
+    for (size_t i = from; i < x->n; i++)
+        if (x->items[i].type == EFFECT_CHANGE)
+            x->items[i].u.change.actor = t->bytes + t->len;
+    t->len += strlen(strcpy(t->bytes + t->len, actor)) + 1;
 }
 
 static struct effect *reply_add(struct registry *r, struct effects *x, uint64_t request, int code)

@@ -10,6 +10,7 @@
 #include "registry/private.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/hash.h"
 #include "base/must.h"
@@ -26,14 +27,16 @@ static void (*const appliers[])(struct registry *, struct op *, const struct sto
     [STORE_STATE] = state_apply,
 };
 
-int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **out)
+int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out)
 {
     struct op *op = calloc(1, sizeof(*op));
     if (op == NULL)
         return ERR_NOMEM;
     op->cause = cause;
     op->entry = e;
-    op->request = request;
+    op->request = request != NULL ? request->request : 0;
+    if (request != NULL && request->actor != NULL)
+        memcpy(op->actor, request->actor, strnlen(request->actor, ACTOR_MAX - 1));
     list_init(&op->link);
     list_init(&op->waiting);
     *out = op;
@@ -53,6 +56,7 @@ static void op_clear(struct registry *r, struct op *op)
     op->note = op->check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
+    op->actor[0] = '\0';
 }
 
 static struct op *waiting_pop(struct op *op)
@@ -104,6 +108,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->reason = (uint8_t)removal_kind(op->cause);
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;
+    to->actor = op->actor[0] != '\0' ? op->actor : NULL;
     to->note = op->note;
     to->check = op->check;
     if (op->kind == STORE_STATE)
@@ -137,7 +142,8 @@ void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct e
         op_persist(r, op, STORE_STATE, out);
         return;
     }
-    state_apply(r, op, &done, now_ms, out);
+    op->kind = STORE_STATE;
+    op_apply(r, op, &done, now_ms, out);
     op_free(r, op);
 }
 
@@ -169,7 +175,9 @@ int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects
 void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
               struct effects *out)
 {
+    size_t from = out->n;
     appliers[op->kind](r, op, update, now_ms, out);
+    effects_set_actor(out, from, op->actor);
 }
 
 void op_untrack(struct registry *r, struct op *op)
@@ -226,7 +234,7 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     at->u.change.instance = &e->pub;
     at->u.change.old_desc = e->pub.desc;
     at->u.change.new_desc = e->pub.desc;
-    at->u.change.reason = NULL;
+    at->u.change.reason = at->u.change.actor = NULL;
     at->u.change.old_state = old_state;
     at->u.change.new_state = e->pub.state;
     at->u.change.revision = r->revision;
@@ -301,7 +309,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     if (r->is_paused || entry_due_ms(e, now_ms) > now_ms)
         return 0;
     if (*spare == NULL)
-        rc = op_new(OP_STATE, e, 0, spare);
+        rc = op_new(OP_STATE, e, NULL, spare);
     if (rc == 0)
         rc = checks_expire(e, now_ms);
     if (rc != 0 || !find_due_change(e, now_ms, &cause))

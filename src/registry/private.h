@@ -48,6 +48,7 @@ struct op {
     uint32_t n_waiting;
     struct entry *entry; /* NULL for OP_SYNC. */
     enum op_cause cause;
+    char actor[ACTOR_MAX]; /* Empty unless a client requested the operation. */
     uint64_t request;
     enum instance_state state; /* The state to write, together with is_draining. */
     bool is_draining;
@@ -202,6 +203,8 @@ void reply_not_found(struct registry *r, const struct event *ev, struct effects 
 /* Reserves space for `more` effects, of which up to `replies` may be error replies, or returns ERR_NOMEM. The following
  * functions append to reserved space and cannot fail. */
 int effects_reserve(struct effects *x, size_t more, size_t replies) MUST_CHECK;
+/* Attributes the changes from index `from` on to `actor`, unless it is empty. Uses space reserved with a reply. */
+void effects_set_actor(struct effects *x, size_t from, const char *actor);
 struct effect *effects_add(struct effects *x, enum effect_type type);
 /* Appends a success reply with the current revision. The caller sets any command-specific fields. */
 struct effect *reply_ok(struct registry *r, struct effects *x, uint64_t request);
@@ -254,7 +257,7 @@ void service_move_to_end(struct registry *r, struct service_entry *s);
 void cursors_step_back(struct registry *r, const struct list *node);
 
 /* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
-int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **out) MUST_CHECK;
+int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out) MUST_CHECK;
 void op_free(struct registry *r, struct op *op); /* Also frees the operations queued behind it. Accepts NULL. */
 /* Makes `op` the pending operation of its entry, and appends the EFFECT_PERSIST that sends it to the store. */
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);

@@ -241,7 +241,7 @@ int sync_event(struct registry *r, const struct event *ev, struct effects *out)
         return 0;
     }
     if (rc == 0)
-        rc = op_new(OP_SYNC, NULL, ev->request, &op);
+        rc = op_new(OP_SYNC, NULL, ev, &op);
     if (rc != 0)
         return rc;
     struct store_op *to = &op_send(r, op, STORE_SYNC, out)->u.persist;

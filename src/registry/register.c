@@ -236,7 +236,7 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct op *op;
-    int rc = op_new(OP_REGISTER, e, ev->request, &op);
+    int rc = op_new(OP_REGISTER, e, ev, &op);
     if (rc != 0)
         return rc;
     op->desc = spec_ref(ev->u.reg.desc);

@@ -140,7 +140,7 @@ int request_submit(struct registry *r, const struct event *ev, enum op_cause cau
         return 0;
     }
     if (rc == 0)
-        rc = op_new(cause, e, ev->request, &op);
+        rc = op_new(cause, e, ev, &op);
     if (rc == 0)
         rc = copy_arguments(op, ev);
     if (rc == 0)

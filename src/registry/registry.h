@@ -226,6 +226,7 @@ struct event {
     enum event_type type;
     uint64_t request;         /* Request ID that is echoed in EFFECT_REPLY, or 0 for no reply. */
     const char *service, *id; /* Unvalidated names from the client. */
+    const char *actor;        /* See ACTOR_MAX. */
     bool is_proxied;          /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
     union {
         struct {
@@ -313,6 +314,7 @@ struct effect {
             /* Either may be NULL. Take a reference to use a spec after the next step. */
             struct instance_spec *old_desc, *new_desc;
             const char *reason; /* Check failure reported by the remote node that owns the instance, or NULL. */
+            const char *actor;  /* See ACTOR_MAX. Valid until the next step. */
             enum instance_state old_state, new_state;
             uint64_t revision;
             /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */

@@ -144,6 +144,8 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
     e->is_unsaved = false;
     e->is_delete_in_doubt &= !is_newer;
     e->retry_ms = 0;
+    if (rec->actor != NULL)
+        effects_set_actor(out, from, rec->actor);
     replica_finish_write(r, out, from);
 }
 
@@ -190,7 +192,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
         return 0; /* The deleted instance was not in the local replica. */
     }
     size_t n = e != NULL && e->pending != NULL ? e->pending->n_waiting + 1 : 0;
-    int rc = effects_reserve(out, START_EFFECTS * (n + 2), n);
+    int rc = effects_reserve(out, START_EFFECTS * (n + 2), n + (rec->actor != NULL));
     if (rc == 0 && e == NULL)
         rc = entry_create_unlimited(r, rec->service, rec->id, &e);
     if (rc != 0)
@@ -225,7 +227,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
         entry_reconcile(r, e, NULL, now_ms, out);
         return 0;
     }
-    rc = op_new(cause, e, 0, &op);
+    rc = op_new(cause, e, NULL, &op);
     if (rc != 0)
         return rc;
     op->unreachable = e->pub.owner;

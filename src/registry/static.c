@@ -108,7 +108,7 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uin
     if (r->dead_desc != NULL)
         return 1; /* A step can release only one spec. The timer retries this immediately. */
     if (*spare == NULL)
-        rc = op_new(OP_ADD_STATIC, e, 0, spare);
+        rc = op_new(OP_ADD_STATIC, e, NULL, spare);
     if (rc != 0)
         return rc;
     struct op *op = *spare;

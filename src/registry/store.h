@@ -29,6 +29,10 @@ static inline bool kv_any_node_may_write(const char *key)
     return strncmp(key, KV_ANY_NODE_PREFIX, strlen(KV_ANY_NODE_PREFIX)) == 0;
 }
 
+/* An actor identifies the client that requested a change, for the audit trail: "TOKEN-NAME ADDRESS INTERFACE". It is
+ * NULL for a change that the server makes itself. The size includes the NUL. */
+#define ACTOR_MAX 120
+
 enum store_op_kind {
     STORE_PUT, /* Writes an instance's spec, state and draining flag. */
     /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
@@ -82,8 +86,9 @@ struct store_op {
     uint8_t reason;      /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
     bool has_passed;     /* New instance->has_passed, replicated so that nodes agree on protection mode. */
     uint8_t status;      /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
-    const char *note;    /* The note of a proxied REPORT, or NULL. */
-    const char *check;   /* The check that a proxied REPORT selects, or NULL. */
+    const char *actor;
+    const char *note;  /* The note of a proxied REPORT, or NULL. */
+    const char *check; /* The check that a proxied REPORT selects, or NULL. */
     /* The checks of an instance that became unhealthy, so that other nodes can show the reason. Otherwise NULL. */
     const struct instance_checks *checks;
 };
@@ -101,10 +106,11 @@ struct store_record {
     uint64_t downtime_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t revision;         /* Revision of the write that produced this record. */
-    struct owner *owner;       /* The node that owns the lease, or NULL for this node. */
-    uint8_t reason;            /* For a deletion: its cause, as an enum change_kind. */
-    bool has_passed;           /* The value of instance->has_passed on the writing node. */
+    uint64_t revision;   /* Revision of the write that produced this record. */
+    struct owner *owner; /* The node that owns the lease, or NULL for this node. */
+    uint8_t reason;      /* For a deletion: its cause, as an enum change_kind. */
+    bool has_passed;     /* The value of instance->has_passed on the writing node. */
+    const char *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };
 

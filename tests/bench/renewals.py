@@ -4,6 +4,7 @@ and without pipelining. Measurements are interleaved as in answers.py.
 Without pipelining the client is the bottleneck, so both requests have 43 bytes and contain one random number."""
 
 import contextlib
+import os
 import shutil
 import socket
 import subprocess
@@ -20,6 +21,8 @@ QUICK = {"pairs": 1, "seconds": 0.2, "services": 10}
 REGISTER_BATCH = 300
 CONNECTIONS = 50
 PIPELINES = (64, 1)
+SCOPED = "rollcalld with a scoped token"
+TOKEN = "0123456789abcdef" * 2
 FIRST_TRY = 20000  # requests in the calibration run that estimates the rate
 
 
@@ -46,13 +49,18 @@ def register(server, count, timeout=60):
 class Bench:
     def __init__(self, args, folder, progress):
         self.args, self.folder, self.progress = args, folder, progress
-        self.servers, self.skipped, self.results, self.renewed = {}, [], {}, 0
+        self.servers, self.skipped, self.results, self.renewed = {}, [], {}, {}
         self.count = args.services * names.PER_SERVICE
 
     def start(self):
-        rollcalld = self.servers["rollcalld"] = servers.Rollcalld(self.args.build)
-        register(rollcalld, self.count)
-        rollcalld.port = rollcalld.registry
+        tokens = os.path.join(self.folder, "tokens")
+        with open(os.open(tokens, os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
+            f.write(f"bench {TOKEN} read=* write=api-*,db,web\n")
+        # The anonymous rights serve the set-up and INFO; the measured connections authenticate.
+        for name, options in (("rollcalld", {}), (SCOPED, {"access.tokens": tokens, "access.anonymous": "write=web"})):
+            rollcalld = self.servers[name] = servers.Rollcalld(self.args.build, options)
+            register(rollcalld, self.count)
+            rollcalld.port = rollcalld.registry
         if "redis" not in self.args.servers:
             return
         if (reason := servers.Redis.missing()) is not None:
@@ -66,7 +74,7 @@ class Bench:
         """Returns the command for a server. Both commands have short replies and the same number of keys."""
         if name == "redis":
             return ["SET", "key:__rand_int__", "30"]
-        return ["RENEW", "web", "__rand_int__"]
+        return [*(["-a", TOKEN] if name == SCOPED else []), "RENEW", "web", "__rand_int__"]
 
     def benchmark(self, name, pipeline, requests):
         done = machine.start(["redis-benchmark", "-p", str(self.servers[name].port), "-c", str(CONNECTIONS), "-P",
@@ -93,15 +101,16 @@ class Bench:
     def expect_renewals(self, name, requests):
         """Checks the server's renewal counter, because redis-benchmark counts errors as replies. The counter may exceed
         `requests`, because redis-benchmark always fills its last pipelines."""
-        if name == "rollcalld":
+        if name != "redis":
+            before = self.renewed.get(name, 0)
             seen = int(self.servers[name].info()["renews_total"])
-            if not requests <= seen - self.renewed < requests + CONNECTIONS * max(PIPELINES):
-                raise machine.Failure(f"the server counted {seen - self.renewed} renewals, expected {requests}")
-            self.renewed = seen
+            if not requests <= seen - before < requests + CONNECTIONS * max(PIPELINES):
+                raise machine.Failure(f"the server counted {seen - before} renewals, expected {requests}")
+            self.renewed[name] = seen
 
     def run(self):
         args = self.args
-        self.progress.plan(args.pairs * 4 * args.seconds + 8)
+        self.progress.plan(args.pairs * 6 * args.seconds + 8)
         self.progress.step(f"registering {self.count:,} instances", 8)
         self.start()
         requests = {(name, p): max(1000, int(self.slice(name, p, FIRST_TRY)["rate"] * args.seconds))
@@ -131,15 +140,16 @@ def text(bench):
              *bench.skipped]
     rows, goals = [], report.Goals()
     for pipeline in PIPELINES:
-        ours = bench.results["rollcalld", pipeline]
-        for name, verb in (("redis", "SET"), ("rollcalld", "RENEW")):
+        for name, verb in (("redis", "SET"), ("rollcalld", "RENEW"), (SCOPED, "RENEW")):
             slices = bench.results.get((name, pipeline))
             if slices:
                 rows.append((f"-P {pipeline}", f"{name} {verb}", report.spread([s["rate"] for s in slices], "{:,.0f}"),
                              report.spread([s["us"] for s in slices]), f"{median(s['p99'] for s in slices):.2f}"))
-        if ("redis", pipeline) in bench.results:
-            ratio = median(a["rate"] / b["rate"] for a, b in zip(ours, bench.results["redis", pipeline]))
-            goals.at_least(f"RENEW throughput relative to SET, -P {pipeline}", ratio, 1.0)
+        for name, label in (("rollcalld", "RENEW"), (SCOPED, "Scoped RENEW")):
+            if ("redis", pipeline) in bench.results and (name != SCOPED or pipeline > 1):
+                pairs = zip(bench.results[name, pipeline], bench.results["redis", pipeline])
+                goals.at_least(f"{label} throughput relative to SET, -P {pipeline}",
+                               median(a["rate"] / b["rate"] for a, b in pairs), 1.0)
     parts.append(report.table(("pipeline", "request", "requests/s", "server CPU per request, µs", "p99, ms"), rows))
     if goals.rows:
         parts += ["### Renewal goals", goals.text()]

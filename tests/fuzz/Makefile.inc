@@ -23,6 +23,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_record \
 	tests/fuzz/fuzz_resolv_conf \
 	tests/fuzz/fuzz_service_file \
+	tests/fuzz/fuzz_tokens \
 	tests/fuzz/fuzz_zone
 
 tests_fuzz_fuzz_check_spec_SOURCES = tests/fuzz/fuzz_check_spec.c $(fuzz_main)
@@ -63,6 +64,9 @@ tests_fuzz_fuzz_resolv_conf_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_service_file_SOURCES = tests/fuzz/fuzz_service_file.c $(fuzz_main)
 tests_fuzz_fuzz_service_file_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
+
+tests_fuzz_fuzz_tokens_SOURCES = tests/fuzz/fuzz_tokens.c $(fuzz_main)
+tests_fuzz_fuzz_tokens_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_zone_SOURCES = tests/fuzz/fuzz_zone.c $(fuzz_main)
 tests_fuzz_fuzz_zone_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)

@@ -5,6 +5,7 @@ unit_tests =
 include tests/unit/base/Makefile.inc
 include tests/unit/dns/Makefile.inc
 include tests/unit/registry/Makefile.inc
+include tests/unit/access/Makefile.inc
 include tests/unit/config/Makefile.inc
 include tests/unit/sys/Makefile.inc
 include tests/unit/net/Makefile.inc

@@ -1,4 +1,4 @@
-/* rollcall events: prints alerts and recoveries, one per line. */
+/* rollcall events: prints alerts, recoveries and the changes that clients made, one per line. */
 #include <stdio.h>
 #include <string.h>
 
@@ -9,11 +9,12 @@
 #include "cli/screen.h"
 #include "cli/stream.h"
 
-enum { KEY_COUNT = 1, KEY_FOLLOW };
+enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };
 
 const struct arg_row events_options[] = {
     {KEY_COUNT, 'n', "count", "N", "print only the N most recent events (default: 100)"},
     {KEY_FOLLOW, 'f', "follow", NULL, "keep running and print new events as they occur"},
+    {KEY_ALERTS, 0, "alerts", NULL, "print only alerts and recoveries"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -35,6 +36,11 @@ static void write_text(const struct reply *e, struct buf *out)
     screen_text(out, id);
     buf_puts(out, reason[0] != '\0' ? "  " : "");
     screen_text(out, reason);
+    static const char *const audit_fields[] = {"address", "state", "token", "client", "interface", NULL};
+    for (const char *const *name = audit_fields; *name != NULL && reply_field_text(e, *name, NULL) != NULL; name++) {
+        buf_printf(out, "  %s=", *name);
+        screen_text(out, reply_field_text(e, *name, ""));
+    }
     if (duration_ms >= 0)
         buf_printf(out, "  after %s", duration_format_approx((uint64_t)duration_ms, text));
     buf_putc(out, '\n');
@@ -63,24 +69,24 @@ static int print_frame(const struct cli *cli, const struct reply *f)
 int cli_cmd_events(struct cli *cli, struct args *a)
 {
     const struct arg_row *o;
-    const char *count = "100";
+    const char *count = "100", *command = "AUDIT";
     bool should_follow = false;
     struct reply r;
     while ((o = cli_next_option(cli, a)) != NULL) {
         should_follow = should_follow || o->key == KEY_FOLLOW;
+        command = o->key == KEY_ALERTS ? "EVENTS" : command;
         count = o->key == KEY_COUNT ? a->value : count;
     }
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
     const char *service = a->n_operands > 0 ? a->operands[0] : NULL;
-    const char *const argv[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count,
-                                count};
+    const char *const argv[] = {command, service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count, count};
     status = cli_request(cli, argv, service != NULL ? 4 : 3, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     struct stream s = {
-        .cli = cli, .argv = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .argc = 3, .on_frame = print_frame};
+        .cli = cli, .argv = {"WATCH", service != NULL ? service : "*", command}, .argc = 3, .on_frame = print_frame};
     if (r.n > 0)
         snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[r.n - 1], "number", 0));
     status = print(cli, r.items, r.n);

@@ -23,7 +23,8 @@ const struct cli_command cli_commands[] = {
     {"watch", "[--from REVISION] [SERVICE]", "print the current instances, then stream changes",
      "If the connection is lost, the client reconnects and resumes from the last revision it received.\n",
      watch_options, cli_cmd_watch},
-    {"events", "[--count N] [--follow] [SERVICE]", "print recent failures and recoveries, oldest first",
+    {"events", "[--count N] [--follow] [--alerts] [SERVICE]",
+     "print recent changes, failures and recoveries, oldest first",
      "The list includes alerts about the server itself. With --follow, the client streams new events and\n"
      "reconnects if the connection is lost.\n",
      events_options, cli_cmd_events},
@@ -67,6 +68,10 @@ const struct cli_command cli_commands[] = {
      "immediately, regardless of the notifier's schedule. If delivery fails, the client prints the delivery\n"
      "transcript without passwords and exits with status 1.\n",
      NULL, cli_cmd_notify},
+    {"token", "create [--file FILE] NAME RIGHTS...", "generate an access token and add it to the token file",
+     "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such as\n"
+     "'web,api-*'. The token becomes valid when the server reloads.\n",
+     token_options, cli_cmd_token},
     {"doctor", "[OPTIONS] [NAME]", "diagnose service name resolution on this host and suggest fixes",
      "Checks the server, /etc/nsswitch.conf, /etc/resolv.conf and the resolvers listed there, then resolves NAME\n"
      "(default: a registered service). If NAME is given, also compares the results of many lookups with the weights.\n"

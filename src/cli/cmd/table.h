@@ -22,10 +22,11 @@ int cli_cmd_import(struct cli *cli, struct args *a);
 int cli_cmd_backup(struct cli *cli, struct args *a);
 int cli_cmd_restore(struct cli *cli, struct args *a);
 int cli_cmd_notify(struct cli *cli, struct args *a);
+int cli_cmd_token(struct cli *cli, struct args *a);
 int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],
-    restore_options[], doctor_options[];
+    restore_options[], token_options[], doctor_options[];
 
 #endif

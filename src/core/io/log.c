@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "access/access.h"
 #include "base/log.h"
 
 static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
@@ -75,6 +76,7 @@ void core_log_change(void *arg, const struct effect *x)
     const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
     char text[ADDRESS_TEXT_MAX], reason[CHECKS_REASON_MAX];
+    const struct actor_fields by = actor_split(x->u.change.actor);
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);
@@ -86,18 +88,18 @@ void core_log_change(void *arg, const struct effect *x)
     case CHANGE_STATE:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "old",
                   instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state),
-                  "reason", state_reason(x, reason), NULL);
+                  "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", spec_address(d, text), "port",
-                  LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), NULL);
+                  LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_DEREGISTERED:
     case CHANGE_EXPIRED:
     case CHANGE_REMOVED:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
-                  instance_state_name(x->u.change.old_state), NULL);
+                  instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_RESOLVED: /* Address changes of host names are not logged here. */
         break;

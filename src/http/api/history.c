@@ -22,6 +22,8 @@ enum http_outcome api_history(struct http_call *call)
     struct err e;
     if (service != NULL && service_name_check(service, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
+    if (service != NULL && !http_is_allowed(call, RIGHT_READ, service))
+        return http_fail(call, 403, "Permission denied");
     if (count != NULL && (count[0] == '\0' || count[strspn(count, "0123456789")] != '\0'))
         return http_fail(call, 400, "invalid count: expected a number");
     if (service != NULL)

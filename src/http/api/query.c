@@ -172,13 +172,32 @@ static void write_explanation(struct json *j, const struct query *q, const struc
     json_close(j, ']');
 }
 
-/* Returns true if the token may read every service that the response reveals. */
+/* Returns true if the token may read every service that a name refers to. */
 static bool may_read(struct http_call *call, const struct publish_lookup *w)
 {
     bool is_allowed = w->service == NULL || http_is_allowed(call, RIGHT_READ, w->service->name);
     for (size_t i = 0; i < w->n_at_address; i++)
         is_allowed = is_allowed && http_is_allowed(call, RIGHT_READ, w->at_address[i]->service->name);
     return is_allowed;
+}
+
+/* Checks every absolute name in the text of a response, because aliases and additional records lead to other
+ * services. The presentation format escapes white space in names (RFC 1035 section 5.1). */
+static bool may_read_names(struct http_call *call, const char *text)
+{
+    char word[DNS_NAME_TEXT_MAX];
+    struct publish_lookup match;
+    struct dns_name name;
+    for (size_t len; *text != '\0'; text += len + (text[len] != '\0')) {
+        len = strcspn(text, " \t\n");
+        snprintf(word, sizeof(word), "%.*s", (int)len, text);
+        if (len == 0 || text[len - 1] != '.' || dns_name_parse(word, &name, NULL) != 0)
+            continue;
+        dns_name_fold_exact(&name);
+        if (publish_lookup(call->server->deps->publisher, &name, &match) != 0 || !may_read(call, &match))
+            return false;
+    }
+    return true;
 }
 
 static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
@@ -208,6 +227,8 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
         write_explanation(&j, q, &match, rcode);
         json_text(&j, "text", buf_cstr(&text));
         json_close(&j, '}');
+        if (!http_is_allowed(call, RIGHT_READ, NULL) && !may_read_names(call, buf_cstr(&text)))
+            (void)http_fail(call, 403, "Permission denied");
     }
     buf_fini(&text);
     buf_fini(&reason);

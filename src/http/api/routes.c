@@ -23,7 +23,7 @@ const struct http_route http_api_routes[] = {
      .help = "Lists the instances of one service as Prometheus targets."},
     {HTTP_POST, "/v3/discovery:endpoints", RIGHT_CUSTOM, api_endpoints,
      .help = "Implements Envoy's REST endpoint discovery; each service is an Envoy cluster."},
-    {HTTP_GET, "/metrics", RIGHT_READ, api_metrics, .help = "Returns metrics in the Prometheus text format."},
+    {HTTP_GET, "/metrics", RIGHT_ANY, api_metrics, .help = "Returns metrics in the Prometheus text format."},
     {HTTP_GET, "/healthz", RIGHT_NONE, api_alive, .help = "Liveness check: succeeds while the server is running."},
     {HTTP_GET, "/readyz", RIGHT_NONE, api_ready,
      .help = "Readiness check: returns 503 unless the served data is known to be current."},

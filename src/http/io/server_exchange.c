@@ -54,6 +54,7 @@ static void submit_event(struct exchange *x)
     update_rank(x, ev.type != EVENT_SYNC);
     x->id = ++h->last_id;
     ev.request = x->id;
+    ev.actor = x->call.access.actor;
     map_insert(&h->pending, &x->node, x->id);
     core_event(h->core, &ev, h->server.time);
     http_event_release(&ev);
@@ -368,7 +369,10 @@ void exchange_reauthorize(struct exchange *x)
     bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
     if (!is_sent && !peer_verify(x->peer))
         peer_close(x->peer);
-    if (is_sent || x->call.route == NULL || http_call_authorize(&x->call))
+    if (is_sent || x->call.route == NULL)
+        return;
+    bool has_same_rights = access_reload(&x->call.access, x->httpd->server.tokens);
+    if (http_call_authorize(&x->call) && (has_same_rights || x->call.stream == NULL))
         return;
     if (x->id != 0)
         return; /* a submitted event completes and reports its result; later steps check permissions again */

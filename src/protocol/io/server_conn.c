@@ -297,6 +297,11 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     }
     reply_end(c, out, mark);
     c->is_ending |= outcome == COMMAND_CLOSE;
+    if (outcome == COMMAND_SILENCED) {
+        const struct actor_fields by = actor_split(c->client.access.actor);
+        log_event(LOG_LEVEL_INFO, "silenced", "service", call.argv[1].text, "duration", call.argv[2].text,
+                  ACTOR_LOG(by), NULL);
+    }
     log_auth_failure(c);
     if (c->client.watch != watch)
         update_watchers(c);

@@ -10,7 +10,7 @@ def test_events(server):
     s = server()
     s.cli("register", "web", "10.0.0.1", "80", "--id", "a", "--check", "ttl 1h")
     s.cli("report", "web", "a", "passing")
-    assert s.cli("events").stdout == ""
+    assert s.cli("events", "--alerts").stdout == ""
     with CliProcess(s, "events", "--follow", "web") as follower:
         s.cli("report", "web", "a", "critical", "disk full")
         follower.wait_line("  critical  service_down  web")
@@ -18,7 +18,9 @@ def test_events(server):
         follower.wait_line("  info      service_up    web  after ")
         lines = s.cli("events").stdout.splitlines()
         assert lines == follower.lines()
-    assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d  warning   critical      web a  ttl 1h: disk full", lines[0])
+    assert lines[0].endswith("  audit     registered    web a  address=10.0.0.1  state=starting  token=anonymous  "
+                             "client=127.0.0.1  interface=resp")
+    assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d  warning   critical      web a  ttl 1h: disk full", lines[3])
     [last] = s.cli("events", "--count", "1", "--json", "web").stdout.splitlines()
     event = json.loads(last)
     assert event["event"] == "service_up" and event["id"] is None and event["served"] == 1 and event["duration_ms"] >= 0

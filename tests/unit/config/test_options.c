@@ -99,6 +99,15 @@ static void registry_options_match_the_specification(void **state)
     config_check_section(&registry_section, OPTIONS(specs), NULL);
 }
 
+static void access_options_match_the_specification(void **state)
+{
+    static const struct option_spec specs[] = {
+        {"tokens", "", NULL, "/t", NULL, NULL, "tokens", "/t", RELOADS},
+        {"anonymous", "", NULL, "read=*", NULL, NULL, NULL, "read=*", RELOADS},
+    };
+    config_check_section(&access_section, OPTIONS(specs), NULL);
+}
+
 static void service_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
@@ -227,6 +236,7 @@ int main(void)
         cmocka_unit_test(server_options_match_the_specification),
         cmocka_unit_test(dns_options_match_the_specification),
         cmocka_unit_test(registry_options_match_the_specification),
+        cmocka_unit_test(access_options_match_the_specification),
         cmocka_unit_test(service_options_match_the_specification),
         cmocka_unit_test(region_options_match_the_specification),
         cmocka_unit_test(script_options_match_the_specification),

@@ -100,7 +100,7 @@ static void watch_streams_alert_events(void **state)
     assert_non_null(strstr(frames, "$10\r\nservice_up\r\n"));
     expect("WATCH db EVENTS\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
     expect("WATCH * EVENTS FROM 2011\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
-    expect("WATCH web CHANGES FROM 1\n", "-BADARG argument 2 (\"CHANGES\") must be EVENTS\r\n");
+    expect("WATCH web CHANGES FROM 1\n", "-BADARG argument 2 (\"CHANGES\") must be EVENTS or AUDIT\r\n");
 }
 
 static void resp3_uses_push_frames(void **state)

@@ -1,0 +1,1 @@
+unit_tests += tests/unit/access/test_tokens
