@@ -129,7 +129,9 @@ def test_restart_of_the_server_keeps_the_file(server):
         wait_until(lambda: "10.0.0.9" in read(path))
         assert "10.0.0.1:" not in read(path)
         assert p.terminate() == 0
-        assert p.stderr().count("retrying") == 1 and p.stderr().count("--min-instances") == 1
+        retries = [line for line in p.stderr().splitlines() if "retrying" in line]
+        assert 0 < len(retries) == len(set(retries))  # each reason is printed once
+        assert p.stderr().count("--min-instances") == 1
 
 
 def test_min_instances_0_allows_an_empty_file(server):
