@@ -70,8 +70,9 @@ def is_open(sock):
     return False
 
 
-@pytest.mark.parametrize("token", [VICTIM, None])
-@pytest.mark.parametrize("name", ["http", "https", "tcp", "tls", "unix"])
+@pytest.mark.parametrize("name, token", [
+    *((name, VICTIM) for name in ("http", "https", "tcp", "tls", "unix")), ("http", None), ("tcp", None),
+    *(pytest.param(name, None, marks=pytest.mark.soak) for name in ("https", "tls", "unix"))])
 def test_floods_do_not_affect_a_writer(server, pki, tmp_path, name, token):
     ca, options = pki
     tokens = write_secret(tmp_path / "tokens", f"victim {VICTIM} write=web\nother {OTHER} write=other\n")
