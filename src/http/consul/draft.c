@@ -233,6 +233,8 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
     if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && !d->has_id_conflict))
         id = d->old->desc->id;
+    if (server->nodes != NULL) /* Removing a node must distinguish its Consul registrations from native ones. */
+        meta_id = d->service_id;
     meta_id = d->is_copy ? spec_meta(d->old->desc, META_ID) : meta_id;
     /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to distinguish checks. */
     bool needs_ids = meta_id == NULL && def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];

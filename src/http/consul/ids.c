@@ -143,9 +143,8 @@ static void add(struct http_ids *ids, struct instance *i)
         if (kind_of(&d->more->meta[k], &e.kind))
             add_entry(ids, &e);
     }
-    bool is_consul =
-        node != NULL && (spec_meta(d, META_ID) != NULL || d->n_checks == 0 || d->more->checks[0].is_consul);
-    if (node != NULL && (spec_is_bound(d) || (is_consul && attribute_count(d, ATTRIBUTE_CLIENT) == 0)))
+    if (node != NULL &&
+        (spec_is_bound(d) || (spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0)))
         add_entry(ids, &(struct consul_id_entry){.instance = i, .text = node, .kind = ENTRY_AGENT});
 }
 

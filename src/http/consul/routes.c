@@ -43,7 +43,7 @@ const struct http_route http_consul_routes[] = {
     {WRITE("/v1/catalog/register", consul_catalog_register),
      .help = "Registers an instance and its health status on an external node."},
     {WRITE("/v1/catalog/deregister", consul_catalog_deregister),
-     .help = "Deregisters one or all instances of an external node or of a cluster node that has left."},
+     .help = "Deregisters one or all instances of an external node or of a stopped server."},
     {READ("/v1/health/checks/:service", RIGHT_READ, consul_health_checks), .can_wait = true,
      .query = "node-meta near filter", .selectors = http_check_selectors, .help = "Lists the checks of a service."},
     {READ("/v1/health/state/:state", RIGHT_ANY, consul_health_state), .can_wait = true, .query = "node-meta filter",
