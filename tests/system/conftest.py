@@ -19,6 +19,7 @@ modules by file name, so file names must be unique across the directories."""
 
 import os
 import re
+import resource
 import shutil
 import signal
 import sys
@@ -52,6 +53,9 @@ def pytest_configure(config):
     # Shells ignore SIGINT in background jobs, and child processes inherit that. Installing a handler makes children
     # start with the default action, so that tests can interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A login session starts with a limit of 1,024 descriptors, and some tests open thousands of connections.
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 65536), hard))
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
     config.addinivalue_line("markers", "third_party: tests a browser, a third-party client or a test tool; "
                             "other tests cover the same server code, so sanitizer runs omit it")

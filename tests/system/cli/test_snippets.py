@@ -183,7 +183,8 @@ def test_validating_client_gets_the_signed_denial_of_an_ancestor(host):
 
 
 def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
-    modules = glob.glob(os.environ.get("ROLLCALL_TEST_TOOLS", "") + "/lib/*/libnss_mdns4_minimal.so.2")
+    root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
+    modules = [path for lib in ("lib", "usr/lib") for path in glob.glob(f"{root}/{lib}/*/libnss_mdns4_minimal.so.2")]
     if not modules:
         pytest.skip("libnss-mdns is not installed")
     config = host.write("avahi.conf", "[server]\nhost-name=printer\nenable-dbus=no\nallow-interfaces=eth0\n")

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -23,7 +24,11 @@ def program(tmp_path_factory):
     folder = tmp_path_factory.mktemp("registrar")
     env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
            "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
-    source = os.path.join(os.path.dirname(__file__), "registrar.go")
+    text = Path(__file__).with_name("registrar.go").read_text()
+    if os.path.isdir(f"{GO}/src/go.etcd.io/etcd/client/v3"):  # the import path since etcd 3.5
+        text = text.replace("etcd/clientv3", "etcd/client/v3")
+    source = folder / "registrar.go"
+    source.write_text(text)
     # Optimization and debug information only lengthen the build.
     flags = ["-gcflags=go.etcd.io/...=-N -l", "-gcflags=github.com/...=-N -l", "-gcflags=google.golang.org/...=-N -l"]
     subprocess.run(["go", "build", *flags, "-ldflags=-w", "-o", folder / "registrar", source], env=env, check=True)
