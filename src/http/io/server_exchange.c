@@ -316,8 +316,8 @@ static bool reject_early(struct exchange *x)
 static void suspend_until_done(struct exchange *x)
 {
     x->is_suspended = x->was_suspended = true;
-    MHD_suspend_connection(x->connection);
     (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, SUSPEND_TIMEOUT_S);
+    MHD_suspend_connection(x->connection); /* last, because version 1.0 ignores the option while suspended */
 }
 
 enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
