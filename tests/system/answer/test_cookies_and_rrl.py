@@ -115,6 +115,7 @@ def test_shared_secret_rollover(server, tmp_path):
             assert all(is_valid(x, c) for x in servers for c in cookies), f"{step!r} in {file}"
 
 
+@pytest.mark.extended
 def test_cookies_interoperate_with_knot(server, tmp_path):
     """Different implementations can share a secret (RFC 9018)."""
     tool, port, secret = Tool("knotd"), free_port(), tmp_path / "cookies"

@@ -62,6 +62,7 @@ def test_rrset_over_64_kib_returns_rotating_subsets(server, rdtype):
     assert len(seen) > len(got), "every response contains the same subset"
 
 
+@pytest.mark.extended
 def test_rotation_over_five_thousand_addresses(server):
     s = server(options={"server.workers": 1})
     register(s, "huge", 5000)

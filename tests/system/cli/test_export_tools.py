@@ -35,6 +35,7 @@ def test_ldns_reads_the_zone(full):
     assert "six.user-service.service.local." in out
 
 
+@pytest.mark.extended
 def test_bind_accepts_the_zone(full):
     for args in ((), ("--all",)):
         out = Tool("named-checkzone").accepts("-k", "warn", "-m", "fail", "-S", "ignore", "service.local",
@@ -44,6 +45,7 @@ def test_bind_accepts_the_zone(full):
     Tool("named-checkzone").accepts("-k", "fail", "-m", "fail", "service.local", export(full, "zone", "web", "nobody"))
 
 
+@pytest.mark.extended
 def test_haproxy_accepts_the_export(full):
     tool = Tool("haproxy")
     full.write("main.cfg",
@@ -54,6 +56,7 @@ def test_haproxy_accepts_the_export(full):
         tool.accepts("-c", "-f", full.path("main.cfg"), "-f", export(full, "haproxy", *args))
 
 
+@pytest.mark.extended
 def test_nginx_accepts_the_export(full):
     tool = Tool("nginx")
     paths = "".join(f"    {kind}_temp_path {full.folder};\n"

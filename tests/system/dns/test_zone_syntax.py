@@ -133,6 +133,7 @@ def loaders(server):
 
 
 @pytest.mark.parametrize("layout", ["{}", "{} ; note", "( {}\r\n\t) \r"])
+@pytest.mark.extended
 def test_every_type(loaders, layout):
     loaders.server.write("zone", zone("\n".join(f"x{i} {layout.format(r)}" for i, r in enumerate(corpus.RECORDS))))
     assert loaders.reload() is None
@@ -140,15 +141,18 @@ def test_every_type(loaders, layout):
     assert len(rrsets) == len(corpus.RECORDS) + 2 and loaders.mismatches(rrsets) == []
 
 
+@pytest.mark.extended
 def test_rdata(loaders):
     loaders.compare(zone(f"x {rdata}") for rdata in re.split(r"[|\n]", corpus.RDATA))
 
 
+@pytest.mark.extended
 def test_syntax(loaders):
     loaders.compare([*map(zone, corpus.SYNTAX), *(zone("", soa) for soa in corpus.SOA)])
 
 
 @pytest.mark.parametrize("denial", [[], ["-3", "-"]], ids=["NSEC", "NSEC3"])
+@pytest.mark.extended
 def test_signed_zone_is_served_as_plain_data(loaders, denial):
     s = loaders.server
     s.write("unsigned", zone("a A 10.0.0.1\nwww CNAME a", soa="a b 1 1 1 1 300"))
@@ -161,6 +165,7 @@ def test_signed_zone_is_served_as_plain_data(loaders, denial):
     assert "zone_served_unsigned" in s.log()
 
 
+@pytest.mark.extended
 def test_generate_error_gives_a_working_command(loaders):
     loaders.server.write("zone", zone("$GENERATE 1-9 host_$ A 10.0.0.$"))
     program, *args = re.search(r"zone:4: .* with: (.* ZONE_FILE)", loaders.reload())[1].split()

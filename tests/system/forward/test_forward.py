@@ -339,12 +339,12 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
         s.call("REGISTER", "web", "10.0.0.1", 80)
         with s.dns.udp_socket() as flood:
             flood.setblocking(False)
-            took = []
+            took, query = [], dns.message.make_query("n00000.example", "A").to_wire()
             for i in range(200):
                 if dies and i == 100:
                     u.close()
                 for k in range(50):
-                    flood.send(dns.message.make_query(f"n{k}.{i}.example", "A").to_wire())
+                    flood.send(bytes([i, k]) + query[2:].replace(b"00000", b"%03d%02d" % (i, k)))
                 begin = time.monotonic()
                 assert s.ask("web.service.local") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
@@ -354,6 +354,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
         assert (counter(s, "answered") > 0) == dies and counter(s, "failed") > 0
 
 
+@pytest.mark.extended
 def test_unbound_as_the_upstream(server):
     """Responses from a real resolver are relayed intact over UDP and TCP."""
     unbound = Tool("unbound")

@@ -151,7 +151,8 @@ def test_tcp(server):
     assert check(s, "web", "a") == ("passing", "connected")
     listener.close()
     wait_state(s, "critical")
-    assert check(s, "web", "a") == ("critical", "connection refused")
+    # A probe that was connecting when the listener closed gets a reset instead.
+    wait_until(lambda: check(s, "web", "a") == ("critical", "connection refused"))
     with socket.create_server(("127.0.0.1", port), backlog=50):
         wait_state(s, "passing")
 

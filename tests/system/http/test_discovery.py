@@ -82,6 +82,7 @@ def unpacked_prometheus():
     return found
 
 
+@pytest.mark.extended
 def test_prometheus_finds_and_scrapes(server, tmp_path):
     s = server()
     program = unpacked_prometheus()

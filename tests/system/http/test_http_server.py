@@ -79,7 +79,7 @@ def certificates(folder):
         return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=TIMEOUT_S)
 
     run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out",
-        "ca.pem", "-subj", "/CN=ca", "-days", "2")
+        "ca.pem", "-subj", "/CN=ca", "-days", "2", "-addext", "keyUsage=keyCertSign")
     run("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "one.key",
         "-out", "one.csr", "-subj", "/CN=one")
     (folder / "ext").write_text("subjectAltName=IP:127.0.0.1\n")

@@ -61,6 +61,12 @@ def threads(pid):
     return {int(task): os.sched_getaffinity(int(task)) for task in os.listdir(f"/proc/{pid}/task")}
 
 
+def worker_cpus(info):
+    """Only recent versions of python3-redis split a comma-separated value."""
+    cpus = info["worker_cpus"]
+    return cpus if isinstance(cpus, list) else [int(cpu) for cpu in str(cpus).split(",")]
+
+
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="pinning needs two processors")
 def test_workers_are_pinned_and_others_are_not(server):
     usable = sorted(os.sched_getaffinity(0))
@@ -70,7 +76,7 @@ def test_workers_are_pinned_and_others_are_not(server):
         assert sorted(min(p) for p in affinity if len(p) == 1) == sorted(chosen)
         assert os.sched_getaffinity(s.pid) == set(usable)
         info = s.call("INFO", "server")
-        assert (info["workers"], str(info["worker_cpus"])) == (len(chosen), ",".join(map(str, chosen)))
+        assert (info["workers"], worker_cpus(info)) == (len(chosen), chosen)
         s.call("REGISTER", "web", "10.0.0.1", 80)
         ask_all(s.ready["dns"][0], "web.service.local")
 
@@ -78,7 +84,7 @@ def test_workers_are_pinned_and_others_are_not(server):
 def test_more_workers_than_processors_share_them(server):
     cpu = min(os.sched_getaffinity(0))
     s = server(options={"server.workers": 3, "server.cpu_affinity": cpu})
-    assert s.call("INFO", "server")["worker_cpus"] == f"{cpu},{cpu},{cpu}"
+    assert worker_cpus(s.call("INFO", "server")) == [cpu] * 3
     assert sum(affinity == {cpu} for affinity in threads(s.pid).values()) >= 3
 
 

@@ -124,6 +124,7 @@ def test_line_max_is_an_option(server):
         assert c.call("RENEW", "x" * 1000, "a").startswith("BADARG ")
 
 
+@pytest.mark.extended
 def test_million_pipelined_errors(server):
     s = server(env=MEASURED)
     n = 1000000
@@ -159,10 +160,10 @@ def test_backpressure_on_a_client_that_does_not_read(server):
         sender = threading.Thread(target=send_until_closed, args=(c, request * n))
         sender.start()
         wait_until(lambda: s.redis().info("clients")["requests_total"] > 1000, what="the server is processing requests")
-        count = []
+        count, observer = [], s.redis()  # a new connection may send requests of its own
 
         def is_stuck():
-            count.append(s.redis().info("clients")["requests_total"])
+            count.append(observer.info("clients")["requests_total"])
             return len(count) > 20 and count[-1] - count[-21] == 20  # our own INFO requests
         wait_until(is_stuck, what="the server stops reading")
         assert resident_kb(s.pid) - before < 8000
@@ -230,6 +231,7 @@ def test_reply_over_output_max_is_an_error(server):
         assert c.call("PING") == "PONG"
 
 
+@pytest.mark.extended
 def test_list_over_output_max_is_streamed(server):
     """A slow reader uses bounded memory, does not block other clients, and gets its replies in order."""
     s = server(options={"registry.output_max": "64k", "registry.max_instances": 100000}, env=MEASURED)

@@ -118,7 +118,8 @@ def test_server_never_queries_itself(server):
     assert s.call("INFO", "dns")["queries"] == queries
 
 
-def test_checks_use_the_resolved_address(server):
+def test_checks_use_the_resolved_address(server, monkeypatch):
+    monkeypatch.setenv("RES_OPTIONS", "attempts:0")  # an early probe must not query the host's name servers
     with HttpTarget() as target, Upstream(Zone(web=["127.0.0.1"])) as u:
         s = server(options={"forward.upstreams": u.address})
         s.call("REGISTER", "web", "web.example", target.port, "CHECK", f"http://:{target.port}/ interval=100ms")
@@ -139,9 +140,10 @@ def test_upstreams_by_name(server):
 
 def test_hostile_responses(server):
     """Covers too many addresses, unusable addresses, CNAME loops and garbage. Only usable addresses are served."""
-    def many(query):
-        return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)]
-                    + [f"2001:db8::{i:x}" for i in range(1, 2000)])(query)
+    zone = Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)] + [f"2001:db8::{i:x}" for i in range(1, 2000)])
+    # Encoding these on demand could take longer than the server waits.
+    many = {kind: zone(dns.message.make_query("x.example", kind)).to_wire(max_size=65535)
+            for kind in (dns.rdatatype.A, dns.rdatatype.AAAA)}
 
     def loop(query):
         answer = dns.message.make_response(query)
@@ -150,10 +152,9 @@ def test_hostile_responses(server):
         return answer
 
     def truncated(query):
-        answer = many(query)
         if query.transport == "udp":
             return struct.pack("!H", query.id) + b"\x83\x80" + query.to_wire()[4:]
-        return answer
+        return struct.pack("!H", query.id) + many[query.question[0].rdtype][2:]
 
     for behave, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []),
                              (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
