@@ -122,7 +122,8 @@ class Loaders:
 
     def compare(self, texts):
         differences = [f"{text.removeprefix(zone('')[:-1])[:150]!r}: {str(found)[:300]}"
-                       for text in texts if not re.search(corpus.EXEMPT, text) and (found := self.difference(text))]
+                       for text in texts if not re.search(corpus.EXEMPT, text) and (found := self.difference(text))
+                       and not (found == "accepted" and text.rstrip().endswith(corpus.TOLERATED))]
         assert not differences, "\n".join(differences)
 
 

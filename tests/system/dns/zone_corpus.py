@@ -73,6 +73,9 @@ FIELDS = r"""0 007 255 256 65535 65536 2147483648 4294967296 1844674407370955161
 # Mutations that are not compared. Only BIND checks the contents of these fields, and NSD happens to reject the same
 # text for another reason, such as an unquoted dot. Both also allow a plus sign in the obsolete WKS type.
 EXEMPT = r'x (X25 .*[.@]|NAPTR .*sip" [^"]*$|URI 1 2 @|RRSIG A 8 (0 |(?!.* service\.local\. ))|WKS .*\+)'
+# Only recent versions of BIND and NSD agree that these are invalid, so rollcalld may accept them.
+TOLERATED = ("URI 1 1 a", 'CNAME "a"', "HTTPS 1 . key09=a", "LOC 1 N 1 E 99999999m", "SSHFP 1 1 ab",
+             "EUI48 0-0-0-0-0-0")
 
 RDATA = rf"""A 10.0.0|A 10.0.0.256|A 010.0.0.1|A "10.0.0.1"|A 10.0.0.1 x|A|A ::1|AAAA ::ffff:1.2.3.4|AAAA fe80::1%lo
 CAA 0 issue "ca.example" ; note|CAA 0 issue ca.example|CAA 0 issue ""|CAA 0 issue ";"|CAA 0 is-sue "a"|CAA 0 issue a b
