@@ -67,6 +67,12 @@ static const char *write_denial_reason(const struct http_call *call)
                         : NULL;
 }
 
+/* These routes reveal no service data, and monitoring systems request them under any name of the host. */
+static bool accepts_any_host(const struct http_route *r)
+{
+    return r->right == RIGHT_NONE || strcmp(r->pattern, "/metrics") == 0 || strncmp(r->pattern, "/v1/status/", 11) == 0;
+}
+
 bool http_origin_reject(struct http_call *call)
 {
     const char *host = call->request->host, *reason = write_denial_reason(call);
@@ -74,7 +80,7 @@ bool http_origin_reject(struct http_call *call)
         (void)http_fail(call, 403, "%s", reason);
         return true;
     }
-    if (call->route->right == RIGHT_NONE || host == NULL || access_is_authenticated(&call->access) ||
+    if (accepts_any_host(call->route) || host == NULL || access_is_authenticated(&call->access) ||
         !is_untrusted_host(call->server, host))
         return false;
     (void)http_fail(call, 421,
