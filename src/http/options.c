@@ -60,7 +60,7 @@ static const struct option options[] = {
      .sample = "/etc/rollcall/clients.pem",
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs."},
-    {"http", "tokens", &option_path, AT(tokens), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/tokens",
+    {"http", "tokens", &option_path, AT(tokens), .value = "", .max = PATH_BYTES,
      .help = "Former name of [access] tokens. The file applies to the rollcall protocol too."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
