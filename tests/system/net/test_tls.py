@@ -156,7 +156,7 @@ def test_reload_replaces_the_client_ca(server, options, ca, other_ca, tmp_path):
 
 @pytest.mark.parametrize("listener", ["registry", "https"])
 def test_handshakes_do_not_delay_renewals(server, ca, tmp_path, listener):
-    """The server finds all ClientHellos at once, and is stopped again as soon as it has answered a renewal."""
+    """The server finds all ClientHellos at once, and is stopped again as soon as it has answered the renewals."""
     s = server(options=tls_options(*ca.issue(tmp_path / "server", key_type=["rsa:2048"]), ca.pem))
     hello, answered = ca.client_hello(), select.poll()
     burst = [socket.create_connection(split_address(s.ready[listener][0])) for _ in range(900)]
@@ -169,7 +169,8 @@ def test_handshakes_do_not_delay_renewals(server, ca, tmp_path, listener):
             answered.register(sock, select.POLLIN)
         s.signal(signal.SIGCONT)
         assert answered.poll(1000 * TIMEOUT_S)
-        assert c.call("RENEW", "web", "a") > 0
+        for _ in range(6):  # libev fetches only some of the events in its first iterations
+            assert c.call("RENEW", "web", "a") > 0
         s.signal(signal.SIGSTOP)
         assert len(answered.poll(0)) < len(burst)
     s.stop()  # with handshakes in every state
