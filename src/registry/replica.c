@@ -95,14 +95,17 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
 static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
+    /* If only the node failed, the checks start over, so that neither `rise` nor `remove=` applies. */
+    bool was_down = c->rec->health_reason != NULL && strcmp(c->rec->health_reason, NODE_DOWN_REASON) == 0;
     if (c->rec->owner != NULL) {
         entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-        /* If only the node failed, the checks start over, so that neither `rise` nor `remove=` applies. */
-        bool was_down = c->rec->health_reason != NULL && strcmp(c->rec->health_reason, NODE_DOWN_REASON) == 0;
         if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE))
             checks_restore(e->pub.checks, (enum instance_state)c->rec->state);
+    } else if (was_down && instance_n_checks(&e->pub) > 0) { /* A suspended process has only outdated results. */
+        checks_restore(e->pub.checks, STATE_STARTING);
+        e->pub.checks->epoch = ++r->next_epoch;
     }
     entry_set_owner(e, c->rec->owner);
 }

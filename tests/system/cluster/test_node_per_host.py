@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import signal
 import socket
 
 import pytest
@@ -119,6 +120,20 @@ def test_dead_host_leaves_dns_and_returns(fleet):
     fleet.wait_answer("web", ADDRESSES)
     for service in bound:
         fleet.wait_answer(service, ADDRESSES[2:])
+
+
+def test_resumed_node_checks_again_before_it_serves(fleet):
+    fleet.start_nodes(SHORT)
+    with fleet.network[2], socket.create_server(("127.0.0.1", 9002)):
+        for service, port in (("dead", 9002), ("alive", 9001)):
+            fleet[2].call("REGISTER", service, ADDRESSES[2], port, "CHECK", "tcp://127.0.0.1 interval=1h")
+            fleet.wait_answer(service, ADDRESSES[2:])
+    fleet[2].signal(signal.SIGSTOP)
+    for service in ("dead", "alive"):
+        fleet.wait_answer(service, [], nodes=fleet[:2])
+    fleet[2].signal(signal.SIGCONT)
+    fleet.wait_answer("alive", ADDRESSES[2:])
+    fleet.wait_answer("dead", [], 20)
 
 
 def test_restart_leaves_no_gap(fleet):
