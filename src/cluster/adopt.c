@@ -35,6 +35,8 @@ static bool has_waited_for_rank(const struct cluster *c, const struct node *owne
     uint64_t own = weight(c->self, path, len), rank = 0, since_ms = owner->dead_ms;
     if (owner->owner.is_down)
         since_ms = owner->grace_from_ms + c->options.grace_ms;
+    else if (since_ms <= c->self->joined_ms) /* An outage may have ended both sessions, so let the owner return too. */
+        since_ms = c->self->joined_ms + c->options.session_ms;
     LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
         if (n->mod == 0 || n == c->self || weight(n, path, len) <= own)
             continue;

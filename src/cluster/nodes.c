@@ -117,8 +117,10 @@ static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *
         free(token);
         return ERR_NOMEM;
     }
-    if (n->mod == 0)
+    if (n->mod == 0) {
         cluster_log(c, LOG_LEVEL_INFO, "node_joined", n->name, v->address);
+        n->joined_ms = c->now_ms;
+    }
     clear_key(n);
     node_set_host(c, n, address);
     n->address = address;

@@ -64,6 +64,7 @@ struct node {
     int64_t mod;                     /* Revision of the node key, or 0 if there is none (the node is dead). */
     uint32_t generation;             /* Resync generation in which the node key was last seen. */
     uint64_t dead_ms;                /* When the node key was found to be missing. */
+    uint64_t joined_ms;              /* When the node key last appeared. */
     uint64_t adopted_ms;             /* When the node last adopted an instance from a dead node. */
     uint64_t scan_ms, scan_left;     /* Adoption scan of its keys: next start time; keys left in the current scan. */
     uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */

@@ -72,6 +72,23 @@ static void adoption_backs_off_while_etcd_is_full(void **state)
     host_kill(&a);
 }
 
+static void first_node_after_an_outage_waits_for_the_owner(void **state)
+{
+    (void)state;
+    host_join(&c, &fixture, "c");
+    host_put(&c, "web", "x", "10.0.0.1");
+    cluster_fixture_run(&fixture, 1000);
+    host_kill(&c);
+    cluster_fixture_run(&fixture, 30000);
+    host_join(&a, &fixture, "a");
+    a.adopts_orphans = true;
+    cluster_fixture_run(&fixture, 3000);
+    assert_int_equal(host_owned(&a, "c"), 1);
+    cluster_fixture_run(&fixture, 5000);
+    assert_int_equal(host_owned(&a, "a"), 1);
+    host_kill(&a);
+}
+
 static void on_left(void *arg)
 {
     *(bool *)arg = true;
@@ -507,6 +524,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(orphans_are_split_among_survivors),
         TEST(adoption_backs_off_while_etcd_is_full),
+        TEST(first_node_after_an_outage_waits_for_the_owner),
         TEST(graceful_leave_orphans_instances_immediately),
         TEST(graceful_leave_flushes_kv_writes),
         TEST(newer_process_supersedes_same_name),
