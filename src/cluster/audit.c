@@ -10,6 +10,7 @@
 
 #define AUDIT_MS  60000
 #define AUDIT_MAX 10000 /* Maximum modified keys verified per audit; the rest are skipped. */
+#define AUDITORS  10    /* Above this many nodes, the interval grows with their number. */
 
 /* Returns true if the replica has this version of the key or a later one. */
 static bool is_known(struct cluster *c, const struct etcd_kv *kv)
@@ -24,21 +25,27 @@ static bool is_known(struct cluster *c, const struct etcd_kv *kv)
     return k != NULL ? k->mod >= kv->mod_revision : c->audit.has_deletes;
 }
 
+static uint32_t count_live(const struct cluster *c)
+{
+    uint32_t n_live = 0;
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link)
+        n_live += n->mod != 0;
+    return n_live;
+}
+
 /* Verifies the node keys. If this node wrongly considered a peer dead, it would take over that peer's instances on
  * every renewal. Node keys rarely change, so if one changed during the request, the check is left to the next audit. */
 static void nodes_done(void *arg, int code, const char *reason, const struct etcd_range_result *r)
 {
     struct cluster *c = arg;
     struct audit *x = &c->audit;
-    size_t prefix = c->prefix_len + strlen("nodes/"), n_live = 0, n_known = 0;
+    size_t prefix = c->prefix_len + strlen("nodes/"), n_known = 0;
     char name[NODE_NAME_MAX + 1];
     bool is_same = true;
     x->is_pending = false;
     if (!etcd_succeeded(c, code, reason) || x->generation != c->replica.generation || c->replica.needs_resync ||
         x->has_node_changed)
         return;
-    LIST_FOR_EACH (struct node, known, &c->nodes, link)
-        n_live += known->mod != 0;
     for (size_t i = 0; i < r->n && is_same; i++) {
         const struct etcd_kv *kv = &r->kvs[i];
         if (kv->key_len - prefix >= sizeof(name) || node_incarnation(kv) == 0)
@@ -49,7 +56,7 @@ static void nodes_done(void *arg, int code, const char *reason, const struct etc
         is_same = n != NULL && n->mod == kv->mod_revision;
         n_known++;
     }
-    if (!is_same || n_known != n_live)
+    if (!is_same || n_known != count_live(c))
         replica_resync(c, "the local node list differs from etcd");
     cluster_wake(c);
 }
@@ -89,6 +96,13 @@ void audit_resynced(struct cluster *c, int64_t revision)
     c->audit.from = revision;
 }
 
+/* An audit makes etcd read every instance and node, so a fixed interval would cost the square of the cluster size. */
+static uint32_t interval_ms(const struct cluster *c)
+{
+    uint32_t n_live = count_live(c);
+    return n_live > AUDITORS ? n_live * (AUDIT_MS / AUDITORS) : AUDIT_MS;
+}
+
 void audit_begin(struct cluster *c)
 {
     struct audit *x = &c->audit;
@@ -100,7 +114,7 @@ void audit_begin(struct cluster *c)
     if (x->is_pending || !is_due(c, x->due_ms))
         return;
     bool is_first = x->due_ms == 0;
-    x->due_ms = due_in(c, jitter(c, AUDIT_MS));
+    x->due_ms = due_in(c, jitter(c, interval_ms(c)));
     x->generation = c->replica.generation;
     x->at = c->received;
     x->n_keys = c->keys.len;

@@ -109,10 +109,18 @@ unsigned checks_send_to_some(struct cluster *c, struct proxy_request q)
     return n_sent;
 }
 
+static bool has_peers(const struct cluster *c)
+{
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link)
+        if (n != c->self && node_is_listed(c, n))
+            return true;
+    return false;
+}
+
 bool checks_may_remove(struct cluster *c)
 {
     struct cluster_checks *h = c->checks;
-    if (h == NULL || !cluster_node_at(c, 1, &(struct cluster_node){0}))
+    if (h == NULL || !has_peers(c))
         return true;
     if (c->now_ms < h->reached_ms + CONTACT_MS)
         return c->now_ms >= h->removable_ms;

@@ -351,14 +351,15 @@ void cluster_status(const struct cluster *c, struct cluster_status *out)
     out->leader = c->leader.node != NULL ? c->leader.node->name : NULL;
 }
 
-bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out)
+bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out)
 {
-    struct list *at = c->nodes.next;
-    while (at != &c->nodes && (!node_is_listed(c, CONTAINER_OF(at, struct node, link)) || index-- > 0))
+    struct list *at = (*cursor != NULL ? (const struct list *)*cursor : &c->nodes)->next;
+    while (at != &c->nodes && !node_is_listed(c, CONTAINER_OF(at, struct node, link)))
         at = at->next;
     if (at == &c->nodes)
         return false;
     const struct node *n = CONTAINER_OF(at, struct node, link);
+    *cursor = at;
     *out = (struct cluster_node){
         .name = n->name,
         .address = n->mod != 0 ? n->address : "",

@@ -139,9 +139,9 @@ struct cluster_status {
     char error[ERR_TEXT_MAX];     /* Current etcd error, or "" if etcd is healthy. */
 };
 void cluster_status(const struct cluster *c, struct cluster_status *out);
-/* Gets the node at `index`, or returns false past the end. A dead node stays listed for an hour, or as long as it owns
- * instances. The strings are valid until the next event loop iteration. */
-bool cluster_node_at(const struct cluster *c, size_t index, struct cluster_node *out);
+/* Gets the next node and advances *cursor, which starts as NULL. Returns false past the end. A dead node stays listed
+ * for an hour, or as long as it owns instances. The strings are valid until the next event loop iteration. */
+bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out);
 const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the lifetime of the cluster. */
 
 #define CLUSTER_QUOTA_WARN_PERCENT 70 /* Usage of etcd's quota at which operators are warned. */

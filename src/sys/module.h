@@ -96,8 +96,8 @@ struct module_env {
     struct forwarding *forwarding;
     struct nameserver *nameserver;
 
-    /* Returns the address of the cluster node at `index`, "" if it is unknown, or NULL past the end. */
-    const char *(*node_address)(const struct module_env *env, size_t index);
+    /* Returns the next cluster node's address, "" if it is unknown, or NULL past the end. *cursor starts as NULL. */
+    const char *(*node_address)(const struct module_env *env, const void **cursor);
     const char *node_name;
     const char *node_ip; /* the address that other nodes connect to; NULL on a standalone server */
     bool is_joining;     /* This cluster node has not loaded the registry yet. */

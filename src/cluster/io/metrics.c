@@ -19,7 +19,8 @@ static void emit_nodes(const void *values, struct metric_sink *sink)
 {
     const struct cluster_values *v = values;
     struct cluster_node n;
-    for (size_t i = 0; cluster_node_at(v->cluster, i, &n); i++)
+    const void *at = NULL;
+    for (size_t i = 0; cluster_node_next(v->cluster, &at, &n); i++)
         metric_field(sink, LOG_NUM(i), "name=%s,address=%s,live=%d,leader=%d,self=%d,instances=%" PRIu64, n.name,
                      n.address, n.is_live, n.is_leader, n.is_self, n.n_instances);
 }
@@ -82,7 +83,8 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
     v.lag = (uint64_t)v.status.lag;
     v.quota = n->config->quota;
     v.compact_s = n->config->compact_ms / 1000;
-    for (struct cluster_node node; cluster_node_at(n->cluster, v.nodes, &node); v.nodes++)
+    const void *at = NULL;
+    for (struct cluster_node node; cluster_node_next(n->cluster, &at, &node); v.nodes++)
         v.live_nodes += node.is_live;
     for (struct cluster_member member; cluster_member_at(n->cluster, v.members, &member);)
         v.members++;

@@ -64,10 +64,10 @@ static const char *token_of(void *arg, const char *name)
     return cluster_token_of(((struct local_node *)arg)->cluster, name);
 }
 
-static const char *node_address(const struct module_env *env, size_t index)
+static const char *node_address(const struct module_env *env, const void **cursor)
 {
     struct cluster_node node;
-    if (!cluster_node_at(((struct local_node *)env->cluster->arg)->cluster, index, &node))
+    if (!cluster_node_next(((struct local_node *)env->cluster->arg)->cluster, cursor, &node))
         return NULL;
     return node.address != NULL ? node.address : "";
 }

@@ -27,7 +27,7 @@ static bool next_candidate(struct local_node *n, struct cluster_node *out)
 {
     char key[HOST_NAME_SIZE + 1], first[HOST_NAME_SIZE + 1] = "";
     struct cluster_node x;
-    for (size_t i = 0; cluster_node_at(n->cluster, i, &x); i++) {
+    for (const void *at = NULL; cluster_node_next(n->cluster, &at, &x);) {
         sort_key(&x, key);
         if (x.is_live && strcmp(key, n->reporter.after) > 0 && (first[0] == '\0' || strcmp(key, first) < 0)) {
             strcpy(first, key);
@@ -107,7 +107,7 @@ void node_self_check(struct local_node *n)
         return;
     }
     alerting_report(n->env->alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
-    for (size_t i = 0; cluster_node_at(c, i, &node); i++) {
+    for (const void *at = NULL; cluster_node_next(c, &at, &node);) {
         snprintf(subject, sizeof(subject), "node %s", node.name);
         const struct condition x = {.subject = subject,
                                     .severity = SEVERITY_WARNING,

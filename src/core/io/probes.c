@@ -101,7 +101,7 @@ static void add_cluster(struct guard *g, const struct module_env *env)
     const struct config_etcd *etcd = etcd_config(env->config);
     struct config_listen at;
     const char *text;
-    for (size_t i = 0; env->cluster != NULL && (text = env->node_address(env, i)) != NULL; i++)
+    for (const void *node = NULL; env->cluster != NULL && (text = env->node_address(env, &node)) != NULL;)
         if (config_listen_parse(text, &at, NULL) == 0)
             add_endpoints(g, GUARD_PEER, &at, 1);
     for (size_t i = 0; (env->cluster != NULL || etcd->n_import + etcd->n_export > 0) && i < etcd->n_endpoints; i++) {

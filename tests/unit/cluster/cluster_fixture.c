@@ -387,7 +387,7 @@ struct cluster_status host_status(const struct host *h)
 size_t host_owned(const struct host *h, const char *node)
 {
     struct cluster_node n;
-    for (size_t i = 0; cluster_node_at(h->cluster, i, &n); i++)
+    for (const void *at = NULL; cluster_node_next(h->cluster, &at, &n);)
         if (strcmp(n.name, node) == 0)
             return n.n_instances;
     return 0;

@@ -256,10 +256,13 @@ static void dead_nodes_are_eventually_removed(void **state)
     host_join(&b, &fixture, "b");
     host_kill(&b);
     cluster_fixture_run(&fixture, 1800000);
-    assert_true(cluster_node_at(a.cluster, 1, &n));
+    const void *first = NULL;
+    assert_true(cluster_node_next(a.cluster, &first, &n));
+    const void *second = first;
+    assert_true(cluster_node_next(a.cluster, &second, &n));
     assert_false(n.is_live);
     cluster_fixture_run(&fixture, 1900000);
-    assert_false(cluster_node_at(a.cluster, 1, &n));
+    assert_false(cluster_node_next(a.cluster, &first, &n));
     host_kill(&a);
 }
 
