@@ -1,18 +1,22 @@
-"""The cluster part of the soak run: executes many random fault schedules with cluster_faults.py."""
+"""The cluster parts of the soak run: many random schedules of cluster_faults.py or cluster_failures.py."""
 
 import concurrent.futures
 import os
 import random
 import shutil
-from collections import Counter
+import time
+from collections import Counter, namedtuple
 
+import cluster_failures
 import cluster_faults
 import hosts
 import report
 import tools
 
-FAULTS_S = 20
-RUN_S = 40             # approximate duration of a schedule, including startup and recovery
+# `run_s` is the approximate duration of a schedule, including startup and recovery.
+Part = namedtuple("Part", "module faults_s run_s at_once")
+PARTS = {"cluster": Part(cluster_faults, 20, 40, 2),
+         "backends": Part(cluster_failures, cluster_failures.SECONDS, 42, 12)}
 FAILED_MAX = 5    # The run stops after this many failed schedules.
 
 
@@ -20,39 +24,43 @@ def skip_reason():
     return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason()
 
 
-def schedule(seed, folder):
+def schedule(part, seed, folder, delay_s):
     """Runs one schedule. Keeps the node logs under `folder` only if it finds violations."""
     folder = os.path.join(folder, str(seed))
-    seen = cluster_faults.run(seed, FAULTS_S, "--keep", folder)
+    time.sleep(delay_s)
+    seen = part.module.run(seed, part.faults_s, "--keep", folder)
     if not seen["violations"]:
         shutil.rmtree(folder, ignore_errors=True)
     return seen
 
 
-def run(args, log):
+def run(name, args, log):
     """Runs all schedules and returns (report text, whether they passed)."""
     if skip_reason() is not None:
-        log.say(f"cluster: {skip_reason()}")
+        log.say(f"{name}: {skip_reason()}")
         return f"Not run: {skip_reason()}", False
     seeds, seen = random.Random(args.seed), []
-    with cluster_faults.run_pool(args.at_once) as pool:
+    part = PARTS[name]._replace(at_once=args.at_once or PARTS[name].at_once)
+    with cluster_faults.run_pool(part.at_once) as pool:
         folder = os.path.join(args.build, "soak-logs")
-        waiting = [pool.submit(schedule, seeds.randrange(1 << 32), folder) for _ in range(args.schedules)]
+        # Startup needs the most CPU time, so the first schedules start one second apart.
+        waiting = [pool.submit(schedule, part, seeds.randrange(1 << 32), folder, n if n < part.at_once else 0)
+                   for n in range(args.schedules)]
         for done in concurrent.futures.as_completed(waiting):
             if done.cancelled():
                 continue
             seen.append(done.result())
-            log.write(f"cluster: {seen[-1]}")
+            log.write(f"{name}: {seen[-1]}")
             failed = sum(bool(s["violations"]) for s in seen)
-            log.step(f"cluster: {len(seen)} of {args.schedules}, {failed} with violations",
-                     (args.schedules - len(seen)) * RUN_S / args.at_once)
+            log.step(f"{name}: {len(seen)} of {args.schedules}, {failed} with violations",
+                     (args.schedules - len(seen)) * part.run_s / part.at_once)
             if failed >= FAILED_MAX:
                 for later in waiting:
                     later.cancel()
-    return text(seen, args)
+    return text(part, seen, args)
 
 
-def text(seen, args):
+def text(part, seen, args):
     counts, faults = Counter(), Counter()
     for one in seen:
         counts.update(one["counts"])
@@ -62,12 +70,14 @@ def text(seen, args):
     goals.at_most("schedules with a consistency, expiry or availability violation", len(failed), 0,
                   "{:.0f}")
     goals.at_least("schedules", len(seen), args.schedules, "{:.0f}")
-    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no reply")
+    answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no reply", "live backend served",
+                "dead backend omitted", "live backend omitted", "dead backend served", "undecided")
     parts = [
-        f"Three hosts in network namespaces, each with an etcd member and a node; {FAULTS_S} s of random faults in "
-        f"each schedule, {args.at_once} at a time. Seed {args.seed}.",
-        report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in cluster_faults.FAULTS]),
-        report.table(("replies", "number"), [(name, f"{counts[name]:,}") for name in answered]), goals.text()]
+        f"Three hosts in network namespaces, each with an etcd member and a node; random faults begin during "
+        f"{part.faults_s} s of each schedule, {part.at_once} at a time. Seed {args.seed}.",
+        report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in part.module.FAULTS]),
+        report.table(("replies", "number"), [(name, f"{counts[name]:,}") for name in answered if counts[name]]),
+        goals.text()]
     if failed:
         parts.append("\n".join(f"- seed {s['seed']}: {c}" for s in failed for c in s["violations"][:3]))
     return "\n\n".join(parts), not failed and len(seen) == args.schedules

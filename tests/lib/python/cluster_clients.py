@@ -355,9 +355,9 @@ def query(node, service, history):
 
 
 class Querier(Client):
-    def __init__(self, node, history, rng, name):
+    def __init__(self, node, history, rng, name, pause_s=0.02):
         super().__init__([node], history, rng, name)
-        self.node = node
+        self.node, self.pause_s = node, pause_s
 
     def step(self):
         stamp = self.node.stamp
@@ -367,7 +367,7 @@ class Querier(Client):
             if answer is not None and not records(answer, "A") and self.node.stamp is stamp:
                 self.history.violated("an empty answer",
                                       f"{self.node.name}: {service} at {time.monotonic():.3f}: {answer}")
-        self.pause(0.02)
+        self.pause(self.pause_s)
 
 
 def register_steady(nodes, history):

@@ -20,6 +20,7 @@ import threading
 import time
 
 import cluster_checker
+import cluster_judge
 import rollcall_server
 from cluster_clients import Querier, History, Renewer, Link, Writer, instances, register_steady
 from etcd_server import Etcd
@@ -30,7 +31,7 @@ from waiting import wait_until
 NODES = 3
 SERVICES, PER_SERVICE = 8, 3          # services and instances that the writers share
 RENEWERS_PER_NODE, WRITERS_PER_NODE = 2, 2
-TIMING = cluster_checker.Timing(session_s=2, freshness_s=1)
+TIMING = cluster_checker.Timing(cluster_judge.SESSION_S, cluster_judge.FRESHNESS_S)
 REVISION_BITS = 7                     # low bits of a registry revision: the position within an etcd transaction
 HEALING_S = 30                        # All nodes must accept writes this soon after the last fault.
 AGREEING_S = 15                       # Time allowed for convergence. A write commits or times out within 5 s.
@@ -116,10 +117,11 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, store="etcd", count=NODES):
-        self.hosts = Hosts(count)
-        self.etcd = Etcd(hosts=self.hosts) if store == "etcd" else None
-        self.nodes = [Node(host, self.options(store, host)) for host in self.hosts]
+    def __init__(self, store="etcd", count=NODES, options=None, etcd_args=()):
+        self.hosts = Hosts(count + 1)
+        *servers, self.backend_host = self.hosts
+        self.etcd = Etcd(args=etcd_args, hosts=servers) if store == "etcd" else None
+        self.nodes = [Node(host, {**self.options(store, host), **(options or {})}) for host in servers]
 
     def endpoints(self, host):
         """Returns the etcd endpoints, with the member on `host` first."""
@@ -188,7 +190,7 @@ def cut_host(c, n):
 
 def partition_hosts(c, n):
     """Blocks traffic between host n and the next host."""
-    pair = n, (n + 1) % len(c.hosts)
+    pair = n, (n + 1) % len(c.nodes)
     c.hosts.part(*pair)
     return lambda: c.hosts.join(*pair)
 
@@ -250,7 +252,7 @@ def make_plan(rng, seconds, count, names):
     return plan
 
 
-def execute(cluster, plan):
+def execute(cluster, plan, table):
     """Injects the scheduled faults and returns the actual [begin, end] time of each."""
     begin, faults, undo = time.monotonic(), [], []
     steps = sorted([(at, 0, i) for i, (at, *_) in enumerate(plan)]
@@ -260,7 +262,7 @@ def execute(cluster, plan):
         time.sleep(max(0, begin + at - time.monotonic()))
         if not is_end:
             faults.append([time.monotonic(), math.inf])
-            ends[i] = len(faults) - 1, FAULTS[plan[i][2]][0](cluster, plan[i][3])
+            ends[i] = len(faults) - 1, table[plan[i][2]][0](cluster, plan[i][3])
         else:
             number, undo = ends.pop(i)
             if undo is not None:
@@ -310,9 +312,8 @@ def agree(nodes, history):
     return None not in seen and all(one == seen[0] for one in seen)
 
 
-def heal(cluster, history, faults):
-    """Removes all network faults and checks that every node accepts writes within HEALING_S."""
-    cluster.hosts.heal()
+def await_recovery(cluster, history):
+    """Checks that every node accepts writes within HEALING_S. Returns the [begin, end] of the wait."""
     begin = time.monotonic()
     try:
         for node in cluster.nodes:
@@ -320,7 +321,20 @@ def heal(cluster, history, faults):
             wait_until(lambda node=node: accepts_writes(node, history), HEALING_S)
     except AssertionError as error:
         history.violated("no recovery", f"a node still rejects writes {HEALING_S} s after the last fault: {error}")
-    faults.append([begin, time.monotonic()])
+    return [begin, time.monotonic()]
+
+
+def stop_clients(cluster, history, clients):
+    """Stops the clients and checks that the replicas converge."""
+    for client in clients:
+        client.stopping.set()
+    for client in clients:
+        client.join()
+    try:
+        wait_until(lambda: agree(cluster.nodes, history), AGREEING_S)
+    except AssertionError:
+        history.violated("replicas diverged", f"the nodes do not agree {AGREEING_S} s after the end: "
+                         f"{[versions_at(node, history) for node in cluster.nodes]}")
 
 
 def end(cluster, history):
@@ -343,18 +357,11 @@ def run_schedule(args):
         clients = make_clients(cluster.nodes, history, rng)
         for client in clients:
             client.start()
-        faults = execute(cluster, plan)
-        heal(cluster, history, faults)
+        faults = execute(cluster, plan, FAULTS)
+        cluster.hosts.heal()
+        faults.append(await_recovery(cluster, history))
         time.sleep(args.calm)
-        for client in clients:
-            client.stopping.set()
-        for client in clients:
-            client.join()
-        try:
-            wait_until(lambda: agree(cluster.nodes, history), AGREEING_S)
-        except AssertionError:
-            history.violated("replicas diverged", f"the nodes do not agree {AGREEING_S} s after the end: "
-                             f"{[versions_at(node, history) for node in cluster.nodes]}")
+        stop_clients(cluster, history, clients)
         end(cluster, history)
     finally:
         cluster.close(args.keep)
@@ -365,9 +372,9 @@ def run_schedule(args):
             "verification seconds": round(time.monotonic() - begin, 1), "plan": plan}
 
 
-def run(seed, seconds, *more, timeout=300):
+def run(seed, seconds, *more, timeout=300, script=__file__):
     """Runs one schedule in a subprocess and returns its result."""
-    command = [*PREFIX, sys.executable, "-B", os.path.realpath(__file__), "--seed", str(seed),
+    command = [*PREFIX, sys.executable, "-B", os.path.realpath(script), "--seed", str(seed),
                "--seconds", str(seconds), *more]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)

@@ -163,6 +163,24 @@ class Etcd:
                             *args)
         return done.stdout if done.returncode == 0 else None
 
+    def restore(self, path):
+        """Kills all members and starts them from a snapshot, without waiting. The cluster ID stays the same."""
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            data = os.path.join(member.folder, member.name)
+            shutil.rmtree(data)
+            self.ctl("snapshot", "restore", str(path), "--name", member.name, "--data-dir", data,
+                     "--initial-advertise-peer-urls", member.peer_url, *member.args[:4])
+        for member in self.members:
+            member.start()
+
+    def set_full(self, is_full):
+        """Raises or clears the NOSPACE alarm, with which etcd enforces its quota."""
+        body = json.dumps({"action": "ACTIVATE" if is_full else "DEACTIVATE", "alarm": "NOSPACE", "memberID": 1})
+        with self.members[0].host:
+            urllib.request.urlopen(self.members[0].url + "/v3/maintenance/alarm", body.encode(), TIMEOUT_S).close()
+
     def revision(self):
         return json.loads(self.ctl_at(0, "endpoint", "status", "--write-out=json"))[0]["Status"]["header"]["revision"]
 

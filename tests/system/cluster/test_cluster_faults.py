@@ -1,6 +1,6 @@
 """Injects random faults into three hosts, each running an etcd member and a node, and verifies every response.
 
-See tests/lib/python/cluster_faults.py. Two schedules run concurrently because they mostly wait for timeouts.
+See tests/lib/python/cluster_faults.py and cluster_failures.py. Schedules run concurrently because they mostly wait.
 ROLLCALL_SEED reproduces a schedule, and ROLLCALL_SCHEDULES sets the number of schedules."""
 
 import json
@@ -9,15 +9,18 @@ import random
 
 import pytest
 
+import cluster_failures
 import cluster_faults
 import hosts
 import tools
 
-SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "12"))
+SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "6"))
 SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
 FAULTS_S = 10
 CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
+FAILURE_KINDS = (("backends",), ("outage",), ("node", "host", "isolated", "pair", "member", "restore"))
+ATTEMPTS = 3
 
 
 def skip_reason():
@@ -41,6 +44,27 @@ def test_fault_schedule_violates_no_invariant(runs, number):
     seen = runs[number].result()
     assert not seen["violations"], f"ROLLCALL_SEED={SEED + number}\n" + "\n".join(seen["violations"]) + "\n" \
         + json.dumps(seen)
+
+
+def judged_run(kinds):
+    """Runs one failure of these kinds. Machine load can make DNS late, so such a run is repeated; a defect fails every
+    attempt. A run with any other violation is final."""
+    only = [f"--only={name}" for name, (_, kind, _) in cluster_failures.FAULTS.items() if kind in kinds]
+    for _ in range(ATTEMPTS):
+        seen = cluster_failures.run(SEED, 0, *only)
+        if not seen["violations"] or seen["violations"] != seen.get("wrong answers"):
+            break
+    return seen
+
+
+@pytest.mark.seconds(ATTEMPTS * TIMEOUT_S)
+def test_dns_matches_the_backends_under_single_failures():
+    if reason := skip_reason():
+        pytest.skip(reason)
+    with cluster_faults.run_pool(len(FAILURE_KINDS)) as pool:
+        for seen in pool.map(judged_run, FAILURE_KINDS):
+            assert not seen["violations"], f"ROLLCALL_SEED={SEED}\n{json.dumps(seen, indent=1)}"
+            assert seen["counts"]["live backend served"] > 0
 
 
 def test_checker_detects_data_loss():

@@ -4,6 +4,7 @@ import glob
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -75,13 +76,9 @@ def test_other_clients_do_not_hide_an_etcd_restore(cluster, tmp_path):
     c.wait_answer("web", addresses)
     for node in c:
         node.signal(signal.SIGSTOP)
-    member, revision = c.etcd.members[0], c.etcd.revision()
-    member.kill()
-    data = os.path.join(member.folder, member.name)
-    shutil.rmtree(data)
-    c.etcd.ctl("snapshot", "restore", str(tmp_path / "etcd.db"), "--name", member.name, "--data-dir", data,
-               "--initial-advertise-peer-urls", member.peer_url, *member.args[:4])  # keeps the cluster ID
-    c.etcd.start()
+    revision = c.etcd.revision()
+    c.etcd.restore(tmp_path / "etcd.db")
+    c.etcd.wait_healthy()
     while c.etcd.revision() <= revision:
         c.etcd.ctl("put", "/other", "x")
     for node in c:
@@ -97,7 +94,10 @@ def random_options(rng):
                ("TAG", "Route=/a b"), ("META", "k", text), ("META", "Other", "1"), ("PORT", "dns", "53/udp"),
                ("PORT", "dns", "53"), ("PORT", "admin", "9"), ("REGION", "eu"), ("ADDR", "us", "203.0.113.7"),
                ("ADDR", "asia", "2001:db8::7"), ("CHECK", "ttl 1h"), ("CHECK", "tcp://127.0.0.1:9 interval=1h fall=2"),
-               ("CHECK", "http://127.0.0.1:9/a?b=c interval=1h method=HEAD"), ("TTL", rng.choice(["0", "90m"]))]
+               ("CHECK", "http://127.0.0.1:9/a?b=c interval=1h method=HEAD"), ("TTL", rng.choice(["0", "90m"])),
+               ("CHECK", 'https://u:p@127.0.0.1:9/ interval=1h header="X-Key: a b" body=secret remove=9h'),
+               ("AUTHOR", rng.choice(["local:app", "remote:app"])), ("CLIENT", "10.0.0.9"),
+               ("NODE", rng.choice(["n0", "n1", "gone"]), *rng.choice([(), ("BOUND",)]))]
     return [word for option in rng.sample(options, rng.randint(0, len(options))) for word in option]
 
 
@@ -109,14 +109,19 @@ def backup(node):
 
 def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
     c, rng, n_checks = cluster(nodes=2), random.Random(1), 0
+    unused = set(re.findall(r"\[([A-Z]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID", "SESSION"}
+    assert "WEIGHT" in unused
     for i in range(60):
         service, options = rng.choice(["web", "User_Service"]), random_options(rng)
         address = rng.choice(["127.0.0.2", "::1", "127.0.0.2,::1", "db.invalid"])
         c[i % 2].call("REGISTER", service, address, 1 + i, "ID", f"Id-{i}", *options)
+        unused -= set(options)
         n_checks += options.count("CHECK")
         if i % 7 == 0:
             c[i % 2].call("DRAIN", service, f"Id-{i}")
+    assert not unused, "add these attributes to random_options"
     expected = backup(c[0])
+    assert "body=secret" in "".join(expected)
     assert sum(len(i.get("checks", [])) for i in json.loads("{" + "".join(expected))["services"]) == n_checks
     c[1].call("LIST", "web", "CONSISTENT")
     c[1].cli("backup", c[1].path("backup.json"))
