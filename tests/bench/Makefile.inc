@@ -57,7 +57,7 @@ bench-store: rollcalld $(bench_tools)
 	$(bench_run) store
 
 bench-cluster: rollcalld $(bench_tools)
-	$(bench_run) cluster exchange
+	$(bench_run) cluster fleet exchange
 
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web

@@ -34,6 +34,13 @@ START_CPU_S = 2
 STARTS = 3
 
 
+def require_etcd():
+    if tools.find("etcd") is None:
+        raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; "
+                              "ROLLCALL_TEST_TOOLS may name a directory with the unpacked packages, which avoids "
+                              "starting the etcd service)")
+
+
 class Node(servers.Rollcalld):
     """A cluster node that may run on both cores."""
 
@@ -57,10 +64,7 @@ class Bench:
         self.share = max(1, args.services // args.pairs // NODES) * names.PER_SERVICE
         self.nodes, self.generators, self.rates, self.ratios = [], [], {"etcd": [], "nodes": []}, []
         self.delays, self.starts = [], []
-        if tools.find("etcd") is None:
-            raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; "
-                                  "ROLLCALL_TEST_TOOLS may name a directory with the unpacked packages, which avoids "
-                                  "starting the etcd service)")
+        require_etcd()
         self.etcd = Etcd(NODES, syncs=True)
 
     def close(self):

@@ -1,22 +1,22 @@
 """A minimal UDP DNS client without library dependencies."""
 
-import os
 import socket
 import struct
 
 TIMEOUT_SECONDS = 10
 
 
-def ask(port, name):
-    """Sends an A query for `name` and returns the number of answer records."""
-    id = os.urandom(2)
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
-    question = id + struct.pack("!HHHHH", 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack("!HH", 1, 1)
+def ask_many(port, names):
+    """Sends an A query for each name at once, and returns the numbers of answer records in the same order."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
         s.settimeout(TIMEOUT_SECONDS)
         s.connect(("127.0.0.1", port))
-        s.send(question)
-        answer = s.recv(65536)
-    if answer[:2] != id:
-        raise ValueError("response ID does not match the query")
-    return struct.unpack("!H", answer[6:8])[0]
+        for id, name in enumerate(names):
+            labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+            s.send(struct.pack("!6H", id, 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack("!HH", 1, 1))
+        counts = dict(struct.unpack_from("!H4xH", s.recv(65536)) for _ in names)
+    return [counts[id] for id in range(len(names))]
+
+
+def ask(port, name):
+    return ask_many(port, [name])[0]

@@ -14,8 +14,8 @@ The method is described in [docs/design/benchmarks.md](../../docs/design/benchma
 server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
 project's own load generators have a resolution of 3 to 6 %.
 """
-ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Import and export", "HTTP",
-         "Consul and CoreDNS")
+ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Large cluster",
+         "Import and export", "HTTP", "Consul and CoreDNS")
 
 
 def quartiles(values):
