@@ -14,14 +14,12 @@
 static _Noreturn void wait_for(pid_t child, int fd)
 {
     char byte;
-    int status = 0;
     ssize_t n;
     while ((n = read(fd, &byte, 1)) < 0 && errno == EINTR) {
         /* Retry after a signal. */
     }
-    if (n <= 0 && waitpid(child, &status, 0) == child)
-        _exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_FAILURE);
-    _exit(EXIT_SUCCESS);
+    (void)waitpid(child, NULL, 0);
+    _exit(n > 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }
 
 int daemonize_begin(int *fd, struct err *e)
@@ -36,6 +34,12 @@ int daemonize_begin(int *fd, struct err *e)
     }
     close(ends[0]);
     (void)setsid();
+    /* Become a child of init now. Otherwise systemd does not wait for the server to stop, and sends SIGKILL. */
+    pid_t parent = getpid();
+    if ((child = fork()) > 0)
+        _exit(EXIT_SUCCESS);
+    while (child == 0 && getppid() == parent)
+        usleep(1000);
     *fd = ends[1];
     return 0;
 }
