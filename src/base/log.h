@@ -12,12 +12,14 @@
 #include "base/err.h"
 
 enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
+enum log_format { LOG_FORMAT_TEXT, LOG_FORMAT_JSON }; /* A JSON line is an object with string or null values. */
 
 /* Select the log destination before starting threads. The level may be changed at any time. If stderr would block, as
  * with a full pipe, lines are dropped and the next successful line reports their number. */
 void log_open_stderr(void); /* The default. Detects the systemd journal through $JOURNAL_STREAM. */
 void log_open_syslog(const char *ident);
 void log_set_level(enum log_level level);
+void log_set_format(enum log_format format); /* May be called at any time. */
 enum log_level log_get_level(void);
 
 /* Logs one line. `event` is a snake_case constant. It is followed by pairs of key and value strings and a terminating

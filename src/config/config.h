@@ -93,6 +93,7 @@ struct config {
         char *user, *state_dir, *log, *id;
         enum config_sandbox sandbox;
         enum log_level log_level;
+        enum log_format log_format;
     } server;
     struct {
         struct config_listen listen[CONFIG_LIST_MAX];

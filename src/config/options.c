@@ -62,6 +62,7 @@ static bool cpus_is_equal(const struct option *row, const void *a, const void *b
 static const struct option_type option_cpus = {"processors", cpus_set, cpus_is_equal, NULL};
 static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
 static const char *const tls_mode_words[] = {"require", "prefer", "allow", NULL};
+static const char *const log_format_words[] = {"text", "json", NULL};
 static const char *const sandbox_words[] = {"yes", "strict", "no", NULL};
 static const char *const log_words[] = {"stderr", "syslog", NULL};
 
@@ -91,6 +92,8 @@ static const struct option server_options[] = {
      .help = "Destination of log messages."},
     {"server", "log_level", &option_choice, AT(server.log_level), .value = "info", .dev_value = "debug",
      .words = log_level_words, .help = "Minimum severity of the messages that are logged."},
+    {"server", "log_format", &option_choice, AT(server.log_format), .value = "text", .words = log_format_words,
+     .help = "Format of log messages: key=value pairs, or one JSON object per line with the same keys."},
     {"server", "id", &option_text, AT(server.id), .value = "", .max = 255, .sample = "resolver-1", .is_fixed = true,
      .help = "Server name returned for the CHAOS class queries id.server and hostname.bind. If empty, "
              "the host name is used."},

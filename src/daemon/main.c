@@ -78,6 +78,7 @@ static int test_or_run(struct options *o)
         if (strcmp(in->config->server.log, "syslog") == 0)
             log_open_syslog("rollcalld");
         log_set_level(in->config->server.log_level);
+        log_set_format(in->config->server.log_format);
     }
     if (rc != 0)
         return report_failure(&e);

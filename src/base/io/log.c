@@ -26,9 +26,8 @@
 #include "base/utf8.h"
 
 #define LOG_LINE_MAX  2048
-#define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* Leaves space for a quote, the truncation marker and a newline. */
+#define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* Leaves space for a quote, the truncation marker and the line end. */
 #define LOG_TIME_MAX  32
-#define LOG_LOST_MAX  40
 
 static const struct log_level_row {
     const char *name;
@@ -45,12 +44,13 @@ enum log_sink { LOG_SINK_STDERR, LOG_SINK_JOURNAL, LOG_SINK_SYSLOG };
 /* The log is process-wide. This is the only global state in base/. */
 static _Atomic enum log_level log_level = LOG_LEVEL_INFO;
 static _Atomic enum log_sink log_sink = LOG_SINK_STDERR;
+static _Atomic enum log_format log_format = LOG_FORMAT_TEXT;
 static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* Protects the dropped line counter and stderr. */
 static uint64_t log_n_lost;
 
 struct log_line {
     size_t len;
-    bool is_truncated;
+    bool is_truncated, is_json, has_pairs;
     char text[LOG_LINE_MAX];
 };
 
@@ -81,14 +81,20 @@ void log_set_level(enum log_level level)
     atomic_store_explicit(&log_level, level, memory_order_relaxed);
 }
 
+void log_set_format(enum log_format format)
+{
+    atomic_store(&log_format, format);
+}
+
 enum log_level log_get_level(void)
 {
     return atomic_load_explicit(&log_level, memory_order_relaxed);
 }
 
-static void line_put(struct log_line *l, const char *s, size_t len)
+static void line_puts(struct log_line *l, const char *s)
 {
-    if (l->is_truncated || len > LOG_LINE_ROOM - l->len) {
+    size_t len = strlen(s);
+    if (l->is_truncated || l->len + len > LOG_LINE_ROOM) {
         l->is_truncated = true;
         return;
     }
@@ -115,11 +121,15 @@ static bool is_plain(const char *value)
 }
 
 /* Escapes the character at `s` for use inside quotes. Sets *n to the number of input bytes consumed. */
-static const char *quoted_char(const uint8_t *s, size_t len, size_t *n, char out[8])
+static const char *quoted_char(const uint8_t *s, size_t len, bool is_json, size_t *n, char out[8])
 {
     *n = utf8_char_len(s, len);
     bool is_c1 = *n == 2 && s[0] == 0xc2 && s[1] < 0xa0;
-    if (*n == 0 || is_c1 || s[0] < 0x20 || s[0] == 0x7f) {
+    bool is_unsafe = *n == 0 || is_c1 || s[0] < 0x20 || s[0] == 0x7f;
+    if (is_unsafe && is_json) {
+        snprintf(out, 8, "\\u%04x", *n == 0 ? 0xfffd : s[is_c1]);
+        *n = 1 + is_c1;
+    } else if (is_unsafe) {
         *n = 1;
         snprintf(out, 8, "\\x%02x", s[0]);
     } else if (s[0] == '"' || s[0] == '\\') {
@@ -134,36 +144,40 @@ static const char *quoted_char(const uint8_t *s, size_t len, size_t *n, char out
 static void put_value(struct log_line *l, const char *value)
 {
     if (value == NULL) {
-        line_put(l, "-", 1);
+        line_puts(l, l->is_json ? "null" : "-");
         return;
     }
-    if (is_plain(value)) {
-        line_put(l, value, strlen(value));
+    if (!l->is_json && is_plain(value)) {
+        line_puts(l, value);
         if (!l->is_truncated)
             return;
         l->is_truncated = false; /* The value does not fit. Write as much as possible in quotes. */
     }
     size_t len = strlen(value);
     char one[8];
-    line_put(l, "\"", 1);
+    line_puts(l, "\"");
     bool is_open = !l->is_truncated;
-    for (size_t i = 0, n; i < len && !l->is_truncated; i += n) {
-        const char *s = quoted_char((const uint8_t *)value + i, len - i, &n, one);
-        line_put(l, s, strlen(s));
-    }
+    for (size_t i = 0, n; i < len && !l->is_truncated; i += n)
+        line_puts(l, quoted_char((const uint8_t *)value + i, len - i, l->is_json, &n, one));
     if (is_open)
         line_put_reserved(l, "\"");
 }
 
 static void put_pair(struct log_line *l, const char *key, const char *value)
 {
-    if (l->is_truncated)
-        return;
-    line_put(l, " ", 1);
-    line_put(l, key, strlen(key));
-    line_put(l, "=", 1);
+    size_t pair_at = l->len;
+    if (l->is_json)
+        line_puts(l, l->has_pairs ? ",\"" : "{\"");
+    else if (l->has_pairs)
+        line_puts(l, " ");
+    l->has_pairs = true;
+    line_puts(l, key);
+    line_puts(l, l->is_json ? "\":" : "=");
+    size_t value_at = l->len;
     if (!l->is_truncated)
         put_value(l, value);
+    if (l->len == value_at)
+        l->len = pair_at; /* A key without a value would be a syntax error. */
 }
 
 /* Writes the line prefix: a timestamp for stderr, a priority for the journal, and nothing for syslog. */
@@ -173,13 +187,14 @@ static void put_prefix(struct log_line *l, enum log_sink sink, enum log_level le
     struct timespec now;
     struct tm utc;
     if (sink == LOG_SINK_JOURNAL) {
-        line_put(l, text, (size_t)snprintf(text, sizeof(text), "<%d>", log_levels[level].syslog));
+        snprintf(text, sizeof(text), "<%d>", log_levels[level].syslog);
+        line_puts(l, text);
     } else if (sink == LOG_SINK_STDERR) {
         clock_gettime(CLOCK_REALTIME, &now);
         gmtime_r(&now.tv_sec, &utc);
-        size_t len = strftime(text, sizeof(text), "time=%Y-%m-%dT%H:%M:%S", &utc);
-        len += (size_t)snprintf(text + len, sizeof(text) - len, ".%03dZ ", (int)(now.tv_nsec / 1000000));
-        line_put(l, text, len);
+        size_t len = strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &utc);
+        snprintf(text + len, sizeof(text) - len, ".%03dZ", (int)(now.tv_nsec / 1000000));
+        put_pair(l, "time", text);
     }
 }
 
@@ -198,14 +213,15 @@ static bool try_write(const struct log_line *l, enum log_sink sink)
 
 static void write_line(struct log_line *l, enum log_sink sink)
 {
-    char lost[LOG_LOST_MAX];
     int saved = errno;
     pthread_mutex_lock(&log_lock);
     size_t len = l->len;
-    if (log_n_lost > 0 && !l->is_truncated)
-        line_put(l, lost, (size_t)snprintf(lost, sizeof(lost), " dropped_lines=%" PRIu64, log_n_lost));
+    if (log_n_lost > 0)
+        put_pair(l, "dropped_lines", LOG_NUM(log_n_lost));
+    if (l->is_truncated)
+        l->len = len;
     bool has_lost_count = l->len > len;
-    line_put_reserved(l, "\n");
+    line_put_reserved(l, l->is_json ? "}\n" : "\n");
     if (!try_write(l, sink))
         log_n_lost++;
     else if (has_lost_count)
@@ -220,10 +236,9 @@ void log_event(enum log_level level, const char *event, ...)
         return;
 
     enum log_sink sink = atomic_load(&log_sink);
-    struct log_line l = {.len = 0};
+    struct log_line l = {.is_json = atomic_load(&log_format) == LOG_FORMAT_JSON};
     put_prefix(&l, sink, level);
-    line_put(&l, "level=", 6);
-    put_value(&l, log_levels[level].name);
+    put_pair(&l, "level", log_levels[level].name);
     put_pair(&l, "event", event);
     va_list args;
     va_start(args, event);
@@ -231,10 +246,10 @@ void log_event(enum log_level level, const char *event, ...)
         put_pair(&l, key, va_arg(args, const char *));
     va_end(args);
     if (l.is_truncated)
-        line_put_reserved(&l, " truncated=yes");
+        line_put_reserved(&l, l.is_json ? ",\"truncated\":\"yes\"" : " truncated=yes");
 
     if (sink == LOG_SINK_SYSLOG)
-        syslog(log_levels[level].syslog, "%.*s", (int)l.len, l.text);
+        syslog(log_levels[level].syslog, "%.*s%s", (int)l.len, l.text, l.is_json ? "}" : "");
     else
         write_line(&l, sink);
 }

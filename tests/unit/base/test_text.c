@@ -4,6 +4,7 @@
 #include <setjmp.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -230,6 +231,26 @@ static void long_log_lines_are_truncated(void **state)
     }
 }
 
+static void json_log_lines_are_valid_at_every_length(void **state)
+{
+    char big[2200] = "";
+    log_set_format(LOG_FORMAT_JSON);
+    for (size_t len = 0; len < 2100; big[len++] = 'y') {
+        struct capture c;
+        capture_begin(&c);
+        log_event(LOG_LEVEL_INFO, "x", "odd", "\"\\\n\xff\xc2\x9b", "v", big, "none", NULL, "last", "\x1b", NULL);
+        json_t *line = json_loads(capture_raw(&c), JSON_REJECT_DUPLICATES, NULL);
+        assert_non_null(line);
+        assert_string_equal(json_string_value(json_object_get(line, "odd")), "\"\\\n\xef\xbf\xbd\xc2\x9b");
+        if (json_object_get(line, "truncated") == NULL)
+            assert_string_equal(json_string_value(json_object_get(line, "last")), "\x1b");
+        else
+            assert_true(len > 1800);
+        json_decref(line);
+    }
+    log_set_format(LOG_FORMAT_TEXT);
+}
+
 static void journald_lines_have_priority_prefix(void **state)
 {
     char stream[64];
@@ -292,6 +313,7 @@ int main(void)
         cmocka_unit_test(log_line_has_key_value_format),       cmocka_unit_test(log_values_are_quoted),
         cmocka_unit_test(long_log_lines_are_truncated),        cmocka_unit_test(journald_lines_have_priority_prefix),
         cmocka_unit_test(log_drops_lines_instead_of_blocking), cmocka_unit_test(log_level_filters_events),
+cmocka_unit_test(json_log_lines_are_valid_at_every_length),
     };
     return cmocka_run_group_tests_name("text", tests, NULL, NULL);
 }

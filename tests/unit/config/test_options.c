@@ -27,6 +27,7 @@ static void server_options_match_the_specification(void **state)
         {"state_dir", "/var/lib/rollcall", NULL, "/", NULL, NULL, "state", "/s", FIXED},
         {"log", "stderr", NULL, "stderr", "SYSLOG", "", "file", "syslog", FIXED},
         {"log_level", "info", "debug", "error", "debug", "", "verbose", "warn", RELOADS},
+        {"log_format", "text", NULL, "text", "json", "", "xml", "json", RELOADS},
         {"id", "", NULL, "a", NULL, NULL, NULL, "resolver-1", FIXED},
     };
     config_check_section(&server_section, OPTIONS(specs), NULL);
