@@ -5,7 +5,7 @@ ARFLAGS = cr
 AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_SANITIZE) -fno-strict-aliasing -pthread $(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
-	$(SECCOMP_CFLAGS)
+	$(SECCOMP_CFLAGS) $(FSTRM_CFLAGS)
 AM_LDFLAGS = $(RC_SANITIZE) -pthread
 
 bin_PROGRAMS =
@@ -36,6 +36,7 @@ include src/config/Makefile.inc
 include src/sys/Makefile.inc
 include src/etcd/Makefile.inc
 include src/store/Makefile.inc
+include src/querylog/Makefile.inc
 include src/answer/Makefile.inc
 include src/publish/Makefile.inc
 include src/resolver/Makefile.inc
@@ -62,13 +63,13 @@ if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
 PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libnotify.a libcore.a libhealth.a libforward.a \
-	libresolver.a libpublish.a libanswer.a libstore.a libetcd.a libconfig.a libaccess.a libregistry.a libdns.a \
+	libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a libregistry.a libdns.a \
 	libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
-	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libstore_io.a \
+	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
-	$(SECCOMP_LIBS)
+	$(SECCOMP_LIBS) $(FSTRM_LIBS)
 
 include tests/lib/Makefile.inc
 if TESTS_ON

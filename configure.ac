@@ -24,7 +24,7 @@ AC_ARG_WITH([http], [AS_HELP_STRING([--without-http],
 for switch in "--enable-server=$enable_server" "--with-etcd=$with_etcd" "--with-http=$with_http"; do
   AS_CASE([$switch], [*=yes|*=no], [], [AC_MSG_ERROR([invalid option $switch: the value must be yes or no])])
 done
-AS_IF([test $enable_server = no], [with_etcd=no with_http=no with_seccomp=no])
+AS_IF([test $enable_server = no], [with_etcd=no with_http=no with_seccomp=no with_dnstap=no])
 AS_IF([test $with_etcd = yes], [has_etcd=1], [has_etcd=0])
 AS_IF([test $with_http = yes], [has_http=1], [has_http=0])
 AC_DEFINE_UNQUOTED([WITH_ETCD], [$has_etcd], [1: the server supports etcd])
@@ -78,6 +78,15 @@ AS_CASE([$with_seccomp],
   [yes], [RC_PKG([SECCOMP], [libseccomp >= 2.5], [libseccomp-dev])],
   [check], [PKG_CHECK_MODULES([SECCOMP], [libseccomp >= 2.5], [with_seccomp=yes],
     [AC_MSG_WARN([libseccomp not found: rollcalld will not filter its system calls. On Debian: apt-get install libseccomp-dev])])])
+
+AC_ARG_WITH([dnstap], [AS_HELP_STRING([--without-dnstap], [disable dnstap (default: enabled if libfstrm is found)])],
+  [], [with_dnstap=check])
+AS_CASE([$with_dnstap],
+  [yes], [RC_PKG([FSTRM], [libfstrm], [libfstrm-dev])],
+  [check], [PKG_CHECK_MODULES([FSTRM], [libfstrm], [with_dnstap=yes], [with_dnstap=no])])
+AS_IF([test $with_dnstap = yes], [has_fstrm=1], [has_fstrm=0])
+AC_DEFINE_UNQUOTED([HAVE_FSTRM], [$has_fstrm], [1: the server can write dnstap])
+AM_CONDITIONAL([WITH_DNSTAP], [test $with_dnstap = yes])
 
 AS_IF([test -n "$missing"], [AC_MSG_ERROR([missing build dependencies:$missing
 On Debian: apt-get install$missing])])

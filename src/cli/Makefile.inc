@@ -21,6 +21,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/ls.c \
 	src/cli/cmd/notify.c \
 	src/cli/cmd/pick.c \
+	src/cli/cmd/queries.c \
 	src/cli/cmd/register.c \
 	src/cli/cmd/renew.c \
 	src/cli/cmd/report.c \

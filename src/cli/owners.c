@@ -133,22 +133,26 @@ static void query_nodes(const struct cli *cli, const char *service, const struct
     free(sorted);
 }
 
-bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
+void cluster_summary_fetch(struct cluster_summary *f, const struct client_options *server)
 {
     const char *const argv[] = {"INFO", "cluster"};
-    struct cluster_summary f;
     struct client c;
     struct reply info = {.type = REPLY_NULL};
     struct err e;
-    client_init(&c, &cli->client);
-    cluster_summary_init(&f);
-    if (client_open(&c, &e) == 0 && client_call(&c, argv, 2, &info, &e) == 0 && info.type == REPLY_TEXT) {
-        cluster_summary_parse(&f, info.text);
-        query_nodes(cli, service, &f, list);
-    }
-    bool is_cluster = f.nodes.n > 0;
+    client_init(&c, server);
+    if (client_open(&c, &e) == 0 && client_call(&c, argv, 2, &info, &e) == 0 && info.type == REPLY_TEXT)
+        cluster_summary_parse(f, info.text);
     client_close(&c);
     reply_fini(&info);
+}
+
+bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
+{
+    struct cluster_summary f;
+    cluster_summary_init(&f);
+    cluster_summary_fetch(&f, &cli->client);
+    query_nodes(cli, service, &f, list);
+    bool is_cluster = f.nodes.n > 0;
     cluster_summary_fini(&f);
     return is_cluster;
 }

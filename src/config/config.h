@@ -115,6 +115,7 @@ struct config {
         uint32_t rate_limit;                           /* responses/s per worker and client network; 0 disables RRL */
         struct config_clients rate_limit_except;
         char *cookie_secret_file; /* If NULL, the server generates its own secret. */
+        char *dnstap;             /* "/PATH", "unix:/PATH" or NULL */
         char *region;             /* region of clients that match no configured subnet, or NULL */
         uint16_t region_threshold;
         struct config_clients client_subnet_from;

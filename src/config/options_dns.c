@@ -165,6 +165,11 @@ static const struct option dns_options[] = {
      .value = "local, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fc00::/7",
      .help = "Client networks that are exempt from rate_limit. Clients that may use forwarding are always exempt. The "
              "keyword local means this host and its directly connected networks."},
+    {"dns", "dnstap", &option_text, AT(dns.dnstap), .value = "", .max = PATH_BYTES, .is_fixed = true,
+     .sample = "/var/lib/rollcall/queries.dnstap",
+     .help = "File, or unix:PATH of a collector's socket, to which every response is logged in the dnstap format. "
+             "An existing file is renamed by appending the time. To rotate the file, rename it; the server creates "
+             "a new one within a second."},
     {"dns", "cookie_secret_file", &option_path, AT(dns.cookie_secret_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/cookie-secret",
      .help = "File with the DNS cookie secret, for servers that share an address. The first line contains 32 "

@@ -13,6 +13,7 @@
 #include "notify/io/module.h"
 #include "protocol/io/module.h"
 #include "publish/io/regions.h"
+#include "querylog/io/module.h"
 #include "servicefile/io/module.h"
 
 /* Modules start and receive events in this order, and stop in the reverse order. */
@@ -22,6 +23,7 @@ static const struct module *const table[] = {
 #endif
     &probes_module,      /* before notify, so that an invalid script fails a reload before deliveries are cancelled */
     &notify_module,      /* before the first registry change */
+    &querylog_module,    /* before its readers, protocol and HTTP */
     &protocol_module,    /* uses notify */
     &regions_module,     /* checks the stored instances, then follows the changes */
     &servicefile_module, /* overrides stored instances */

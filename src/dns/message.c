@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "dns/proto.h"
+#include "dns/name.h"
 #include "dns/wire.h"
 
 uint16_t message_type(const char *name)
@@ -42,9 +42,8 @@ static void write_section(const char *name, const ldns_rr_list *records, struct 
         put(out, ldns_rr2str(ldns_rr_list_rr(records, i)));
 }
 
-static void format_rcode(const ldns_pkt *p, char out[MESSAGE_RCODE_MAX])
+static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
 {
-    unsigned rcode = ldns_pkt_get_rcode(p) | (unsigned)ldns_pkt_edns_extended_rcode(p) << 4;
     char *text = ldns_pkt_rcode2str((ldns_pkt_rcode)rcode);
     if (text != NULL && rcode <= DNS_RCODE_MASK)
         snprintf(out, MESSAGE_RCODE_MAX, "%s", text);
@@ -73,7 +72,7 @@ static void write_reason(const ldns_pkt *p, struct buf *out)
 
 void message_status(const ldns_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
 {
-    format_rcode(p, rcode);
+    format_rcode(ldns_pkt_get_rcode(p) | (unsigned)ldns_pkt_edns_extended_rcode(p) << 4, rcode);
     write_reason(p, reason);
 }
 
@@ -96,4 +95,66 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
     write_section("ADDITIONAL", ldns_pkt_additional(p), out);
     ldns_pkt_free(p);
     return out->failed || reason->failed ? ERR_NOMEM : 0;
+}
+
+/* ── summary ── */
+
+#define SUMMARY_RECORDS  16
+#define SUMMARY_DATA_MAX 1000 /* Bytes of the answer section that are formatted; bounds the time per message. */
+
+static void flush_text(struct json *j, const char *key, ldns_buffer *text)
+{
+    ldns_buffer_printf(text, "%c", '\0');
+    json_text(j, key, ldns_buffer_status_ok(text) ? (const char *)ldns_buffer_begin(text) : "");
+    ldns_buffer_clear(text);
+}
+
+/* Returns the RCODE, including the upper bits in the OPT record (RFC 6891 section 6.1.3). `r` follows the question. */
+static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
+{
+    unsigned rcode = header[3] & DNS_RCODE_MASK;
+    for (const uint8_t *fixed, *rdata; (fixed = wire_take_record(&r, &rdata)) != NULL;)
+        rcode |= wire_get16(fixed) == DNS_OPT ? (unsigned)fixed[4] << 4 : 0;
+    return rcode;
+}
+
+static void write_answers(const uint8_t *wire, size_t len, size_t at, ldns_buffer *text, struct json *j)
+{
+    ldns_rr *rr;
+    size_t end = len - at < SUMMARY_DATA_MAX ? len : at + SUMMARY_DATA_MAX;
+    json_open(j, "answer", '[');
+    for (unsigned i = 0; i < wire_get16(wire + 6) && i < SUMMARY_RECORDS; i++) {
+        if (ldns_wire2rr(&rr, wire, end, &at, LDNS_SECTION_ANSWER) != LDNS_STATUS_OK)
+            break;
+        for (size_t k = 0; k < ldns_rr_rd_count(rr); k++) {
+            if (k > 0)
+                ldns_buffer_printf(text, " ");
+            ldns_rdf2buffer_str(text, ldns_rr_rdf(rr, k));
+        }
+        flush_text(j, NULL, text);
+        ldns_rr_free(rr);
+    }
+    json_close(j, ']');
+}
+
+void message_summary(const uint8_t *wire, size_t len, struct json *j)
+{
+    char name[DNS_NAME_TEXT_MAX], rcode[MESSAGE_RCODE_MAX];
+    struct wire_reader r = wire_reader(wire + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    size_t name_len = wire_get16(wire + 4) > 0 ? dns_name_len(r.at, len - DNS_HEADER_LEN) : 0;
+    const uint8_t *question = name_len > 0 ? wire_take(&r, name_len + 4) : NULL;
+    ldns_buffer *text = ldns_buffer_new(SUMMARY_DATA_MAX);
+    if (text == NULL) {
+        j->out->failed = true;
+        return;
+    }
+    json_text(j, "name", question != NULL ? dns_name_text(question, name) : "");
+    if (question != NULL)
+        ldns_rr_type2buffer_str(text, wire_get16(question + name_len));
+    flush_text(j, "type", text);
+    format_rcode(full_rcode(wire, r), rcode);
+    json_text(j, "rcode", rcode);
+    json_uint(j, "answer_count", wire_get16(wire + 6));
+    write_answers(wire, len, (size_t)(r.at - wire), text, j);
+    ldns_buffer_free(text);
 }

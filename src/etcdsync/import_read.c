@@ -167,8 +167,7 @@ static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json
     json_t *metadata = json_object_get(value, "Metadata"), *member;
     if (addr == NULL)
         return err_set(e, ERR_BADARG, "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
-    json_object_foreach(metadata, key, member)
-    {
+    json_object_foreach (metadata, key, member) {
         char *text = p->meta_values[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
         if (json_is_integer(member)) {
             (void)snprintf(text, sizeof(p->meta_values[0]), "%lld", (long long)json_integer_value(member));

@@ -31,6 +31,7 @@ struct deferred_query {
 
 struct deferred_queue {
     struct answer_reader *reader;
+    struct query_ring *log;
     struct io_counters *counters;
     const struct cookies *cookies;
     struct forwarder *forwarder;
@@ -43,13 +44,14 @@ struct deferred_queue {
 _Static_assert(sizeof(struct sockaddr_storage) <= UINT8_MAX && PKTINFO_CONTROL_MAX <= UINT8_MAX, "lengths are bytes");
 _Static_assert(ANSWER_DEFERRED_MAX <= DNS_UDP_MAX, "a query fits into the packet");
 
-int deferred_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
-                 struct forwarder *forwarder, struct deferred_queue **out)
+int deferred_new(struct answer_reader *reader, struct query_ring *log, struct io_counters *counters,
+                 const struct cookies *cookies, struct forwarder *forwarder, struct deferred_queue **out)
 {
     struct deferred_queue *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return ERR_NOMEM;
     p->reader = reader;
+    p->log = log;
     p->counters = counters;
     p->cookies = cookies;
     p->forwarder = forwarder;
@@ -161,6 +163,7 @@ static void retry_query(struct deferred_queue *p, struct deferred_query *q)
     if (item.len == 0)
         return; /* The forwarder sends the response later. */
     iov.iov_len = item.len;
+    query_ring_log(p->log, h.msg_name, false, p->packet, item.len);
     bool is_sent = sendmsg(q->fd, &h, MSG_DONTWAIT) >= 0; /* On failure the client retries. */
     counter_add(is_sent ? &p->counters->udp_answered : &p->counters->udp_send_errors, 1);
 }

@@ -17,8 +17,8 @@
 struct deferred_queue;
 
 /* Creates a queue that borrows all arguments, or returns ERR_NOMEM. `forwarder` takes out-of-zone retries. */
-int deferred_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
-                 struct forwarder *forwarder, struct deferred_queue **out) MUST_CHECK;
+int deferred_new(struct answer_reader *reader, struct query_ring *log, struct io_counters *counters,
+                 const struct cookies *cookies, struct forwarder *forwarder, struct deferred_queue **out) MUST_CHECK;
 void deferred_free(struct deferred_queue *p); /* Accepts NULL. */
 /* Copies a query for which answer_batch set item->deferred_len. The response will be sent on `fd` to the peer in `h`,
  * from the source address in its control data. */

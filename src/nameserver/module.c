@@ -186,6 +186,7 @@ static int start_workers(struct nameserver *n, struct err *e)
     fill_options(n, &o);
     for (unsigned i = 0; rc == 0 && i < env->n_workers; i++) {
         deps.reader = answer_db_reader(env->answer_db, i);
+        deps.log = env->query_rings[i];
         deps.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANY_CPU;
         rc = worker_new(&deps, &o, &n->workers[i]);
         if (rc != 0)

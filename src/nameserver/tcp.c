@@ -147,6 +147,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     c->tcp = t;
     c->client = client;
     c->remote = remote;
+    memcpy(&c->peer, peer, sizeof(c->peer));
     c->io.fd = fd;
     c->is_refused = !acl_permits(t->deps.acl, peer);
     c->out_of_zone = (uint8_t)forward_acl_check(t->deps.out_of_zone, peer);

@@ -92,6 +92,7 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
     answer_batch(c->tcp->deps.reader, &rq, item, 1);
     if (item->forward_len > 0)
         forwarder_submit_tcp(c->tcp->deps.forwarder, &c->forward_client, item, rq.now_ms);
+    query_ring_log(c->tcp->deps.log, &c->peer, true, out + 2, item->len);
     wire_put16(out, (uint16_t)item->len);
     return item->len > 0 ? item->len + 2 : 0;
 }
@@ -234,6 +235,7 @@ static void on_forwarded(struct forwarder_client *client, uint8_t *packet, size_
 {
     struct tcp_conn *c = CONTAINER_OF(client, struct tcp_conn, forward_client);
     uint8_t *frame = c->tcp->out;
+    query_ring_log(c->tcp->deps.log, &c->peer, true, packet, len);
     wire_put16(frame, (uint16_t)len);
     memcpy(frame + 2, packet, len);
     tcp_conn_touch(c);

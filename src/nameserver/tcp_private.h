@@ -2,6 +2,8 @@
 #ifndef NAMESERVER_TCP_PRIVATE_H
 #define NAMESERVER_TCP_PRIVATE_H
 
+#include <netinet/in.h>
+
 #include "base/list.h"
 #include "base/map.h"
 #include "dns/proto.h"
@@ -25,6 +27,7 @@ struct tcp_conn {
     struct tcp *tcp;
     struct tcp_client *client;
     struct config_network remote; /* The client's full IP address. */
+    struct sockaddr_in6 peer;     /* For the query log. May also hold a sockaddr_in. */
     uint64_t active_ms;           /* Time of the last complete query or progress in sending. */
     bool is_refused;              /* [dns] allow denies this client, so its queries get REFUSED. */
     bool is_closing;              /* Reading has stopped; the connection closes after its pending responses. */

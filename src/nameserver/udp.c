@@ -161,6 +161,8 @@ static void answer_all(struct udp *u, int n)
         run = i + 1;
     }
     sent += send_run(u, run, n);
+    for (int i = 0; u->o.log->wall_us != 0 && i < n; i++)
+        query_ring_log(u->o.log, &u->peers[i], false, u->slots[i], items[i].len);
     struct io_counters *c = u->o.counters;
     counter_add(&c->udp_received, (uint64_t)n);
     counter_add(&c->udp_answered, sent);

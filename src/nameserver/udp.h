@@ -18,6 +18,7 @@ struct udp_options {
     int fd;           /* Non-blocking socket, which the caller closes after udp_free. */
     bool is_wildcard; /* Bound to 0.0.0.0 or ::, so each response sets its source address with IP_PKTINFO. */
     struct answer_reader *reader; /* This and the following pointers are borrowed from the worker. */
+    struct query_ring *log;
     const struct acl *acl;
     struct io_counters *counters;
     struct deferred_queue *deferred;

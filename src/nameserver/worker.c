@@ -13,14 +13,15 @@
 #include <ev.h>
 #include <pthread.h>
 #include <sched.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
 #include <time.h>
 
+#include "base/io/clock.h"
 #include "nameserver/udp.h"
+#include "sys/thread.h"
 
 #define FORWARDED_MAX 4096 /* Maximum in-flight forwarded queries. Memory is touched only when used. */
 
@@ -31,6 +32,7 @@ struct worker {
     bool is_running; /* The thread was started and must be joined. */
     int cpu;         /* The CPU that the thread is pinned to, or WORKER_ANY_CPU. */
     struct answer_reader *reader;
+    struct query_ring *log;
     struct worker_options o; /* Current options; accessed only by the worker thread. */
     void (*wake)(void *arg);
     void *wake_arg;
@@ -69,6 +71,7 @@ static void on_acquire(struct ev_loop *loop) EV_NOEXCEPT
 {
     struct worker *w = ev_userdata(loop);
     w->cookies.now_s = (uint32_t)time(NULL);
+    w->log->wall_us = w->log->is_on ? clock_wall_us() : 0;
     answer_reader_online(w->reader);
 }
 
@@ -146,6 +149,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
         return ERR_NOMEM;
     memset(w, 0, sizeof(*w));
     w->reader = deps->reader;
+    w->log = deps->log;
     w->cpu = deps->cpu;
     w->o = *o;
     w->wake = deps->wake;
@@ -164,15 +168,16 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
     ev_prepare_start(w->loop, &w->prepare);
-    int rc = forwarder_new(w->loop, w->reader, FORWARDED_MAX, deps->key, &w->forwarder);
+    int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
     if (rc == 0)
-        rc = deferred_new(w->reader, &w->counters, &w->cookies, w->forwarder, &w->deferred);
+        rc = deferred_new(w->reader, w->log, &w->counters, &w->cookies, w->forwarder, &w->deferred);
     if (rc == 0)
         rc = rrl_new(deps->key, deps->limited, &w->rrl);
     if (rc == 0) {
         apply_options(w);
         struct tcp_deps tcp = {.loop = w->loop,
                                .reader = w->reader,
+                               .log = w->log,
                                .acl = &w->o.acl,
                                .out_of_zone = &w->o.out_of_zone,
                                .forwarder = w->forwarder,
@@ -198,6 +203,7 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
         .fd = pair->udp,
         .is_wildcard = is_wildcard,
         .reader = w->reader,
+        .log = w->log,
         .acl = &w->o.acl,
         .counters = &w->counters,
         .deferred = w->deferred,
@@ -232,13 +238,7 @@ static int set_affinity(const struct worker *w)
 
 int worker_start(struct worker *w, struct err *e)
 {
-    /* Block signals in the new thread; the control thread handles them. */
-    sigset_t all, before;
-    sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* SIGSYS reports seccomp violations (sys/sandbox.c) and must stay unblocked. */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(&w->thread, NULL, run, w);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = thread_start(&w->thread, NULL, run, w);
     w->is_running = rc == 0;
     if (rc == 0)
         rc = set_affinity(w);

@@ -28,6 +28,7 @@ struct worker_options { /* Settings that worker_configure can change at run time
 
 struct worker_deps {
     struct answer_reader *reader; /* Borrowed until worker_free. */
+    struct query_ring *log;       /* Borrowed until worker_free. */
     void (*wake)(void *arg);      /* Called on the worker thread to wake the control thread for build requests. */
     void *wake_arg;
     uint64_t key;                 /* Random key for hashing client addresses. */

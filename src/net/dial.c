@@ -8,13 +8,13 @@
  * between attempts or by counting them (health/io/lookups.h). */
 #include "config.h" /* _GNU_SOURCE */
 #include "net/dial.h"
+#include "sys/thread.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -76,17 +76,12 @@ static void *lookup_run(void *arg)
 /* Starts the lookup thread with signals blocked, because the event loop handles them. */
 static int lookup_start(struct dial_lookup *l)
 {
-    sigset_t all, before;
     pthread_attr_t attr;
     pthread_t thread;
     if (pthread_attr_init(&attr) != 0)
         return ERR_NOMEM;
     pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* The strict sandbox reports denied calls through SIGSYS (sys/sandbox.c). */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(&thread, &attr, lookup_run, l);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = thread_start(&thread, &attr, lookup_run, l);
     pthread_attr_destroy(&attr);
     return rc == 0 ? 0 : ERR_IO;
 }

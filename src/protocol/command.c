@@ -59,6 +59,8 @@ static const struct command table[] = {
      "lists recent alerts and recoveries, oldest first", command_events},
     {"AUDIT", 1, 4, RIGHT_CUSTOM, COMMAND_READS, "[<service>] [COUNT n]",
      "like EVENTS, but also lists the changes that clients made", command_events},
+    {"QUERIES", 2, 5, RIGHT_CUSTOM, 0, "<service>|<domain>|* [TOP] [CURSOR cursor]",
+     "reads this server's DNS query log, or its rankings, as JSON", command_queries},
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},

@@ -53,6 +53,7 @@ struct command_server {
     const struct host_instances *host_instances; /* NULL if host names are not resolved */
     const struct changelog *changelog;
     const struct alert_tracker *alerts;
+    struct querylog *querylog;
     struct notify *notify;
     const struct registry_options *options; /* limits on lease durations and instance spec sizes */
     const struct loop_time *time;           /* time of the current event loop iteration */

@@ -1,10 +1,11 @@
-/* EVENTS and AUDIT, which list the history, and SILENCE, which temporarily suppresses notifications. */
+/* EVENTS and AUDIT list the history, QUERIES reads the query log, and SILENCE suppresses notifications for a time. */
 #include <string.h>
 
 #include "base/duration.h"
 #include "notify/alert_event.h"
 #include "notify/notify.h"
 #include "protocol/command_private.h"
+#include "querylog/querylog.h"
 
 #define DEFAULT_COUNT     100   /* number of events returned if COUNT is omitted */
 #define AUDIT_CHANGES_MAX 10000 /* bounds the time of one request if [registry] history is large */
@@ -118,6 +119,32 @@ enum command_outcome command_events(struct command_call *call)
         if (n-- <= count)
             event_cursor_write(&c, &call->reply);
     return COMMAND_REPLIED;
+}
+
+/* ── QUERIES ── */
+
+/* QUERIES <service>|<domain>|* [TOP] [CURSOR cursor] */
+enum command_outcome command_queries(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    struct querylog_request rq = {call->argv[1].text, .client = &call->client->access, .now_ms = s->time->mono_ms};
+    struct buf text;
+    struct err e;
+
+    for (size_t i = 2; i < call->argc; i++)
+        if (command_is(&call->argv[i], "TOP"))
+            rq.is_top = true;
+        else if (command_is(&call->argv[i], "CURSOR") && i + 1 < call->argc)
+            rq.cursor = call->argv[++i].text;
+        else
+            return command_bad_arg(call, i, "TOP, or CURSOR followed by the cursor of the previous reply");
+    buf_init(&text, 0);
+    struct json j = json_begin(&text, false);
+    int rc = querylog_poll(s->querylog, &rq, &j, &e);
+    if (rc == 0)
+        resp_text(&call->reply, buf_cstr(&text));
+    buf_fini(&text);
+    return rc == 0 ? COMMAND_REPLIED : command_fail_err(call, &e);
 }
 
 /* ── SILENCE ── */

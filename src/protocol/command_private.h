@@ -13,7 +13,7 @@ command_handler command_pick, command_list, command_regions;
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */
-command_handler command_events, command_silence;
+command_handler command_events, command_queries, command_silence;
 /* command_client.c: connection management */
 command_handler command_ping, command_echo, command_auth, command_hello, command_client, command_select, command_reset,
     command_quit;

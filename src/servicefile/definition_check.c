@@ -196,7 +196,8 @@ static int write_headers(struct decoder *d, const struct json_pos *p, struct buf
     size_t n = 0;
     if (names == NULL)
         return decoder_nomem(d);
-    json_object_foreach(p->value, name, values) names[n++] = name;
+    json_object_foreach (p->value, name, values)
+        names[n++] = name;
     qsort(names, n, sizeof(*names), compare_names);
     for (size_t i = 0; is_valid && i < n; i++) {
         values = json_object_get(p->value, names[i]);

@@ -24,4 +24,5 @@ libsys_a_SOURCES = \
 	src/sys/sd_notify.c \
 	src/sys/sd_notify.h \
 	src/sys/secret.c \
-	src/sys/secret.h
+	src/sys/secret.h \
+	src/sys/thread.h

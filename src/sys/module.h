@@ -92,6 +92,8 @@ struct module_env {
     const struct node_list *nodes;         /* NULL on a standalone server */
     struct tls *node_tls;                  /* for connections to other nodes, or NULL; replaced by a reload */
     struct probes *probes;
+    struct querylog *querylog;
+    struct query_ring **query_rings; /* one per worker, then NULL */
     struct alerting *alerting;
     struct forwarding *forwarding;
     struct nameserver *nameserver;

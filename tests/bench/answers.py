@@ -6,6 +6,7 @@ shows the median over all rounds."""
 
 import contextlib
 import os
+import subprocess
 import time
 from functools import partial
 
@@ -40,7 +41,9 @@ BALANCED = {
 PACED = {f"{key}, {share} %": (key, share) for key in ("a1", "srv1") for share in (5, 50)}  # % of peak throughput
 DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 10000, "large": 100000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 50, "large": 100}
-SCENARIOS = [*PLAIN, *BALANCED, *CHANGING, "regions", "paced", "million"]
+SCENARIOS = [*PLAIN, *BALANCED, *CHANGING, "regions", "querylog", "paced", "million"]
+# title: arguments of `rollcall queries`, or None to run no client
+QUERYLOG = {"off": None, "rollcall queries": [], "rollcall queries --top": ["--top"], "dnstap to a file": None}
 REGIONS = {"home": "127.0.0.0/8, 10.0.0.0/16", "north": "10.1.0.0/16", "south": "10.2.0.0/16", "west": "10.3.0.0/16"}
 
 
@@ -53,6 +56,8 @@ class Bench:
         self.results = {}  # (scenario, server) -> [slice]
         self.regional = None  # rollcalld with regions
         self.balanced = {}  # scenario -> rollcalld with answer = balanced
+        self.logging = {}  # key of QUERYLOG -> rollcalld
+        self.readers = []  # `rollcall queries` processes
         self.rates = {}
 
     def wants(self, key):
@@ -63,6 +68,8 @@ class Bench:
         return server
 
     def close(self):
+        for reader in self.readers:
+            machine.stop(reader)
         for thing in reversed(self.open):
             thing.stop()
 
@@ -123,6 +130,18 @@ class Bench:
         self.generators[key] = self.keep(servers.Generator(self.args.build, path))
         self.sizes[key] = {"rollcalld": self.generators[key].warm(server)}
         self.echoes[key] = self.keep(self.echo(self.sizes[key]["rollcalld"]))
+
+    def start_querylog(self):
+        for key, args in QUERYLOG.items():
+            options = {"dns.dnstap": os.path.join(self.folder, "dnstap")} if "dnstap" in key else {}
+            server = self.logging[key] = self.keep(servers.Rollcalld(self.args.build, options))
+            finish(load(self.args.build, server.registry, "register", 0, names.PER_SERVICE, 0, 0, "TTL", "24h"))
+            self.generators["a1"].warm(server)
+            if args is not None:
+                client = [os.path.join(self.args.build, "rollcall"), "-s", f"127.0.0.1:{server.registry}"]
+                self.readers.append(machine.start([*client, "queries", "--duration", "1h", *args], machine.LOAD_CORE,
+                                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+                servers.wait_for(key, lambda: server.info()["querylog_readers"] == "1")
 
     def start_million(self):
         """Starts a separate large server, to compare queries for all its names with queries for one service."""
@@ -192,12 +211,13 @@ class Bench:
     def prepare(self):
         args = self.args
         quiet = [CHANGING[key][1] for key in filter(self.wants, CHANGING)] + ["a1"] * self.wants("regions")
+        quiet += ["a1"] * self.wants("querylog")
         plain = [key for key in PLAIN if self.wants(key) or key in quiet]
         if self.wants("paced"):
             plain += [key for key in dict.fromkeys(key for key, _ in PACED.values()) if key not in plain]
         slices = len(plain) * (len(args.servers)) + sum(self.wants(c) for c in (*CHANGING, "regions"))
         slices += len(PACED) * len(args.servers) * self.wants("paced") + 3 * self.wants("million")
-        slices += 2 * sum(map(self.wants, BALANCED))
+        slices += 2 * sum(map(self.wants, BALANCED)) + len(QUERYLOG) * self.wants("querylog")
         self.progress.plan(args.pairs * slices * (args.seconds + 0.02) + len(plain) + args.services / 20000)
         if self.wants("million"):
             self.progress.plan(args.large / 20000 + args.large / 5000)
@@ -248,6 +268,11 @@ class Bench:
         for n in range(self.args.pairs):
             self.where = f"round {n + 1} of {self.args.pairs}"
             self.round(plain)
+        if self.wants("querylog"):  # Runs last, because a stream's backlog would disturb the other scenarios.
+            self.start_querylog()
+            for key in list(QUERYLOG) * self.args.pairs:
+                self.progress.step(f"query log: {key}", self.args.seconds + 0.02)
+                self.saturate("querylog", key, self.logging[key], "a1")
 
 
 def run(args, folder, progress):

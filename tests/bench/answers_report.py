@@ -4,7 +4,7 @@ from statistics import median
 
 import machine
 import report
-from answers import BALANCED, CHANGING, MIX_PER_S, PACED, PLAIN
+from answers import BALANCED, CHANGING, MIX_PER_S, PACED, PLAIN, QUERYLOG
 from servers import Gdnsd
 
 
@@ -94,6 +94,8 @@ def goals(bench):
         ("a1", "rollcalld"), 1.10)
     add(f"{bench.args.large * 11:,} names relative to the names of one service", ("many", "million"),
         ("few", "million"), 1.5)
+    for key in list(QUERYLOG)[1:]:
+        add(f"CPU per query with {key}, relative to no query log", ("querylog", key), ("querylog", "off"), 1.15)
     return found.text()
 
 

@@ -11,6 +11,7 @@ include tests/unit/sys/Makefile.inc
 include tests/unit/net/Makefile.inc
 include tests/unit/etcd/Makefile.inc
 include tests/unit/store/Makefile.inc
+include tests/unit/querylog/Makefile.inc
 include tests/unit/answer/Makefile.inc
 include tests/unit/publish/Makefile.inc
 include tests/unit/resolver/Makefile.inc

@@ -28,6 +28,10 @@ const struct cli_command cli_commands[] = {
      "The list includes alerts about the server itself. With --follow, the client streams new events and\n"
      "reconnects if the connection is lost.\n",
      events_options, cli_cmd_events},
+    {"queries", "[--top] [OPTIONS] [NAME]", "stream DNS queries, or rank their names and clients",
+     "NAME is a service or, if it contains a dot, a domain name with its subdomains. Each line shows the client,\n"
+     "name, type, response code and answer. In a cluster, the client reads the queries of all nodes.\n",
+     queries_options, cli_cmd_queries},
     {"silence", "[[--note TEXT] SERVICE DURATION]",
      "silence the alerts of a service temporarily, or list active silences",
      "SERVICE may be a pattern such as 'db-*' or '*'. Alerts that are still active when the silence expires are\n"

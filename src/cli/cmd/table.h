@@ -14,6 +14,7 @@ int cli_cmd_pick(struct cli *cli, struct args *a);
 int cli_cmd_ls(struct cli *cli, struct args *a);
 int cli_cmd_watch(struct cli *cli, struct args *a);
 int cli_cmd_events(struct cli *cli, struct args *a);
+int cli_cmd_queries(struct cli *cli, struct args *a);
 int cli_cmd_silence(struct cli *cli, struct args *a);
 int cli_cmd_run(struct cli *cli, struct args *a);
 int cli_cmd_status(struct cli *cli, struct args *a);
@@ -27,6 +28,6 @@ int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],
-    restore_options[], token_options[], doctor_options[];
+    restore_options[], token_options[], queries_options[], doctor_options[];
 
 #endif

@@ -9,12 +9,12 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "sys/thread.h"
 
 #define SLICE       5000
 #define INTERVAL_MS 1000 /* Minimum time between saves. Each instance adds 1 ms. */
@@ -124,7 +124,6 @@ static void *write_file(void *arg)
 static void collect_slice(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
-    sigset_t all, before;
     for (size_t i = 0; collect_next(s); i++)
         if (i == SLICE)
             return;
@@ -132,11 +131,7 @@ static void collect_slice(struct local_node *n)
     s->earliest_ms = n->time->mono_ms + INTERVAL_MS + s->rows.len / sizeof(struct sqlite_copy_row);
     s->refresh_ms = s->earliest_ms + n->config->snapshot_max_age_ms / REFRESHES;
     s->is_written = false;
-    sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* The control thread handles all signals but that of the sandbox. */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = s->rows.failed ? ENOMEM : pthread_create(&s->thread, NULL, write_file, s);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = s->rows.failed ? ENOMEM : thread_start(&s->thread, NULL, write_file, s);
     if (rc != 0)
         err_set(&s->error, ERR_NOMEM, "%s: %s", s->path, strerror(rc));
     s->stage = rc == 0 ? SAVE_WRITING : SAVE_RELEASING;

@@ -57,6 +57,7 @@ struct waiter {
 struct forwarder {
     struct ev_loop *loop;
     struct answer_reader *reader;
+    struct query_ring *log;
     struct ev_timer timer;
     uint64_t armed_ms; /* Deadline of `timer`, or UINT64_MAX if it is stopped. */
     uint64_t key;
@@ -256,6 +257,7 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
                        .msg_iovlen = 1,
                        .msg_control = w->control_len > 0 ? w->control : NULL,
                        .msg_controllen = w->control_len};
+    query_ring_log(f->log, &w->peer, false, packet, len);
     (void)sendmsg(w->fd, &h, MSG_DONTWAIT);
 }
 
@@ -376,8 +378,8 @@ void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c)
 
 /* ── lifecycle ── */
 
-int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t outstanding, uint64_t key,
-                  struct forwarder **out)
+int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log, uint32_t outstanding,
+                  uint64_t key, struct forwarder **out)
 {
     struct forwarder *f = calloc(1, sizeof(*f));
     if (f == NULL)
@@ -393,6 +395,7 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
                                                 .random = on_random};
     f->loop = loop;
     f->reader = reader;
+    f->log = log;
     f->key = key;
     f->armed_ms = UINT64_MAX;
     ev_timer_init(&f->timer, on_timer, 0, 0);

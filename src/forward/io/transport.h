@@ -9,6 +9,7 @@
 #include "answer/answer.h"
 #include "base/list.h"
 #include "forward/forward.h"
+#include "querylog/ring.h"
 
 struct forwarder;
 
@@ -20,10 +21,10 @@ struct forwarder_client {
     void (*on_response)(struct forwarder_client *c, uint8_t *packet, size_t len);
 };
 
-/* Creates a forwarder for up to `outstanding` waiting queries. `key` seeds the client address hash, and `reader` must
- * belong to the loop's thread. Returns 0 or ERR_NOMEM. */
-int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t outstanding, uint64_t key,
-                  struct forwarder **out) MUST_CHECK;
+/* Creates a forwarder for up to `outstanding` waiting queries. `key` seeds the client address hash. `reader` and `log`
+ * must belong to the loop's thread. Returns 0 or ERR_NOMEM. */
+int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct query_ring *log, uint32_t outstanding,
+                  uint64_t key, struct forwarder **out) MUST_CHECK;
 void forwarder_free(struct forwarder *f); /* No TCP client may still be waiting. Accepts NULL. */
 /* Applies new options; see forward_configure. */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);

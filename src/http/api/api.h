@@ -8,7 +8,7 @@
 typedef enum http_outcome api_handler(struct http_call *call);
 api_handler api_events;                                           /* events.c */
 api_handler api_services, api_service, api_drain, api_deregister; /* services.c */
-api_handler api_history;                                          /* history.c */
+api_handler api_history, api_queries;                             /* history.c */
 api_handler api_query;                                            /* query.c */
 api_handler api_targets, api_endpoints;                           /* discovery.c */
 api_handler api_metrics, api_alive, api_ready, api_server;        /* status.c */

@@ -1,9 +1,10 @@
 /* GET /v1/history: returns recent alerts and recoveries, like the EVENTS command in rollcall-protocol(7). Omits
- * services that the token may not read. */
+ * services that the token may not read. GET /v1/queries: reads the query log, like QUERIES. */
 #include <stdlib.h>
 
 #include "http/api/api.h"
 #include "notify/alert_json.h"
+#include "querylog/querylog.h"
 
 #define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
 
@@ -44,4 +45,19 @@ enum http_outcome api_history(struct http_call *call)
     }
     json_close(&j, ']');
     return HTTP_RESPONDED;
+}
+
+enum http_outcome api_queries(struct http_call *call)
+{
+    const char *name = http_param(call, "name"), *top = http_param(call, "top");
+    const struct querylog_request rq = {name != NULL ? name : "*", top != NULL, http_param(call, "cursor"),
+                                        &call->access, call->server->time->mono_ms};
+    struct json j;
+    struct err e;
+    if (top != NULL && top[0] != '\0')
+        return http_fail(call, 400, "the top parameter takes no value");
+    int rc = api_begin(call, &j) ? querylog_poll(call->server->querylog, &rq, &j, &e) : 0;
+    if (rc == ERR_LIMIT || rc == ERR_NOMEM)
+        return http_fail(call, 503, "%s", e.text);
+    return rc == 0 ? HTTP_RESPONDED : http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
 }

@@ -196,6 +196,7 @@ int httpd_new(struct module_env *env, const char *address, struct httpd **out, s
         .catalog_revision = revision,
         .removal_revision = revision,
         .alert_events = env->alerting->tracker,
+        .querylog = env->querylog,
         .reader = answer_db_reader(env->answer_db, env->n_workers),
         .app = {.arg = env,
                 .collect = env->collect,

@@ -294,6 +294,7 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
         .cluster = env->cluster,
         .notifiers = notifiers,
         .alerts = env->alerting->tracker,
+        .querylog = env->querylog,
         .notify = env->alerting->notify,
         .is_starting = env->cluster != NULL,
     };

@@ -24,7 +24,6 @@
 #include "store/io/sqlite.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,6 +35,7 @@
 #include "registry/spec.h"
 #include "registry/spec_text.h"
 #include "store/io/sqlite_file.h"
+#include "sys/thread.h"
 
 #define GROUP_MAX    2048   /* maximum writes per transaction */
 #define PENDING_MAX  262144 /* maximum outstanding writes, about 40 MB */
@@ -242,12 +242,7 @@ static void *thread_main(void *arg)
 /* Starts the store thread with signals blocked, because the control thread handles them. */
 static int start_thread(struct sqlite_store *s, struct err *e)
 {
-    sigset_t all, before;
-    sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* The strict sandbox reports denied calls through SIGSYS (sys/sandbox.c). */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(&s->thread, NULL, thread_main, s);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = thread_start(&s->thread, NULL, thread_main, s);
     s->is_running = rc == 0;
     return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
 }

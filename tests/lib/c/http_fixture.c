@@ -85,6 +85,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
     must(changelog_new(8, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(8, 1, w->registry, &w->alert_events) == 0);
+    list_init(&w->querylog.readers);
     struct core_deps deps = {.registry = w->registry,
                              .publisher = &empty_publisher,
                              .health = w->health,
@@ -98,6 +99,7 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                            &w->tokens, &e) == 0);
     w->server = (struct http_server){.deps = core_deps(w->core),
                                      .alert_events = w->alert_events,
+                                     .querylog = &w->querylog,
                                      .options = &w->options,
                                      .time = &w->time,
                                      .tokens = w->tokens,
@@ -124,6 +126,7 @@ void http_fixture_fini(struct http_fixture *w)
     core_free(w->core);
     changelog_free(w->changelog);
     alert_tracker_free(w->alert_events);
+    querylog_expire(&w->querylog, UINT64_MAX);
     health_free(w->health);
     store_memory.close(w->store);
     registry_free(w->registry);

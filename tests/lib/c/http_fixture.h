@@ -8,6 +8,7 @@
 #ifndef TESTS_LIB_C_HTTP_FIXTURE_H
 #define TESTS_LIB_C_HTTP_FIXTURE_H
 
+#include "querylog/querylog.h"
 #include "http/http.h"
 #include "http/waiters.h"
 #include "notify/alert_event.h"
@@ -19,6 +20,7 @@ struct http_fixture {
     struct health *health;
     struct changelog *changelog;
     struct alert_tracker *alert_events;
+    struct querylog querylog;
     struct core *core;
     struct loop_time time;
     struct http_server server;

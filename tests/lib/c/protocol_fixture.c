@@ -173,6 +173,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     must(host_instances_new(w->host_cache, &w->host_instances) == 0);
     must(changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry, &w->alert_events) == 0);
+    list_init(&w->querylog.readers);
     must(notify_new(&notify_callbacks, w->alert_events, "test", &w->notify) == 0);
     struct core_deps deps = {.registry = w->registry,
                              .publisher = (struct publisher *)w,
@@ -189,6 +190,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
                                         .host_instances = w->host_instances,
                                         .changelog = w->changelog,
                                         .alerts = w->alert_events,
+                                        .querylog = &w->querylog,
                                         .notify = w->notify,
                                         .options = &w->options,
                                         .time = &w->time,
@@ -209,6 +211,7 @@ void protocol_fixture_fini(struct protocol_fixture *w)
     core_free(w->core);
     notify_free(w->notify);
     alert_tracker_free(w->alert_events);
+    querylog_expire(&w->querylog, UINT64_MAX);
     changelog_free(w->changelog);
     health_free(w->health);
     host_instances_free(w->host_instances);

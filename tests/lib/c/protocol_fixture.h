@@ -8,6 +8,7 @@
 #ifndef TESTS_LIB_C_PROTOCOL_FIXTURE_H
 #define TESTS_LIB_C_PROTOCOL_FIXTURE_H
 
+#include "querylog/querylog.h"
 #include "notify/notify.h"
 #include "protocol/command.h"
 #include "protocol/reply_fifo.h"
@@ -23,6 +24,7 @@ struct protocol_fixture {
     struct host_instances *host_instances;
     struct changelog *changelog;
     struct alert_tracker *alert_events;
+    struct querylog querylog;
     struct notify *notify;
     struct core *core;
     struct loop_time time;

@@ -306,14 +306,21 @@ static void log_level_filters_events(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(valid_durations_are_parsed),          cmocka_unit_test(invalid_durations_are_rejected),
-        cmocka_unit_test(durations_use_shortest_exact_form),   cmocka_unit_test(human_readable_durations_are_rounded),
-        cmocka_unit_test(error_text_is_sanitized_and_bounded), cmocka_unit_test(lease_clock_ignores_time_jumps),
-        cmocka_unit_test(dates_match_the_c_library),           cmocka_unit_test(system_clocks_are_plausible),
-        cmocka_unit_test(log_line_has_key_value_format),       cmocka_unit_test(log_values_are_quoted),
-        cmocka_unit_test(long_log_lines_are_truncated),        cmocka_unit_test(journald_lines_have_priority_prefix),
-        cmocka_unit_test(log_drops_lines_instead_of_blocking), cmocka_unit_test(log_level_filters_events),
-cmocka_unit_test(json_log_lines_are_valid_at_every_length),
+        cmocka_unit_test(valid_durations_are_parsed),
+        cmocka_unit_test(invalid_durations_are_rejected),
+        cmocka_unit_test(durations_use_shortest_exact_form),
+        cmocka_unit_test(human_readable_durations_are_rounded),
+        cmocka_unit_test(error_text_is_sanitized_and_bounded),
+        cmocka_unit_test(lease_clock_ignores_time_jumps),
+        cmocka_unit_test(dates_match_the_c_library),
+        cmocka_unit_test(system_clocks_are_plausible),
+        cmocka_unit_test(log_line_has_key_value_format),
+        cmocka_unit_test(log_values_are_quoted),
+        cmocka_unit_test(long_log_lines_are_truncated),
+        cmocka_unit_test(journald_lines_have_priority_prefix),
+        cmocka_unit_test(log_drops_lines_instead_of_blocking),
+        cmocka_unit_test(log_level_filters_events),
+        cmocka_unit_test(json_log_lines_are_valid_at_every_length),
     };
     return cmocka_run_group_tests_name("text", tests, NULL, NULL);
 }

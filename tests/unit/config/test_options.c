@@ -59,6 +59,7 @@ static void dns_options_match_the_specification(void **state)
         {"rate_limit", "1000", NULL, "0", "1000000", "-1", "1000001", "5", RELOADS},
         {"rate_limit_except", "local, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fc00::/7", NULL, "",
          "local, ::1/128", NULL, "all", "10.0.0.0/8", RELOADS},
+        {"dnstap", "", NULL, "/d", NULL, NULL, NULL, "/d", FIXED},
         {"cookie_secret_file", "", NULL, "/c", NULL, NULL, "c", "/c", RELOADS},
         {"region", "", NULL, NULL, NULL, "-", "eu west", NULL, RELOADS},
         {"region_threshold", "70", NULL, "1", "100", "0", "101", "50", RELOADS},

@@ -14,6 +14,8 @@
 
 #define QUERIES_MAX 20000
 
+static struct query_ring disabled_log;
+
 struct fixture {
     struct answer_db *answers;
     struct answer_reader *reader;
@@ -42,7 +44,7 @@ static void setup(struct fixture *f)
     f->client = udp_socket(&f->client_address);
     assert_int_equal(answer_db_new(1, 1, &f->answers), 0);
     f->reader = answer_db_reader(f->answers, 0);
-    assert_int_equal(deferred_new(f->reader, &f->counters, NULL, NULL, &f->deferred), 0);
+    assert_int_equal(deferred_new(f->reader, &disabled_log, &f->counters, NULL, NULL, &f->deferred), 0);
     answer_reader_online(f->reader);
 }
 
@@ -143,8 +145,8 @@ static void ptr_query_for_removed_instance_is_forwarded(void **state)
     int from = udp_socket(&server), to = udp_socket(&client);
     dns_fixture_init(&dns, &(struct dns_fixture_options){0});
     struct answer_reader *reader = answer_db_reader(dns.answer_db, 0);
-    assert_int_equal(forwarder_new(loop, reader, 8, 1, &forwarder), 0);
-    assert_int_equal(deferred_new(reader, &counters, NULL, forwarder, &deferred), 0);
+    assert_int_equal(forwarder_new(loop, reader, &disabled_log, 8, 1, &forwarder), 0);
+    assert_int_equal(deferred_new(reader, &disabled_log, &counters, NULL, forwarder, &deferred), 0);
     struct answer_item item = {.packet = packet, .is_build_queued = true, .out_of_zone = OUT_OF_ZONE_FORWARDED};
     item.deferred_len =
         test_query_encode(packet, &(struct test_query){.name = "5.0.0.10.in-addr.arpa", .type = DNS_PTR});

@@ -16,6 +16,8 @@
 
 #define LARGE 60000 /* Size of a large forwarded response, in bytes. */
 
+static struct query_ring disabled_log;
+
 struct fixture {
     struct dns_fixture dns;
     struct ev_loop *loop;
@@ -40,8 +42,10 @@ static int setup(void **state)
     assert_int_equal(dns_fixture_flush(&f->dns), 0);
     f->loop = ev_loop_new(0);
     f->acl.allows_all = true;
-    assert_int_equal(forwarder_new(f->loop, answer_db_reader(f->dns.answer_db, 0), 8, 1, &f->forwarder), 0);
-    const struct tcp_deps deps = {.loop = f->loop,
+    assert_int_equal(forwarder_new(f->loop, answer_db_reader(f->dns.answer_db, 0), &disabled_log, 8, 1, &f->forwarder),
+                     0);
+    const struct tcp_deps deps = {.log = &disabled_log,
+                                  .loop = f->loop,
                                   .reader = answer_db_reader(f->dns.answer_db, 0),
                                   .acl = &f->acl,
                                   .out_of_zone = &f->forward_acl,

@@ -1,0 +1,147 @@
+#include "config.h" /* HAVE_FSTRM */
+
+#include "querylog/io/module.h"
+
+#include <stdlib.h>
+
+#include "querylog/io/dnstap.h"
+#include "querylog/querylog.h"
+#include "sys/random.h"
+
+#define DRAIN_MS   5
+#define DRAIN_WORK 16384 /* Maximum of entries times readers in one drain, so that renewals are not delayed. */
+
+struct querylog_state {
+    struct module_env *env;
+    struct querylog log;
+    struct dnstap *dnstap; /* NULL if not configured */
+    uint64_t dnstap_dropped, next_ms;
+};
+
+#define AT(member) METRIC_MEMBER(struct querylog_state, member)
+static const struct metric rows[] = {
+    {"querylog_readers", "rollcall_querylog_readers", "Clients that read the query log.", AT(log.n_readers)},
+    {"querylog_entries", "rollcall_querylog_entries_total", "Responses logged.", AT(log.entries)},
+    {NULL, "rollcall_querylog_dropped_total", "Query log entries dropped.", METRIC_FAMILY},
+    {"querylog_dropped_worker", "stage=worker", "Entries dropped because the server was too busy to log them.",
+     AT(log.worker_dropped)},
+    {"querylog_dropped_reader", "stage=reader", "Entries dropped because a client read too slowly.",
+     AT(log.reader_dropped)},
+    {"querylog_dropped_dnstap", "stage=dnstap", "Entries dropped because the dnstap target was slow or failing.",
+     AT(dnstap_dropped)},
+};
+const struct metric_table querylog_metrics = METRIC_TABLE(INFO_DNS, rows);
+
+static void on_entry(void *self, const struct query_entry *entry)
+{
+    struct querylog_state *s = self;
+    querylog_add(&s->log, entry);
+    if (HAVE_FSTRM && s->dnstap != NULL)
+        dnstap_add(s->dnstap, entry);
+}
+
+static void drain(struct querylog_state *s, size_t max_per_worker)
+{
+    s->log.worker_dropped = 0;
+    for (struct query_ring **ring = s->env->query_rings; *ring != NULL; ring++) {
+        query_ring_drain(*ring, max_per_worker, on_entry, s);
+        s->log.worker_dropped += (*ring)->dropped;
+    }
+    if (HAVE_FSTRM && s->dnstap != NULL)
+        s->dnstap_dropped = dnstap_dropped(s->dnstap);
+}
+
+/* Runs before replies are sent, so every query that follows a reader's first reply is logged. */
+static void update_workers(struct querylog_state *s)
+{
+    bool is_on = s->log.n_readers > 0 || s->dnstap != NULL;
+    if (is_on == (s->next_ms != UINT64_MAX))
+        return;
+    for (struct query_ring **ring = s->env->query_rings; *ring != NULL; ring++)
+        (*ring)->is_on = is_on;
+    s->next_ms = is_on ? 0 : UINT64_MAX;
+    drain(s, SIZE_MAX);
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct querylog_state *s = self;
+    uint64_t now_ms = s->env->time->mono_ms;
+    if (event == MODULE_BEGIN && now_ms >= s->next_ms) {
+        drain(s, DRAIN_WORK / (s->log.n_readers + 1) / s->env->n_workers);
+        querylog_expire(&s->log, now_ms);
+        s->next_ms = now_ms + DRAIN_MS;
+    } else if (event == MODULE_AFTER_CORE) {
+        update_workers(s);
+    }
+}
+
+static uint64_t next_ms(const void *self)
+{
+    return ((const struct querylog_state *)self)->next_ms;
+}
+
+static int load(struct config *c, void **files, struct err *e)
+{
+    if (c->dns.dnstap == NULL)
+        return 0;
+    return HAVE_FSTRM ? dnstap_check(c->dns.dnstap, e)
+                      : err_set(e, ERR_BADARG, "[dns] dnstap is set, but this server was built without libfstrm");
+}
+
+static void reloaded(void *self, const void *files)
+{
+    struct querylog_state *s = self;
+    s->log.n_domains = s->env->config->dns.n_domains;
+    for (size_t i = 0; i < s->log.n_domains; i++) {
+        s->log.domains[i] = s->env->config->dns.domains[i];
+        dns_name_fold_exact(&s->log.domains[i]);
+    }
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct querylog_state *s = self;
+    const struct config *c = env->config;
+    *s = (struct querylog_state){.env = env, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
+    list_init(&s->log.readers);
+    reloaded(s, files);
+    env->querylog = &s->log;
+    env->query_rings = calloc(env->n_workers + 1, sizeof(struct query_ring *));
+    for (unsigned i = 0; i < env->n_workers; i++)
+        if (env->query_rings == NULL || (env->query_rings[i] = query_ring_new()) == NULL)
+            return ERR_NOMEM;
+    int rc = HAVE_FSTRM && c->dns.dnstap != NULL ? dnstap_start(c->dns.dnstap, env->node_name, &s->dnstap, e) : 0;
+    update_workers(s);
+    return rc;
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    metrics_emit(sink, &querylog_metrics, self);
+}
+
+static void stop(void *self)
+{
+    struct querylog_state *s = self;
+    querylog_expire(&s->log, UINT64_MAX);
+    if (HAVE_FSTRM && s->dnstap != NULL) {
+        drain(s, SIZE_MAX);
+        dnstap_stop(s->dnstap);
+    }
+    for (struct query_ring **ring = s->env->query_rings; ring != NULL && *ring != NULL; ring++)
+        free(*ring);
+    free(s->env->query_rings);
+}
+
+const struct module querylog_module = {
+    .size = sizeof(struct querylog_state),
+    .stage = MODULE_STAGE_CORE,
+    .load = load,
+    .start = start,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .next_ms = next_ms,
+    .collect = collect,
+    .stop = stop,
+};

@@ -1,0 +1,167 @@
+"""The query log, as `rollcall queries`, HTTP clients and dnstap readers see it."""
+import contextlib
+import glob
+import json
+import os
+import signal
+import socket
+import subprocess
+
+import dns.message
+import pytest
+
+from http_client import ask
+from tools import Tool
+from upstream import ADDRESS, Upstream
+from waiting import TIMEOUT_S, wait_until
+
+WEB = "web.service.local."
+
+
+def counter(s, name):
+    return s.redis().info("dns")["querylog_" + name]
+
+
+@contextlib.contextmanager
+def queries(nodes, *args):
+    """Runs `rollcall queries` at the first node, and yields the process once it reads from all nodes."""
+    before = [counter(s, "readers") for s in nodes]
+    command = [nodes[0].client, "-s", "unix:" + nodes[0].unix_path, "queries", *args]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            wait_until(lambda: all(counter(s, "readers") > n for s, n in zip(nodes, before)))
+            yield process
+        finally:
+            process.kill()
+
+
+def output(process):
+    text, errors = process.communicate(timeout=TIMEOUT_S)
+    assert process.returncode == 0, errors
+    return text
+
+
+def flood(s, until):
+    """Sends queries, each of which must be answered, until the condition holds. Returns their number."""
+    packet = dns.message.make_query(".".join(["x" * 55] * 4) + ".service.local", "A").to_wire()
+    with s.dns.udp_socket() as client:
+        for sent in range(50, 200_000, 50):
+            for _ in range(50):
+                client.send(packet)
+            for _ in range(50):
+                client.recv(2048)
+            if sent % 1000 == 0 and until():
+                return sent
+    raise AssertionError("no entry was dropped")
+
+
+def test_every_response_path_is_logged_once(server):
+    with Upstream() as upstream:
+        s = server(options={"forward.upstreams": upstream.address})
+        s.cli("register", "web", "10.0.0.1", 80, "--id", "a")
+        s.query("unlogged.service.local")
+        cases = [(WEB, "A", "udp", "NOERROR", ["10.0.0.1"])] * 2  # deferred, then cached
+        cases += [("one.example.com.", "A", "udp", "NOERROR", [ADDRESS])] * 2
+        cases += [("two.example.com.", "A", "tcp", "NOERROR", [ADDRESS]),
+                  ("a." + WEB, "A", "tcp", "NOERROR", ["10.0.0.1"]), ("\\027[2J." + WEB, "MX", "udp", "NXDOMAIN", [])]
+        with queries([s], "--json", "-n", str(len(cases))) as process:
+            for name, rdtype, transport, _, _ in cases:
+                s.query(name, rdtype, tcp=transport == "tcp")
+            lines = [json.loads(line) for line in output(process).splitlines()]
+    assert [(x["name"], x["type"], x["transport"], x["rcode"], x["answer"]) for x in lines] == cases
+    assert {x["client"] for x in lines} == {"127.0.0.1"}
+
+
+def test_a_service_name_selects_all_its_names(server):
+    s = server(options={"dns.domain": "Service.Local"})
+    names = ["My-App.service.local.", "v2.my_app.service.local.", "_my_app._tcp.service.local."]
+    with queries([s], "my_app", "-n", "3") as process:
+        for name in ["my-app.db.service.local.", "my-app2.service.local.", "service.local.", *names]:
+            s.query(name)
+        lines = output(process).splitlines()
+    assert [x.split()[1:] for x in lines] == [["127.0.0.1", n, "A", "NXDOMAIN"] for n in names]
+
+
+def test_rankings_cover_the_cluster(cluster):
+    a, b = cluster(nodes=2)
+    with queries([a, b], "--top", "--json", "--duration", "1h") as process:
+        assert "counting" in process.stderr.readline()
+        for s, name in [(a, "service.local"), (a, WEB), (b, WEB.upper()), (b, WEB)]:
+            s.query(name)
+        wait_until(lambda: counter(a, "entries") == counter(b, "entries") == 2)
+        process.send_signal(signal.SIGINT)
+        assert json.loads(output(process)) == {
+            "total": 4, "dropped": 0, "names": [{"name": WEB, "count": 3}, {"name": "service.local.", "count": 1}],
+            "clients": [{"client": "127.0.0.1", "count": 4}], "nxdomains": [{"name": WEB, "count": 3}]}
+
+
+@pytest.mark.invariant
+def test_scopes_limit_the_log(server, tmp_path):
+    (tmp_path / "tokens").touch(0o600)
+    (tmp_path / "tokens").write_text("root root-secret admin\nweb web-secret read=web\n")
+    s = server(options={"access.tokens": tmp_path / "tokens"})
+    cursor = json.loads(ask(s, "GET", "/v1/queries", token="root-secret")[2])["cursor"]
+    expected = {"web": 200, "v2." + WEB: 200, "db": 403, "*": 403, ".": 403, "service.local": 403, "web.com": 403,
+                "_tcp.service.local": 403, "web.db.service.local": 403, "web&cursor=" + cursor: 400, "a..b": 400}
+    assert {name: ask(s, "GET", "/v1/queries?name=" + name, token="web-secret")[0] for name in expected} == expected
+
+
+def test_a_slow_reader_loses_counted_entries(server):
+    s = server()
+    cursor = json.loads(s.call("QUERIES", "*"))["cursor"]
+    sent = flood(s, until=lambda: counter(s, "dropped_reader"))
+    wait_until(lambda: counter(s, "entries") + counter(s, "dropped_worker") == sent)
+    while (reply := json.loads(s.call("QUERIES", "*", "CURSOR", cursor)))["queries"]:
+        sent -= len(reply["queries"])
+    assert reply["dropped"] == sent > 0
+
+
+def read_dnstap(path):
+    return [line.split()[-1] for line in Tool("dnstap-read").accepts(path).splitlines()]
+
+
+def test_dnstap_files_survive_rotation_and_restart(server):
+    s = server(options={"dns.dnstap": "{folder}/tap"})
+    s.query("a.service.local", tcp=True)
+    wait_until(lambda: "a.service.local" in Tool("dnstap-read").run(s.path("tap")).stdout)
+    details = Tool("dnstap-read").accepts("-y", s.path("tap"))
+    assert all(x in details for x in ["CLIENT_RESPONSE", "socket_protocol: TCP", "127.0.0.1", "status: NXDOMAIN"])
+    os.rename(s.path("tap"), s.path("tap.0"))
+    wait_until(lambda: os.path.exists(s.path("tap")))
+    s.query("b.service.local")
+    s.restart()
+    s.query("c.service.local")
+    s.stop()
+    assert [read_dnstap(p) for p in sorted(glob.glob(s.path("tap*")))] == [[f"{x}.service.local/IN/A"] for x in "cab"]
+    assert os.stat(s.path("tap")).st_mode & 0o777 == 0o600
+
+
+def test_dnstap_reaches_a_collector_that_starts_later(server):
+    s = server(options={"dns.dnstap": "unix:{folder}/socket"})
+    s.wait_log("dnstap_failing")
+    with subprocess.Popen([Tool("fstrm_capture").program, "-t", "protobuf:dnstap.Dnstap", "-u", s.path("socket"),
+                           "-w", s.path("tap")]) as collector:
+        try:
+            s.wait_log("dnstap_recovered")
+            s.query(WEB, "SRV")
+            s.stop()
+        finally:
+            collector.terminate()
+    assert read_dnstap(s.path("tap")) == ["web.service.local/IN/SRV"]
+
+
+def test_a_stalled_collector_blocks_neither_dns_nor_shutdown(server):
+    s = server(options={"dns.dnstap": "unix:{folder}/socket"})
+    with socket.socket(socket.AF_UNIX) as collector:
+        collector.bind(s.path("socket"))
+        collector.listen()
+        with collector.accept()[0]:
+            flood(s, until=lambda: counter(s, "dropped_dnstap"))
+            s.stop()
+
+
+def test_the_server_log_can_be_json(server):
+    s = server(options={"server.log_format": "json"})
+    s.cli("register", "web", "10.0.0.1", 80)
+    s.stop()
+    assert any(line.get("service") == "web" for line in [json.loads(text) for text in s.log().splitlines()])

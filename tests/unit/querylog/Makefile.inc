@@ -1,0 +1,1 @@
+unit_tests += tests/unit/querylog/test_querylog
