@@ -50,10 +50,11 @@ packages_unpack() {
 
 has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
 
-# Fails with a list of the programs among the arguments that are not installed.
+# Fails with a list of the build tools, and of the programs in the arguments, that are not installed.
+# shellcheck disable=SC2120 # The sourcing scripts pass arguments.
 programs_need() {
-    missing=
-    for program; do
+    missing='' compiler=${CC:-cc}
+    for program in "${compiler%% *}" make autoreconf automake pkg-config tar "$@"; do
         command -v "$program" >/dev/null || missing="$missing $program"
     done
     [ -n "$missing" ] || return 0
@@ -98,8 +99,7 @@ packages_need() {
 # Copies the source tree $1 to $2 without build artifacts and generates `configure` there, so that building does not
 # modify the original tree.
 source_copy() {
-    compiler=${CC:-cc}
-    programs_need "${compiler%% *}" make autoreconf automake pkg-config tar || return 1
+    programs_need || return 1
     mkdir -p "$2"
     tar -C "$1" --exclude=./.git --exclude=./build --exclude='./build-*' --exclude=./autom4te.cache --exclude=./configure \
         --exclude=./config.status --exclude=./config.h --exclude=./Makefile --exclude='*.o' --exclude='*.a' \

@@ -20,7 +20,8 @@ from waiting import TIMEOUT_S, wait_until
 CHROMIUM = shutil.which("chromium")
 DRIVER = shutil.which("chromedriver")
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-         "--disable-component-update", "--disable-sync", "--hide-scrollbars"]
+         "--disable-component-update", "--disable-sync", "--hide-scrollbars",
+         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]  # Chromium otherwise looks up its vendors' hosts
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # WebDriver's key for element references
 READY = "started successfully on port "
 
