@@ -116,12 +116,13 @@ def is_isolated(sample, faults):
 def verdicts(backend, node, samples, faults, is_alone):
     """Yields (verdict, sample) for the answers of one node about one backend."""
     dead, bound_s = downtime(backend, faults), LEASE_BOUND_S if backend.is_leased else CHECK_BOUND_S
+    known_dead = backend.downtime if node == backend.node else dead  # An isolated node still reaches its own host.
     periods = [sorted([*delays(backend, faults), *exemptions(backend, node, faults, is_served, is_alone)],
                       key=lambda period: -period[1]) for is_served in (False, True)]
     for sample in samples:
         is_served = backend.address in sample.addresses
         window = window_start(sample.sent, bound_s, periods[is_served]), sample.received
-        may_serve, may_omit = was_alive(dead, *window), was_dead(dead, *window)
+        may_serve, may_omit = was_alive(known_dead, *window), was_dead(dead, *window)
         # A node that reaches no peer cannot confirm a failure, but must not empty a service.
         if (may_serve and may_omit) or (may_serve and sample.addresses and is_isolated(sample, faults)):
             yield "undecided", sample
