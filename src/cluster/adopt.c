@@ -43,7 +43,7 @@ static bool has_waited_for_rank(const struct cluster *c, const struct node *owne
         rank++;
         since_ms = n->adopted_ms > since_ms ? n->adopted_ms : since_ms;
     }
-    return c->now_ms >= since_ms + rank * ROUND_MS;
+    return c->now_ms >= (since_ms > c->adopt_ms ? since_ms : c->adopt_ms) + rank * ROUND_MS;
 }
 
 static bool should_adopt(const struct cluster *c, const struct node *owner, const struct key *k)
@@ -128,6 +128,10 @@ void adopt_begin(struct cluster *c)
 {
     if (!replica_is_watching(c) || !view_is_fresh(c) || session_fence(c) == 0)
         return;
+    /* An outage this long may end the sessions of live owners, even if this node's own survives. */
+    if (c->now_ms - (c->usable_ms != 0 ? c->usable_ms : c->self->dead_ms) >= c->options.session_ms / 2)
+        c->adopt_ms = c->now_ms + c->options.session_ms;
+    c->usable_ms = c->now_ms;
     if (c->n_lost > 0 && is_due(c, c->purge_ms))
         purge_lost(c);
     if (c->full_ms != 0 && !is_due(c, c->full_ms + FULL_MS))

@@ -249,11 +249,12 @@ struct cluster {
 
     struct map nodes_by_name, keys, writes;
     struct list nodes, unowned;
-    uint64_t n_lost;            /* Number of keys with is_lost set. */
-    uint64_t rebalance_ms;      /* When to next scan overloaded nodes for an imported instance to take over. */
-    uint64_t takeover_ms;       /* When a renewal last took over an instance from an overloaded node. */
-    uint64_t lost_ms, purge_ms; /* For keys lost in an etcd restore: when they may be adopted, and removed. */
-    uint64_t full_ms;           /* When etcd last rejected a write for lack of space, or 0 if it has space. */
+    uint64_t n_lost;              /* Number of keys with is_lost set. */
+    uint64_t rebalance_ms;        /* When to next scan overloaded nodes for an imported instance to take over. */
+    uint64_t takeover_ms;         /* When a renewal last took over an instance from an overloaded node. */
+    uint64_t lost_ms, purge_ms;   /* For keys lost in an etcd restore: when they may be adopted, and removed. */
+    uint64_t usable_ms, adopt_ms; /* When etcd was last usable; when adoption resumes after an outage. */
+    uint64_t full_ms;             /* When etcd last rejected a write for lack of space, or 0 if it has space. */
     struct list queued, batches;
     struct list abandoned; /* In-flight creates that lost a conflict but may still commit; see writes.c. */
     struct list resolved;  /* Resolved batches that still await etcd's response. */
