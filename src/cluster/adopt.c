@@ -37,13 +37,15 @@ static bool has_waited_for_rank(const struct cluster *c, const struct node *owne
         since_ms = owner->grace_from_ms + c->options.grace_ms;
     else if (since_ms <= c->self->joined_ms) /* An outage may have ended both sessions, so let the owner return too. */
         since_ms = c->self->joined_ms + c->options.session_ms;
+    if (!owner->owner.is_down && since_ms < c->adopt_ms)
+        since_ms = c->adopt_ms;
     LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
         if (n->mod == 0 || n == c->self || weight(n, path, len) <= own)
             continue;
         rank++;
         since_ms = n->adopted_ms > since_ms ? n->adopted_ms : since_ms;
     }
-    return c->now_ms >= (since_ms > c->adopt_ms ? since_ms : c->adopt_ms) + rank * ROUND_MS;
+    return c->now_ms >= since_ms + rank * ROUND_MS;
 }
 
 static bool should_adopt(const struct cluster *c, const struct node *owner, const struct key *k)
