@@ -56,6 +56,7 @@ dist_examples_DATA = \
 	contrib/systemd/script-users.conf \
 	contrib/systemd/web.service \
 	$(snippet_files) \
+	contrib/prometheus-rules.yml \
 	contrib/grafana.json \
 	contrib/rollcalld.conf
 

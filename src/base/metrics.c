@@ -136,12 +136,12 @@ void metrics_write_info_man(const struct metric_table *const *tables, struct buf
     for (size_t t = 0; tables[t] != NULL; t++) {
         const struct metric_table *table = tables[t];
         if (t == 0 || tables[t - 1]->section != table->section)
-            buf_printf(out, ".Ss INFO %s\n", info_section_names[table->section]);
-        buf_puts(out, ".Bl -tag -width Ds -compact\n");
+            buf_printf(out, ".Ss INFO %s\n.Bl -tag -width Ds -compact\n", info_section_names[table->section]);
         for (const struct metric *row = table->rows; row < table->rows + table->n_rows; row++)
             if (row->field != NULL)
                 buf_printf(out, ".It Sy %s\n%s\n", row->field, row->help);
-        buf_puts(out, ".El\n");
+        if (tables[t + 1] == NULL || tables[t + 1]->section != table->section)
+            buf_puts(out, ".El\n");
     }
 }
 

@@ -72,6 +72,8 @@ page_files = \
 	src/http/page/icon.svg \
 	src/http/page/main.js \
 	src/http/page/net.js \
+	src/http/page/hosts.js \
+	src/http/page/status.js \
 	src/http/page/dom.js \
 	src/http/page/services.js \
 	src/http/page/instances.js \

@@ -168,6 +168,7 @@ struct http_server {
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
     struct http_protection_log protection_log;
     const struct alert_tracker *alert_events; /* alert events for /v1/history */
+    const struct notify *notify;              /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
@@ -239,6 +240,7 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
 bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
 /* Returns true if the client has the given permission for the service. */
 bool http_is_allowed(const struct http_call *call, enum access_right right, const char *service);
+bool http_is_host_trusted(const struct http_call *call); /* false if the request may come from DNS rebinding */
 /* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
 /* Returns ?index, or 0 if the request is not a blocking query. */

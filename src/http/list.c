@@ -31,7 +31,7 @@ static void write_next(struct list_stream *l)
     l->is_done = s == NULL;
     if (s == NULL)
         return;
-    if (s->n_registered == 0 || !http_is_allowed(l->call, RIGHT_READ, s->name))
+    if ((s->n_registered == 0 && !l->kind->has_empty) || !http_is_allowed(l->call, RIGHT_READ, s->name))
         registry_walk_skip(&l->walk);
     else if (l->kind->service != NULL)
         l->kind->service(l->call, &l->json, s);

@@ -7,7 +7,8 @@
 #include "http/http.h"
 
 struct http_list_kind {
-    char bracket; /* '[' or '{' */
+    char bracket;   /* '[' or '{' */
+    bool has_empty; /* includes configured services without instances */
     /* Callbacks that write zero or more elements for each service and then for each of its instances. Either may be
      * NULL. */
     void (*service)(struct http_call *call, struct json *j, struct service *s);

@@ -67,10 +67,16 @@ static const char *write_denial_reason(const struct http_call *call)
                         : NULL;
 }
 
-/* These routes reveal no service data, and monitoring systems request them under any name of the host. */
+/* These routes reveal no service data to an untrusted Host, and monitoring systems use any name of the server. */
 static bool accepts_any_host(const struct http_route *r)
 {
     return r->right == RIGHT_NONE || strcmp(r->pattern, "/metrics") == 0 || strncmp(r->pattern, "/v1/status/", 11) == 0;
+}
+
+bool http_is_host_trusted(const struct http_call *call)
+{
+    const char *host = call->request->host;
+    return host == NULL || access_is_authenticated(&call->access) || !is_untrusted_host(call->server, host);
 }
 
 bool http_origin_reject(struct http_call *call)
@@ -80,8 +86,7 @@ bool http_origin_reject(struct http_call *call)
         (void)http_fail(call, 403, "%s", reason);
         return true;
     }
-    if (accepts_any_host(call->route) || host == NULL || access_is_authenticated(&call->access) ||
-        !is_untrusted_host(call->server, host))
+    if (accepts_any_host(call->route) || http_is_host_trusted(call))
         return false;
     (void)http_fail(call, 421,
                     "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "

@@ -135,6 +135,7 @@ struct alert_update {
     struct instance_spec *desc; /* becomes alert_record.desc */
     bool is_quiet;              /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
+    bool is_removed_by_check;
     bool is_cluster_wide;
 };
 
@@ -200,6 +201,7 @@ static void update_alert(struct alert_tracker *n, struct alert_update *x)
         if (p->is_cluster_wide && !x->is_cluster_wide)
             alerts_update(&n->alerts, p, alert_record_ref(p->newest)); /* re-evaluate: this node must now notify */
         p->is_cluster_wide = x->is_cluster_wide;
+        p->has_vanished = x->event.service != NULL && x->is_unregistered && (is_failure || x->is_removed_by_check);
         alerts_set_evictable(&n->alerts, p, x->is_unregistered || !is_failure);
     }
 }
@@ -247,6 +249,7 @@ static void update_instance_alert(struct alert_tracker *n, const struct effect *
     struct alert_update update = {.desc = desc,
                                   .is_quiet = x->u.change.is_quiet,
                                   .is_unregistered = x->u.change.is_removed,
+                                  .is_removed_by_check = x->u.change.kind == CHANGE_REMOVED,
                                   .is_cluster_wide = true};
     if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING)
         effect_health_reason(x, reason);
@@ -293,6 +296,7 @@ void alert_tracker_change(struct alert_tracker *n, const struct effect *x, uint6
         .desc = desc,
         .is_quiet = x->u.change.is_quiet,
         .is_unregistered = x->u.change.service->n_registered == 0,
+        .is_removed_by_check = x->u.change.kind == CHANGE_REMOVED,
         .is_cluster_wide = true,
         .event = {.number = 2 * x->u.change.revision + 1,
                   .wall_us = wall_us,
@@ -394,4 +398,50 @@ void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wa
         if (p->is_unverified && (is_complete || is_health_known(n, &p->newest->event)))
             verify_alert(n, p, wall_us);
     }
+}
+
+/* ── vanished instances and services ── */
+
+static bool is_registered(const struct alert_tracker *n, const struct alert_event *x)
+{
+    const struct service *s = alert_tracker_service(n, x);
+    return s != NULL && (x->subject == NULL || registry_instance(s, x->subject) != NULL);
+}
+
+void alert_tracker_recall(struct alert_tracker *n, uint64_t wall_us)
+{
+    uint64_t first_change = n->alerts.n_changes;
+    for (uint32_t i = 0; i < n->n; i++) {
+        const struct alert_event *x = entry(n, i);
+        if (x->service == NULL || x->wall_us + ALERT_RETENTION_MS * 1000 < wall_us || is_registered(n, x))
+            continue;
+        struct alert *p = alerts_find(&n->alerts, x->service, x->subject);
+        bool has_vanished = x->kind == ALERT_EXPIRED || x->kind == ALERT_SERVICE_DOWN;
+        if (p == NULL && has_vanished)
+            update_alert(
+                n, &(struct alert_update){*x, .is_quiet = true, .is_unregistered = true, .is_cluster_wide = true});
+        else if (p != NULL && p->change <= first_change) /* from a notifier's state */
+            p->has_vanished = has_vanished;
+        else if (p != NULL && !has_vanished)
+            alerts_remove(&n->alerts, p);
+    }
+}
+
+const struct alert_event *alert_latest(const struct alert_tracker *n, const char *service, const char *id)
+{
+    const struct alert *p = alerts_find(&n->alerts, service, id);
+    return p != NULL ? &p->newest->event : NULL;
+}
+
+const struct alert_event *alert_next_vanished(const struct alert_tracker *n, const struct access_client *c,
+                                              const char *service, struct alert **at)
+{
+    while ((*at = alerts_next(&n->alerts, *at)) != NULL) {
+        const struct alert_event *x = &(*at)->newest->event;
+        if ((*at)->has_vanished && (x->subject == NULL) == (service == NULL) &&
+            (service == NULL || alert_event_matches(x, service)) && !is_registered(n, x) &&
+            access_allows(c, RIGHT_READ, x->service))
+            return x;
+    }
+    return NULL;
 }

@@ -3,11 +3,13 @@
 #ifndef NOTIFY_ALERTS_H
 #define NOTIFY_ALERTS_H
 
+#include "access/access.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "notify/alert_event.h"
 
-#define ALERTS_MAX 10000 /* capacity of the alert table */
+#define ALERTS_MAX         10000                        /* capacity of the alert table */
+#define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
 
 /* A reference-counted alert event that owns its strings. */
 struct alert_record {
@@ -33,6 +35,7 @@ struct alert {
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so only the leader sends it */
     bool is_unverified;           /* possibly resolved already; must be compared with the registry */
+    bool has_vanished;            /* the subject left the registry through lease expiry or a check's `remove=` */
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
     uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
@@ -83,6 +86,14 @@ const struct service *alert_tracker_service(const struct alert_tracker *n, const
  * unverified. Returns NULL if memory runs out or the table is full. */
 struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity s);
+/* Rebuilds the alerts of vanished subjects from the restored history, because only notified alerts are saved. */
+void alert_tracker_recall(struct alert_tracker *n, uint64_t wall_us);
+/* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
+const struct alert_event *alert_latest(const struct alert_tracker *n, const char *service, const char *id);
+/* Iterates over the vanished instances of `service`, or over the services whose last instance vanished if it is NULL.
+ * The name is normalised by label_fold, and `*at` starts as NULL. Skips what `c` may not read. Ends with NULL. */
+const struct alert_event *alert_next_vanished(const struct alert_tracker *n, const struct access_client *c,
+                                              const char *service, struct alert **at);
 /* Compares unverified alerts with the registry. Until the registry is fully loaded (`is_complete`), only registered
  * instances and services whose health is known are verified. */
 void alert_tracker_verify(struct alert_tracker *n, bool is_complete, uint64_t wall_us);

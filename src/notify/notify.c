@@ -21,8 +21,7 @@
 #define BACKOFF_MAX_MS (5 * 60 * 1000)
 #define MUTED_POLL_MS  30000 /* interval for rechecking alerts muted by a silence or quiet hours */
 #define SETTLE_MS      6000  /* time allowed after startup for service files and imports to load */
-#define RETENTION_MS   (24 * 3600 * 1000)
-#define MATCH_BUDGET   2000 /* budget of filter and silence name comparisons per event loop iteration */
+#define MATCH_BUDGET   2000  /* budget of filter and silence name comparisons per event loop iteration */
 
 int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, const char *sender, struct notify **out)
 {
@@ -282,7 +281,7 @@ static bool tick_receiver(struct notify *n, struct notify_receiver *to, const st
 
 void notify_tick(struct notify *n, const struct loop_time *t)
 {
-    alerts_expire(n->alerts, t->mono_ms, RETENTION_MS);
+    alerts_expire(n->alerts, t->mono_ms, ALERT_RETENTION_MS);
     silences_tick(n, t);
     alert_tracker_verify(n->tracker, t->mono_ms >= n->settle_ms, t->wall_us);
     bool has_time = notify_evaluate(n, t), is_verified = n->alerts->n_unverified == 0 || t->mono_ms >= n->settle_ms;

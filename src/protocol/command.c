@@ -41,6 +41,8 @@ static const struct command table[] = {
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
     {"LIST", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service> [SECRETS]] [CONSISTENT]",
      "lists all services, or the instances of one service", command_list},
+    {"EXPLAIN", 1, 2, RIGHT_ANY, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<name>]",
+     "explains a name in JSON, or lists the services whose instances all expired", command_explain},
     {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service>",
      "shows which regions serve the clients of each region", command_regions},
     {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "[<service>|*] [EVENTS|AUDIT] [FROM revision]",

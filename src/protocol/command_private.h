@@ -9,7 +9,7 @@ typedef enum command_outcome command_handler(struct command_call *call);
 /* command_write.c: commands that modify the registry */
 command_handler command_register, command_renew, command_deregister, command_drain, command_report;
 /* command_read.c */
-command_handler command_pick, command_list, command_regions;
+command_handler command_pick, command_list, command_regions, command_explain;
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */

@@ -2,6 +2,7 @@
  * regions serve each region's clients. LIST and REGIONS use maps (flat arrays in RESP2), so fields can be added without
  * breaking clients. */
 
+#include "notify/explain.h"
 #include "protocol/command_private.h"
 #include "protocol/listing.h"
 
@@ -136,4 +137,42 @@ enum command_outcome command_regions(struct command_call *call)
         write_shares(call, &current, i);
     }
     return COMMAND_REPLIED;
+}
+
+/* ── EXPLAIN ── */
+
+static enum command_outcome list_down(struct command_call *call)
+{
+    const struct alert_event *x;
+    struct alert *at = NULL;
+    size_t n = 0;
+    while (alert_next_vanished(call->server->alerts, &call->client->access, NULL, &at) != NULL)
+        n++;
+    resp_array(&call->reply, n);
+    while ((x = alert_next_vanished(call->server->alerts, &call->client->access, NULL, &at)) != NULL) {
+        resp_map(&call->reply, 3);
+        resp_field_text(&call->reply, "name", x->service);
+        resp_field_int(&call->reply, "registered", 0);
+        resp_field_int(&call->reply, "served", 0);
+    }
+    return COMMAND_REPLIED;
+}
+
+enum command_outcome command_explain(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    const struct explain_request rq = {s->registry, s->publisher,          s->changelog,
+                                       s->alerts,   &call->client->access, s->time};
+    struct buf text;
+    struct err e;
+    if (call->argc == 1)
+        return list_down(call);
+    buf_init(&text, 0);
+    struct json j = json_begin(&text, false);
+    json_open(&j, NULL, '{');
+    int rc = explain_name(&rq, call->argv[1].text, (const char *[2]){NULL}, &j, &e);
+    if (rc == 0)
+        resp_text(&call->reply, buf_cstr(&text));
+    buf_fini(&text);
+    return rc == 0 ? COMMAND_REPLIED : command_fail_err(call, &e);
 }

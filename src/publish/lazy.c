@@ -252,7 +252,18 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     out->n_at_address = pub_reverse_members(p, name, out->at_address);
     if (out->n_at_address > 0)
         return 0;
-    int rc = snap != NULL ? find_name(p, snap, name, &n) : 0;
+    const struct snapshot_domain *d = snap != NULL ? snapshot_domain_of(snap, name->wire, name->len) : NULL;
+    struct dns_name loose = *name;
+    char text[DNS_NAME_MAX];
+    dns_name_fold_loose(&loose);
+    out->is_local = d != NULL;
+    out->is_static = d != NULL && snapshot_has_static(p->db, snap, &loose, false);
+    out->may_be_covered = d != NULL && (d->has_wildcards || d->has_cuts);
+    if (d == NULL || !relative_text(text, name, d->apex.len))
+        return 0;
+    const char *last = cut_label(text);
+    strcpy(out->owner, last == NULL ? text : text[0] == '_' && last[0] == '_' ? text + 1 : last);
+    int rc = find_name(p, snap, name, &n);
     if (rc == 0 && n != NULL && n->cache == NULL) /* Instance names exist only while cached. */
         rc = pub_name_cache(p, n);
     if (rc != 0 || n == NULL || !pub_name_exists(n))

@@ -1,5 +1,7 @@
-/* rollcall ls: lists the services, or the instances of one service with their latest check results. */
+/* rollcall ls lists the services, or the instances and checks of one service. rollcall explain diagnoses a name. */
+#include <jansson.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
@@ -54,6 +56,7 @@ static void write_services(const struct reply *list, struct buf *out)
     for (size_t i = 0; i < list->n; i++) {
         const struct reply *s = &list->items[i];
         buf_reset(&states);
+        buf_puts(&states, reply_field_number(s, "registered", 0) == 0 ? "down" : "");
         write_states(s, &states);
         write_protection(s, &states);
         write_spillover(s, &states);
@@ -105,14 +108,18 @@ static void write_lease(const struct reply *i, struct buf *out)
         buf_puts(out, left < 0 ? "permanent" : duration_format((uint64_t)left * 1000, text));
 }
 
-static void write_names(const struct reply *i, const char *field, struct buf *out)
+static void cell_names(struct screen_table *t, const struct reply *i, const char *field)
 {
+    struct buf text;
+    buf_init(&text, 0);
     const struct reply *list = reply_field(i, field);
     for (size_t k = 0; list != NULL && k < list->n; k++) {
         const struct reply *item = &list->items[k];
         const struct reply *name = item->type == REPLY_LIST && item->n > 0 ? &item->items[0] : item;
-        buf_printf(out, "%s%s", out->len > 0 ? "," : "", name->type == REPLY_TEXT ? name->text : "?");
+        buf_printf(&text, "%s%s", k > 0 ? "," : "", name->type == REPLY_TEXT ? name->text : "?");
     }
+    screen_cell(t, buf_cstr(&text));
+    buf_fini(&text);
 }
 
 static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
@@ -121,15 +128,6 @@ static void cell_formatted(struct screen_table *t, void (*write)(const struct re
     struct buf text;
     buf_init(&text, 0);
     write(i, &text);
-    screen_cell(t, buf_cstr(&text));
-    buf_fini(&text);
-}
-
-static void cell_names(struct screen_table *t, const struct reply *i, const char *field)
-{
-    struct buf text;
-    buf_init(&text, 0);
-    write_names(i, field, &text);
     screen_cell(t, buf_cstr(&text));
     buf_fini(&text);
 }
@@ -183,14 +181,14 @@ static void cell_region(struct screen_table *t, const struct reply *i, bool has_
     screen_cell(t, text);
 }
 
-/* Requests REGIONS. Errors are ignored, because older servers lack the command; the region table is then omitted. */
-static void fetch_regions(const struct cli *cli, const char *service, struct reply *out)
+/* Errors are ignored, because older servers lack these commands. `service` may be NULL. */
+static void fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
 {
-    const char *const argv[] = {"REGIONS", service};
+    const char *const argv[] = {command, service};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0 || client_call(&c, argv, 2, out, &e) != 0)
+    if (client_open(&c, &e) != 0 || client_call(&c, argv, 1 + (service != NULL), out, &e) != 0)
         *out = (struct reply){.type = REPLY_NULL};
     client_close(&c);
 }
@@ -228,12 +226,15 @@ static void write_regions(const struct reply *regions, struct buf *out)
 }
 
 /* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
-static void write_instances(const struct reply *list, const struct reply *regions, bool is_cluster, struct buf *out)
+static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
+                            struct buf *out)
 {
+    struct reply regions;
     struct screen_table t;
     static const char *const headers[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
     const size_t n_headers = sizeof(headers) / sizeof(headers[0]);
     bool is_regional = has_region(list);
+    fetch_optional(cli, "REGIONS", service, &regions);
     screen_table_init(&t, n_headers + is_regional + is_cluster, screen_has_color());
     for (size_t i = 0; i < n_headers; i++)
         screen_cell(&t, headers[i]);
@@ -251,7 +252,7 @@ static void write_instances(const struct reply *list, const struct reply *region
         cell_names(&t, instance, "tags");
         cell_names(&t, instance, "ports");
         if (is_regional)
-            cell_region(&t, instance, regions->n > 0);
+            cell_region(&t, instance, regions.n > 0);
         if (is_cluster)
             screen_cell(&t, reply_field_text(instance, "owner", "?"));
     }
@@ -259,15 +260,7 @@ static void write_instances(const struct reply *list, const struct reply *region
     out->failed |= t.failed;
     screen_table_fini(&t);
     write_checks(list, out);
-    write_regions(regions, out);
-}
-
-static void write_service(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
-                          struct buf *out)
-{
-    struct reply regions;
-    fetch_regions(cli, service, &regions);
-    write_instances(list, &regions, is_cluster, out);
+    write_regions(&regions, out);
     reply_fini(&regions);
 }
 
@@ -276,6 +269,16 @@ static void trim_nulls(struct reply *list)
 {
     while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)
         list->n--;
+}
+
+static void append_expired(const struct cli *cli, struct reply *list)
+{
+    struct reply down, *items;
+    fetch_optional(cli, "EXPLAIN", NULL, &down);
+    if (down.n > 0 && (items = realloc(list->items, (list->n + down.n) * sizeof(*items))) != NULL)
+        for (list->items = items; down.n > 0;)
+            items[list->n++] = down.items[--down.n];
+    reply_fini(&down);
 }
 
 int cli_cmd_ls(struct cli *cli, struct args *a)
@@ -291,17 +294,51 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     trim_nulls(&r);
+    if (!has_service)
+        append_expired(cli, &r);
     bool is_cluster = has_service && r.n > 0 && owners_fetch(cli, a->operands[0], &r);
     buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &r);
     else if (r.n == 0)
-        fprintf(stderr, has_service ? "no instances of %s\n" : "no services\n", has_service ? a->operands[0] : "");
+        fprintf(stderr, has_service ? "no instances of %s; see `rollcall explain`\n" : "no services\n",
+                has_service ? a->operands[0] : "");
     else if (has_service)
-        write_service(cli, a->operands[0], &r, is_cluster, &out);
+        write_instances(cli, a->operands[0], &r, is_cluster, &out);
     else
         write_services(&r, &out);
     status = cli_print(&out);
     reply_fini(&r);
     return status;
+}
+
+static void write_sentences(const json_t *list, const char *indent, struct buf *out)
+{
+    const json_t *item;
+    for (size_t i = 0; (item = json_array_get(list, i)) != NULL; i++) {
+        const char *text = json_string_value(json_is_object(item) ? json_object_get(item, "text") : item);
+        buf_puts(out, indent);
+        screen_text(out, text != NULL ? text : "?");
+        buf_putc(out, '\n');
+    }
+}
+
+int cli_cmd_explain(struct cli *cli, struct args *a)
+{
+    struct reply r;
+    struct buf out;
+    int status = cli_check_operands(cli, a, 1, 1);
+    if (status == CLI_OK)
+        status = cli_request(cli, (const char *[]){"EXPLAIN", a->operands[0]}, 2, REPLY_TEXT, &r);
+    if (status != CLI_OK)
+        return status;
+    json_t *root = cli->is_json ? NULL : json_loads(r.text, 0, NULL);
+    buf_init(&out, 0);
+    if (root == NULL)
+        buf_printf(&out, "%s\n", r.text);
+    write_sentences(json_object_get(root, "explanation"), "", &out);
+    write_sentences(json_object_get(root, "instances"), "  ", &out);
+    json_decref(root);
+    reply_fini(&r);
+    return cli_print(&out);
 }

@@ -16,6 +16,7 @@ const struct cli_command cli_commands[] = {
      cli_cmd_drain},
     {"report", "[--check CHECK] SERVICE ID passing|warning|critical [NOTE]",
      "report the health of an instance that has a ttl check", NULL, report_options, cli_cmd_report},
+    {"explain", "NAME", "show why a service or a name is or is not in DNS", NULL, NULL, cli_cmd_explain},
     {"pick", "[--tag TAG] [--port NAME] SERVICE",
      "select a healthy instance by load balancing and print its address and port",
      "The output is a single line: address:port, or [address]:port for IPv6.\n", pick_options, cli_cmd_pick},

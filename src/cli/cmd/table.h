@@ -11,6 +11,7 @@ int cli_cmd_deregister(struct cli *cli, struct args *a);
 int cli_cmd_drain(struct cli *cli, struct args *a);
 int cli_cmd_report(struct cli *cli, struct args *a);
 int cli_cmd_pick(struct cli *cli, struct args *a);
+int cli_cmd_explain(struct cli *cli, struct args *a);
 int cli_cmd_ls(struct cli *cli, struct args *a);
 int cli_cmd_watch(struct cli *cli, struct args *a);
 int cli_cmd_events(struct cli *cli, struct args *a);

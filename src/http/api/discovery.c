@@ -66,7 +66,8 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     const struct named_port *named = port_name != NULL ? named_port(d, port_name) : NULL;
     char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + 10];
     uint16_t port = named != NULL ? named->number : d->port;
-    if ((port_name != NULL && named == NULL) || port == 0 || (tag != NULL && !has_tag(d, tag)))
+    if ((port_name != NULL && named == NULL) || (port == 0 && http_param(call, "portless") == NULL) ||
+        (tag != NULL && !has_tag(d, tag)))
         return;
     spec_address(d, address);
     address[strcspn(address, ",")] = '\0';
@@ -94,12 +95,10 @@ enum http_outcome api_targets(struct http_call *call)
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
-    if (call->args[0] == NULL)
-        return http_list(call, &kind, NULL);
-    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    struct service *s = call->args[0] != NULL ? registry_service(call->server->deps->registry, call->args[0]) : NULL;
+    if (call->args[0] == NULL || s != NULL)
+        return http_list(call, &kind, s);
     json_open(&j, NULL, '[');
-    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
-        write_target(call, &j, CONTAINER_OF(at, struct instance, link));
     json_close(&j, ']');
     return HTTP_RESPONDED;
 }

@@ -1,5 +1,5 @@
 /* GET /v1/query: runs a DNS query and explains the response. The control thread runs the same code as the DNS workers,
- * with its own answer_reader. The explanation comes from the registry.
+ * with its own answer_reader. The explanation comes from notify/explain.h.
  *
  *     query ──► response ──► text and explanation
  *       ├──► no response template yet: the query is retried after the event loop has built it
@@ -15,9 +15,7 @@
 #include "answer/answer.h"
 #include "dns/message.h"
 #include "dns/wire.h"
-
-#define EDNS_SIZE    DNS_UDP_MAX
-#define EXCLUDED_MAX 8 /* maximum number of excluded instances named in the explanation */
+#include "notify/explain.h"
 
 struct query {
     struct dns_name name; /* query name, in the client's letter case */
@@ -59,20 +57,16 @@ static enum http_outcome parse_request(struct http_call *call)
 /* Writes an EDNS query like dig's, but with ID 0. Returns its length. */
 static size_t write_query(struct query *q)
 {
+    static const uint8_t opt[11] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff}; /* RFC 6891 section 6.1.2 */
     struct wire_writer w = wire_writer(q->packet, sizeof(q->packet));
-    wire_write_u16(&w, 0);
-    wire_write_u16(&w, q->flags);
+    wire_write_u32(&w, q->flags);
     wire_write_u16(&w, 1);
     wire_write_u32(&w, 0);
     wire_write_u16(&w, 1);
     wire_write(&w, q->name.wire, q->name.len);
     wire_write_u16(&w, q->type);
     wire_write_u16(&w, DNS_IN);
-    wire_write_u8(&w, 0);
-    wire_write_u16(&w, DNS_OPT);
-    wire_write_u16(&w, EDNS_SIZE);
-    wire_write_u32(&w, 0);
-    wire_write_u16(&w, 0);
+    wire_write(&w, opt, sizeof(opt));
     return (size_t)(w.at - q->packet);
 }
 
@@ -96,89 +90,29 @@ static size_t run_query(struct http_call *call, struct query *q)
 
 /* ── explanation ── */
 
-static void explain_excluded(struct json *j, const struct instance *i)
+/* Completes the open JSON object, or replaces the response with an error. */
+static enum http_outcome explain(struct http_call *call, const char *const notes[2], const char *name, struct json *j)
 {
-    const char *output = NULL;
-    char text[CHECK_OUTPUT_MAX + 128], summary[CHECK_OUTPUT_MAX];
-    for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++)
-        if (i->checks->states[k].status == CHECK_CRITICAL)
-            output = check_output_public(i->checks->states[k].output, summary);
-    snprintf(text, sizeof(text), "%s is excluded because its state is %s%s%s.", i->desc->id,
-             instance_state_name(i->state), output != NULL ? "; check output: " : "", output != NULL ? output : "");
-    json_text(j, NULL, text);
+    struct err e;
+    const struct core_deps *d = call->server->deps;
+    const struct explain_request rq = {d->registry,   d->publisher,      d->changelog, call->server->alert_events,
+                                       &call->access, call->server->time};
+    int rc = explain_name(&rq, name, notes, j, &e);
+    return rc == 0 ? HTTP_RESPONDED
+                   : http_fail(call,
+                               rc == ERR_NOPERM   ? 403
+                               : rc == ERR_BADARG ? 400
+                                                  : 500,
+                               "%s", e.text);
 }
 
-static void explain_service(struct json *j, struct publish_lookup w)
+enum http_outcome api_explain(struct http_call *call)
 {
-    struct publish_lookup second_pass = w;
-    const struct instance *i;
-    unsigned n = 0, n_served = 0, n_listed = 0;
-    char text[256];
-    for (; (i = publish_lookup_next(&w)) != NULL; n++)
-        n_served += instance_is_served(i);
-    if (w.is_id)
-        snprintf(text, sizeof(text),
-                 "This is the instance %s of %s; an instance name resolves regardless of its health.", w.label,
-                 w.service->name);
-    else
-        snprintf(text, sizeof(text), "%u instance%s of %s%s%s, %u of them included in responses.", n, n == 1 ? "" : "s",
-                 w.service->name, w.label[0] != '\0' ? " with " : "", w.label, n_served);
-    json_text(j, NULL, text);
-    if (!w.is_id && w.service->is_protected)
-        json_text(j, NULL, "Too few instances are healthy, so protection mode also serves the failed ones.");
-    while (!w.is_id && n_listed < EXCLUDED_MAX && (i = publish_lookup_next(&second_pass)) != NULL) {
-        if (!instance_is_served(i)) {
-            explain_excluded(j, i);
-            n_listed++;
-        }
-    }
-}
-
-static void explain_address(struct json *j, const struct publish_lookup *w)
-{
-    char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 64];
-    for (size_t i = 0; i < w->n_at_address; i++) {
-        snprintf(text, sizeof(text), "The instance %s of %s is registered at this address.", w->at_address[i]->desc->id,
-                 w->at_address[i]->service->name);
-        json_text(j, NULL, text);
-    }
-}
-
-/* Explains the RCODE for a name that does not belong to a service. */
-static const char *explain_rcode(const char *rcode)
-{
-    if (strcmp(rcode, "REFUSED") == 0)
-        return "The name is outside this server's domains.";
-    if (strcmp(rcode, "NXDOMAIN") == 0)
-        return "No registered instance or static record has this name.";
-    return strcmp(rcode, "NOERROR") == 0 ? "The name is defined by static zone data." : "";
-}
-
-static void write_explanation(struct json *j, const struct query *q, const struct publish_lookup *match,
-                              const char *rcode)
-{
-    json_open(j, "explanation", '[');
-    explain_address(j, match);
-    if (match->service != NULL)
-        explain_service(j, *match);
-    else if (match->n_at_address == 0)
-        json_text(j, NULL, explain_rcode(rcode));
-    if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
-        json_text(j, NULL,
-                  (wire_get16(q->packet + 2) & DNS_AA) != 0 ? "The name has no record of this type."
-                                                            : "The name is delegated to other name servers.");
-    if (q->flags == 0)
-        json_text(j, NULL, "DNS queries for this name fail over to other clusters.");
-    json_close(j, ']');
-}
-
-/* Returns true if the token may read every service that a name refers to. */
-static bool may_read(struct http_call *call, const struct publish_lookup *w)
-{
-    bool is_allowed = w->service == NULL || http_is_allowed(call, RIGHT_READ, w->service->name);
-    for (size_t i = 0; i < w->n_at_address; i++)
-        is_allowed = is_allowed && http_is_allowed(call, RIGHT_READ, w->at_address[i]->service->name);
-    return is_allowed;
+    struct json j;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    json_open(&j, NULL, '{');
+    return explain(call, (const char *[2]){NULL}, call->args[0], &j);
 }
 
 /* Checks every absolute name in the text of a response, because aliases and additional records lead to other
@@ -194,7 +128,8 @@ static bool may_read_names(struct http_call *call, const char *text)
         if (len == 0 || text[len - 1] != '.' || dns_name_parse(word, &name, NULL) != 0)
             continue;
         dns_name_fold_exact(&name);
-        if (publish_lookup(call->server->deps->publisher, &name, &match) != 0 || !may_read(call, &match))
+        if (publish_lookup(call->server->deps->publisher, &name, &match) != 0 ||
+            !explain_may_read(&call->access, match.service, &match))
             return false;
     }
     return true;
@@ -203,15 +138,8 @@ static bool may_read_names(struct http_call *call, const char *text)
 static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
 {
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
-    struct dns_name folded = q->name;
-    struct publish_lookup match;
     struct buf text, reason;
     struct json j;
-    dns_name_fold_exact(&folded);
-    if (publish_lookup(call->server->deps->publisher, &folded, &match) != 0)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    if (!may_read(call, &match))
-        return http_fail(call, 403, "Permission denied");
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     buf_init(&text, 0);
@@ -219,14 +147,16 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
     int rc = message_text(q->packet, len, &text, &reason, rcode);
     if (rc == 0) {
         json_open(&j, NULL, '{');
-        json_text(&j, "name", dns_name_text(q->name.wire, name));
         json_text(&j, "type", q->type_name);
         json_text(&j, "status", rcode);
         json_uint(&j, "answers", wire_get16(q->packet + 6));
         json_text(&j, "extended_error", buf_cstr(&reason));
-        write_explanation(&j, q, &match, rcode);
         json_text(&j, "text", buf_cstr(&text));
-        json_close(&j, '}');
+        const char *notes[2] = {NULL, q->flags == 0 ? "DNS queries for this name fail over to other clusters." : NULL};
+        if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
+            notes[0] = (wire_get16(q->packet + 2) & DNS_AA) != 0 ? "The name has no record of this type."
+                                                                 : "The name is delegated to other name servers.";
+        (void)explain(call, notes, dns_name_text(q->name.wire, name), &j);
         if (!http_is_allowed(call, RIGHT_READ, NULL) && !may_read_names(call, buf_cstr(&text)))
             (void)http_fail(call, 403, "Permission denied");
     }

@@ -4,6 +4,7 @@
 
 #include "http/api/api.h"
 #include "http/consul/consul.h"
+#include "notify/alerts.h"
 #include "registry/spec_text.h"
 
 bool api_begin(struct http_call *call, struct json *j)
@@ -51,9 +52,21 @@ static void list_service(struct http_call *call, struct json *j, struct service 
     json_close(j, '}');
 }
 
+static void list_down(struct http_call *call, struct json *j)
+{
+    const struct alert_event *x;
+    for (struct alert *at = NULL;
+         (x = alert_next_vanished(call->server->alert_events, &call->access, NULL, &at)) != NULL;) {
+        json_open(j, NULL, '{');
+        service_members(j, x->service, NULL, 0);
+        json_close(j, '}');
+    }
+}
+
 enum http_outcome api_services(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .service = list_service};
+    static const struct http_list_kind kind = {
+        .bracket = '[', .service = list_service, .last = list_down, .has_empty = true};
     struct json j;
     return api_begin(call, &j) ? http_list(call, &kind, NULL) : HTTP_RESPONDED;
 }

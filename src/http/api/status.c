@@ -3,6 +3,62 @@
 
 #include <string.h>
 
+#include "notify/alerts.h"
+#include "notify/notify.h"
+
+#define LABELLED_MAX 1000 /* services with their own series */
+
+struct service_values {
+    const char *names[LABELLED_MAX];
+    const struct registry *registry;
+    uint64_t n, omitted;
+};
+
+static void emit_services(const void *values, struct metric_sink *sink)
+{
+    const struct service_values *v = values;
+    for (size_t i = 0; i < v->n; i++) {
+        const struct service *s = registry_service(v->registry, v->names[i]);
+        for (enum instance_state k = STATE_STARTING; k <= STATE_LOST; k++)
+            metric_sample(sink, s != NULL ? s->by_state[k] : 0, "service", v->names[i], "state", instance_state_name(k),
+                          NULL);
+    }
+}
+
+static const struct metric rows[] = {
+    {NULL, "rollcall_service_instances", "Instances by service and state.", .emit = emit_services},
+    {NULL, "rollcall_services_omitted", "Services without their own series.",
+     METRIC_MEMBER(struct service_values, omitted)},
+};
+const struct metric_table service_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
+
+static void add_service(const struct http_call *call, struct service_values *v, const char *name)
+{
+    if (v->n < LABELLED_MAX && http_is_host_trusted(call))
+        v->names[v->n++] = name;
+    else
+        v->omitted++;
+}
+
+/* Services that are down come first and degraded ones next, so that alert rules still work above the limit. */
+static void collect_services(const struct http_call *call)
+{
+    struct service_values v = {.registry = call->server->deps->registry};
+    const struct alert_event *x;
+    struct alert *at = NULL;
+    for (int rank = 0; rank < 3; rank++) {
+        for (const struct service *s = NULL; (s = registry_each(v.registry, s)) != NULL;)
+            if (rank == (s->n_served == 0                ? 0
+                         : s->n_served < s->n_registered ? 1
+                                                         : 2) &&
+                http_is_allowed(call, RIGHT_READ, s->name))
+                add_service(call, &v, s->name);
+        while (rank == 0 && (x = alert_next_vanished(call->server->alert_events, &call->access, NULL, &at)) != NULL)
+            add_service(call, &v, x->service);
+    }
+    metrics_emit(&(struct metric_sink){.prometheus = &call->response->body}, &service_metrics, &v);
+}
+
 enum http_outcome api_metrics(struct http_call *call)
 {
     const struct http_app *app = &call->server->app;
@@ -11,6 +67,7 @@ enum http_outcome api_metrics(struct http_call *call)
     if (!http_response_begin(call, 200, "text/plain; version=0.0.4; charset=utf-8"))
         return HTTP_RESPONDED;
     app->collect(app->arg, &(struct metric_sink){.prometheus = &call->response->body});
+    collect_services(call);
     return HTTP_RESPONDED;
 }
 
@@ -33,6 +90,7 @@ enum http_outcome api_server(struct http_call *call)
     const char *reason = s->app.not_ready_reason != NULL ? s->app.not_ready_reason(s->app.arg) : NULL;
     const struct dns_name *domain;
     char text[DNS_NAME_TEXT_MAX];
+    struct notify_silence silence;
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
@@ -47,6 +105,22 @@ enum http_outcome api_server(struct http_call *call)
         dns_name_text(domain->wire, text);
         text[strlen(text) - 1] = '\0'; /* remove the trailing dot */
         json_text(&j, NULL, text);
+    }
+    json_close(&j, ']');
+    json_open(&j, "nodes", '{');
+    for (const struct owner *o = s->nodes != NULL ? s->nodes->self : NULL; o != NULL; o = o->next)
+        if (o->is_listed)
+            json_text_named(&j, o->name, o->is_live ? "live" : o->is_down ? "down" : "disconnected");
+    json_close(&j, '}');
+    json_open(&j, "silences", '[');
+    for (size_t i = 0; s->notify != NULL && notify_silence_at(s->notify, i, &silence); i++) {
+        if (!http_is_allowed(call, RIGHT_READ, silence.service))
+            continue;
+        json_open(&j, NULL, '{');
+        json_text(&j, "service", silence.service);
+        json_uint(&j, "until_us", silence.until_us);
+        json_text(&j, "note", silence.note);
+        json_close(&j, '}');
     }
     json_close(&j, ']');
     json_close(&j, '}');

@@ -198,6 +198,7 @@ int httpd_new(struct module_env *env, const char *address, struct httpd **out, s
         .alert_events = env->alerting->tracker,
         .querylog = env->querylog,
         .reader = answer_db_reader(env->answer_db, env->n_workers),
+        .notify = env->alerting->notify,
         .app = {.arg = env,
                 .collect = env->collect,
                 .not_ready_reason = env->not_ready,

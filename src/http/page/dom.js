@@ -17,6 +17,7 @@ export function setText(e, text) {
   if (e.textContent !== text) e.textContent = text
 }
 
+export const fold = (name) => name.toLowerCase().replaceAll("_", "-")
 export const number = (n) => n.toLocaleString("en")
 export const plural = (n, word) => `${number(n)} ${word}${n === 1 ? "" : "s"}`
 

@@ -5,6 +5,7 @@ import {get, request} from "./net.js"
 import {health} from "./services.js"
 
 const SHOWN_MAX = 300 // maximum number of rows; the search field finds the others
+const EXPIRED_MAX = 20
 const LEASE_POLL_MS = 3000 // polling interval, needed because lease renewals produce no event
 
 const section = $("service")
@@ -20,8 +21,9 @@ const summary = h("p", {class: "summary"})
 const spillover = h("div", {class: "spillover"}) // regions that send part of their traffic to other regions
 const search = h("input", {type: "search", placeholder: "Search instances", "aria-label": "Search instances", autocomplete: "off", oninput: () => draw()})
 const list = h("ul", {class: "instances"})
+const expired = h("ul", {class: "expired"})
 const more = h("p", {class: "more"})
-section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), spillover, list, more)
+section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), spillover, list, expired, more)
 
 // ── actions ──
 
@@ -54,9 +56,11 @@ function new_row() {
   row.lease = h("span", {class: "lease"}, h("span"), h("meter", {min: 0, max: 1, "aria-label": "Remaining lease time"}))
   row.drain = h("button", {type: "button", onclick: () => drain(row.instance)})
   row.deregister = h("button", {type: "button", onclick: () => deregister(row.instance)}, "Deregister")
+  row.share = h("span", {class: "share"})
+  row.meta = h("code", {class: "meta"})
   row.checks = h("div", {class: "checks"})
   row.element = h("li", {}, row.state, h("span", {class: "identity"}, row.id, row.address, row.region), row.tags, row.lease,
-                  h("span", {class: "actions"}, row.drain, row.deregister), row.checks)
+                  h("span", {class: "actions"}, row.drain, row.deregister), h("div", {class: "details"}, row.share, row.meta), row.checks)
   return row
 }
 
@@ -92,6 +96,29 @@ function spillover_line({region, served, expected, answered_by: by}) {
   return h("p", {}, `Region ${region} is at ${Math.round((100 * served) / expected)} % capacity. Traffic is sent to ${names.join(", ")}.`)
 }
 
+const weight = (i) => i.override_weight ?? i.weight ?? 1
+const priority = (i) => i.override_priority ?? i.priority ?? 0
+const meta_text = (i) => Object.entries(i.meta ?? {}).map(([key, value]) => `${key}=${value}`).join(" ")
+
+// Sets `share` on every instance. The served instances with the lowest priority value divide the traffic by weight.
+// Regions are separate pools, which the instances without a region all belong to.
+function assign_shares(instances) {
+  const served = instances.filter((i) => i.served)
+  for (const region of new Set(served.map((i) => i.in_region))) {
+    const pool = served.filter((i) => !region || !i.in_region || i.in_region === region)
+    const active = pool.reduce((least, i) => Math.min(least, priority(i)), Infinity)
+    const sum = pool.reduce((n, i) => n + (priority(i) === active ? weight(i) : 0), 0)
+    for (const i of pool) if (i.in_region === region) i.share = priority(i) === active ? weight(i) / sum : 0
+  }
+}
+
+function share_text(i) {
+  const percent = `${Number((100 * i.share).toPrecision(3))} % of traffic${i.in_region ? ` in ${i.in_region}` : ""}`
+  return [`weight ${weight(i)}`, priority(i) > 0 && `priority ${priority(i)}`, "override_weight" in i && "overridden",
+          "host_drain" in i && `host drained${i.host_drain ? ` (${i.host_drain})` : ""}`,
+          i.share ? percent : i.served ? "standby" : "not served"].filter(Boolean).join(", ")
+}
+
 function fill(row, i) {
   const before = JSON.stringify([row.instance?.tags, row.instance?.checks.map((c) => [c.check, c.status, c.output])])
   const now = JSON.stringify([i.tags, i.checks.map((c) => [c.check, c.status, c.output])])
@@ -101,6 +128,8 @@ function fill(row, i) {
   setText(row.state, i.state)
   setText(row.id, i.id)
   setText(row.address, `${i.address.includes(":") ? `[${i.address}]` : i.address}:${i.port}`)
+  setText(row.share, share_text(i))
+  setText(row.meta, meta_text(i))
   setText(row.region, region_of(i))
   setText(row.drain, i.draining ? "Undrain" : "Drain")
   row.drain.setAttribute("aria-label", `${i.draining ? "Undrain" : "Drain"} ${i.id}`)
@@ -118,7 +147,7 @@ const order = {critical: 0, lost: 0, held: 0, warning: 1, starting: 2, draining:
 function draw() {
   if (!service) return
   const text = search.value.trim().toLowerCase()
-  const found = service.instances.filter((i) => !text || `${i.id} ${i.address}:${i.port} ${region_of(i)} ${i.state} ${i.tags.join(" ")}`.toLowerCase().includes(text))
+  const found = service.instances.filter((i) => !text || `${i.id} ${i.address}:${i.port} ${region_of(i)} ${i.state} ${i.tags.join(" ")} ${meta_text(i)}`.toLowerCase().includes(text))
   found.sort((a, b) => order[a.state] - order[b.state]) // the stable sort keeps registration order within a state
   const next = new Map()
   found.slice(0, SHOWN_MAX).forEach((i, at) => {
@@ -132,8 +161,9 @@ function draw() {
   section.dataset.state = health(service)
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
-  setText(summary, service.registered === 0 ? "No instance is registered." : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  setText(summary, service.registered === 0 ? service.explanation.join(" ") : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
   spillover.replaceChildren(...service.regions.map(spillover_line).filter(Boolean))
+  expired.replaceChildren(...service.expired.slice(-EXPIRED_MAX).reverse().map((i) => h("li", {}, i.text)))
   search.hidden = service.instances.length < 8
   setText(more, found.length > SHOWN_MAX ? `${number(found.length - SHOWN_MAX)} more instances are not shown. Use the search field to find them.` : "")
 }
@@ -150,8 +180,10 @@ export async function refresh() {
     const requested = name
     try {
       const found = await get(`/v1/services/${encodeURIComponent(requested)}`)
+      const {explanation, instances} = await get(`/v1/explain/${encodeURIComponent(requested)}`)
       if (requested !== name) continue
-      service = found
+      service = {...found, explanation, expired: instances.filter((i) => ["expired", "removed"].includes(i.state))}
+      assign_shares(service.instances)
       fetched_at = performance.now()
       draw()
     } catch {
@@ -176,5 +208,5 @@ setInterval(() => {
   if (document.hidden || !service) return
   for (const row of rows.values()) draw_lease(row)
   const is_leased = service.instances.some((i) => i.remaining_ms !== null)
-  if (is_leased && performance.now() - fetched_at > LEASE_POLL_MS * (1 + service.instances.length / 200)) refresh()
+  if ((is_leased || service.expired.length > 0) && performance.now() - fetched_at > LEASE_POLL_MS * (1 + service.instances.length / 200)) refresh()
 }, 500)

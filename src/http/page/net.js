@@ -35,6 +35,37 @@ export async function request(path, options = {}) {
 
 export const get = async (path) => (await request(path)).json()
 
+const LIST_BYTES_MAX = 16_000_000
+const CACHED_BYTES_PER_MS = 250 // a longer list is reused for longer
+
+let listing = null
+let listing_until = 0
+
+// Lists the instances of all services. Reads only the start of a very long list.
+async function list_instances() {
+  let text = ""
+  listing_until = Infinity
+  try {
+    const reader = (await request("/v1/prometheus?portless")).body.pipeThrough(new TextDecoderStream()).getReader()
+    for (let part; text.length < LIST_BYTES_MAX && !(part = await reader.read()).done;) text += part.value
+    reader.cancel()
+  } finally {
+    listing_until = performance.now() + text.length / CACHED_BYTES_PER_MS
+  }
+  const is_partial = text.length >= LIST_BYTES_MAX
+  const groups = JSON.parse(is_partial ? `${text.slice(0, text.lastIndexOf(',{"targets"'))}]` : text)
+  return {is_partial, instances: groups.map(({targets: [target], labels: l}) => ({
+    service: l.service, id: l.__meta_rollcall_id, state: l.__meta_rollcall_state, address: target.replace(/^\[|\]?:\d+$/g, ""),
+    key: `${target} ${l.__meta_rollcall_id} ${l.__meta_rollcall_tags ?? ""}`.toLowerCase()}))}
+}
+
+// Finds instances by ID, address or tag.
+export async function find_instances(search) {
+  if (performance.now() >= listing_until) listing = list_instances()
+  const {instances, is_partial} = await listing
+  return {instances: instances.filter((i) => i.key.includes(search.toLowerCase())), is_partial}
+}
+
 // Calls on(type, data) for the `last` events up to revision `from` and for every later event, until the stream ends.
 // Uses fetch because EventSource cannot send an Authorization header.
 export async function follow(from, last, signal, on) {

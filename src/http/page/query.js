@@ -3,6 +3,8 @@
 import {$, h} from "./dom.js"
 import {get} from "./net.js"
 
+const EXCLUDED_MAX = 8
+
 const box = $("answer")
 let domain = null // not known yet
 let prefilled = null
@@ -32,11 +34,12 @@ async function run() {
   if (!name) return
   try {
     const a = await get(`/v1/query?name=${encodeURIComponent(name)}&type=${type}`)
+    const excluded = a.instances.filter((i) => !i.served).slice(0, EXCLUDED_MAX)
     const state = a.answers > 0 ? "passing" : a.status === "NOERROR" ? "warning" : "critical"
     box.replaceChildren(
       h("p", {class: "rcode", "data-state": state}, h("b", {}, a.answers > 0 || a.status !== "NOERROR" ? a.status : "NODATA"),
         h("button", {type: "button", onclick: close, "aria-label": "Close the response"}, "Close")),
-      h("ul", {}, ...a.explanation.map((w) => h("li", {}, w))),
+      h("ul", {}, ...[...a.explanation, ...excluded.map((i) => i.text)].map((w) => h("li", {}, w))),
       ...messages(a.text).filter(Boolean))
   } catch (error) {
     box.replaceChildren(h("p", {class: "rcode", "data-state": "critical"}, error.message))

@@ -1,25 +1,27 @@
 // Virtualized service list: only the visible rows exist in the DOM.
 
-import {$, h, number, plural, setText} from "./dom.js"
+import {$, fold, h, number, plural, setText} from "./dom.js"
+import {find_instances} from "./net.js"
 
 const ROW = 34 // pixels, as in style.css
+const SEARCH_DELAY_MS = 200
 
 const box = $("services")
 const space = box.firstElementChild
 let all = [] // names and counts, sorted
 let shown = []
+let matches = new Set() // services with an instance whose ID, address or tag matches the search
 let selected = null
 const rows = new Map()
 
 // Returns the overall health of a service, which determines its status indicator.
 export function health(s) {
-  if (s.registered === 0) return "gone"
   if (s.served === 0) return "critical"
   if (s.served < s.registered) return "partial"
   return s.states.warning ? "warning" : "passing"
 }
 
-const labels = {gone: "no instances registered", critical: "no instances served", partial: "some instances not served",
+const labels = {critical: "no instances served", partial: "some instances not served",
   warning: "some instances have warnings", passing: "all instances healthy"}
 
 function fill(row, s, i) {
@@ -33,7 +35,7 @@ function fill(row, s, i) {
   row.title = labels[state]
   row.style.top = `${i * ROW}px`
   setText(row.children[1], s.name)
-  setText(row.children[2], `${number(s.served)}/${number(s.registered)}`)
+  setText(row.children[2], s.registered === 0 ? "down" : `${number(s.served)}/${number(s.registered)}`)
 }
 
 function draw() {
@@ -72,9 +74,9 @@ export function redraw() {
 }
 
 function filter() {
-  const text = $("find").value.trim().toLowerCase().replaceAll("_", "-")
+  const text = fold($("find").value.trim())
   const only = $("degraded-only").checked
-  shown = all.filter((s) => (!text || s.key.includes(text)) && (!only || !["passing"].includes(health(s))))
+  shown = all.filter((s) => (!text || s.key.includes(text) || matches.has(s.name)) && (!only || !["passing"].includes(health(s))))
   space.style.height = `${shown.length * ROW}px`
   setText($("found"), shown.length === all.length ? "" : `${plural(shown.length, "service")} of ${number(all.length)}`)
   box.classList.toggle("empty", shown.length === 0)
@@ -84,7 +86,7 @@ function filter() {
 // Rebuilds the list from `services`, a Map by name. Call it when the set of services or a filtered property changes.
 export function show(services) {
   all = [...services.values()]
-  for (const s of all) s.key ??= s.name.toLowerCase().replaceAll("_", "-")
+  for (const s of all) s.key ??= fold(s.name)
   all.sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0))
   filter()
 }
@@ -118,7 +120,19 @@ box.addEventListener("keydown", (event) => {
   event.preventDefault()
   open(to)
 })
-$("find").addEventListener("input", filter)
+$("find").addEventListener("input", () => {
+  const text = $("find").value
+  matches = new Set()
+  filter()
+  setTimeout(async () => {
+    if (!text.trim() || text !== $("find").value) return
+    const found = await find_instances(text.trim()).catch(() => null)
+    if (!found || text !== $("find").value) return
+    matches = new Set(found.instances.map((i) => i.service))
+    filter()
+    if (found.is_partial) setText($("found"), "The registry is too large to search all addresses and tags.")
+  }, SEARCH_DELAY_MS)
+})
 $("find").addEventListener("keydown", (event) => {
   if (event.key === "Enter") open(0)
   if (event.key === "ArrowDown") box.focus()

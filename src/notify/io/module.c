@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "notify/alerts.h"
 #include "sys/random.h"
 #include "sys/secret.h"
 
@@ -109,6 +110,8 @@ static void set_leader(struct alerting *n, bool is_leader)
         return;
     if (is_leader || !n->has_begun)
         restore_state(n, is_leader);
+    if (!n->has_begun)
+        alert_tracker_recall(n->tracker, n->env->time->wall_us);
     n->has_begun = true;
     n->is_leader = is_leader;
     notify_set_leader(n->notify, is_leader, n->env->time);

@@ -18,7 +18,9 @@
 
 /* ── stub publisher ── */
 
-static struct publisher empty_publisher; /* publish_spec_new is not a stub, and reads the regions and nodes. */
+/* publish_spec_new and the name lookups are not stubs. */
+static struct answer_db empty_db;
+static struct publisher empty_publisher = {.db = &empty_db};
 
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 {

@@ -34,6 +34,23 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     return spec_new(in, limits, out, e);
 }
 
+/* The stub publisher has no domains. */
+const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
+{
+    return NULL;
+}
+
+int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
+{
+    *out = (struct publish_lookup){.label = ""};
+    return 0;
+}
+
+const struct instance *publish_lookup_next(struct publish_lookup *lookup)
+{
+    return NULL;
+}
+
 /* The stub publisher has no regions configured. */
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {

@@ -160,7 +160,6 @@ def test_query_over_http_is_answered_as_in_dns(server):
         return reply["status"], reply["answers"], reply["explanation"], reply["extended_error"]
     assert query("my-web.service.local", "A") == (
         "NOERROR", 0, ["1 instance of my_web, 0 of them included in responses.",
-                       "a is excluded because its state is starting.",
                        "The name has no record of this type."], "14 (1 starting)")
     s.call("REPORT", "my_web", "a", "PASSING")
     assert query("MY_web.service.local.", "a")[:3] == ("NOERROR", 1,

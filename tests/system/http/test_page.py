@@ -2,12 +2,14 @@
 
 import itertools
 import os
+import re
 import shutil
 import subprocess
 
 import pytest
 
 import browser
+from http_client import ask
 from waiting import TIMEOUT_S, sometimes
 
 pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party,
@@ -65,8 +67,53 @@ def test_instance_appears_turns_red_and_leaves(page):
         blue = b.run("return getComputedStyle(document.querySelector('.state')).color.match(/\\d+/g).map(Number)")
     assert red > 1.5 * green and red > 1.5 * blue
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1s", "CHECK", "ttl 1h")
-    b.wait(lambda: states(b) == {} and rows(b) == [], what="the lease expires")
+    b.wait(lambda: states(b) == {} and rows(b) == ["web\ndown"], what="the lease expires")
     assert b.texts("#changes li")[0].split("\n")[1:] == ["web", "web-1", "expired"]
+    b.open("about:blank")
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: rows(b) == ["web\ndown"] and "web-1 is excluded, expired" in str(b.texts(".expired li")))
+    page.call("REGISTER", "WEB", "10.0.0.5", 80, "ID", "web-1")
+    page.call("DEREGISTER", "web", "web-1")
+    b.wait(lambda: rows(b) == [])
+
+
+def test_service_shows_its_shares_metadata_silences_and_changes(page):
+    b = page.page
+    for line in ("a WEIGHT 99 META rack r1", "b", "c PRIORITY 1", "d"):
+        page.call("REGISTER", "web", "10.0.0.5", 80, "TTL", "1h", "ID", *line.split())
+    page.call("DRAIN", "web", "d")
+    for i in range(60):
+        page.call("REGISTER", "db", "10.0.0.6", 1 + i)
+    page.call("SILENCE", "w*", "1h", "<upgrade>")
+    page.call("SILENCE", "db", "1h")
+    b.wait(lambda: len(b.texts("#silences li")) == 2)
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: b.texts(".share") == ["weight 1, not served", "weight 99, 99 % of traffic",
+                                         "weight 1, 1 % of traffic", "weight 1, priority 1, standby"])
+    assert "rack=r1" in b.texts(".meta")
+    assert [text.split(": ")[1] for text in b.texts("#silences li")] == ["<upgrade>"]
+    b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
+
+
+def test_search_and_hosts(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.10", 80, "TTL", "1h", "TAG", "Canary")
+    page.call("REGISTER", "db", "10.0.0.10", 81, "TTL", "1h", "CHECK", "ttl 1h")
+    assert ask(page, "PUT", "/v1/agent/service/register", '{"Name": "portless", "Address": "fd00::9"}')[0] == 200
+    for text, found in (("canary", ["web"]), ("10.0.0.10", ["db", "web"]), ("fd00::", ["portless"])):
+        b.run("document.querySelector('#find').value = ''")
+        b.type("#find", text)
+        b.wait(lambda: b.texts("#services span") == found)
+    b.click("[href='#hosts']")
+    b.wait(lambda: b.texts("#host-list li") == ["10.0.0.10\nweb\ndb (starting)", "fd00::9\nportless"])
+
+
+def test_cluster_state(cluster, chromium):
+    c = cluster(nodes=2)
+    chromium.open(f"http://{c[0].http}/")
+    chromium.wait(lambda: chromium.texts("#cluster li") == ["n0 live", "n1 live"])
+    c[1].stop()
+    chromium.wait(lambda: chromium.texts("#cluster h2") == ["Cluster: 1 of 2 nodes live"])
 
 
 def test_regions_and_spillover_are_shown(server, chromium):
@@ -112,8 +159,9 @@ def test_query_box_matches_dig_and_explains_the_response(page):
         page.call("REPORT", "web", f"web-{i}", status, "no answer" if i else "")
     b.type("#name", "web.service.local\n")
     b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
-    assert b.texts("#answer li") == ["2 instances of web, 1 of them included in responses.",
-                                     "web-1 is excluded because its state is critical; check output: no answer."]
+    summary, excluded = b.texts("#answer li")
+    assert summary == "2 instances of web, 1 of them included in responses."
+    assert re.fullmatch("web-1 is excluded, critical for .*: no answer", excluded)
     shown = b.run("return document.querySelector('#answer pre').textContent").split("\n")
     dug = subprocess.run(["dig", "+noall", "+answer", "@127.0.0.1", "-p", str(page.dns.port), "web.service.local",
                           "SRV"],
@@ -223,9 +271,9 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
     b.set_theme(is_dark)
     b.resize(width, 800)
     try:
-        for place in ("#/", "#/web"):
+        for place in ("#hosts", "#/", "#/web"):
             b.open(f"http://{page.http}/{place}")
-            b.wait(lambda: b.texts("#changes li") and (place == "#/" or len(states(b)) == 3))
+            b.wait(lambda: b.texts("#changes li") and (place != "#/web" or len(states(b)) == 3))
             b.type("#name", "" if place == "#/web" else "web.service.local")
             b.click("#query button")
             b.wait(lambda: b.texts(".rcode"))
@@ -246,11 +294,13 @@ def test_readme_screenshot(page, tmp_path):
         for i in range(1, 5 if name == "user_service" else 4):
             one = f"{name.replace('_', '-')}-{i}"
             page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "TTL", f"{i * 25}s", "TAG", f"v{i % 2 + 1}",
-                      "CHECK", "ttl 1h")
+                      "CHECK", "ttl 1h", "WEIGHT", 10 if i == 1 else 45, "META", "rack", f"r{i}")
             page.call("REPORT", name, one, "PASSING", "200 OK, 2 ms")
     page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.12.3:8080: Connection refused")
     page.call("REPORT", "user_service", "user-service-2", "WARNING", "pool is at 91 %")
     page.call("DRAIN", "mailer", "mailer-1")
+    page.call("REGISTER", "reports", "10.0.13.1", 8080, "TTL", "1s")
+    b.wait(lambda: "reports\ndown" in rows(b))
     b.open(f"http://{page.http}/#/user_service")
     b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") ==
            "user_service.service.local")
@@ -258,7 +308,9 @@ def test_readme_screenshot(page, tmp_path):
     b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
     b.run("document.activeElement.blur()")
     picture = os.environ.get("ROLLCALL_PICTURE", str(tmp_path / "page.png"))
+    b.resize(1280, 900)
     b.screenshot(picture)
+    b.resize(1280, 800)
     assert os.path.getsize(picture) > 20_000
 
 

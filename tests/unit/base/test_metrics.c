@@ -91,7 +91,7 @@ static void man_pages_list_fields_and_metrics(void **state)
     const struct metric_table *const tables[] = {&family, &age, &up, NULL};
     struct buf fields = {0}, metrics = {0};
     metrics_write_info_man(tables, &fields);
-    expect_and_free(&fields, ".Ss INFO dns\n" LIST ".It Sy hits\nHits.\n.El\n" LIST ".It Sy age_ms\nAge.\n.El\n"
+    expect_and_free(&fields, ".Ss INFO dns\n" LIST ".It Sy hits\nHits.\n.It Sy age_ms\nAge.\n.El\n"
                              ".Ss INFO http\n" LIST ".It Sy up\nUp.\n.El\n");
     metrics_write_prometheus_man(tables, &metrics);
     expect_and_free(&metrics, LIST ".It Ic lookups_total Pq counter\nLookups.\n.br\n.Li result=hit :\nHits.\n"

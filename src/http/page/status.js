@@ -1,0 +1,47 @@
+// Server state that produces no events and is therefore polled: readiness, cluster nodes and silences.
+
+import {$, duration, fold, h, plural, setText} from "./dom.js"
+import {get} from "./net.js"
+
+const POLL_MS = 3000
+
+let server = null
+let selected = null
+
+function covers(pattern, service) {
+  const source = fold(pattern).replace(/[^\w*?-]/g, "\\$&").replaceAll("?", ".").replace(/\*+/g, ".*")
+  return new RegExp(`^${source}$`).test(fold(service))
+}
+
+function silence_line({service, until_us, note}) {
+  const left = duration((until_us - server.time_us) / 1000)
+  return h("li", {}, `Alerts for ${service} are silenced for ${left}${note ? `: ${note}` : "."}`)
+}
+
+function draw() {
+  if (!server) return
+  setText($("node"), `${server.node}${server.not_ready_reason ? `: ${server.not_ready_reason}` : ""}`)
+  const nodes = Object.entries(server.nodes).sort()
+  const live = nodes.filter(([, state]) => state === "live").length
+  $("cluster").hidden = nodes.length === 0 || Boolean(selected)
+  $("cluster").replaceChildren(
+    h("h2", {}, `Cluster: ${live} of ${plural(nodes.length, "node")} live`),
+    h("p", {}, server.not_ready_reason ? `This node is not ready: ${server.not_ready_reason}` : ""),
+    h("ul", {}, ...nodes.map(([name, state]) =>
+      h("li", {class: "state", "data-state": state === "live" ? "passing" : "critical"}, `${name} ${state}`))))
+  $("silences").replaceChildren(...server.silences.filter((s) => !selected || covers(s.service, selected)).map(silence_line))
+}
+
+export async function refresh() {
+  server = await get("/v1/server")
+  draw()
+  return server
+}
+
+export function select(name) {
+  selected = name
+  draw()
+}
+
+// The header already reports connection errors.
+setInterval(() => !document.hidden && $("link").dataset.state === "passing" && refresh().catch(() => {}), POLL_MS)

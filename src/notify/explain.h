@@ -1,0 +1,24 @@
+/* Explains why a name does or does not resolve, from the registry, the zone data and the alert table. */
+#ifndef NOTIFY_EXPLAIN_H
+#define NOTIFY_EXPLAIN_H
+
+#include "core/core.h"
+#include "notify/alerts.h"
+
+struct explain_request {
+    const struct registry *registry;
+    struct publisher *publisher;
+    const struct changelog *changelog;
+    const struct alert_tracker *alerts;
+    const struct access_client *client;
+    const struct loop_time *time;
+};
+
+/* Completes and closes a JSON object; see EXPLAIN in rollcall-protocol(7). `notes` has two further sentences, each of
+ * which may be NULL. Returns 0, ERR_BADARG, ERR_NOPERM or ERR_NOMEM. */
+int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct json *j,
+                 struct err *e) MUST_CHECK;
+/* Returns true if the client may read `s`, which may be NULL, and the instances of a PTR name. */
+bool explain_may_read(const struct access_client *c, const struct service *s, const struct publish_lookup *match);
+
+#endif

@@ -1,0 +1,160 @@
+"""`rollcall explain`, services whose leases expired, per-service metrics and the Prometheus rules."""
+
+import json
+import re
+import signal
+
+import pytest
+
+from http_client import ask
+from source_tree import source_path
+from tools import Tool
+from waiting import wait_until
+
+
+def register(s, service, one, *more, ttl="1h"):
+    s.call("REGISTER", service, "10.0.0.5", 80, "ID", one, "TTL", ttl, *more)
+
+
+def explain(s, name):
+    return re.sub(r"(for|least) \d\w*", r"\1 T", s.cli("explain", name).stdout).splitlines()
+
+
+def passing(s, **request):
+    text = ask(s, "GET", "/metrics", **request)[2]
+    return {name: int(n) for name, n in re.findall(r'_instances{service="(.*)",state="passing"} (\d+)', text)}
+
+
+def test_every_instance_is_explained(server):
+    s = server()
+    register(s, "my_web", "a", "TAG", "v1")
+    for one in "bcd":
+        register(s, "my_web", one, "CHECK", "ttl 1h")
+    s.call("REPORT", "my_web", "b", "PASSING")
+    s.call("REPORT", "my_web", "b", "CRITICAL", "disk full")
+    s.call("DRAIN", "my_web", "c")
+    for name in ("MY-web", "my_web.service.local.", "_my-web._tcp", "all.my_web"):
+        assert explain(s, name) == ["4 instances of my_web, 1 of them included in responses.",
+                                    "  b is excluded, critical for T: ttl 1h: disk full",
+                                    "  c is excluded, draining for T",
+                                    "  d is excluded, starting for T: its checks have not passed yet",
+                                    "  a is served, passing for T"]
+    register(s, "my_web", "a", "TAG", "v2")
+    assert explain(s, "v2.my_web")[1:] == ["  a is served, passing for at least T"]
+    assert "no instance with this tag" in explain(s, "v1.my_web")[0]
+    register(s, "my_web", "e", "PRIORITY", 1)
+    assert "standby" in explain(s, "my_web")[-1]
+    assert "b is served" in explain(s, "b.my_web")[1]
+    assert explain(s, "my_wbe")[1] == explain(s, "_my-wbe._tcp.service.local")[1] == "Did you mean my_web?"
+    for text in (s.cli("--json", "explain", "c.my_web").stdout, ask(s, "GET", "/v1/explain/c.my_web")[2]):
+        assert [i["state"] for i in json.loads(text)["instances"]] == ["draining"]
+    for name in (".", "service.local", "x" * 63, ".".join(["_" * 62] * 4), "_._", "a.\\000"):
+        assert len(explain(s, name)) == 1
+    assert s.cli("explain", "a..b", check=False).returncode == 1 and ask(s, "GET", "/v1/explain/a..b")[0] == 400
+
+
+def test_shadowing_and_on_empty(server):
+    s = server(files={"zone": "x A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone", "dns.on_empty": "all"})
+    register(s, "web", "a", "CHECK", "ttl 1h")
+    assert "on_empty" in explain(s, "web")[0] and "a is served" in explain(s, "web")[1]
+    s.write("zone", "web A 192.0.2.1\n")
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: "the zone file shadows it" in explain(s, "web")[0])
+
+
+def assert_down(s):
+    wait_until(lambda: passing(s) == {"web": 0})
+    assert explain(s, "web") == ["The service web is down: no instance is registered, and 1 expired.",
+                                 "  a is excluded, expired for T: its lease was not renewed"]
+    assert explain(s, "wbe")[1] == "Did you mean web?"
+    assert s.cli("ls").stdout.split()[4:] == ["web", "0", "0", "down"]
+    assert [(x["name"], x["served"]) for x in json.loads(ask(s, "GET", "/v1/services")[2])] == [("web", 0)]
+
+
+def test_expired_service_stays_down_until_it_is_deregistered(server):
+    s = server(dev=False, options={"store.path": "{folder}/db"})
+    register(s, "web", "a", ttl="1s")
+    assert_down(s)
+    s.restart()
+    assert_down(s)
+    register(s, "web", "a")
+    assert passing(s) == {"web": 1} and len(explain(s, "web")) == 2
+    s.call("DEREGISTER", "web", "a")
+    assert passing(s) == {}
+    s.restart()
+    assert passing(s) == {}
+
+
+def test_service_that_a_check_removed_is_down(server):
+    s = server()
+    register(s, "web", "a", "CHECK", "ttl 1h remove=1s")
+    s.call("REPORT", "web", "a", "PASSING")
+    s.call("REPORT", "web", "a", "CRITICAL")
+    wait_until(lambda: s.call("LIST") == [])
+    assert passing(s) == {"web": 0} and "a is excluded, removed" in explain(s, "web")[1]
+
+
+def test_any_node_explains(cluster):
+    c = cluster(nodes=2)
+    register(c[0], "web", "a", ttl="1s")
+    assert_down(c[1])
+    register(c[0], "db", "a", "CHECK", "ttl 1h")
+    c[0].call("REPORT", "db", "a", "PASSING")
+    c[0].call("REPORT", "db", "a", "CRITICAL", "disk full")
+    wait_until(lambda: "disk full" in explain(c[1], "db")[-1])
+
+
+@pytest.mark.invariant
+def test_expired_services_respect_scopes(server, tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text("everybody - read=web\nroot admin-secret admin\n")
+    tokens.chmod(0o600)
+    s = server(options={"access.tokens": tokens})
+    s.call("AUTH", "admin-secret")
+    for name in ("web", "payroll"):
+        register(s, name, "a", ttl="1s")
+    wait_until(lambda: passing(s, token="admin-secret") == {"web": 0, "payroll": 0})
+    assert_down(s)
+    assert explain(s, "payroll") == explain(s, "payrol") == explain(s, "unknown")
+    assert passing(s, headers={"Host": "attacker.example"}) == {}
+
+
+def test_series_are_bounded_and_prefer_unhealthy_services(server):
+    s = server()
+    pipe = s.redis().pipeline(transaction=False)
+    for i in range(1100):
+        pipe.execute_command("REGISTER", f"s{i}", "10.0.0.5", 80, "ID", "a", "TTL", "1h")
+    pipe.execute()
+    s.call("DRAIN", "s1099", "a")
+    assert len(passing(s)) == 1000 and passing(s)["s1099"] == 0
+    assert "\nrollcall_services_omitted 100\n" in ask(s, "GET", "/metrics")[2]
+
+
+@pytest.mark.third_party
+def test_rules_fire_on_the_servers_metrics(server, tmp_path):
+    """Two nodes report a real scrape. After ten minutes, one of them also reports every fault of the server."""
+    s = server(options={"forward.upstreams": "127.0.0.1:9"})
+    for name, one in (("half", "a"), ("half", "b"), ("fine", "a"), ("fine", "b")):
+        register(s, name, one, "CHECK", "ttl 1h")
+        s.call("REPORT", name, one, "PASSING")
+    s.call("REPORT", "half", "a", "CRITICAL")
+    s.call("DRAIN", "fine", "a")
+    register(s, "web", "a", ttl="1s")
+    wait_until(lambda: passing(s)["web"] == 0)
+    faults = {"ready": "NotReady", "store_failing": "StoreFailing", "upstreams_failing": "UpstreamsFailing",
+              "notify_failing": "NotificationsFailing", "services_omitted": "ServicesOmitted"}
+    samples = re.findall(r"^rollcall_(\w+)(?:{(.*)})? (\d+)$", ask(s, "GET", "/metrics")[2], re.M)
+    series = [{"series": f'rollcall_{name}{{instance="{node}",{labels}}}',
+               "values": f"{n}+0x10 {1 - int(n) if name in faults and node == 'a' else n}+0x10"}
+              for name, labels, n in samples for node in "ab"]
+    services = ['{alertname="RollcallServiceDown",service="web"}',
+                '{alertname="RollcallServiceDegraded",service="half"}']
+    servers = [f'{{alertname="Rollcall{name}"}}' for name in faults.values()]
+    expected = [{"expr": 'count by (alertname, service) (ALERTS{alertstate="firing"})', "eval_time": time,
+                 "exp_samples": [{"labels": labels, "value": 1} for labels in alerts]}
+                for time, alerts in (("0m", []), ("9m", services), ("20m", services + servers))]
+    (tmp_path / "test.yml").write_text(json.dumps({
+        "rule_files": [source_path("contrib/prometheus-rules.yml")],
+        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": expected}]}))
+    done = Tool("promtool").run("test", "rules", str(tmp_path / "test.yml"))
+    assert done.returncode == 0, done.stdout
