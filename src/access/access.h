@@ -68,6 +68,8 @@ const char *access_name(const struct access_client *c);      /* the token's name
 /* Returns the author (registry/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
  * `given` comes from the request and may be NULL. It can only lower the privilege. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
+/* Returns whether a token with the client's name registered the instance. All admins count as one author. */
+bool access_is_author(const struct access_client *c, const struct instance_spec *d);
 
 struct actor_fields {
     char token[TOKEN_NAME_MAX + 1], client[INET6_ADDRSTRLEN], interface[8];

@@ -265,3 +265,8 @@ const char *access_author(const struct access_client *c, const char *given, char
     strcpy(stpcpy(out, c->is_local && author_reach(given) >= REACH_LOOPBACK ? "local:" : "remote:"), access_name(c));
     return out;
 }
+
+bool access_is_author(const struct access_client *c, const struct instance_spec *d)
+{
+    return spec_token(d) != NULL ? strcmp(spec_token(d), access_name(c)) == 0 : access_allows(c, RIGHT_ADMIN, NULL);
+}

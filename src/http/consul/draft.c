@@ -84,30 +84,13 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
     return rc == 0 ? definition_name_checks(&d->decoder, def, d->service_id) : rc;
 }
 
-static bool is_named_after(const char *id, const char *service)
-{
-    size_t len = strlen(service);
-    id += strncmp(id, "service:", strlen("service:")) == 0 ? strlen("service:") : 0;
-    return strncasecmp(id, service, len) == 0 && strchr(":-_.", id[len]) != NULL;
-}
-
-/* Heartbeats carry only an ID, so reusing one requires write permission for the service that has it. However, another
- * service cannot reserve an ID such as web:8080 against the service web. */
-bool consul_draft_is_blocked(const struct consul_draft *d, const struct http_call *call, const struct instance *holder,
-                             const char *id)
-{
-    return holder != NULL && !http_is_allowed(call, RIGHT_WRITE, holder->service->name) &&
-           (!is_named_after(id, d->service) ||
-            (is_named_after(id, holder->service->name) && strlen(holder->service->name) > strlen(d->service)));
-}
-
 /* An instance of another cluster node counts only if it has the same address. It then moves to this node. */
 static const struct instance *find_old(const struct consul_draft *d, const struct http_call *call)
 {
     char address[ADDRESS_TEXT_MAX];
     const struct instance *i = http_ids_service(call, d->node, d->service_id);
     if (i != NULL && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return consul_draft_is_blocked(d, call, i, d->service_id) ? i : NULL;
+        return NULL; /* Both services may use the ID, so that neither can reserve it. */
     if (i == NULL || d->node != NULL || strcmp(spec_address(i->desc, address), d->definition.address.text) == 0)
         return i;
     return http_is_on_agent(call->server, i) ? i : NULL;
@@ -123,6 +106,9 @@ int consul_draft_merge(struct consul_draft *d, const struct http_call *call, con
     def->address.text = def->address.text != NULL ? def->address.text : address;
     def->first[ATTRIBUTE_CHECK] = NULL;
     d->old = find_old(d, call);
+    /* Another token could have prepared this ID with a failing check. */
+    replaces_checks |= d->old != NULL && !access_is_author(&call->access, d->old->desc) &&
+                       d->old->service != registry_service(call->server->deps->registry, d->service);
     if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(call->server->deps->registry, d->old) == NULL)
         rc = copy_checks(d, NULL);
     for (; rc == 0 && requested != NULL; requested = requested->next)

@@ -31,9 +31,6 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
  * the checks of d->old that the request does not redefine. */
 int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address,
                        bool replaces_checks) MUST_CHECK;
-/* Returns whether `holder`, which may be NULL, prevents the client from using its ServiceID or CheckID `id`. */
-bool consul_draft_is_blocked(const struct consul_draft *d, const struct http_call *call, const struct instance *holder,
-                             const char *id);
 /* Copies a registered instance, except for the check with the CheckID `without`, which may be NULL. */
 int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without) MUST_CHECK;
 /* Adds a check from a request, or replaces the one with the same CheckID. */

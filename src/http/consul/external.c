@@ -99,6 +99,9 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     const char *address = f->address.text;
     const struct instance *peer =
         f->skips_node.text != NULL ? http_ids_node_instance(call->server->ids, f->node.text) : NULL;
+    /* The node's address becomes the instance's, so only this token or an admin may have supplied it. */
+    while (peer != NULL && spec_token(peer->desc) != NULL && !access_is_author(&call->access, peer->desc))
+        peer = http_ids_node_next(call->server->ids, peer);
     int rc = consul_draft_read(d, consul_member(body, "service"), "service");
     if (rc == 0 && peer != NULL)
         rc = decoder_copy(&d->decoder, consul_node_address(peer, text), &address);

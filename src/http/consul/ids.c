@@ -263,7 +263,8 @@ enum id_rank {
     RANK_OWN_ELSEWHERE, /* a remote client registered it at another node */
     RANK_HERE,
     RANK_UNPLACED,  /* an earlier version registered it without recording the node */
-    RANK_FORBIDDEN, /* any of the above, but the client may not write its service */
+    RANK_READ_ONLY, /* any of the above, but the client may not write its service */
+    RANK_FORBIDDEN,
     RANK_NONE,
 };
 
@@ -289,16 +290,25 @@ static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
     return d->n_checks > 0 || spec_meta(d, META_ID) != NULL ? RANK_UNPLACED : RANK_NONE;
 }
 
-/* Among equals, the first offer wins, which is the newest. With tokens, a service cannot capture another's ID. */
+/* Decides between two services with the same ID, so that one token cannot capture the ID of another. */
+static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
+{
+    bool is_author = access_is_author(c, i->desc);
+    return is_author != access_is_author(c, rival->desc) ? is_author : i->order < rival->order;
+}
+
+/* Among equals, the first offer wins, which is the newest. */
 static void offer(struct id_search *s, struct instance *i)
 {
     uint16_t ignored;
     enum id_rank rank = i != NULL ? rank_of(s, i) : RANK_NONE;
     if (rank == RANK_NONE || (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored)))
         return;
-    rank = http_is_allowed(s->call, RIGHT_WRITE, i->service->name) ? rank : RANK_FORBIDDEN;
+    if (!http_is_allowed(s->call, RIGHT_WRITE, i->service->name))
+        rank = http_is_allowed(s->call, RIGHT_READ, i->service->name) ? RANK_READ_ONLY : RANK_FORBIDDEN;
     const struct instance *rival = s->best[rank];
-    if (rival == NULL || (s->call->server->tokens != NULL && rival->service != i->service && i->order < rival->order))
+    if (rival == NULL || (s->call->server->tokens != NULL && rival->service != i->service &&
+                          takes_precedence(&s->call->access, i, rival)))
         s->best[rank] = i;
     else if (rival != i && rival->service == i->service)
         s->is_ambiguous[rank] = rank == RANK_OWN_ELSEWHERE || rank == RANK_UNPLACED;

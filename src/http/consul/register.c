@@ -3,7 +3,7 @@
  *
  * The JSON is merged with the registered instance and submitted as EVENT_REGISTER. If another request changes the
  * instance in between, the merge is repeated. A second event may deregister the previous holder of the ServiceID,
- * because a ServiceID is unique per agent across all services.
+ * because a ServiceID is unique per agent across the services that the token may write.
  *
  * Errors: 400 with Consul's message for an invalid request, 403 if the token may not write the service, and 500 if the
  * store is unavailable. */
@@ -75,19 +75,6 @@ static enum http_outcome next_step(struct http_call *call, bool is_catalog)
     return HTTP_EVENT;
 }
 
-static bool may_write(struct http_call *call, const struct consul_draft *d)
-{
-    bool is_allowed = http_is_allowed(call, RIGHT_WRITE, d->service) &&
-                      (d->old == NULL || http_is_allowed(call, RIGHT_WRITE, d->old->service->name));
-    for (const struct definition_item *c = d->definition.first[ATTRIBUTE_CHECK]; is_allowed && c != NULL; c = c->next) {
-        uint16_t ignored;
-        bool is_new = c->check.result == NULL && !http_has_check(d->old, c->check.id, &ignored);
-        const struct instance *i = is_new ? http_ids_check(call, NULL, c->check.id, &ignored) : NULL;
-        is_allowed = !consul_draft_is_blocked(d, call, i, c->check.id);
-    }
-    return is_allowed;
-}
-
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d)
 {
     return http_fail(call, d->status != 0 ? d->status : d->error.code == ERR_NOMEM ? 500 : 400, "%s", d->error.text);
@@ -97,7 +84,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
 {
     const struct registry *registry = call->server->deps->registry;
     struct instance_spec *desc;
-    if (!may_write(call, d))
+    if (!http_is_allowed(call, RIGHT_WRITE, d->service))
         return http_fail(call, 403, "Permission denied");
     struct consul_registration *r = call->state;
     if (r == NULL && (r = calloc(1, sizeof(*r))) == NULL)

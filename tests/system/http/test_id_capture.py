@@ -14,8 +14,8 @@ TOKENS = "web web-12345678 write=web\nother other-123456 write=other\nall all-12
 WEB, OTHER, ALL = (line.split()[1] for line in TOKENS.splitlines())
 TTL = {"TTL": "1h"}
 VICTIMS = [({"ID": "web:8080", "Check": TTL}, "service:web:8080"),
-           ({"ID": "web-1", "Checks": [TTL, TTL]}, "service:web-1:2"),
-           ({"ID": "web", "Check": {**TTL, "CheckID": "web-alive"}}, "web-alive")]
+           ({"ID": "7f3a", "Checks": [TTL, TTL]}, "service:7f3a:2"),
+           ({"ID": "web", "Check": {**TTL, "CheckID": "alive"}}, "alive")]
 
 
 def attack(node, service_id, check_id):
@@ -28,10 +28,25 @@ def attack(node, service_id, check_id):
                                                "consul-id", service_id, "META", "consul-check-1", check_id)
 
 
-def test_victim_is_unaffected(cluster, tmp_path):
+@pytest.fixture
+def access(tmp_path):
     (tmp_path / "tokens").write_text(TOKENS)
     (tmp_path / "tokens").chmod(0o600)
-    c = cluster(nodes=2, options={"access.tokens": tmp_path / "tokens"})
+    return {"access.tokens": tmp_path / "tokens"}
+
+
+def test_victim_inherits_neither_address_nor_checks(server, access):
+    s = server(options=access)
+    for token, service, address in (OTHER, "other", "10.6.6.6"), (WEB, "web", "10.0.0.1"):
+        body = {"Node": "far", "Address": address, "SkipNodeUpdate": True, "Service": {"Service": service}}
+        assert ask(s, "PUT", "/v1/catalog/register", json.dumps(body), token)[0] == 200
+    assert s.ask(s.name("web"), "A") == ["10.0.0.1"]
+    assert register(s, "other", OTHER, ID="x", Check=TTL) == register(s, "db", ALL, ID="x") == 200
+    assert s.ask(s.name("db"), "A") == ["10.0.0.1"]
+
+
+def test_victim_is_unaffected(cluster, access):
+    c = cluster(nodes=2, options=access)
 
     def read(path):
         return json.loads(ask(c[0], "GET", f"/v1/{path}?consistent", token=ALL)[2])
@@ -39,7 +54,7 @@ def test_victim_is_unaffected(cluster, tmp_path):
     for option in ("NODE", "CLIENT"):
         with pytest.raises(redis.exceptions.NoPermissionError):
             c[1].redis(password=OTHER).execute_command("REGISTER", "other", "10.0.0.9", 1, option, "n0")
-    cases = itertools.product(VICTIMS, c.nodes, [(WEB, False), (ALL, False), (WEB, True)])
+    cases = itertools.product(VICTIMS, c.nodes, [(WEB, False), (ALL, False), (WEB, True), (ALL, True)])
     for (victim, check_id), node, (token, attacks_first) in cases:
         if attacks_first:
             attack(node, victim["ID"], check_id)

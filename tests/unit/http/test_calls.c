@@ -323,18 +323,17 @@ static void history_requires_read_permission(void **state)
     http_fixture_fini(&f);
 }
 
-static void reusing_an_id_requires_write_permission(void **state)
+static void reusing_an_id_leaves_its_holder_intact(void **state)
 {
     struct http_fixture f;
     http_fixture_init(&f, "root 12345678 write=*\nci 87654321 write=api\n");
     static const char db[] = "{\"Name\":\"db\",\"ID\":\"x\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}",
                       api[] = "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}";
     assert_int_equal(http_fetch_as(&f, "12345678", REGISTER, db), 200);
-    assert_int_equal(http_fetch_as(&f, "87654321", REGISTER, api), 403);
+    assert_int_equal(http_fetch_as(&f, "87654321", REGISTER, api), 200);
     assert_int_equal(http_fetch_as(&f, "87654321", REGISTER,
                                    "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"),
-                     403);
-    assert_null(registry_service(f.registry, "api"));
+                     200);
     assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/check/pass/service:x", ""), 200);
     assert_int_equal(sole_instance(&f, "db")->state, STATE_PASSING);
     assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/service/deregister/x", ""), 200);
@@ -492,7 +491,7 @@ int main(void)
         cmocka_unit_test(blocking_query_honours_wait_time),
         cmocka_unit_test(tokens_hide_unreadable_services),
         cmocka_unit_test(history_requires_read_permission),
-        cmocka_unit_test(reusing_an_id_requires_write_permission),
+        cmocka_unit_test(reusing_an_id_leaves_its_holder_intact),
         cmocka_unit_test(envoy_priorities_are_not_quadratic),
         cmocka_unit_test(empty_key_value_store_blocks),
         cmocka_unit_test(unsupported_features_fail_after_a_delay),
