@@ -12,6 +12,7 @@
 #ifndef REGISTRY_PRIVATE_H
 #define REGISTRY_PRIVATE_H
 
+#include "base/fair.h"
 #include "registry/registry.h"
 
 #define RETRY_MS      1000 /* Delay before a failed delete or state write is retried. */
@@ -102,6 +103,7 @@ struct service_entry {
     uint32_t n_entries;                /* Includes pending registrations and IDs blocked by HOLD. */
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
     struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
+    struct fair_share *share;          /* Of the token that created the service, or NULL. */
     uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
     char names[];                      /* The original name, followed by the normalized name if it differs. */
 };
@@ -152,6 +154,7 @@ struct registry {
     struct list cursors;              /* All open cursors. */
     struct wheel wheel;               /* Entry timers. */
     struct wheel protections;         /* Timeouts of the services in protection mode. */
+    struct fair_queue shares;         /* One share per token; its references count the token's services. */
     struct registry_counts counts;
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_desc;         /* The one spec that this step replaced or removed, or NULL. */
@@ -306,7 +309,7 @@ void state_apply(struct registry *r, struct op *op, const struct store_update *u
 /* Handles EVENT_REGISTER. Like all event handlers, it follows the contract of registry_step. */
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
-int entry_find_or_create(struct registry *r, const char *service, const char *id, struct entry **out,
+int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *desc, struct entry **out,
                          struct err *x) MUST_CHECK;
 /* Returns ERR_BADARG if a name is reserved or the host name is in a local domain. */
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *desc,

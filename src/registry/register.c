@@ -180,6 +180,13 @@ static void begin_checks(const struct entry *e, struct instance_checks *checks, 
     }
 }
 
+/* Counts the service towards the share of the instance's token. It stays uncounted if memory is short. */
+static void charge_service(struct registry *r, struct service_entry *s, const struct instance_spec *desc)
+{
+    if (s->share == NULL && spec_token(desc) != NULL)
+        s->share = fair_get(&r->shares, spec_token(desc), "");
+}
+
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *desc, struct instance_checks *checks,
                    uint64_t now_ms)
 {
@@ -193,6 +200,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *de
         checks_clear(e->pub.checks);
         checks_free(checks);
     }
+    charge_service(r, service_of(e), desc);
     r->dead_desc = e->pub.desc;
     e->pub.desc = spec_ref(desc);
     resolved_spec_changed(r, e, r->dead_desc);
@@ -200,26 +208,36 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *de
 
 /* ── request handling ── */
 
-int entry_find_or_create(struct registry *r, const char *service, const char *id, struct entry **out, struct err *x)
+/* A token may create half of the services that the others leave, so that it cannot lock them out. */
+static int add_service(struct registry *r, const char *name, const struct instance_spec *desc,
+                       struct service_entry **out, struct err *x)
+{
+    uint32_t max = r->options.max_services;
+    if (r->services.len >= max)
+        return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached", max);
+    int rc = service_create(r, name, out);
+    if (rc != 0)
+        return rc;
+    charge_service(r, *out, desc);
+    if ((*out)->share == NULL || (*out)->share->refs - 1 <= max - r->services.len)
+        return 0;
+    service_discard_if_unused(r, *out);
+    return err_set(x, ERR_LIMIT, "cannot add a service: token \"%s\" has used its share of [registry] max_services",
+                   spec_token(desc));
+}
+
+int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *desc, struct entry **out,
+                         struct err *x)
 {
     struct service_entry *s = service_find(r, service);
-    if (s == NULL) {
-        if (r->services.len >= r->options.max_services)
-            return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached",
-                           r->options.max_services);
-        int rc = service_create(r, service, &s);
-        if (rc != 0)
-            return rc;
-    }
-    *out = entry_find(s, id);
-    if (*out != NULL)
-        return 0;
-    int rc;
+    int rc = s == NULL ? add_service(r, service, desc, &s, x) : 0;
+    if (rc != 0 || (*out = entry_find(s, desc->id)) != NULL)
+        return rc;
     if (s->n_entries >= r->options.max_instances)
         rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
                      r->options.max_instances);
     else
-        rc = entry_create(r, s, id, out);
+        rc = entry_create(r, s, desc->id, out);
     if (rc != 0)
         service_discard_if_unused(r, s);
     return rc;
@@ -261,7 +279,7 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     if (rc == 0)
         rc = check_import_key(r, ev, &x);
     if (rc == 0)
-        rc = entry_find_or_create(r, ev->service, ev->u.reg.desc->id, &e, &x);
+        rc = entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0)

@@ -50,6 +50,7 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     rc = rc != 0 ? rc : map_init(&r->ops);
     rc = rc != 0 ? rc : map_init(&r->sessions);
     rc = rc != 0 ? rc : map_init(&r->reserved);
+    rc = rc != 0 ? rc : fair_init(&r->shares, 0, key);
     if (rc == 0 && policy->check != NULL)
         rc = check_block_new(policy->check, &r->default_check);
     if (rc != 0) {
@@ -96,6 +97,8 @@ void registry_free(struct registry *r)
     map_fini(&r->instances);
     map_fini(&r->ops);
     map_fini(&r->sessions);
+    if (r->shares.shares.buckets != NULL)
+        fair_fini(&r->shares);
     spec_unref(r->default_check);
     free(r);
 }

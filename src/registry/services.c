@@ -98,6 +98,7 @@ void service_discard_if_unused(struct registry *r, struct service_entry *s)
 {
     if (s->pub.is_configured || s->n_entries > 0)
         return;
+    fair_put(&r->shares, s->share);
     map_remove(&r->services, &s->pub.node);
     cursors_step_back(r, &s->link);
     list_remove(&s->link);

@@ -172,7 +172,7 @@ int registry_add_static(struct registry *r, const char *service, struct instance
     if (rc == 0)
         rc = effects_reserve(out, START_EFFECTS, 0);
     if (rc == 0)
-        rc = entry_find_or_create(r, service, desc->id, &e, x);
+        rc = entry_find_or_create(r, service, desc, &e, x);
     if (rc != 0)
         return rc;
     rc = check_name_conflicts(r, e, desc, x);

@@ -120,6 +120,18 @@ def test_created_tokens_work_after_a_reload(server, tmp_path):
     assert done.returncode == 1 and 'token "ci" lacks the right write=db' in done.stderr
 
 
+def test_one_token_cannot_use_up_the_services(server, tmp_path):
+    s = server(options={"access.tokens": token_file(tmp_path, other="write=o*"), "registry.max_services": 6,
+                        "store.type": "sqlite", "store.path": "{folder}/db"})
+    for order in range(6), range(5, -1, -1):
+        with connect(s, "other") as c:
+            c.send_raw("".join(f"REGISTER o{n} 10.0.0.1 80 ID a\r\n" for n in order).encode())
+            assert {n for n in order if "has used its share" in c.read()} == {3, 4, 5}
+        s.restart()
+    assert run(s, "other", "DEREGISTER o0 a") == 1 and register(s, "o5", secret("other")) == 200
+    assert run(s, "writer", REGISTER)[0] == "a"
+
+
 def audit_trail(s):
     """Returns the changes that `rollcall events` prints, after checking that the log has them too."""
     lines = s.cli("--token-file", s.write("token", secret("admin")), "events", "--json").stdout.splitlines()
