@@ -66,7 +66,8 @@ bool access_is_authenticated(const struct access_client *c); /* The client has p
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
 
 /* Returns the author (registry/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
- * `given` comes from the request and may be NULL. It can only lower the privilege. */
+ * `given` comes from the request and may be NULL. It can only lower the privilege. Without access control, only a
+ * local client counts as an admin here, because an open registry must not expose the rest of the host. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);
 /* Returns whether a token with the client's name registered the instance. All admins count as one author. */
 bool access_is_author(const struct access_client *c, const struct instance_spec *d);

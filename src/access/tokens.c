@@ -190,6 +190,8 @@ void access_tokens_free(struct access_tokens *t)
 
 /* ── clients ── */
 
+static const struct access_token unrestricted = {.name = "anonymous", .secret = "", .is_admin = true};
+
 bool access_secret_equals(const char *secret, const char *candidate)
 {
     size_t len = strlen(secret);
@@ -203,7 +205,6 @@ bool access_secret_equals(const char *secret, const char *candidate)
 
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
 {
-    static const struct access_token unrestricted = {.name = "anonymous", .secret = "", .is_admin = true};
     c->token = t != NULL ? find(t, secret != NULL ? secret : "") : &unrestricted;
     if (c->token != NULL && c->token->is_http_only && !c->is_http)
         c->token = NULL;
@@ -259,6 +260,8 @@ bool access_allows(const struct access_client *c, enum access_right right, const
 
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
 {
+    if (c->token == &unrestricted && !c->is_local && (given == NULL || author_check(given, NULL) == 0))
+        return author_reach(given) == REACH_NETWORK ? given : AUTHOR_NO_TOKEN;
     if (access_allows(c, RIGHT_ADMIN, NULL) || (given != NULL && author_check(given, NULL) != 0))
         return given; /* spec_new reports an invalid one. */
     _Static_assert(sizeof("remote:") + TOKEN_NAME_MAX <= AUTHOR_SIZE, "every token name fits");

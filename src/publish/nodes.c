@@ -119,6 +119,10 @@ bool pub_place(const struct publisher *p, const char *service, const struct inst
         in->bound = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
+    /* A local client that fails over is remote here, but its node continues to run the same probes. */
+    if (node != NULL && strcmp(node, p->nodes->self->name) != 0 && in->bound != NULL && spec_is_bound(old->desc) &&
+        author_reach(in->author) == REACH_NETWORK && spec_same_checks(old->desc, d))
+        in->author = attribute_text(old->desc, ATTRIBUTE_AUTHOR);
     in->node = node != NULL ? node : p->nodes->self->name;
     in->client = is_own || in->bound != NULL ? NULL : in->client;
     return true;

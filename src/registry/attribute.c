@@ -174,7 +174,7 @@ enum probe_reach author_reach(const char *author)
 const char *spec_token(const struct instance_spec *d)
 {
     const char *author = attribute_text(d, ATTRIBUTE_AUTHOR);
-    return author != NULL ? strchr(author, ':') + 1 : NULL;
+    return author != NULL && strcmp(author, AUTHOR_NO_TOKEN) != 0 ? strchr(author, ':') + 1 : NULL;
 }
 
 /* ── comparison ── */
@@ -194,6 +194,14 @@ static bool is_same_attribute(const struct instance_spec *a, const struct instan
         is_same = strcmp(x.value, y.value) == 0 && (x.key == NULL || strcmp(x.key, y.key) == 0);
     }
     return is_same;
+}
+
+bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b)
+{
+    for (size_t i = 0; i < a->n_checks && i < b->n_checks; i++)
+        if (strcmp(a->more->checks[i].text, b->more->checks[i].text) != 0)
+            return false;
+    return a->n_checks == b->n_checks;
 }
 
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)

@@ -155,6 +155,8 @@ struct registry {
     struct wheel wheel;               /* Entry timers. */
     struct wheel protections;         /* Timeouts of the services in protection mode. */
     struct fair_queue shares;         /* One share per token; its references count the token's services. */
+    registry_verify_fn *verify;       /* May be NULL. */
+    void *verify_arg;
     struct registry_counts counts;
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_desc;         /* The one spec that this step replaced or removed, or NULL. */

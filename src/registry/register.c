@@ -122,14 +122,6 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     return &e->pub.checks->states[i];
 }
 
-static bool has_same_checks(const struct instance_spec *a, const struct instance_spec *b)
-{
-    for (size_t i = 0; i < a->n_checks && i < b->n_checks; i++)
-        if (strcmp(a->more->checks[i].text, b->more->checks[i].text) != 0)
-            return false;
-    return a->n_checks == b->n_checks;
-}
-
 /* Returns the state that the entry would have if `desc` were installed now. */
 static enum instance_state state_with(const struct entry *e, struct instance_spec *desc, uint64_t now_ms)
 {
@@ -142,7 +134,7 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
         (void)inherit_check(e, owner, i, now_ms, &c);
         enum instance_state one = check_health(&c);
         if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
-            one = e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
+            one = e->pub.state <= STATE_CRITICAL && spec_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
         if (one == STATE_STARTING)
             return STATE_STARTING;
         state = one > state ? one : state;
@@ -269,6 +261,21 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     return rc;
 }
 
+void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg)
+{
+    r->verify = fn;
+    r->verify_arg = arg;
+}
+
+/* An identical registration is a renewal, which must still succeed after the configuration has changed. */
+static int verify_checks(struct registry *r, const struct event *ev, struct err *x)
+{
+    if (r->verify == NULL || ev->u.reg.desc->n_checks == 0)
+        return 0;
+    const struct instance *old = registry_find(r, ev->service, ev->u.reg.desc->id);
+    return old != NULL && spec_equal(old->desc, ev->u.reg.desc) ? 0 : r->verify(r->verify_arg, ev, x);
+}
+
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct err x = {0};
@@ -278,6 +285,8 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         rc = check_lease(&r->options, ev->u.reg.desc->lease_ms, &x);
     if (rc == 0)
         rc = check_import_key(r, ev, &x);
+    if (rc == 0)
+        rc = verify_checks(r, ev, &x);
     if (rc == 0)
         rc = entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
     if (rc == ERR_NOMEM)

@@ -361,6 +361,9 @@ int registry_new(const struct registry_options *o, const struct service_policy *
                  uint64_t key, uint64_t now_ms, struct registry **out) MUST_CHECK;
 /* Frees the registry, including pending operations. Accepts NULL. */
 void registry_free(struct registry *r);
+/* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
+typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
+void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.

@@ -173,10 +173,12 @@ char *spec_target(const struct instance_spec *d, const struct host_addresses *re
 /* The author of an instance is "remote:TOKEN" or "local:TOKEN", with the name of the token that registered it. It is
  * NULL for an administrator, a service file or an earlier version. It determines what the checks may probe. */
 enum probe_reach { REACH_NETWORK, REACH_LOOPBACK, REACH_SERVERS }; /* Each includes the previous ones. */
-#define AUTHOR_SIZE 80
+#define AUTHOR_SIZE     80
+#define AUTHOR_NO_TOKEN "remote:-"                              /* a remote client of a server without access control */
 int author_check(const char *author, struct err *e) MUST_CHECK; /* Returns 0 or ERR_BADARG. */
 enum probe_reach author_reach(const char *author);
 const char *spec_token(const struct instance_spec *d); /* Returns the token name of the author, or NULL. */
+bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 
 /* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */

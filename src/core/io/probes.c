@@ -9,6 +9,7 @@
 #include "etcd/options.h"
 #include "health/guard.h"
 #include "health/io/prober.h"
+#include "health/io/target.h"
 #include "health/options.h"
 #include "net/netconf.h"
 #include "net/sockets.h"
@@ -115,6 +116,8 @@ static void add_cluster(struct guard *g, const struct module_env *env)
 /* On failure, running probes keep the previous guard. */
 static int refresh_guard(struct probes *p, struct err *e)
 {
+    if (p->env->time->mono_ms < p->guard_expiry_ms)
+        return 0;
     const struct sockets *s = p->env->sockets;
     struct guard next = {.config = p->guard.config}, unused = p->guard;
     add_endpoints(&next, GUARD_LISTENER, s->dns, s->n_dns);
@@ -134,9 +137,30 @@ void probes_run(struct probes *p, const struct probe_job *job)
 {
     struct err e;
     warn_if_overloaded(p, job);
-    if ((p->env->time->mono_ms >= p->guard_expiry_ms && refresh_guard(p, &e) != 0) ||
-        prober_start(p->prober, job, &e) != 0)
+    if (refresh_guard(p, &e) != 0 || prober_start(p->prober, job, &e) != 0)
         on_done(p, job->probe, CHECK_NONE, e.text);
+}
+
+/* Rejects a registration with a check that is certain to be denied. Host names are judged when they are probed. */
+static int verify_targets(void *arg, const struct event *ev, struct err *e)
+{
+    struct probes *p = arg;
+    struct probe_job job = {.desc = ev->u.reg.desc, .service = ev->service};
+    struct probe_target t;
+    char label[CHECK_LABEL_MAX];
+    for (size_t k = 0; k < job.desc->n_checks; k++) {
+        job.spec = &job.desc->more->checks[k];
+        if (job.spec->type == CHECK_TTL || refresh_guard(p, NULL) != 0)
+            continue;
+        target_init(&t, &job, &p->guard);
+        const char *address = target_address(&t, t.host);
+        if (strcasecmp(address, "localhost") == 0 && target_denial(&t, "::1", t.port) != NULL)
+            address = "127.0.0.1";
+        const char *denial = target_denial(&t, address, t.port);
+        if (denial != NULL)
+            return err_set(e, ERR_BADARG, "check \"%.100s\" is %s", check_label(job.spec, label), denial);
+    }
+    return 0;
 }
 
 static int start(void *self, struct module_env *env, const void *files, struct err *e)
@@ -151,6 +175,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
                                      .arg = p};
     p->env = env;
     p->health = core_deps(env->core)->health;
+    registry_set_verifier(core_deps(env->core)->registry, verify_targets, p);
     return prober_new(&o, &p->prober, e);
 }
 

@@ -195,6 +195,7 @@ int http_fetch_as(struct http_fixture *w, const char *token, const char *line, c
 {
     struct http_request request = {
         .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
+    request.client.is_local = true;
     struct http_call call = {.server = &w->server, .request = &request};
     const char *space = strchr(line, ' ');
     char *target = malloc(strlen(line) + 1);

@@ -137,6 +137,7 @@ static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
 static void connect_client(struct protocol_fixture *w, uint64_t id)
 {
     command_client_init(&w->client, id);
+    w->client.access.is_local = true;
     access_login(&w->client.access, w->tokens, NULL);
     reply_fifo_init(&w->pending_replies);
     w->progress = (struct resp_progress){0};

@@ -98,7 +98,10 @@ def test_dead_host_leaves_dns_and_returns(fleet):
     fleet.start_nodes(SHORT)
     fleet.register_web()
     fleet[2].call("REGISTER", "bare", ADDRESSES[2], 1, "TTL", 0)
-    fleet[2].call("REGISTER", "leased", ADDRESSES[2], 9001, "CHECK", "tcp://127.0.0.1 interval=1h remove=1s")
+    with fleet.network[2]:
+        for node in fleet[2], fleet[0]:  # A client that fails over keeps its right to probe loopback.
+            nodes_of(node)
+            node.cli("register", "leased", ADDRESSES[2], 9001, "--check", "tcp://127.0.0.1 interval=1h remove=1s")
     fleet[2].call("REGISTER", "external", "192.0.2.7", 1, "TTL", 0)
     fleet.etcd.ctl("put", "/rollcall/instances/earlier/x", "owner host2\nstate passing\nservice earlier\nid x\n"
                    f"address {ADDRESSES[2]}\nport 9001\n\ncheck tcp://localhost interval=1s mode=consul")
@@ -216,7 +219,8 @@ def test_nodes_are_listed_backed_up_and_removed(fleet):
     first.cli("backup", first.path("backup.json"))
     fleet.etcd.ctl("del", "--prefix", "/rollcall/instances/")
     fleet.wait_answer("web", [])
-    fleet[1].cli("restore", "--deregistered", first.path("backup.json"))
+    with fleet.network[1]:
+        fleet[1].cli("restore", "--deregistered", first.path("backup.json"))
     fleet.wait_answer("web", ADDRESSES)
     assert backup(fleet[2]) == before and sorted(owners(fleet[1], "web")) == list(expected)
 

@@ -47,9 +47,9 @@ def call(s, token, *words):
         return client.execute_command(*words)
 
 
-def output(s, id=None, service="web"):
+def output(s, id=None, service="web", token=ADMIN):
     def read():
-        return next((pairs(i["checks"][0])["output"] for i in map(pairs, call(s, ADMIN, "LIST", service))
+        return next((pairs(i["checks"][0])["output"] for i in map(pairs, call(s, token, "LIST", service))
                      if id in (None, i["id"])), None)
     wait_until(read, what="the first probe has ended")
     return read()
@@ -58,62 +58,83 @@ def output(s, id=None, service="web"):
 def probe(s, token, spec, *more, id=None):
     id = id or next(IDS)
     call(s, token, "REGISTER", "web", "127.0.0.1", 9, "ID", id, "CHECK", f"{spec} interval=1h timeout=20s", *more)
-    return output(s, id)
+    return output(s, id, token=token)
+
+
+def rejection(*args):
+    with pytest.raises(redis.ResponseError, match="BADARG check") as error:
+        probe(*args)
+    return str(error.value)
 
 
 def test_only_an_admin_probes_our_listeners(server, access, t):
     s = server(options=access, config="[service auto]\ncheck = http:///healthz\n")
     assert probe(s, ADMIN, f"http://{s.http}/healthz") == "HTTP 200"
-    assert SERVERS in probe(s, APP, f"http://{s.http}/healthz"), "the admin's connection was reused"
+    call(s, APP, "REGISTER", "auto", *s.http.split(":"))
+    assert SERVERS in output(s, service="auto"), "the admin's connection was reused"
     for scheme, host in itertools.product(SCHEMES, ("", "0.0.0.0", "[::ffff:7f00:1]")):
-        assert SERVERS in probe(s, APP, f"{scheme}://{host}:{s.registry_port}"), (scheme, host)
+        assert SERVERS in rejection(s, APP, f"{scheme}://{host}:{s.registry_port}"), (scheme, host)
+    assert len(call(s, ADMIN, "LIST", "web")) == 1
     for token in APP, ADMIN:
         assert SERVERS in probe(s, token, f"http://{t.endpoint}/302?to=http://{s.http}/healthz redirects=1")
-    call(s, APP, "REGISTER", "auto", *s.http.split(":"))
-    assert SERVERS in output(s, service="auto")
     with pytest.raises(redis.ResponseError, match="invalid author"):
         probe(s, APP, f"tcp://{s.http}", "AUTHOR", "admin")
 
 
-def test_remote_client_cannot_probe_loopback(server, access):
+@pytest.mark.parametrize("app, admin", [(APP, ADMIN), (None, None)], ids=["tokens", "insecure"])
+def test_remote_client_cannot_probe_loopback(server, access, app, admin):
+    options = access if app else {"registry.insecure": "yes", "http.insecure": "yes"}
     if reason := hosts.skip_reason():
         pytest.skip(reason)
     with contextlib.closing(hosts.Hosts(2)) as (here, there):
         with here:
-            s = server(options=access, registry=f"{here.address}:0", http=f"{here.address}:0", dns="0.0.0.0:53")
+            s = server(options=options, registry=f"{here.address}:0", http=f"{here.address}:0", dns="0.0.0.0:53",
+                       config="".join(f"[service {x}]\ncheck = {x}://localhost timeout=20s\n" for x in SCHEMES))
         with there, ScriptedTarget(there.address) as t:
-            assert probe(s, APP, f"http://{t.endpoint}") == "HTTP 200"
-            assert SERVERS in probe(s, APP, f"tcp://{here.address}:53")
+            assert probe(s, app, f"http://{t.endpoint}") == "HTTP 200"
+            assert SERVERS in rejection(s, app, f"tcp://{here.address}:53")
             for scheme in SCHEMES:
-                assert LOOPBACK in probe(s, APP, f"{scheme}://localhost", "AUTHOR", "local:ops")
+                assert LOOPBACK in rejection(s, app, f"{scheme}://localhost", "AUTHOR", "local:ops")
+                call(s, app, "REGISTER", scheme, there.address, 9)
+                assert LOOPBACK in output(s, service=scheme, token=app)
                 for host in "169.254.169.254", "[fd00:ec2::254]":
-                    assert "metadata" in probe(s, ADMIN, f"{scheme}://{host}")
-            assert LOOPBACK in probe(s, ADMIN, f"http://{t.endpoint}/302?to=http://0x7f.1/ redirects=1")
-            register(s, "api", APP, Address="127.0.0.1", Author="local:ops", Check={"TCP": ":9", "Interval": "1h"})
-            assert LOOPBACK in output(s, service="api")
+                    assert "metadata" in rejection(s, admin, f"{scheme}://{host}")
+            assert LOOPBACK in probe(s, admin, f"http://{t.endpoint}/302?to=http://0x7f.1/ redirects=1")
+            assert "metadata" in probe(s, admin, f"http://{t.endpoint}/302?to=http://169.254.169.254/ redirects=1")
+            check = {"TCP": ":9", "Interval": "1h"}
+            assert register(s, "api", app, Address="127.0.0.1", Author="local:ops", Check=check) == 400
 
 
 def test_allow_list(server, access, t):
-    config = "[script ok]\ncommand = /bin/true\n[health]\nallow = "
+    config = "[service auto]\ncheck = http://\n[script ok]\ncommand = /bin/true\n[health]\nallow = "
     s = server(config=config + "127.0.0.1\n", env={"http_proxy": "http://127.0.0.1:9"},
                options=access)
     assert probe(s, ADMIN, f"http://{t.endpoint}") == "HTTP 200"
     assert "not in [health] allow" in probe(s, ADMIN, f"http://{t.endpoint}/302?to=//127.0.0.2/ redirects=1")
+    specs = f"http://{t.endpoint}", "script:ok", *(f"{scheme}://localhost" for scheme in SCHEMES)
+    commands = [("REGISTER", "web", "127.0.0.1", 9, "ID", n, "CHECK", f"{spec} interval=500ms timeout=20s")
+                for n, spec in enumerate(specs)]
+    for command in commands:
+        call(s, ADMIN, *command)
     s.write("rollcalld.conf", config + "127.0.0.2\n")
     s.signal(signal.SIGHUP)
     s.wait_log("reloaded")
-    for spec in f"http://{t.endpoint}", "script:ok", *(f"{scheme}://localhost" for scheme in SCHEMES):
-        assert "not in [health] allow" in probe(s, ADMIN, spec)
-    assert len(t.requests) == 2, "a denied probe used an open connection"
+    for n, spec in enumerate(specs):
+        assert "not in [health] allow" in rejection(s, ADMIN, spec)
+        call(s, ADMIN, *commands[n])
+        wait_until(lambda: "not in [health] allow" in output(s, str(n)))
+    n_requests = len(t.requests)
+    call(s, ADMIN, "REGISTER", "auto", *t.endpoint.split(":"))
+    assert "not in [health] allow" in output(s, service="auto") and len(t.requests) == n_requests
 
 
 def test_privilege_survives_restart_restore_and_adoption(server, cluster, access, t):
     s, c = server(options={**access, **SQLITE}), cluster(nodes=2, options=access)
     for id, token in ("app", APP), ("ops", ADMIN):
-        assert probe(s, token, f"tcp://{c.etcd.endpoints}", "TTL", 0, id=id) == "connected"
+        assert probe(s, token, f"tcp://a.localhost:{c.etcd.endpoints.split(':')[1]}", "TTL", 0, id=id) == "connected"
     s.restart()
     c[0].cli("restore", "-", stdin=s.cli("backup", "-").stdout)
-    wait_until(lambda: SERVERS in probe(c[0], APP, f"tcp://:{c[1].registry_port}"))
+    wait_until(lambda: SERVERS in probe(c[0], APP, f"tcp://a.localhost:{c[1].registry_port}"))
     for node in c:
         assert SERVERS in output(node, "app") and output(node, "ops") == "connected"
         node.stop()
@@ -122,10 +143,12 @@ def test_privilege_survives_restart_restore_and_adoption(server, cluster, access
 def test_merged_checks_gain_nothing(server, access, t):
     s = server(options=access)
     for name, first, second in ("a", APP, ADMIN), ("b", ADMIN, APP):
-        assert register(s, name, first, Address="127.0.0.1", Check={"TCP": s.http, "Interval": "100ms"}) == 200
+        check = {"HTTP": f"http://{t.endpoint}", "Interval": "1h"}
+        assert register(s, name, first, Address="127.0.0.1", Check=check) == 200
         assert register(s, name, second, Address="127.0.0.1", Tags=["new"]) == 200
         assert pairs(call(s, ADMIN, "LIST", name)[0])["author"] == "local:app"
-        wait_until(lambda: SERVERS in output(s, service=name))
+    assert register(s, "d", ADMIN, Address="127.0.0.1", Check={"TCP": s.http, "Interval": "1h"}) == 200
+    assert register(s, "d", APP, Address="127.0.0.1", Tags=["new"]) == 400
     check = {"HTTP": f"http://{t.endpoint}/?key=hunter2", "Interval": "1h"}
     assert register(s, "c", ADMIN, Address="127.0.0.1", Check=check) == 200
     assert register(s, "c", APP, Address="127.0.0.2") == 400
