@@ -25,7 +25,7 @@ struct query_reader {
     struct list link;
     struct querylog_filter filter;
     char cursor[17];
-    uint64_t token_hash, polled_ms, matched;
+    uint64_t token_hash, polled_ms, matched, delivered;
     uint64_t dropped_before;  /* querylog.worker_dropped when the reader was created */
     struct query_ring *ring;  /* NULL if the reader has rankings */
     struct ranking *rankings; /* RANKING_KINDS of them, or NULL */
@@ -147,17 +147,19 @@ void querylog_expire(struct querylog *q, uint64_t now_ms)
             reader_free(q, r);
 }
 
-/* Clients do not close their readers, so a token at its limit replaces the one that it polled least recently. */
-static bool make_room(struct querylog *q, uint64_t token_hash)
+/* Clients do not close their readers, so a new one replaces the least recently polled of the token with the most. */
+static void evict_reader(struct querylog *q)
 {
-    struct query_reader *oldest = NULL;
-    size_t n = 0;
-    LIST_FOR_EACH (struct query_reader, r, &q->readers, link)
-        if (r->token_hash == token_hash && n++ == 0)
-            oldest = r;
-    if (n == QUERYLOG_PER_TOKEN_MAX)
-        reader_free(q, oldest);
-    return q->n_readers < QUERYLOG_READERS_MAX;
+    struct query_reader *victim = CONTAINER_OF(q->readers.next, struct query_reader, link);
+    size_t most = 0;
+    LIST_FOR_EACH (struct query_reader, r, &q->readers, link) {
+        size_t n = 0;
+        LIST_FOR_EACH (struct query_reader, other, &q->readers, link)
+            n += other->token_hash == r->token_hash;
+        victim = n > most ? r : victim;
+        most = n > most ? n : most;
+    }
+    reader_free(q, victim);
 }
 
 static struct query_reader *reader_new(struct querylog *q, const struct querylog_request *rq, uint64_t token_hash)
@@ -238,8 +240,9 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
         write_ranking(j, &r->rankings[kind], kind);
     if (r->ring != NULL) {
         json_open(j, "queries", '[');
-        query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, j);
+        r->delivered += query_ring_drain(r->ring, PAGE_ENTRIES, write_entry, j);
         json_close(j, ']');
+        json_uint(j, "backlog", r->matched - r->ring->dropped - r->delivered);
     }
     json_close(j, '}');
 }
@@ -254,8 +257,8 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     if (!access_allows(rq->client, filter.service[0] != '\0' ? RIGHT_READ : RIGHT_ADMIN, filter.service))
         return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", token,
                        filter.service[0] != '\0' ? "read=" : "admin", filter.service);
-    if (rq->cursor == NULL && !make_room(q, token_hash))
-        return err_set(e, ERR_LIMIT, "the query log already has %d readers; retry later", QUERYLOG_READERS_MAX);
+    if (rq->cursor == NULL && q->n_readers == QUERYLOG_READERS_MAX)
+        evict_reader(q);
     struct query_reader *r = rq->cursor != NULL ? reader_find(q, rq, &filter) : reader_new(q, rq, token_hash);
     if (r == NULL && rq->cursor == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));

@@ -9,9 +9,8 @@
 #include "config/config.h"
 #include "querylog/ring.h"
 
-#define QUERYLOG_IDLE_MS       30000 /* A reader expires this long after its last poll. */
-#define QUERYLOG_READERS_MAX   32
-#define QUERYLOG_PER_TOKEN_MAX 8
+#define QUERYLOG_IDLE_MS     30000 /* A reader expires this long after its last poll. */
+#define QUERYLOG_READERS_MAX 32
 
 struct querylog {
     struct dns_name domains[CONFIG_LIST_MAX]; /* the local domains, in lower case */
@@ -31,7 +30,7 @@ struct querylog_request {
 };
 
 /* Writes the object that rollcall-protocol(7) describes for QUERIES. Returns ERR_BADARG, ERR_NOPERM,
- * ERR_NOTFOUND if the cursor has expired or belongs to another request, ERR_LIMIT or ERR_NOMEM. */
+ * ERR_NOTFOUND if the cursor has expired or belongs to another request, or ERR_NOMEM. */
 int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct json *j, struct err *e) MUST_CHECK;
 /* Copies an entry to each reader whose filter matches. */
 void querylog_add(struct querylog *q, const struct query_entry *entry);

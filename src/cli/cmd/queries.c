@@ -1,8 +1,10 @@
 /* rollcall queries: streams or ranks DNS queries. Each node logs only its own queries, so the client polls all nodes of
  * a cluster and merges the replies. */
 #include <jansson.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/duration.h"
 #include "base/io/clock.h"
@@ -192,18 +194,23 @@ static int fetch(const struct query_view *v, struct query_source *s, struct err 
     return CLI_OK;
 }
 
-static int poll_sources(struct query_view *v)
+/* Reads one reply from each source. The last poll also reads the backlog that this reply reports. */
+static int poll_sources(struct query_view *v, bool is_last)
 {
     int status = CLI_OK;
     struct err e;
     for (struct query_source *s = v->sources; status == CLI_OK && s < v->sources + v->n_sources; s++) {
         if (clock_mono_ms() < s->retry_ms)
             continue;
-        if (fetch(v, s, &e) == CLI_OK) {
+        long long left = LLONG_MAX;
+        while (left > 0 && status == CLI_OK && fetch(v, s, &e) == CLI_OK) {
             s->retry_ms = 0;
             status = print_queries(v, s);
-            continue;
+            left -= (long long)json_array_size(json_object_get(s->last, "queries"));
+            left = is_last ? MIN(left, number_of(s->last, "backlog")) : 0;
         }
+        if (left <= 0 || status != CLI_OK)
+            continue;
         if (s->retry_ms == 0)
             cli_fail(CLI_OK, "queries at %s are missing: %s; retrying", s->options.server, e.text);
         s->retry_ms = clock_mono_ms() + RETRY_MS;
@@ -246,17 +253,16 @@ static int follow(struct query_view *v)
     int status = fetch(v, &v->sources[0], &e);
     if (status != CLI_OK)
         return status == CLI_REFUSED ? cli_fail(status, "%s", e.text) : cli_fail_err(&e);
-    status = poll_sources(v);
+    status = poll_sources(v, false);
     uint64_t end_ms = v->duration_ms > 0 ? clock_mono_ms() + v->duration_ms : UINT64_MAX;
     if (v->is_top) {
         (void)signals_block(); /* An interrupt ends the count early. */
         cli_fail(CLI_OK, "counting queries for %s", duration_format_approx(v->duration_ms, duration));
     }
-    while (status == CLI_OK && v->n_printed < v->count && clock_mono_ms() < end_ms) {
+    for (bool is_last = false; status == CLI_OK && v->n_printed < v->count && !is_last;) {
         uint64_t next_ms = clock_mono_ms() + (v->is_top ? TOP_POLL_MS : STREAM_POLL_MS);
-        if (signals_wait(next_ms < end_ms ? next_ms : end_ms) != 0)
-            end_ms = 0;
-        status = poll_sources(v);
+        is_last = signals_wait(MIN(next_ms, end_ms)) != 0 || clock_mono_ms() >= end_ms;
+        status = poll_sources(v, is_last);
     }
     return status;
 }

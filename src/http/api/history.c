@@ -57,7 +57,7 @@ enum http_outcome api_queries(struct http_call *call)
     if (top != NULL && top[0] != '\0')
         return http_fail(call, 400, "the top parameter takes no value");
     int rc = api_begin(call, &j) ? querylog_poll(call->server->querylog, &rq, &j, &e) : 0;
-    if (rc == ERR_LIMIT || rc == ERR_NOMEM)
+    if (rc == ERR_NOMEM)
         return http_fail(call, 503, "%s", e.text);
     return rc == 0 ? HTTP_RESPONDED : http_fail(call, rc == ERR_NOPERM ? 403 : 400, "%s", e.text);
 }

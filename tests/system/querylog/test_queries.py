@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 import subprocess
+import time
 
 import dns.message
 import pytest
@@ -114,6 +115,38 @@ def test_a_slow_reader_loses_counted_entries(server):
     while (reply := json.loads(s.call("QUERIES", "*", "CURSOR", cursor)))["queries"]:
         sent -= len(reply["queries"])
     assert reply["dropped"] == sent > 0
+
+
+def test_a_stream_prints_its_backlog_when_the_duration_ends(server):
+    s = server()
+    with queries([s], "--duration", "2s") as process:
+        s.query(WEB)
+        os.read(process.stdout.fileno(), 1000)
+        process.send_signal(signal.SIGSTOP)
+        sent = flood(s, until=lambda: True)
+        wait_until(lambda: counter(s, "entries") == sent + 1)
+        time.sleep(2)
+        process.send_signal(signal.SIGCONT)
+        assert len(output(process).splitlines()) == sent
+
+
+@pytest.mark.invariant
+def test_other_tokens_cannot_occupy_all_readers(server, tmp_path):
+    (tmp_path / "tokens").touch(0o600)
+    (tmp_path / "tokens").write_text("".join(f"{x} {x}-secret-1 read=web\n" for x in "abcdef"))
+    s = server(options={"access.tokens": tmp_path / "tokens"})
+
+    def poll(name, cursor=""):
+        status, _, body = ask(s, "GET", "/v1/queries?name=web" + cursor, token=name + "-secret-1")
+        assert status == 200, body
+        return "&cursor=" + json.loads(body)["cursor"]
+
+    first = poll("a")
+    for cursor in [poll("b") for _ in range(12)]:
+        poll("b", cursor)
+    for name in "bcde" * 10 + "f":
+        poll(name)
+    poll("a", first)
 
 
 def read_dnstap(path):

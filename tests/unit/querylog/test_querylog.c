@@ -60,7 +60,7 @@ static void readers_are_limited_and_expire(void **state)
     access_login(&client, NULL, NULL);
     for (uint64_t ms = 0; ms < 100; ms++)
         assert_int_equal(querylog_poll(&q, &(struct querylog_request){"*", false, NULL, &client, ms}, &j, &e), 0);
-    assert_int_equal(q.n_readers, QUERYLOG_PER_TOKEN_MAX);
+    assert_int_equal(q.n_readers, QUERYLOG_READERS_MAX);
     querylog_expire(&q, QUERYLOG_IDLE_MS + 98);
     assert_int_equal(q.n_readers, 1);
     querylog_expire(&q, UINT64_MAX);
