@@ -170,6 +170,7 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
                        "adding the first [script NAME], or [notify NAME] with a command, requires a restart: the "
                        "current sandbox does not allow running programs");
     }
+    server_fit_limits(s, in->config);
     int rc = modules_configure(&s->modules, in->config, e);
     if (rc != 0)
         return rc;

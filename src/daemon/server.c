@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -112,27 +113,42 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
 
 /* ── startup ── */
 
-/* Determines the number of workers and raises the descriptor limit to fit the configuration. */
+/* Limits each kind of connection to about `share` descriptors. Returns the number that they need together. */
+static uint64_t set_limits(struct module_env *env, const struct config *c, uint64_t share)
+{
+    env->registry_clients = (uint32_t)MIN(c->registry.clients, share);
+    env->http_clients = (uint32_t)MIN(http_config(c)->clients, share);
+    env->tcp_clients = (uint32_t)MIN(c->dns.tcp_clients, share / env->n_workers + 1);
+    env->max_probes = (uint32_t)MIN(health_config(c)->max_probes, share / FDS_PER_PROBE + 1);
+    uint64_t clients = env->registry_clients + env->http_clients;
+    return clients + ADMISSION_RESERVE(clients) + (uint64_t)env->n_workers * env->tcp_clients +
+           FDS_PER_PROBE * (uint64_t)env->max_probes;
+}
+
+/* Eviction protects clients only if each listener reaches its own limit before the process runs out of descriptors. */
+void server_fit_limits(struct server *s, const struct config *c)
+{
+    struct module_env *env = &s->env;
+    uint64_t wanted = set_limits(env, c, UINT32_MAX), used = wanted;
+    uint64_t required = RESERVED_FDS + wanted + IDLE_PROBES_MAX, limit = privileges_raise_files(required);
+    uint64_t available = limit - MIN(RESERVED_FDS, limit / 4), idle_min = MIN(IDLE_PROBES_MAX, limit / 8);
+    for (uint64_t share = available; share > 0 && used + idle_min > available; share -= share / 256 + 1)
+        used = set_limits(env, c, share);
+    if (env->probes == NULL) /* The first call, as root. The prober keeps this value. */
+        env->max_probe_connections = MIN(IDLE_PROBES_MAX, available - MIN(used, available));
+    else if (used < wanted)
+        log_event(LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(limit), "required", LOG_NUM(required),
+                  "registry_clients", LOG_NUM(env->registry_clients), "http_clients", LOG_NUM(env->http_clients),
+                  "tcp_clients", LOG_NUM(env->tcp_clients), "max_probes", LOG_NUM(env->max_probes), "reason",
+                  "connection limits were reduced to fit the open file limit; raise LimitNOFILE or ulimit -n", NULL);
+}
+
 static void size_resources(struct server *s)
 {
     const struct config *c = s->inputs->config;
     unsigned n_cpus = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
     s->env.n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
-    uint64_t clients = c->registry.clients + http_config(c)->clients;
-    uint64_t needed = RESERVED_FDS + clients + ADMISSION_RESERVE(clients) +
-                      (uint64_t)s->env.n_workers * c->dns.tcp_clients +
-                      FDS_PER_PROBE * (uint64_t)health_config(c)->max_probes;
-    uint64_t limit = privileges_raise_files(needed + IDLE_PROBES_MAX);
-    /* If the open file limit is low, idle probe connections may use half of it. This overcommits descriptors, but
-     * client connections rarely reach their limits. */
-    s->env.max_probe_connections =
-        limit >= needed + IDLE_PROBES_MAX || limit / 2 > IDLE_PROBES_MAX ? IDLE_PROBES_MAX : limit / 2;
-    if (limit < needed) {
-        log_event(
-            LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(limit), "required", LOG_NUM(needed), "reason",
-            "the open file limit is too low for the configured number of connections; raise LimitNOFILE or ulimit -n",
-            NULL);
-    }
+    server_fit_limits(s, c);
 }
 
 static int set_id(struct server *s)
@@ -162,7 +178,7 @@ static int make_core(struct server *s)
     if (answer_db_new(s->env.n_workers + 1, random_u64(), &s->env.answer_db) != 0 ||
         registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->env.registry) != 0 ||
         publisher_new(s->env.answer_db, s->env.registry, &s->env.publisher) != 0 ||
-        health_new(health_config(c)->max_probes, random_u64(), now_ms, &s->health) != 0 ||
+        health_new(s->env.max_probes, random_u64(), now_ms, &s->health) != 0 ||
         host_instances_new(s->env.host_cache, &s->host_instances) != 0 ||
         changelog_new(c->registry.history, revision, &s->changelog) != 0)
         return ERR_NOMEM;

@@ -63,6 +63,8 @@ int server_reload(struct server *s, struct err *e);
 /* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
 void server_reload_listen(struct server *s);
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
+/* Raises the open file limit to fit `c`, and sets the connection limits in s->env to fit the result. */
+void server_fit_limits(struct server *s, const struct config *c);
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */

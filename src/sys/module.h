@@ -74,6 +74,7 @@ struct module_env {
     const struct access_tokens *tokens; /* replaced together with `config` */
     const struct sockets *sockets;
     unsigned n_workers;
+    uint32_t registry_clients, http_clients, tcp_clients, max_probes; /* the options, fitted to the open file limit */
     size_t max_probe_connections; /* number of connections that may stay open between probes */
     struct ev_loop *loop;
     struct main_loop *main_loop;

@@ -52,7 +52,7 @@ def measure(args, folder, progress):
     target, server = Target(args.build), None
     progress.plan(args.seconds + 2 * interval_s)
     try:
-        server = servers.Rollcalld(args.build)
+        server = servers.Rollcalld(args.build, {"registry.clients": 100, "dns.tcp_clients": 10})
         check = f'"http://:{target.port}/ interval={interval_s}s timeout=2s"'
         servers.finish(servers.load(args.build, server.registry, "target", 0, count, 0, 0, target.port, "TTL", "24h",
                                     "CHECK", check))

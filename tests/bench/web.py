@@ -23,7 +23,7 @@ CONSUL = {"registrations": 191, "reads": 5800}  # requests per second of Consul 
 CONNECTIONS = 16
 INSTANCES = 10
 IDLE_S = 1.0
-RESERVED_FILES = 100  # file descriptors that the server needs for other purposes
+RESERVED_FILES = 1200  # file descriptors that the server needs for other purposes
 SLICES = 8  # pairs of DNS measurements per round
 
 
@@ -39,6 +39,7 @@ class Bench:
     def start(self):
         clients = 2 * self.args.services + 100
         self.open.append(servers.Rollcalld(self.args.build, {
+            "registry.clients": 100, "dns.tcp_clients": 10, "health.max_probes": 10,
             "http.listen": "127.0.0.1:0", "http.clients": clients, "http.clients_per_address": clients}))
         self.fill(self.open[-1])
         return self.open[-1]
@@ -138,7 +139,7 @@ def url(server, path):
 def max_watchers(wanted):
     """Limits the number of pairs of a blocking query and an event stream to what RLIMIT_NOFILE allows."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    return wanted if most == resource.RLIM_INFINITY else min(wanted, (most - RESERVED_FILES) // 2)
+    return wanted if most == resource.RLIM_INFINITY else min(wanted, (most - RESERVED_FILES) * 3 // 8)
 
 
 def finish(load):

@@ -183,7 +183,7 @@ static int configure(void *self, const struct config *c, struct err *e)
 {
     struct probes *p = self;
     p->guard.config = *health_config(c);
-    health_set_max_probes(p->health, health_config(c)->max_probes);
+    health_set_max_probes(p->health, p->env->max_probes);
     return prober_set_scripts(p->prober, c->scripts, c->n_scripts, e);
 }
 

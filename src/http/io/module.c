@@ -79,7 +79,7 @@ static void reloaded(void *self, const void *files)
         s->tls = (struct httpd_tls *)(uintptr_t)files;
         httpd_set_tls(s->httpd, s->tls);
     }
-    httpd_configure(s->httpd, s->env->config, s->env->tokens);
+    httpd_configure(s->httpd, s->env);
 }
 
 static int start(void *self, struct module_env *env, const void *files, struct err *e)

@@ -254,16 +254,17 @@ void httpd_free(struct httpd *h)
     free(h);
 }
 
-void httpd_configure(struct httpd *h, const struct config *c, const struct access_tokens *tokens)
+void httpd_configure(struct httpd *h, const struct module_env *env)
 {
+    const struct config *c = env->config;
     h->config = http_config(c);
-    h->admission.limit = h->config->clients;
+    h->admission.limit = env->http_clients;
     h->admission.source_limit = h->config->clients_per_address;
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
     h->server.datacenter = h->config->datacenter;
-    h->server.tokens = tokens;
+    h->server.tokens = env->tokens;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_reauthorize(exchange);
 }

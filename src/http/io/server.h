@@ -44,7 +44,7 @@ void httpd_free(struct httpd *h);
 /* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. Returns 0 or ERR_NOMEM. */
 int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
 /* Applies a configuration and tokens, both borrowed. Connections stay open; waiting requests are reauthorized. */
-void httpd_configure(struct httpd *h, const struct config *c, const struct access_tokens *tokens);
+void httpd_configure(struct httpd *h, const struct module_env *env);
 
 /* While paused, the server accepts no connections and queues new requests instead of running them. */
 void httpd_pause(struct httpd *h, bool is_paused);

@@ -96,7 +96,7 @@ static void reloaded(void *self, const void *files)
     struct protocol_state *p = self;
     const struct config *c = p->env->config;
     const struct protocol_limits limits = {
-        .clients = c->registry.clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
+        .clients = p->env->registry_clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
     protocol_server_configure(p->server, &limits, &c->registry.options, p->env->tokens);
     p->tls = (struct tls *)(uintptr_t)files;
     p->env->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;

@@ -2,6 +2,8 @@
 
 import http.client
 import json
+import os
+import signal
 import socket
 
 import pytest
@@ -94,4 +96,23 @@ def test_floods_do_not_affect_a_writer(server, pki, tmp_path, name, token):
         assert all(at.request(sock, token, True) for sock in victims), kind
         wait_until(lambda: sum(map(is_open, held)) + len(victims) <= LIMIT + RESERVE, what=f"the limit holds: {kind}")
     for sock in victims + held:
+        sock.close()
+
+
+def test_floods_at_a_low_open_file_limit(server):
+    no_raising = ("setpriv", "--bounding-set=-sys_resource") if os.geteuid() == 0 else ()
+    s = server(through=(*no_raising, "prlimit", "--nofile=256"),
+               options={"server.workers": 1, "dns.tcp_clients_per_address": 1000})
+    s.wait_log("file_limit_low")
+    s.process.send_signal(signal.SIGHUP)
+    s.wait_log("reloaded")
+    held = []
+    for listener in "dns", "registry", "http":
+        held += [socket.create_connection(split_address(s.ready[listener][0])) for _ in range(256)]
+    wait_until(lambda: sum(map(is_open, held)) < 256)
+    for at in Interface(s, "http", None), Interface(s, "tcp", None):
+        held.append(at.connect())
+        assert at.request(held[-1], None, True)
+    assert s.query("web.service.local", tcp=True).answer
+    for sock in held:
         sock.close()

@@ -292,9 +292,9 @@ def many_descriptors():
 
 def test_ten_thousand_idle_connections(server, many_descriptors):
     n = 10000
-    if many_descriptors < n + 200:
+    if many_descriptors < 1.7 * n:
         pytest.skip(f"only {many_descriptors} file descriptors are allowed")
-    s = server(options={"registry.clients": n + 10}, env=MEASURED)
+    s = server(options={"registry.clients": n + 10, "dns.tcp_clients": 10, "health.max_probes": 10}, env=MEASURED)
     before = resident_kb(s.pid)
     idle = []
     try:
