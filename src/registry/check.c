@@ -99,12 +99,14 @@ const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
 }
 
 /* Initials are omitted where their case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES
- * and a local firewall rule as EPERM. A false match costs only a confirmation. */
+ * and a local firewall rule as EPERM. */
 bool check_output_is_unreachable(const char *output)
 {
     static const char *const signs[] = {"timeout",          "timed out",    "no response",    "route to host",
                                         "unreachable",      "is down",      "cannot resolve", "nvalid argument",
                                         "ermission denied", "not permitted"};
+    char text[CHECK_OUTPUT_MAX];
+    output = check_output_public(output, text); /* The target's own words say nothing about the network. */
     for (size_t i = 0; output != NULL && i < sizeof(signs) / sizeof(signs[0]); i++)
         if (strstr(output, signs[i]) != NULL)
             return true;

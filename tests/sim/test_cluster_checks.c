@@ -20,6 +20,7 @@ struct fixture {
         cut[NODES_MAX]; /* Backends that time out, refuse connections, or are cut off from a node. */
     unsigned required;  /* Backends that no node may drop even briefly. */
     unsigned n_probes[NODES_MAX];
+    const char *refusal; /* Probe output of a refusing backend. */
 };
 
 static const char *on_probe(void *arg, const struct node *n, const struct probe_job *job)
@@ -27,7 +28,7 @@ static const char *on_probe(void *arg, const struct node *n, const struct probe_
     struct fixture *f = arg;
     unsigned bit = 1U << (job->desc->port - 1);
     f->n_probes[n->index]++;
-    return (f->dead | f->cut[n->index]) & bit ? PROBE_TIMEOUT : f->refusing & bit ? "connection refused" : NULL;
+    return (f->dead | f->cut[n->index]) & bit ? PROBE_TIMEOUT : f->refusing & bit ? f->refusal : NULL;
 }
 
 static void on_change(void *arg, struct node *n, const struct effect *x)
@@ -106,6 +107,8 @@ static void healthy_and_refusing_backends_cause_no_messages(struct fixture *f)
     uint64_t n_calls = f->t.nodes.n_peer_calls;
     begin(f, PLAIN);
     f->refusing = 1;
+    must(serves_after(f, 20, ALL - 1) && f->t.nodes.n_peer_calls == n_calls);
+    f->refusal = "HTTP 504: upstream timeout";
     must(serves_after(f, 20, ALL - 1) && f->t.nodes.n_peer_calls == n_calls);
 }
 
@@ -307,6 +310,7 @@ int main(int argc, char **argv)
         for (size_t k = 0; k < sizeof(scenarios) / sizeof(scenarios[0]); k++) {
             struct fixture *f = calloc(1, sizeof(*f));
             must(f != NULL);
+            f->refusal = "connection refused";
             o.n_nodes = scenarios[k] == large_cluster ? NODES_MAX : N_NODES;
             simulation_init(&f->t, &o, seed);
             f->t.nodes.registry.allow_permanent = true;
