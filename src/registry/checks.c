@@ -116,7 +116,10 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
 
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
 {
-    return i->is_draining || i->state == STATE_LOST ? i->state : entry_health(entry_of(i), now_ms);
+    const struct entry *e = entry_of(i);
+    if (i->is_draining || i->state == STATE_LOST)
+        return i->state;
+    return checks_due_ms(e) <= now_ms ? STATE_CRITICAL : entry_health(e, now_ms); /* No timer runs during a pause. */
 }
 
 bool instance_is_movable(struct instance *i, uint64_t now_ms)
@@ -260,9 +263,10 @@ static int copy_notes(const char *note, size_t n, char ***out)
 static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
                              uint64_t now_ms)
 {
-    char **notes;
-    int rc = copy_notes(note, count_ttl_due(e, s), &notes);
-    if (rc != 0)
+    char **notes = NULL;
+    size_t n = count_ttl_due(e, s);
+    int rc = n > 0 ? copy_notes(note, n, &notes) : 0;
+    if (rc != 0 || n == 0)
         return rc;
     bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
@@ -296,9 +300,12 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
 int checks_expire(struct entry *e, uint64_t now_ms)
 {
     const struct ttl_selection due = {0, SIZE_MAX, now_ms};
-    return count_ttl_due(e, due) == 0
-               ? 0
-               : update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+    return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+}
+
+int report_apply(const struct op *op, uint64_t now_ms)
+{
+    return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
 }
 
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -317,7 +324,7 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
                     "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
                     e->pub.desc->id);
     } else {
-        int rc = update_ttl_checks(e, reported, op->status, op->note, now_ms);
+        int rc = report_apply(op, now_ms);
         if (rc != 0)
             return rc;
         op->state = flap_next_state(r, e, now_ms);

@@ -298,6 +298,7 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
 int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int report_apply(const struct op *op, uint64_t now_ms) MUST_CHECK; /* Updates only the local TTL checks, if any. */
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* Each of these handles the commit or failure of one kind of write. They cannot fail. */

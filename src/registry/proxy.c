@@ -95,6 +95,20 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     return 1;
 }
 
+/* A REPORT still reaches the owner's checks, for the overlay. A paused owner does not acknowledge it, because another
+ * node may have adopted the instance, and the client must then report there. */
+static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    const struct entry *e = op->entry;
+    bool is_report = op->cause == OP_REPORT && entry_is_registered(e);
+    if (is_report && e->pub.owner != NULL && !op->is_proxied && op->n_tries == 0 && now_ms - op->since_ms <= WAIT_MS) {
+        op_persist(r, op, STORE_PROXY, out);
+        return 1;
+    }
+    int rc = is_report ? report_apply(op, now_ms) : 0;
+    return rc != 0 ? rc : reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+}
+
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -103,7 +117,7 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     if (op->cause == OP_ADOPT || op->cause == OP_STRAND)
         return adopt(r, op, now_ms, out);
     if (r->is_paused)
-        return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+        return start_paused(r, op, now_ms, out);
     if (op->n_tries > TRIES_MAX)
         return reject(r, op, ERR_UNAVAILABLE, "the cluster nodes do not agree on this instance's owner yet; try again",
                       out);

@@ -297,7 +297,8 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);
     }
-    extend_ttl_checks(r, e);
+    if (e->pub.state != STATE_CRITICAL) /* An instance that the overlay has filtered needs a REPORT to return. */
+        extend_ttl_checks(r, e);
 }
 
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)

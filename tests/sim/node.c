@@ -159,7 +159,8 @@ static void end_iteration(struct vtimer *t)
 void node_submit(struct node *n, const struct event *ev)
 {
     must(n->is_up && n->is_in_iteration);
-    n->all->callbacks.request(n->all->callbacks.arg, n, ev);
+    if (n->all->callbacks.request != NULL)
+        n->all->callbacks.request(n->all->callbacks.arg, n, ev);
     core_event(n->core, ev, &n->time);
 }
 

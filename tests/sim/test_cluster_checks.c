@@ -247,6 +247,35 @@ static void the_owner_restarts(struct fixture *f)
     must(serves_after(f, RESUME_S, ALL));
 }
 
+/* Backend k reports to node k every second. From `settled_s` on, all nodes must serve exactly these backends. */
+static void report_for(struct fixture *f, unsigned seconds, unsigned settled_s, unsigned backends)
+{
+    for (unsigned s = 1; s <= seconds; s++) {
+        for (unsigned k = 0; k < N_BACKENDS; k++) {
+            struct node *n = f->t.nodes.node[k % N_NODES];
+            struct event ev = {.type = EVENT_REPORT, .service = "web", .id = (char[]){(char)('1' + k), 0}};
+            ev.u.report.status = CHECK_PASSING;
+            n->host.on_wake(&n->host);
+            if (backends & 1U << k)
+                core_event(n->core, &ev, &n->time);
+        }
+        must(serves_after(f, 1, backends) || s < settled_s);
+    }
+}
+
+static void ttl_checks_during_an_outage(struct fixture *f)
+{
+    register_all(f, "ttl 5s");
+    report_for(f, 4, 4, ALL);
+    f->required = ALL - 3;
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    report_for(f, 15, DETECT_S, ALL - 3);
+    report_for(f, 5, 2, ALL - 1);
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    report_for(f, RESUME_S, 0, ALL - 1);
+    must(view(f, 1).overlaid == 0);
+}
+
 static void one_node_loses_etcd(struct fixture *f)
 {
     begin(f, PLAIN);
@@ -299,6 +328,7 @@ int main(int argc, char **argv)
         partition_and_lost_messages_during_an_outage,
         the_owner_dies,
         the_owner_restarts,
+        ttl_checks_during_an_outage,
         one_node_loses_etcd,
         watchers_keep_their_history,
         large_cluster,
