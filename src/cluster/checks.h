@@ -54,6 +54,8 @@ void confirm_verdict(struct cluster *c, const struct proxy_request *q);
 void confirm_begin(struct cluster *c);
 
 void overlay_receive(struct cluster *c, struct node *from, const struct proxy_request *q);
+/* Returns true, and records the result, if the snapshot has a failure of the instance that is more recent than `r`. */
+bool overlay_restore(struct cluster *c, const char *path, const struct store_record *r);
 void overlay_begin(struct cluster *c);
 
 #endif

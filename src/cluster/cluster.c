@@ -344,6 +344,7 @@ void cluster_status(const struct cluster *c, struct cluster_status *out)
     *out = c->counts;
     out->is_fresh = !c->is_paused;
     out->is_stale = cluster_is_stale(c);
+    out->applied_revision = c->replica.needs_resync ? 0 : epoch_public(c, updates_delivered(c), SIZE_MAX);
     out->is_full = c->full_ms != 0;
     out->age_ms = c->fresh_ms != 0 ? c->now_ms - c->fresh_ms : UINT64_MAX;
     out->etcd_revision = c->newest > c->received ? c->newest : c->received;

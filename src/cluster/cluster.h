@@ -97,7 +97,7 @@ bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms);
 bool cluster_may_preload(const struct cluster *c);
 /* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
  * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
-int cluster_preload(struct cluster *c, const struct store_record *saved) MUST_CHECK;
+int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
 
 /* Returns true once the initial load from etcd is complete, so that queries can be answered. */
 bool cluster_is_ready(const struct cluster *c);
@@ -129,6 +129,7 @@ struct cluster_node {
 /* Current state and counters of this node, as filled in by cluster_status(). */
 struct cluster_status {
     bool is_fresh, is_stale;
+    uint64_t applied_revision;  /* The registry has all writes up to this public revision. 0 during a resync. */
     bool is_full;               /* etcd rejects writes for lack of space. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */

@@ -211,7 +211,7 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
 
 /* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
  * sees a remote owner, so it runs neither a lease nor checks. */
-int cluster_preload(struct cluster *c, const struct store_record *saved)
+int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision)
 {
     char path[RECORD_PATH_MAX];
     if (saved->desc == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
@@ -219,7 +219,12 @@ int cluster_preload(struct cluster *c, const struct store_record *saved)
     struct store_record update = *saved;
     update.owner = &c->self->owner;
     (void)record_path(saved->service, saved->id, path);
-    return key_find_or_add(c, path) != NULL ? updates_add(c, path, &update, 0, 1) : ERR_NOMEM;
+    struct key *k = key_find_or_add(c, path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    k->was_critical = saved->state == STATE_CRITICAL;
+    c->snapshot_revision = snapshot_revision;
+    return updates_add(c, path, &update, 0, 1);
 }
 
 bool cluster_may_preload(const struct cluster *c)

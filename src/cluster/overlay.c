@@ -26,23 +26,24 @@ static bool is_newer(uint64_t revision, uint64_t than)
     return revision / TXN_POSITIONS > than / TXN_POSITIONS;
 }
 
-static struct overlay_result *find(const struct cluster *c, const struct instance *i, char path[RECORD_PATH_MAX])
+static struct overlay_result *find(const struct cluster *c, const char *service, const char *id,
+                                   char path[RECORD_PATH_MAX])
 {
-    (void)record_path(i->service->name, i->desc->id, path);
+    (void)record_path(service, id, path);
     return map_entry(find_named(c, &c->checks->results, path, offsetof(struct overlay_result, path)), 0);
 }
 
 static const struct overlay_result *find_valid(const struct cluster *c, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
-    const struct overlay_result *r = c->checks->results.len > 0 ? find(c, i, path) : NULL;
+    const struct overlay_result *r = c->checks->results.len > 0 ? find(c, i->service->name, i->desc->id, path) : NULL;
     return r != NULL && !is_newer(i->revision, r->revision) ? r : NULL;
 }
 
-static void record(struct cluster *c, const struct instance *i, const struct proxy_request *q)
+static void record(struct cluster *c, const struct proxy_request *q)
 {
     char path[RECORD_PATH_MAX];
-    struct overlay_result *r = find(c, i, path);
+    struct overlay_result *r = find(c, q->service, q->id, path);
     if (r == NULL && (r = calloc(1, sizeof(*r) + strlen(path) + 1)) != NULL)
         map_insert(&c->checks->results, &r->node, cluster_hash(c, strcpy(r->path, path)));
     if (r == NULL || is_newer(r->revision, q->value))
@@ -51,6 +52,16 @@ static void record(struct cluster *c, const struct instance *i, const struct pro
     r->status = q->status;
     r->received_ms = c->now_ms;
     (void)due_in(c, SCAN_MS);
+}
+
+bool overlay_restore(struct cluster *c, const char *path, const struct store_record *r)
+{
+    const struct key *k = r->revision <= c->snapshot_revision ? key_find(c, path) : NULL;
+    if (k == NULL || !k->was_critical || c->checks == NULL || !instance_state_is_served(r->state))
+        return false;
+    const struct proxy_request q = {.service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
+    record(c, &q);
+    return true;
 }
 
 static void send_revision(struct cluster *c, const struct node *to, enum peer_kind kind, uint64_t revision)
@@ -88,7 +99,7 @@ void overlay_receive(struct cluster *c, struct node *from, const struct proxy_re
         from->behind_until_ms = c->checks->behind_until_ms = c->now_ms + 3 * REFRESH_MS;
         cluster_wake(c);
     } else if (i != NULL) {
-        record(c, i, q);
+        record(c, q);
     }
 }
 
@@ -123,7 +134,7 @@ static void announce(struct cluster *c, struct instance *i)
     bool has_changed = r != NULL ? r->status != q.status : is_unsaved;
     bool is_for_all = has_changed || (r != NULL && h->is_refresh);
     if (is_unsaved || has_changed)
-        record(c, i, &q);
+        record(c, &q);
     if (!is_for_all && !h->is_refresh && i->revision <= h->scanned_revision)
         return;
     LIST_FOR_EACH (const struct node, n, &c->nodes, link) {

@@ -92,6 +92,7 @@ struct key {
     bool is_inherited;    /* Owned under this node's name, but delivered before this process held the node key. */
     bool is_imported;     /* Another node wrote it as an imported instance, which has no renewals or client session. */
     bool is_lost;         /* Missing from etcd after etcd was replaced or restored. */
+    bool was_critical;    /* In the snapshot that was loaded at startup. */
     enum key_binding binding;
     uint8_t position; /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];
@@ -280,6 +281,7 @@ struct cluster {
     struct leader leader;
     struct audit audit;
     struct cluster_checks *checks; /* NULL until cluster_run_checks. */
+    uint64_t snapshot_revision;    /* See cluster_preload. */
     struct members members;
     struct cluster_kv kv;
     struct record_reader reader;

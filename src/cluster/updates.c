@@ -5,7 +5,7 @@
  * never sent after an event that conflicts with it.
  *
  * If an event cannot be queued for lack of memory, the caller triggers a resync. */
-#include "cluster/private.h"
+#include "cluster/checks.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -109,6 +109,7 @@ int updates_add(struct cluster *c, const char *path, const struct store_record *
     i->record.actor = i->actor;
     i->record.desc = r->desc != NULL ? spec_ref(r->desc) : NULL;
     i->update.revision = i->record.revision = epoch_public(c, revision, position);
+    i->record.has_failed_since = overlay_restore(c, path, &i->record);
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
     i->revision = c->replica.needs_resync ? c->replica.revision : revision;
     list_push(&c->events, &i->link);

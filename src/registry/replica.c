@@ -102,12 +102,20 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
     } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
         if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE))
-            checks_restore(e->pub.checks, (enum instance_state)c->rec->state);
+            checks_restore(e->pub.checks,
+                           c->rec->has_failed_since ? STATE_CRITICAL : (enum instance_state)c->rec->state);
     } else if (was_down && instance_n_checks(&e->pub) > 0) { /* A suspended process has only outdated results. */
         checks_restore(e->pub.checks, STATE_STARTING);
         e->pub.checks->epoch = ++r->next_epoch;
     }
     entry_set_owner(e, c->rec->owner);
+}
+
+static void set_overlay(struct registry *r, struct entry *e, enum instance_state state)
+{
+    enum instance_state stored = instance_stored_state(&e->pub);
+    entry_set_state(r, e, state);
+    e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
 }
 
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
@@ -122,6 +130,8 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     e->pub.is_draining = c->rec->is_draining;
     e->pub.has_passed = c->rec->has_passed;
     entry_set_state(r, e, (enum instance_state)c->rec->state);
+    if (c->rec->has_failed_since)
+        set_overlay(r, e, STATE_CRITICAL);
     enum change_kind kind = old_desc == NULL ? CHANGE_REGISTERED : c->is_same ? CHANGE_STATE : CHANGE_REPLACED;
     struct effect *change = change_add(r, out, e, kind, old);
     change->u.change.old_desc = old_desc;
@@ -249,10 +259,9 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     int rc = effects_reserve(out, 2, 0);
     if (rc != 0 || i == NULL)
         return rc;
-    enum instance_state old = i->state, stored = instance_stored_state(i);
+    enum instance_state old = i->state;
     uint64_t revision = i->revision;
-    entry_set_state(r, entry_of(i), ev->u.overlay);
-    i->overlaid = i->state != stored ? stored : STATE_NONE;
+    set_overlay(r, entry_of(i), ev->u.overlay);
     r->overlay_revision = ++r->revision;
     change_add(r, out, entry_of(i), CHANGE_STATE, old);
     i->revision = revision;

@@ -106,10 +106,11 @@ struct store_record {
     uint64_t downtime_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t revision;   /* Revision of the write that produced this record. */
-    struct owner *owner; /* The node that owns the lease, or NULL for this node. */
-    uint8_t reason;      /* For a deletion: its cause, as an enum change_kind. */
-    bool has_passed;     /* The value of instance->has_passed on the writing node. */
+    uint64_t revision;     /* Revision of the write that produced this record. */
+    struct owner *owner;   /* The node that owns the lease, or NULL for this node. */
+    uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
+    bool has_passed;       /* The value of instance->has_passed on the writing node. */
+    bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
     const char *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };

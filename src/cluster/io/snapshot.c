@@ -40,9 +40,10 @@ int node_snapshot_init(struct local_node *n)
 
 /* ── loading ── */
 
-static int preload(const struct store_record *rec, void *cluster)
+static int preload(const struct store_record *rec, void *arg)
 {
-    return cluster_preload(cluster, rec);
+    struct local_node *n = arg;
+    return cluster_preload(n->cluster, rec, n->snapshot.file.revision);
 }
 
 static void log_unusable(const char *reason)
@@ -56,7 +57,7 @@ static void load(struct local_node *n)
     struct local_snapshot *s = &n->snapshot;
     struct err e = {0};
     s->was_read = true;
-    if (sqlite_copy_read(&s->file, n->config->snapshot_max_age_ms, preload, n->cluster, &e) != 0) {
+    if (sqlite_copy_read(&s->file, n->config->snapshot_max_age_ms, preload, n, &e) != 0) {
         log_unusable(e.text);
         return;
     }
@@ -89,6 +90,7 @@ static void begin_save(struct local_node *n)
     if (n->env->is_joining || n->env->upgrade != UPGRADE_NONE || st.age_ms == UINT64_MAX)
         return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
     s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
+    s->file.revision = st.applied_revision;
     s->has_changes = false;
     s->error.code = 0;
     s->stage = SAVE_COLLECTING;

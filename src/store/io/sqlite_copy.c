@@ -51,8 +51,9 @@ static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sql
     struct buf text = {0};
     sqlite3_stmt *s = NULL;
     snprintf(begin, sizeof(begin),
-             "BEGIN; UPDATE registry SET id = %" PRId64 "; INSERT INTO server VALUES (1, %" PRIu64 ", '', 0, 0)",
-             (int64_t)c->source, c->wall_ms);
+             "BEGIN; UPDATE registry SET id = %" PRId64 "; INSERT INTO server VALUES (1, %" PRIu64 ", '', 0, %" PRId64
+             ")",
+             (int64_t)c->source, c->wall_ms, (int64_t)c->revision);
     int rc = sqlite3_exec(db, begin, NULL, NULL, NULL);
     if (rc == SQLITE_OK)
         rc = sqlite3_prepare_v2(db, "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", -1, &s, NULL);
@@ -101,9 +102,11 @@ int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row 
 static int read_header(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
 {
     sqlite3_stmt *s;
-    bool is_same = sqlite3_prepare_v2(db, "SELECT r.id, alive_ms FROM registry r, server", -1, &s, NULL) == SQLITE_OK &&
-                   sqlite3_step(s) == SQLITE_ROW && (uint64_t)sqlite3_column_int64(s, 0) == c->source;
+    bool is_same =
+        sqlite3_prepare_v2(db, "SELECT r.id, alive_ms, revision FROM registry r, server", -1, &s, NULL) == SQLITE_OK &&
+        sqlite3_step(s) == SQLITE_ROW && (uint64_t)sqlite3_column_int64(s, 0) == c->source;
     c->wall_ms = is_same ? (uint64_t)sqlite3_column_int64(s, 1) : 0;
+    c->revision = is_same ? (uint64_t)sqlite3_column_int64(s, 2) : 0;
     sqlite3_finalize(s);
     uint64_t now_ms = clock_wall_us() / 1000;
     if (!is_same)

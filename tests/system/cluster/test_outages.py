@@ -87,6 +87,38 @@ def test_other_clients_do_not_hide_an_etcd_restore(cluster, tmp_path):
     c.wait_answer("web", addresses)
 
 
+def test_a_restart_keeps_the_failures_that_etcd_lacks(cluster, tmp_path):
+    c = cluster(nodes=0)
+    owner, peer = nodes = [add_node(c, name, tmp_path) for name in "ab"]
+    for node in nodes:
+        launch_until(node, "event=ready")
+    client = redis.Redis(port=int(re.search(r"event=joining .*address=\S+:(\d+)", owner.log())[1]))
+    for n in (1, 2):
+        client.execute_command("REGISTER", "web", f"10.0.0.{n}", 80, "ID", f"i{n}", "TTL", 0, "CHECK", "ttl 1h")
+        client.execute_command("REPORT", "web", f"i{n}", "passing")
+    wait_until(lambda: len(peer.ask(peer.name("all", "web"), "A")) == 2)
+    c.etcd.members[0].kill()
+    with pytest.raises(redis.ResponseError, match="UNAVAILABLE"):
+        client.execute_command("REPORT", "web", "i1", "critical")
+    client.close()
+
+    def is_filtered():
+        return all(node.ask(node.name("all", "web"), "A") == ["10.0.0.2"] for node in nodes)
+
+    def is_stored():
+        assert is_filtered()
+        return "critical" in c.etcd.ctl("get", "/rollcall/instances/web/i1")
+
+    wait_until(is_filtered)
+    for node in nodes:
+        node.stop()
+        launch_until(node, "event=snapshot_loaded")
+    wait_until(is_filtered)
+    c.etcd.members[0].start()
+    c.etcd.wait_healthy()
+    wait_until(is_stored)
+
+
 def random_options(rng):
     """Returns options of REGISTER. All checks stay on this host."""
     text = rng.choice(["v", "", "two words", 'a"b\\c', "k=v", "grüß"])
