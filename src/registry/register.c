@@ -380,7 +380,7 @@ static bool is_other_instance(const struct entry *e, const struct instance_spec 
 /* Hosts that import the same service file would otherwise replace each other's instances. */
 static bool is_on_other_host(const struct entry *e, const struct instance_spec *desc)
 {
-    return entry_is_registered(e) && e->pub.owner != NULL && e->pub.owner->is_live && spec_is_bound(e->pub.desc) &&
+    return entry_is_registered(e) && e->pub.owner != NULL && !e->pub.owner->is_down && spec_is_bound(e->pub.desc) &&
            spec_is_bound(desc) && !spec_same_endpoint(e->pub.desc, desc) &&
            texts_differ(e->pub.owner->name, attribute_text(desc, ATTRIBUTE_NODE));
 }

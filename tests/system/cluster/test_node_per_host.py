@@ -197,6 +197,10 @@ def test_scope_of_ids(fleet):
     fleet[0].call("REGISTER", "db", ADDRESSES[0], 1, "ID", "x", "TTL", 0)
     refused = fleet[1].cli("register", "db", ADDRESSES[1], 1, "--id=x", "--ttl=0", check=False)
     assert "in use on node host0" in refused.stderr
+    fleet[0].stop()
+    fleet[1].wait_log("event=node_left node=host0")
+    refused = fleet[1].cli("register", "db", ADDRESSES[1], 1, "--id=x", "--ttl=0", check=False)
+    assert "in use on node host0" in refused.stderr, "the node may only be restarting"
 
 
 def test_nodes_are_listed_backed_up_and_removed(fleet):
