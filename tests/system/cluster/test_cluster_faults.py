@@ -20,7 +20,6 @@ FAULTS_S = 10
 CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
 FAILURE_KINDS = (("backends",), ("outage",), ("node", "host", "isolated", "pair", "member", "restore"))
-ATTEMPTS = 3
 
 
 def skip_reason():
@@ -47,17 +46,18 @@ def test_fault_schedule_violates_no_invariant(runs, number):
 
 
 def judged_run(kinds):
-    """Runs one failure of these kinds. Machine load can make DNS late, so such a run is repeated; a defect fails every
-    attempt. A run with any other violation is final."""
+    """Runs one failure of these kinds. Machine load can make DNS late, so contrib/test repeats such a run and reports
+    the retry. A run with any other violation is final."""
     only = [f"--only={name}" for name, (_, kind, _) in cluster_failures.FAULTS.items() if kind in kinds]
-    for _ in range(ATTEMPTS):
-        seen = cluster_failures.run(SEED, 0, *only)
-        if not seen["violations"] or seen["violations"] != seen.get("wrong answers"):
-            break
+    seen = cluster_failures.run(SEED, 0, *only)
+    if seen["violations"] and seen["violations"] == seen.get("wrong answers") and "TESTS_TWICE" in os.environ:
+        with open(f"{os.environ['TESTS_TWICE']}/fault schedule ({kinds[0]}).log", "a", encoding="utf-8") as log:
+            print(*seen["violations"], sep="\n", file=log)
+        return cluster_failures.run(SEED, 0, *only)
     return seen
 
 
-@pytest.mark.seconds(ATTEMPTS * TIMEOUT_S)
+@pytest.mark.seconds(2 * TIMEOUT_S)
 def test_dns_matches_the_backends_under_single_failures():
     if reason := skip_reason():
         pytest.skip(reason)
