@@ -51,7 +51,9 @@ static int handle_error(struct keepalive *k, struct reply *r)
     bool is_transient = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
     if (!is_transient || (reply_is_unavailable(r) && client_server_count(&k->client) > 1))
         client_failover(&k->client);
-    int status = is_transient || k->never_fails ? schedule_retry(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
+    bool is_invalid = !k->was_registered && strncmp(r->text, "BADARG", 6) == 0;
+    int status = is_transient || (k->never_fails && !is_invalid) ? schedule_retry(k, r->text)
+                                                                 : cli_fail(CLI_REFUSED, "%s", r->text);
     reply_fini(r);
     return status;
 }

@@ -34,7 +34,7 @@ struct keepalive {
     char id[KEEPALIVE_ID_MAX];
     char reason[ERR_TEXT_MAX]; /* the last failure that was printed */
     /* The caller may set these after keepalive_init. */
-    bool never_fails;    /* retry even if the first registration is rejected */
+    bool never_fails;    /* retry even if the first registration is rejected, unless it is invalid */
     char *local_address; /* receives the connection's local address before the first registration */
 };
 

@@ -6,8 +6,8 @@
  *                                        drain ──► wait for DNS caches ──► forward the signal ──► child exits
  *
  * The child may exit at any time, even before its port opens. If the server is unreachable or rejects the
- * registration, the child keeps running and the registration is retried (cli/keepalive.c). If the port never opens, the
- * child is terminated and the command fails. */
+ * registration, the child keeps running and the registration is retried (cli/keepalive.c). If the port never opens or
+ * the first registration is invalid, the child is terminated and the command fails. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -183,17 +183,19 @@ static int wait_for_port(struct run *r)
 }
 
 /* Keeps the instance registered and handles signals until the child exits. */
-static void supervise(struct run *r)
+static int supervise(struct run *r)
 {
     while (!r->child.has_exited) {
-        if (r->stop_signal == 0)
-            (void)keepalive_step(&r->keepalive);
+        int status = r->stop_signal == 0 ? keepalive_step(&r->keepalive) : CLI_OK;
+        if (status != CLI_OK)
+            return status;
         handle_signal(r, signals_wait(clock_earlier(r->keepalive.next_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;
         }
     }
+    return CLI_OK;
 }
 
 /* Without --address, uses the local address of a connection to the server, which needs no credentials. */
@@ -237,8 +239,8 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     find_local_address(&r);
     status = wait_for_port(&r);
     if (status == CLI_OK)
-        supervise(&r);
-    else
+        status = supervise(&r);
+    if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */

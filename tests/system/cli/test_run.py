@@ -170,12 +170,11 @@ def test_signal_before_the_port_is_open(server):
         assert cli.terminate() == 0
 
 
-def test_rejected_registration_leaves_the_child_running(server):
+def test_rejected_registration_terminates_the_child(server):
     s = server()
     with run(s, "--weight", "many", "--wait-port", "0", program=["sleep", "60"]) as cli:
-        cli.wait_error("; retrying")
+        assert cli.end() == 1
         assert "BADARG" in cli.stderr()
-        assert cli.end(signal.SIGINT) == 128 + signal.SIGINT
 
 
 def test_child_runs_without_a_server(server):
