@@ -248,7 +248,8 @@ bool access_allows(const struct access_client *c, enum access_right right, const
         return right == RIGHT_NONE;
     if (t->is_admin || (right != RIGHT_READ && right != RIGHT_WRITE))
         return t->is_admin || right != RIGHT_ADMIN;
-    label_fold(service != NULL && strlen(service) <= SERVICE_NAME_MAX ? service : "*", folded);
+    bool is_one = service != NULL && strlen(service) <= SERVICE_NAME_MAX && !service_name_is_internal(service);
+    label_fold(is_one ? service : "*", folded);
     for (size_t i = 0; i < t->n; i++) {
         const struct pattern *p = &t->patterns[i];
         bool matches = p->is_prefix ? strncmp(p->text, folded, strlen(p->text)) == 0 : strcmp(p->text, folded) == 0;

@@ -27,6 +27,7 @@ libcli_a_SOURCES = \
 	src/cli/cmd/report.c \
 	src/cli/cmd/restore.c \
 	src/cli/cmd/run.c \
+	src/cli/cmd/set.c \
 	src/cli/cmd/silence.c \
 	src/cli/cmd/status.c \
 	src/cli/cmd/table.c \

@@ -147,7 +147,7 @@ static void announce(struct cluster *c, struct instance *i)
 static bool has_survivor(const struct cluster *c, const struct service *s)
 {
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (!i->is_unresolved && instance_state_is_served(latest_state(c, i)))
+        if (!i->is_unresolved && !i->is_host_drained && instance_state_is_served(latest_state(c, i)))
             return true;
     return false;
 }
@@ -163,9 +163,9 @@ static void visit(struct cluster *c, struct instance *i)
     bool is_last = i->service->n_served == (uint32_t)instance_is_healthy(i);
     if (ev.u.overlay == STATE_CRITICAL && (is_last || !h->has_survivor))
         ev.u.overlay = instance_stored_state(i);
-    if (ev.u.overlay != i->state)
+    if (ev.u.overlay != i->state && !i->is_host_drained)
         core_event(h->core, &ev, h->time);
-    h->is_applied |= i->overlaid != STATE_NONE;
+    h->is_applied |= i->overlaid != STATE_NONE && !i->is_host_drained;
 }
 
 static void start_scan(struct cluster *c)

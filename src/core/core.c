@@ -23,6 +23,7 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "registry/override/override.h"
 
 #define QUEUE_MIN        64   /* Initial and minimum capacity of the effects queue. */
 #define QUEUE_IDLE_MAX   4096 /* An empty queue shrinks to this capacity after a burst. */
@@ -152,7 +153,7 @@ static void save_static_health(struct core *c, const struct effect *change)
         .kind = STORE_HEALTH,
         .service = i->service->name,
         .id = i->desc->id,
-        .state = (uint8_t)change->u.change.new_state,
+        .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
         .is_draining = i->is_draining,
         .revision = change->u.change.revision,
     };
@@ -176,7 +177,7 @@ static void apply_change(struct core *c, const struct effect *x, bool can_wait, 
     if (x->type != EFFECT_CHANGE)
         return;
     update_monitoring(c, x, t);
-    if (c->callbacks.change != NULL)
+    if (c->callbacks.change != NULL && !x->u.change.service->is_internal)
         c->callbacks.change(c->callbacks.arg, x);
     if (x->u.change.is_quiet)
         return;
@@ -243,7 +244,10 @@ static void mark_outcome_unknown(struct effect *reply)
  * call. */
 static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
-    if (publish_flush(c->deps.publisher, t->now_ms, t->mono_ms) != 0) {
+    size_t from = c->queue.n;
+    int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
+    (void)execute_effects(c, &c->queue, from, t);
+    if (rc != 0 || publish_flush(c->deps.publisher, t->now_ms, t->mono_ms) != 0) {
         schedule_retry(c, t);
         return false;
     }

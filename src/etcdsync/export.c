@@ -82,6 +82,12 @@ static int update_key(struct export *x, const struct import_source *s, const str
         return ERR_NOMEM;
     bool is_same =
         k->desc != NULL && desc != NULL ? spec_equal_except_lease(k->desc, desc) && k->ttl_s == ttl_s : k->desc == desc;
+    const struct instance *i = registry_instance(service, id);
+    if (desc != NULL && i != NULL) {
+        is_same &= k->weight == instance_weight(i) && k->priority == instance_priority(i);
+        k->weight = instance_weight(i);
+        k->priority = instance_priority(i);
+    }
     struct instance_spec *old = k->desc;
     k->desc = desc != NULL ? spec_ref(desc) : NULL;
     k->ttl_s = ttl_s;

@@ -86,28 +86,30 @@ static void add_endpoint(const struct instance_spec *d, struct buf *out)
 }
 
 /* "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
-static void add_skydns(const struct instance_spec *d, uint32_t ttl_s, struct buf *out)
+static void add_skydns(const struct instance_spec *d, uint16_t weight, unsigned priority, uint32_t ttl_s,
+                       struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
     const char *text = spec_meta(d, "text");
-    unsigned priority = d->priority + SKYDNS_PRIORITY; /* Clamped below, because CoreDNS truncates it to 16 bits. */
+    priority += SKYDNS_PRIORITY; /* Clamped below, because CoreDNS truncates it to 16 bits. */
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');
     json_text(&j, "host", spec_target(d, NULL, address));
     if (d->port != 0)
         json_uint(&j, "port", d->port);
     json_uint(&j, "priority", priority < UINT16_MAX ? priority : UINT16_MAX);
-    json_uint(&j, "weight", d->weight * SKYDNS_WEIGHT);
+    json_uint(&j, "weight", weight * SKYDNS_WEIGHT);
     json_uint(&j, "ttl", ttl_s);
     if (text != NULL)
         json_text(&j, "text", text);
     json_close(&j, '}');
 }
 
-void export_value(const struct import_source *s, const struct instance_spec *d, uint32_t ttl_s, struct buf *out)
+void export_value(const struct import_source *s, const struct instance_spec *d, uint16_t weight, unsigned priority,
+                  uint32_t ttl_s, struct buf *out)
 {
     if (s->form == IMPORT_SKYDNS)
-        add_skydns(d, ttl_s, out);
+        add_skydns(d, weight, priority, ttl_s, out);
     else if (s->form == IMPORT_ENDPOINTS)
         add_endpoint(d, out);
     else

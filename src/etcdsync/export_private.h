@@ -16,8 +16,8 @@ struct export_key {
     int64_t mod;                /* Last known etcd revision of the key, or 0 if it did not exist. */
     int64_t lease;              /* Lease of the latest put that was sent, or 0 if the key was never written. */
     uint32_t ttl_s;
-    uint16_t len;
-    bool is_written; /* etcd has the desired value. */
+    uint16_t len, weight, priority; /* The last two include overrides. */
+    bool is_written;                /* etcd has the desired value. */
     char key[];
 };
 

@@ -189,7 +189,7 @@ static void prepare(struct export *x, struct export_key *k, struct export_txn *p
     p->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
     p->change = (struct etcd_op){.type = k->desc != NULL ? ETCD_PUT : ETCD_DELETE, .key = k->key, .key_len = k->len};
     if (k->desc != NULL) {
-        export_value(k->source, k->desc, k->ttl_s, &x->values);
+        export_value(k->source, k->desc, k->weight, k->priority, k->ttl_s, &x->values);
         p->change.value_len = x->values.len - p->value;
         p->change.lease = k->lease = x->lease;
     }

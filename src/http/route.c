@@ -306,7 +306,10 @@ enum http_outcome http_call_run(struct http_call *call, const struct effect *res
     call->result = result;
     call->step += result != NULL;
     call->is_timed_out = is_timed_out;
-    return call->route->run(call);
+    enum http_outcome outcome = call->route->run(call);
+    if (outcome == HTTP_EVENT && call->event.type == EVENT_OVERRIDE && !call->is_synced)
+        call->event = (struct event){.type = EVENT_SYNC}; /* The handler then repeats this step. */
+    return outcome;
 }
 
 void http_call_fini(struct http_call *call)

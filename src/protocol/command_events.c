@@ -6,6 +6,7 @@
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 #include "querylog/querylog.h"
+#include "registry/override/override.h"
 
 #define DEFAULT_COUNT     100   /* number of events returned if COUNT is omitted */
 #define AUDIT_CHANGES_MAX 10000 /* bounds the time of one request if [registry] history is large */
@@ -42,9 +43,11 @@ uint64_t event_cursor_number(const struct event_cursor *c)
 static void write_change(struct resp_writer *w, const struct change *c, uint64_t number)
 {
     const struct actor_fields by = actor_split(c->actor);
-    char address[ADDRESS_TEXT_MAX];
+    char address[ADDRESS_TEXT_MAX], text[OVERRIDE_TEXT_MAX];
 
-    resp_map(w, 12);
+    resp_map(w, 12 + service_name_is_internal(c->service));
+    if (service_name_is_internal(c->service))
+        resp_field_text(w, "reason", override_text(c->desc, text));
     resp_field_text(w, "severity", "audit");
     resp_field_text(w, "event", change_kind_name(c->kind));
     resp_field_text(w, "service", c->service);

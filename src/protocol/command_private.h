@@ -7,9 +7,12 @@
 typedef enum command_outcome command_handler(struct command_call *call);
 
 /* command_write.c: commands that modify the registry */
-command_handler command_register, command_renew, command_deregister, command_drain, command_report;
+command_handler command_register, command_renew, command_deregister, command_drain, command_report, command_override,
+    command_host;
 /* command_read.c */
 command_handler command_pick, command_list, command_regions, command_explain;
+/* Lists the instances of a host, or the overrides if `host` is NULL. */
+enum command_outcome command_list_matches(struct command_call *call, const char *host);
 /* command_watch.c */
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */

@@ -59,8 +59,32 @@ enum command_outcome command_pick(struct command_call *call)
 
 bool command_is_consistent(const struct command *cmd, const struct command_call *call)
 {
-    return cmd->run == command_list && call->argc > 1 && command_is(&call->argv[call->argc - 1], "CONSISTENT") &&
+    bool is_list = cmd->run == command_list && command_is(&call->argv[call->argc - 1], "CONSISTENT");
+    return (is_list || ((cmd->run == command_override || cmd->run == command_host) && call->argc > 2)) &&
            !call->client->is_node && access_allows(&call->client->access, RIGHT_ANY, NULL);
+}
+
+static enum command_outcome start_listing(struct command_call *call, struct listing *listing)
+{
+    if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
+        listing_free(listing);
+    else
+        call->client->listing = listing;
+    return COMMAND_REPLIED;
+}
+
+enum command_outcome command_list_matches(struct command_call *call, const char *host)
+{
+    struct override_host parsed = {.text = ""};
+    struct listing *listing;
+    struct err e;
+
+    if (host != NULL && override_host_parse(host, &parsed, &e) != 0)
+        return command_fail_err(call, &e);
+    if (listing_new(call->server, &call->client->access, host != NULL ? NULL : OVERRIDE_SERVICE, &listing) != 0)
+        return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    listing_select(listing, &parsed);
+    return start_listing(call, listing);
 }
 
 /* LIST [<service> [SECRETS]] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
@@ -86,11 +110,7 @@ enum command_outcome command_list(struct command_call *call)
         return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (has_secrets)
         listing_show_secrets(listing);
-    if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
-        listing_free(listing);
-    else
-        call->client->listing = listing;
-    return COMMAND_REPLIED;
+    return start_listing(call, listing);
 }
 
 /* ── REGIONS ── */

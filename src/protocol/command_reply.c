@@ -30,7 +30,8 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
         resp_int(w, reply->u.reply.removed);
         break;
     case EVENT_DRAIN:
-        resp_int(w, reply->u.reply.safe_s);
+    case EVENT_OVERRIDE:
+        resp_int(w, reply->u.reply.removed ? 1 : reply->u.reply.safe_s);
         break;
     case EVENT_REPORT:
     case EVENT_PROBE_RESULT:

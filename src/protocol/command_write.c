@@ -81,7 +81,7 @@ static bool register_lease(struct command_call *call, struct register_args *w)
                            w->in.ttl);
         return false;
     }
-    if (ms == 0 && !o->allow_permanent) {
+    if (ms == 0 && !o->allow_permanent && !service_name_is_internal(call->argv[1].text)) {
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
         return false;
     }
@@ -159,6 +159,46 @@ enum command_outcome command_drain(struct command_call *call)
         return command_bad_arg(call, 3, "OFF");
     init_event(call, EVENT_DRAIN);
     call->event.u.drain.off = call->argc > 3;
+    return COMMAND_EVENT;
+}
+
+enum command_outcome command_override(struct command_call *call)
+{
+    struct override_request q = {0};
+
+    if (call->argc == 1)
+        return command_list_matches(call, NULL);
+    if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
+        return COMMAND_REPLIED;
+    if (call->argc == 2)
+        return command_bad_arg(call, 1, "followed by an instance id");
+    for (size_t i = 3; i < call->argc; i++) {
+        const struct resp_arg *a = &call->argv[i];
+        const char **value = command_is(a, "WEIGHT") ? &q.weight : command_is(a, "PRIORITY") ? &q.priority : NULL;
+        if (value != NULL && *value == NULL && i + 1 < call->argc)
+            *value = call->argv[++i].text;
+        else if (!(q.is_off = command_is(a, "RESET")))
+            return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
+    }
+    init_event(call, EVENT_OVERRIDE);
+    call->event.u.override = q;
+    return COMMAND_EVENT;
+}
+
+enum command_outcome command_host(struct command_call *call)
+{
+    if (call->argc == 2)
+        return command_list_matches(call, call->argv[1].text);
+    if (!command_authorize(call, RIGHT_WRITE, NULL))
+        return COMMAND_REPLIED;
+    bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
+    if (!is_off && !command_is(&call->argv[2], "DRAIN"))
+        return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
+    call->event =
+        (struct event){.type = EVENT_OVERRIDE,
+                       .id = call->argv[1].text,
+                       .actor = call->client->access.actor,
+                       .u.override = {.reason = call->argc > 3 ? call->argv[3].text : NULL, .is_off = is_off}};
     return COMMAND_EVENT;
 }
 

@@ -14,7 +14,8 @@ struct listing {
     const struct access_client *client;
     struct registry_cursor cursor;
     uint64_t remaining; /* array items still to be written */
-    bool has_begun, lists_services, shows_secrets;
+    bool has_begun, lists_services, shows_secrets, lists_host, lists_overrides;
+    struct override_host host;
 };
 
 /* Returns the seconds until `then_ms`, rounded up, or 0 if that time has passed or is UINT64_MAX (never). */
@@ -168,7 +169,9 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
 
     ATTRIBUTE_FOREACH (id)
         n_fields += is_listed(d, id);
-    resp_map(w, n_fields);
+    resp_map(w, n_fields + l->lists_host + 2U * i->has_override + i->is_host_drained);
+    if (l->lists_host)
+        resp_field_text(w, "service", i->service->name);
     resp_field_text(w, "id", d->id);
     resp_field_text(w, "address", spec_address(d, address));
     resp_field_int(w, "port", d->port);
@@ -186,12 +189,28 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
     write_lease_end(w, i, now_ms);
     resp_field_int(w, "registered", since_s(now_ms, i->registered_ms));
     resp_field_int(w, "revision", i->revision);
+    if (i->has_override) {
+        resp_field_int(w, "override_weight", instance_weight(i));
+        resp_field_int(w, "override_priority", instance_priority(i));
+    }
+    if (i->is_host_drained)
+        resp_field_text(w, "host_drain", instance_drain_reason(i));
     if (file != NULL)
         resp_field_text(w, "file", file);
     if (d->has_host)
         write_host(w, s, i);
     resp_text(w, "checks");
     write_checks(w, l, i, now_ms);
+}
+
+static void write_override(struct resp_writer *w, const struct instance_spec *d)
+{
+    resp_map(w, d->n_meta);
+    for (size_t k = 0; k < d->n_meta; k++)
+        if (override_number(&d->more->meta[k]) >= 0)
+            resp_field_int(w, d->more->meta[k].key, (uint64_t)override_number(&d->more->meta[k]));
+        else
+            resp_field_text(w, d->more->meta[k].key, d->more->meta[k].value);
 }
 
 /* ── iteration ── */
@@ -202,6 +221,29 @@ static const struct service *next_service(struct listing *l)
     while ((s = registry_walk_service(&l->cursor)) != NULL && !access_allows(l->client, RIGHT_READ, s->name))
         continue;
     return s;
+}
+
+static const struct instance *next_instance(struct listing *l)
+{
+    do {
+        for (const struct instance *i; (i = registry_walk_instance(&l->cursor)) != NULL;)
+            if (l->lists_overrides ? access_allows(l->client, RIGHT_READ, spec_meta(i->desc, "service"))
+                                   : !l->lists_host || override_host_has(&l->host, i->desc))
+                return i;
+    } while (l->lists_host && next_service(l) != NULL);
+    return NULL;
+}
+
+void listing_select(struct listing *l, const struct override_host *host)
+{
+    const struct registry_cursor start = l->cursor;
+    l->host = *host;
+    l->lists_host = l->lists_services;
+    l->lists_overrides = !l->lists_services;
+    l->lists_services = false;
+    for (l->remaining = 0; next_instance(l) != NULL;)
+        l->remaining++;
+    l->cursor = start;
 }
 
 int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
@@ -244,10 +286,12 @@ void listing_free(struct listing *l)
 static void write_next(struct listing *l, const struct command_server *s, struct resp_writer *out)
 {
     const struct service *service = l->lists_services ? next_service(l) : NULL;
-    const struct instance *i = l->lists_services ? NULL : registry_walk_instance(&l->cursor);
+    const struct instance *i = l->lists_services ? NULL : next_instance(l);
 
     if (service != NULL)
         write_service(out, s->publisher, service, s->time->now_ms);
+    else if (i != NULL && l->lists_overrides)
+        write_override(out, i->desc);
     else if (i != NULL)
         write_instance(out, l, s, i);
     else

@@ -11,6 +11,7 @@
 #include <stddef.h>
 
 #include "protocol/command.h"
+#include "registry/override/override.h"
 
 struct listing;
 
@@ -19,7 +20,9 @@ struct listing;
 int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
                 struct listing **out) MUST_CHECK;
 void listing_show_secrets(struct listing *l); /* lists checks without redaction while the client is an admin */
-void listing_free(struct listing *l);         /* call before freeing the registry; accepts NULL */
+/* Turns a new list of services into the instances of `host`, or one of OVERRIDE_SERVICE into the overrides. */
+void listing_select(struct listing *l, const struct override_host *host);
+void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
 /* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);
 

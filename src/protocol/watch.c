@@ -320,7 +320,7 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, co
     while ((c = changelog_after(s->changelog, w->revision)) != NULL) {
         if (out->out->len >= end || out->out->failed || scanned++ == SCAN_MAX)
             return WATCH_MORE;
-        if (access_allows(client, RIGHT_READ, c->service))
+        if (access_allows(client, RIGHT_READ, c->service) && !service_name_is_internal(c->service))
             write_change(w, out, c);
         w->revision = c->revision;
     }

@@ -93,7 +93,7 @@ static int members_add(struct pub_members *m, struct instance *i, uint16_t port)
     m->items[m->n] = (struct pub_member){.instance = i, .order = (uint32_t)m->n, .port = port};
     m->n++;
     m->n_by_host += i->desc->has_host;
-    m->is_one_priority &= i->desc->priority == m->items[0].instance->desc->priority;
+    m->is_one_priority &= instance_priority(i) == instance_priority(m->items[0].instance);
     m->expiry_ms = pub_expiry_of(i) < m->expiry_ms ? pub_expiry_of(i) : m->expiry_ms;
     return 0;
 }
@@ -146,7 +146,7 @@ static void count_instances(struct pub_members *m, struct pub_name *n)
 static int by_priority(const void *a, const void *b)
 {
     const struct pub_member *x = a, *y = b;
-    int px = x->instance->desc->priority, py = y->instance->desc->priority;
+    int px = instance_priority(x->instance), py = instance_priority(y->instance);
     return px != py ? px - py : x->order < y->order ? -1 : 1;
 }
 

@@ -49,21 +49,21 @@ static bool is_candidate(const struct candidates *c, const struct instance *i)
     return matches_request(c, i) && (c->is_all || instance_is_served(i)) && is_in_region(c, i);
 }
 
-static void add_candidate(struct candidates *c, const struct instance_spec *d)
+static void add_candidate(struct candidates *c, uint16_t weight, uint16_t priority)
 {
-    if (c->n == 0 || d->priority < c->priority) {
+    if (c->n == 0 || priority < c->priority) {
         c->n = 0;
         c->sum = c->divisor = 0;
-        c->priority = d->priority;
-        c->weight = d->weight;
+        c->priority = priority;
+        c->weight = weight;
         c->are_weights_equal = true;
     }
-    if (d->priority > c->priority)
+    if (priority > c->priority)
         return;
     c->n++;
-    c->sum += d->weight;
-    c->divisor = wrr_gcd(d->weight, c->divisor);
-    c->are_weights_equal &= d->weight == c->weight;
+    c->sum += weight;
+    c->divisor = wrr_gcd(weight, c->divisor);
+    c->are_weights_equal &= weight == c->weight;
 }
 
 /* Iterates like pub_next, but yields only c->only if that is set. */
@@ -83,7 +83,7 @@ static void collect(struct candidates *c)
     for (const struct instance *i; (i = next(c, &at)) != NULL;) {
         c->n_registered += matches_request(c, i);
         if (is_candidate(c, i))
-            add_candidate(c, i->desc);
+            add_candidate(c, instance_weight(i), instance_priority(i));
     }
 }
 
@@ -125,9 +125,9 @@ static const struct instance *instance_at(const struct candidates *c, uint64_t s
 {
     struct list *at = NULL;
     for (const struct instance *i; (i = next(c, &at)) != NULL;) {
-        if (!is_candidate(c, i) || i->desc->priority != c->priority)
+        if (!is_candidate(c, i) || instance_priority(i) != c->priority)
             continue;
-        uint64_t width = i->desc->weight / c->divisor;
+        uint64_t width = instance_weight(i) / c->divisor;
         if (slot < width)
             return i;
         slot -= width;

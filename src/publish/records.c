@@ -69,11 +69,11 @@ static uint16_t add_members(struct publisher *p, const struct template_set_sourc
             continue;
         struct host_addresses scratch;
         const struct host_addresses *a = pub_addresses(p, &members[i], &scratch);
-        const struct instance_spec *d = members[i].instance->desc;
+        uint16_t priority = instance_priority(members[i].instance);
         if (set->n == 0)
-            active = d->priority;
-        bool is_standby = has_priorities && d->priority > active;
-        uint32_t weight = d->weight * (p->members.n_by_host > 0 ? HOST_WEIGHT_UNIT : 1U);
+            active = priority;
+        bool is_standby = has_priorities && priority > active;
+        uint32_t weight = instance_weight(members[i].instance) * (p->members.n_by_host > 0 ? HOST_WEIGHT_UNIT : 1U);
         for (unsigned k = 0; a != NULL && set->type == DNS_A && k < a->n_v4; k++)
             add_address(p, set, a->v4[k], sizeof(a->v4[k]), weight / a->n_v4, is_standby);
         for (unsigned k = 0; a != NULL && set->type == DNS_AAAA && k < a->n_v6; k++)
@@ -148,10 +148,12 @@ static void add_srv_record(struct publisher *p, const struct pub_member *m, cons
     struct template_rr *rr = template_source_rr(&p->source);
     if (rr == NULL)
         return;
-    rr->priority = d->priority;
+    rr->priority = instance_priority(m->instance);
     rr->weight = m->instance->state == STATE_WARNING ? warning_weight(d) : d->weight;
+    if (m->instance->has_override)
+        rr->weight = instance_override(m->instance, "weight", (uint16_t)rr->weight);
     uint8_t head[6];
-    wire_put16(head, d->priority);
+    wire_put16(head, rr->priority);
     wire_put16(head + 2, (uint16_t)rr->weight);
     wire_put16(head + 4, m->port);
     buf_append(&p->source.bytes, head, sizeof(head));

@@ -133,7 +133,7 @@ bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spi
         uint8_t region = pub_region_of(p->regions, i->desc);
         is_regional |= region != 0;
         if (instance_is_healthy(i) || i->has_passed)
-            add_weight(regions, p->regions->n, region, i->desc->weight, instance_is_healthy(i));
+            add_weight(regions, p->regions->n, region, instance_weight(i), instance_is_healthy(i));
     }
     return is_regional;
 }
@@ -190,11 +190,13 @@ bool pub_is_below_baseline(const struct publisher *p, const struct pub_name *n)
     return is_less;
 }
 
-static void lower_baseline(const struct publisher *p, struct pub_name *n, const struct instance_spec *d)
+static void lower_baseline(const struct publisher *p, struct pub_name *n, const struct effect *x)
 {
+    const struct instance_spec *d = x->u.change.old_desc;
     uint8_t region = pub_region_of(p->regions, d);
     if (n->baselines != NULL && region != 0)
-        spillover_remove(&n->baselines[region - 1], (uint64_t)d->weight * p->regions->n);
+        spillover_remove(&n->baselines[region - 1],
+                         (uint64_t)instance_override(x->u.change.instance, "weight", d->weight) * p->regions->n);
 }
 
 void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct effect *x)
@@ -202,9 +204,9 @@ void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct
     if (p->regions == NULL || x->u.change.kind != CHANGE_DEREGISTERED || x->u.change.old_desc == NULL)
         return;
     const struct pub_instance *i = x->u.change.instance->publish;
-    lower_baseline(p, s->self, x->u.change.old_desc);
+    lower_baseline(p, s->self, x);
     for (size_t k = 0; i != NULL && k < i->n; k++)
-        lower_baseline(p, i->links[k].name, x->u.change.old_desc);
+        lower_baseline(p, i->links[k].name, x);
 }
 
 static void clear_baselines(struct pub_name *n)

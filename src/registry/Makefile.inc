@@ -20,6 +20,8 @@ libregistry_a_SOURCES = \
 	src/registry/lease.c \
 	src/registry/metrics.c \
 	src/registry/op.c \
+	src/registry/override/override.c \
+	src/registry/override/override.h \
 	src/registry/policy.c \
 	src/registry/private.h \
 	src/registry/protection.c \

@@ -317,7 +317,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     struct op *op = *spare;
     *spare = NULL;
     op->cause = cause;
-    op->state = cause == OP_STATE ? flap_next_state(r, e, now_ms) : e->pub.state;
+    op->state = cause == OP_STATE ? flap_next_state(r, e, now_ms) : instance_own_state(&e->pub);
     op->is_draining = e->pub.is_draining;
     if (cause == OP_STATE)
         op_write_state(r, op, now_ms, out);

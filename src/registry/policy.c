@@ -129,7 +129,7 @@ static int plan_service(struct reload *plan, struct service_entry *s, const stru
 {
     struct policy_plan *p = &plan->plans[plan->n++];
     *p = (struct policy_plan){.service = s, .policy = *policy, .is_configured = is_configured, .is_new = is_new};
-    p->is_check_new = !is_same_check(s->check_owner, policy->check);
+    p->is_check_new = !s->pub.is_internal && !is_same_check(s->check_owner, policy->check);
     if (policy->protect_threshold > 0 && s->protection == NULL && protection_new(s, &p->protection) != 0)
         return ERR_NOMEM;
     if (p->is_check_new && policy->check != NULL) {

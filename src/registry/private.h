@@ -13,7 +13,7 @@
 #define REGISTRY_PRIVATE_H
 
 #include "base/fair.h"
-#include "registry/registry.h"
+#include "registry/override/override.h"
 
 #define RETRY_MS      1000 /* Delay before a failed delete or state write is retried. */
 #define START_EFFECTS 4    /* Maximum number of effects from starting one operation or reconciling one entry. */
@@ -79,12 +79,13 @@ struct entry {
     struct wheel_entry timer;
     struct op *pending;          /* The operation in flight, or NULL. Owned. */
     struct binding *binding;     /* Link to the client session, or NULL. Owned. */
-    uint64_t retry_ms : 59;      /* Earliest lease clock time to retry a failed write, or 0. */
+    uint64_t retry_ms : 58;      /* Earliest lease clock time to retry a failed write, or 0. */
     bool is_shortened : 1;       /* The lease was shortened because its session closed. */
     bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
     bool is_unsaved : 1;         /* Writing the current state to the store failed. */
     bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
     bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
+    bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */
     char folded[];               /* Instance ID, normalized by label_fold. */
 };
 
@@ -99,8 +100,9 @@ struct static_def {
 struct service_entry {
     struct service pub; /* Must be the first member. */
     const struct registry *registry;
-    struct list link;                  /* In the registry->order list. */
-    uint32_t n_entries;                /* Includes pending registrations and IDs blocked by HOLD. */
+    struct list link;   /* In the registry->order list. */
+    uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
+    bool is_override_dirty;
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
     struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
     struct fair_share *share;          /* Of the token that created the service, or NULL. */
@@ -157,7 +159,10 @@ struct registry {
     struct fair_queue shares;         /* One share per token; its references count the token's services. */
     registry_verify_fn *verify;       /* May be NULL. */
     void *verify_arg;
-    struct registry_counts counts;
+    struct registry_counts counts, internal_counts;
+    bool is_override_dirty;
+    uint32_t n_overrides, n_dirty_hosts;
+    struct override_host dirty_host;         /* The last host whose drain has changed. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
     struct instance_spec *dead_desc;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
@@ -430,6 +435,20 @@ void replica_advance_revision(struct registry *r, uint64_t revision);
 void replica_finish_write(struct registry *r, struct effects *out, size_t from);
 /* Extends the lease and TTL checks so that at least half of their duration remains after the node's last pause. */
 void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out);
+
+/* Like change_add, for a change that is not stored. In a cluster, the instance keeps the revision that writes compare. */
+struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                                enum instance_state old);
+
+/* ── override/override.c ── */
+int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Like entry_find_or_create, with the limits for overrides. */
+int override_entry(struct registry *r, const struct instance_spec *record, struct entry **out, struct err *x);
+/* Updates the override flags after the spec has changed from `before`, which may be NULL. Set the state afterwards. */
+void override_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before);
+/* Return the seconds until caches have dropped a service's records, or all records of the host that `e` drains. */
+uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms);
+uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64_t now_ms);
 
 /* ── resolved.c: instances registered by host name ── */
 int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;

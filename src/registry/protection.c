@@ -32,12 +32,12 @@ int protection_new(struct service_entry *s, struct protection **out)
 void protection_count(struct entry *e)
 {
     struct instance *i = &e->pub;
-    if (instance_state_is_served(i->state))
+    if (instance_state_is_served(instance_own_state(i)))
         i->has_passed = true;
-    else if (i->state == STATE_NONE || i->state == STATE_STARTING)
+    else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
-    bool is_failed = has_failed && i->has_passed && !i->is_draining;
+    bool is_failed = has_failed && i->has_passed && !i->is_draining && !i->is_host_drained;
     i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
     i->is_failed = is_failed;
 }

@@ -82,10 +82,10 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     const struct entry *e = op->entry;
     bool is_current = !r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable;
     bool is_bound = is_current && (spec_is_bound(e->pub.desc) || is_bound_by_address(&e->pub));
-    bool must_fail = is_current && e->pub.owner->is_down && e->pub.state < STATE_CRITICAL;
+    bool must_fail = is_current && e->pub.owner->is_down && instance_own_state(&e->pub) < STATE_CRITICAL;
     if ((is_current && op->cause == OP_STRAND) || (is_bound && must_fail)) {
         op->is_draining = e->pub.is_draining;
-        op->state = must_fail ? STATE_CRITICAL : e->pub.state;
+        op->state = must_fail ? STATE_CRITICAL : instance_own_state(&e->pub);
         op_persist(r, op, STORE_STATE, out);
         return 1;
     }
@@ -160,6 +160,7 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
     struct effect *at = reply_ok(r, out, op->request);
     at->u.reply.lease_ms = op->cause != OP_REPORT ? update->lease_ms : 0;
     if (op->cause == OP_REGISTER) {
+        at->u.reply.safe_s = override_safe_s(r, op->entry, op->since_ms);
         at->u.reply.desc = r->dead_desc = op->desc; /* Keeps the spec alive until the next registry step. */
         op->desc = NULL;
     }

@@ -126,7 +126,7 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
 static enum instance_state state_with(const struct entry *e, struct instance_spec *desc, uint64_t now_ms)
 {
     const struct instance_spec *owner = owner_for(e, desc);
-    enum instance_state state = STATE_PASSING;
+    enum instance_state state = STATE_PASSING, own = instance_own_state(&e->pub);
     if (e->pub.is_draining)
         return STATE_DRAINING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
@@ -134,7 +134,7 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
         (void)inherit_check(e, owner, i, now_ms, &c);
         enum instance_state one = check_health(&c);
         if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
-            one = e->pub.state <= STATE_CRITICAL && spec_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
+            one = own <= STATE_CRITICAL && spec_same_checks(e->pub.desc, desc) ? own : STATE_STARTING;
         if (one == STATE_STARTING)
             return STATE_STARTING;
         state = one > state ? one : state;
@@ -196,6 +196,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *de
     r->dead_desc = e->pub.desc;
     e->pub.desc = spec_ref(desc);
     resolved_spec_changed(r, e, r->dead_desc);
+    override_spec_changed(r, e, r->dead_desc);
 }
 
 /* ── request handling ── */
@@ -281,14 +282,16 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct err x = {0};
     struct entry *e;
     int rc = service_name_check(ev->service, &x);
-    if (rc == 0)
+    bool is_internal = service_name_is_internal(ev->service);
+    if (rc == 0 && !is_internal)
         rc = check_lease(&r->options, ev->u.reg.desc->lease_ms, &x);
     if (rc == 0)
         rc = check_import_key(r, ev, &x);
     if (rc == 0)
         rc = verify_checks(r, ev, &x);
     if (rc == 0)
-        rc = entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
+        rc = is_internal ? override_entry(r, ev->u.reg.desc, &e, &x)
+                         : entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0)
@@ -301,9 +304,10 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 
 /* ── start and apply ── */
 
-static void reply_registered(struct registry *r, const struct op *op, struct effects *out)
+static void reply_registered(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct effect *at = reply_ok(r, out, op->request);
+    at->u.reply.safe_s = override_safe_s(r, op->entry, now_ms);
     at->u.reply.desc = op->entry->pub.desc;
     at->u.reply.lease_ms = op->entry->pub.desc->lease_ms;
 }
@@ -316,7 +320,7 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
         entry_bind(r, e, &op->binding);
     lease_renew(r, e, is_shortened, now_ms, out);
     r->counts.renews++;
-    reply_registered(r, op, out);
+    reply_registered(r, op, now_ms, out);
     op_free(r, op);
 }
 
@@ -327,7 +331,7 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     int rc = checks_alloc(op->desc, &op->checks);
     if (rc != 0)
         return rc;
-    op->state = op->cause == OP_ADOPT ? e->pub.state : state_with(e, op->desc, now_ms);
+    op->state = op->cause == OP_ADOPT ? instance_own_state(&e->pub) : state_with(e, op->desc, now_ms);
     op->is_draining = e->pub.is_draining;
     return 0;
 }
@@ -464,5 +468,5 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     r->counts.registers += op->cause == OP_REGISTER;
     r->counts.renews += op->cause == OP_RENEW;
     r->counts.state_changes += is_same && op->state != old_state;
-    reply_registered(r, op, out);
+    reply_registered(r, op, now_ms, out);
 }

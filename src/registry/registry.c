@@ -167,7 +167,7 @@ static int write_event(struct registry *r, const struct event *ev, uint64_t now_
     return request_submit(r, ev, causes[ev->type], entry_lookup(r, ev->service, ev->id, 0), now_ms, out);
 }
 
-int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     registry_free_dead(r);
     switch (ev->type) {
@@ -179,6 +179,8 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     case EVENT_DRAIN:
     case EVENT_REPORT:
         return write_event(r, ev, now_ms, out);
+    case EVENT_OVERRIDE:
+        return override_event(r, ev, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);
     case EVENT_SESSION_CLOSED:
@@ -197,6 +199,15 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     }
     must(!"an event type of the enum");
     return 0;
+}
+
+int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    size_t at = out->n;
+    int rc = dispatch(r, ev, now_ms, out);
+    if (r->is_override_dirty && !r->has_gap && at < out->n && out->items[at].type == EFFECT_CHANGE)
+        (void)overrides_apply(r, out->items[at].u.change.actor, now_ms, out); /* The core retries after ERR_NOMEM. */
+    return rc;
 }
 
 /* ── restoring from a store ── */
@@ -312,7 +323,7 @@ struct service *registry_each(const struct registry *r, const struct service *af
         at = &CONTAINER_OF((struct service *)(uintptr_t)after, struct service_entry, pub)->link;
     for (at = at->next; at != &r->order; at = at->next) {
         struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
-        if (service_exists(s))
+        if (service_exists(s) && !s->is_internal)
             return s;
     }
     return NULL;

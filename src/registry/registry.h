@@ -52,7 +52,7 @@ enum instance_state {
     STATE_WARNING,
     STATE_CRITICAL,
     STATE_DRAINING,
-    STATE_MAINTENANCE,
+    STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
     /* Excluded from DNS by flap suppression. */
     STATE_HELD,
     /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
@@ -137,9 +137,9 @@ struct instance {
     uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
     uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
     uint64_t order : 48;              /* Registration sequence number, increasing along service->ordered. */
-    enum instance_state state : 8;    /* STATE_NONE while not registered */
-    enum instance_state overlaid : 4; /* The stored state while EVENT_OVERLAY overrides it, otherwise STATE_NONE. */
-    bool is_draining : 1;
+    enum instance_state state : 4;    /* STATE_NONE while not registered */
+    enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
+    bool is_draining : 1, is_host_drained : 1, has_override : 1;
     bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
     bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
@@ -153,6 +153,21 @@ static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the
 static inline enum instance_state instance_stored_state(const struct instance *i) /* Disregards the overlay. */
 {
     return i->overlaid != STATE_NONE ? i->overlaid : i->state;
+}
+static inline enum instance_state instance_own_state(const struct instance *i) /* Disregards a host drain. */
+{
+    return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
+}
+const char *instance_drain_reason(const struct instance *i); /* NULL unless its host is drained. */
+/* These return the values in effect: an operator's override, or else what the instance registered. */
+uint16_t instance_override(const struct instance *i, const char *key, uint16_t registered);
+static inline uint16_t instance_weight(const struct instance *i)
+{
+    return i->has_override ? instance_override(i, "weight", i->desc->weight) : i->desc->weight;
+}
+static inline uint16_t instance_priority(const struct instance *i)
+{
+    return i->has_override ? instance_override(i, "priority", i->desc->priority) : i->desc->priority;
 }
 /* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
@@ -169,6 +184,7 @@ struct service {
     struct service_policy policy;
     bool is_configured; /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;     /* Not in DNS, because the name contains a dot or a zone file defines it. */
+    bool is_internal;   /* OVERRIDE_SERVICE, which iterators and registry_counts omit. */
     bool is_protected;  /* In protection mode, which also serves failed instances. */
     uint64_t revision;  /* Revision of the latest change to any of its instances. */
     void *publish;      /* Private to the publisher. */
@@ -192,7 +208,7 @@ static inline uint32_t service_served_count(const struct service *s)
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
 {
-    return i->service->policy.protect_threshold > 0 && i->has_passed && !i->is_draining;
+    return i->service->policy.protect_threshold > 0 && i->has_passed && !i->is_draining && !i->is_host_drained;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
@@ -213,6 +229,7 @@ enum event_type {
     EVENT_DEREGISTER,
     EVENT_DRAIN,
     EVENT_REPORT,
+    EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. If `service` is NULL, `id` is a host to drain. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
@@ -258,6 +275,10 @@ struct event {
             const char *output;  /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
             bool is_unconfirmed; /* See struct check_state. */
         } probe;
+        struct override_request {
+            const char *weight, *priority, *reason; /* Unvalidated. NULL keeps the earlier override. */
+            bool is_off;
+        } override;
         enum instance_state overlay;
         struct {
             uint64_t session;
@@ -459,6 +480,7 @@ struct registry_cursor {
     struct list *service;  /* Node of the service returned last, or the list head. */
     struct list *instance; /* Position in that service's instance list, or NULL to return no more of them. */
     struct list link;
+    bool includes_internal; /* The caller may set this after registry_walk. */
 };
 /* Opens a cursor before the first service or, if `s` is not NULL, before the first instance of `s`. */
 void registry_walk(struct registry *r, struct service *s, struct registry_cursor *c);

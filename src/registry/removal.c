@@ -52,6 +52,7 @@ static void uninstall(struct registry *r, struct entry *e)
     list_remove(&e->pub.link);
     e->pub.desc = NULL;
     resolved_spec_changed(r, e, r->dead_desc);
+    override_spec_changed(r, e, r->dead_desc);
     e->pub.is_draining = e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;

@@ -88,6 +88,7 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
         r->dead_desc = e->pub.desc;
         e->pub.desc = spec_ref(c->rec->desc);
         resolved_spec_changed(r, e, r->dead_desc);
+        override_spec_changed(r, e, r->dead_desc);
     }
 }
 
@@ -252,7 +253,16 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
 
 /* ── pauses ── */
 
-/* The change gets a revision for watchers and blocking queries. The instance keeps its own, which writes compare. */
+struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                                enum instance_state old)
+{
+    uint64_t revision = e->pub.revision;
+    r->overlay_revision = ++r->revision;
+    struct effect *at = change_add(r, out, e, kind, old);
+    e->pub.revision = r->options.is_shared ? revision : r->revision;
+    return at;
+}
+
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
@@ -260,11 +270,8 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     if (rc != 0 || i == NULL)
         return rc;
     enum instance_state old = i->state;
-    uint64_t revision = i->revision;
     set_overlay(r, entry_of(i), ev->u.overlay);
-    r->overlay_revision = ++r->revision;
-    change_add(r, out, entry_of(i), CHANGE_STATE, old);
-    i->revision = revision;
+    change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
     protection_update(r, service_of(entry_of(i)), instance_state_is_served(old) && i->is_failed, now_ms, out);
     return 0;
 }

@@ -9,7 +9,7 @@ static int save_instance(const struct registry *r, const struct instance *i,
         .service = i->service->name,
         .id = i->desc->id,
         .desc = i->desc,
-        .state = (uint8_t)i->state,
+        .state = (uint8_t)instance_own_state(i),
         .is_draining = i->is_draining,
         .revision = r->revision,
     };
@@ -39,8 +39,8 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
                   void *arg)
 {
     int rc = 0;
-    for (const struct service *s = registry_each(r, NULL); rc == 0 && s != NULL; s = registry_each(r, s))
-        for (struct list *at = s->ordered.next; rc == 0 && at != &s->ordered; at = at->next)
+    LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
+        for (struct list *at = s->pub.ordered.next; rc == 0 && at != &s->pub.ordered; at = at->next)
             rc = save_instance(r, CONTAINER_OF(at, struct instance, link), each, arg);
     return rc == 0 ? save_holds(r, now_ms, each, arg) : rc;
 }

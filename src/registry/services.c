@@ -86,7 +86,9 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     s->registry = r;
     list_init(&s->pub.ordered);
     s->pub.policy = r->defaults;
-    s->check_owner = r->default_check != NULL ? spec_ref(r->default_check) : NULL;
+    s->pub.is_internal = service_name_is_internal(name);
+    s->pub.policy.check = s->pub.is_internal ? NULL : r->defaults.check;
+    s->check_owner = s->pub.policy.check != NULL ? spec_ref(r->default_check) : NULL;
     s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
     map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
     list_push(&r->order, &s->link);
@@ -243,7 +245,8 @@ void service_move_to_end(struct registry *r, struct service_entry *s)
 static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
     e->pub.service->n_served += (uint32_t)instance_is_healthy(&e->pub) - (uint32_t)was_served;
-    r->counts.served += (uint64_t)instance_is_healthy(&e->pub) - (uint64_t)was_served;
+    if (!e->pub.service->is_internal)
+        r->counts.served += (uint64_t)instance_is_healthy(&e->pub) - (uint64_t)was_served;
 }
 
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
@@ -258,19 +261,22 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     enum instance_state old = e->pub.state;
     struct service *s = e->pub.service;
     bool did_exist = service_exists(s), was_served = instance_is_healthy(&e->pub);
+    struct registry_counts *counts = s->is_internal ? &r->internal_counts : &r->counts;
+    bool is_masked = e->pub.is_host_drained && state != STATE_NONE && state != STATE_DRAINING && state != STATE_LOST;
+    e->pub.overlaid = is_masked ? state : STATE_NONE;
+    state = is_masked ? STATE_MAINTENANCE : state;
     s->n_registered += (uint32_t)(old == STATE_NONE) - (uint32_t)(state == STATE_NONE);
-    r->counts.instances += (uint64_t)(old == STATE_NONE) - (uint64_t)(state == STATE_NONE);
-    r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
+    counts->instances += (uint64_t)(old == STATE_NONE) - (uint64_t)(state == STATE_NONE);
+    counts->services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
     if (old != STATE_NONE) {
         s->by_state[old]--;
-        r->counts.by_state[old]--;
+        counts->by_state[old]--;
     }
     if (state != STATE_NONE) {
         s->by_state[state]++;
-        r->counts.by_state[state]++;
+        counts->by_state[state]++;
     }
     e->pub.state = state;
-    e->pub.overlaid = STATE_NONE;
     count_served(r, e, was_served);
     protection_count(e);
     if (!did_exist && service_exists(s))

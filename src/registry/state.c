@@ -9,8 +9,8 @@
  * one for requests that are still in flight. */
 enum { DRAIN_MARGIN_S = 2 };
 
-/* Returns the seconds until clients stop using cached records, allowing for a longer TTL from before a reload. */
-static uint32_t safe_s(const struct service_entry *s, uint64_t now_ms)
+/* Allows for a longer TTL from before a reload. */
+uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 {
     uint64_t old_s = s->old_ttl_until_ms > now_ms ? (s->old_ttl_until_ms - now_ms + 999) / 1000 : 0;
     return (old_s > s->pub.policy.ttl_s ? (uint32_t)old_s : s->pub.policy.ttl_s) + DRAIN_MARGIN_S;
@@ -19,7 +19,7 @@ static uint32_t safe_s(const struct service_entry *s, uint64_t now_ms)
 static void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms,
                           struct effects *out)
 {
-    reply_ok(r, out, request)->u.reply.safe_s = e->pub.is_draining ? safe_s(service_of(e), now_ms) : 0;
+    reply_ok(r, out, request)->u.reply.safe_s = e->pub.is_draining ? service_safe_s(service_of(e), now_ms) : 0;
 }
 
 int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)

@@ -11,6 +11,14 @@
 #include "cli/owners.h"
 #include "cli/screen.h"
 
+enum { KEY_HOST = 1, KEY_OVERRIDES };
+
+const struct arg_row ls_options[] = {
+    {KEY_HOST, 0, "host", "ADDRESS", "list the instances of all services on a host"},
+    {KEY_OVERRIDES, 0, "overrides", NULL, "list the overrides and the drained hosts"},
+    {0, 0, NULL, NULL, NULL},
+};
+
 /* ── services ── */
 
 static const char *const state_names[] = {"starting", "warning", "critical", "draining", "maintenance", "held", "lost"};
@@ -93,6 +101,14 @@ static void write_state(const struct reply *i, struct buf *out)
     const struct reply *resolved = reply_field(i, "resolved");
     if (resolved != NULL && resolved->n == 0)
         buf_puts(out, ", unresolved");
+}
+
+static void write_weight(const struct reply *i, struct buf *out)
+{
+    long long weight = reply_field_number(i, "weight", 1), priority = reply_field_number(i, "override_priority", -1);
+    buf_printf(out, "%lld", (long long)reply_field_number(i, "override_weight", weight));
+    if (priority >= 0)
+        buf_printf(out, " (overrides %lld; priority %lld)", weight, priority);
 }
 
 static void write_lease(const struct reply *i, struct buf *out)
@@ -247,7 +263,7 @@ static void write_instances(const struct cli *cli, const char *service, const st
         screen_cell(&t, reply_field_text(instance, "id", "?"));
         cell_formatted(&t, write_endpoint, instance);
         cell_formatted(&t, write_state, instance);
-        screen_cell_number(&t, reply_field_number(instance, "weight", 1));
+        cell_formatted(&t, write_weight, instance);
         cell_formatted(&t, write_lease, instance);
         cell_names(&t, instance, "tags");
         cell_names(&t, instance, "ports");
@@ -262,6 +278,28 @@ static void write_instances(const struct cli *cli, const char *service, const st
     write_checks(list, out);
     write_regions(&regions, out);
     reply_fini(&regions);
+}
+
+/* Writes the instances of a host, or the overrides. */
+static void write_matches(const struct reply *list, bool is_host, struct buf *out)
+{
+    static const char *const headers[][6] = {{"SERVICE", "ID", "WEIGHT", "PRIORITY", "HOST", "REASON"},
+                                             {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON"}};
+    static const char *const fields[][6] = {{"service", "id", "weight", "priority", "host", "reason"},
+                                            {"service", "id", "address", "port", "state", "host_drain"}};
+    struct screen_table t;
+    screen_table_init(&t, 6, screen_has_color());
+    for (size_t k = 0; k < t.n_columns; k++)
+        screen_cell(&t, headers[is_host][k]);
+    for (size_t i = 0; i < list->n; i++)
+        for (size_t k = 0; k < t.n_columns; k++)
+            if (reply_field_number(&list->items[i], fields[is_host][k], -1) >= 0)
+                screen_cell_number(&t, reply_field_number(&list->items[i], fields[is_host][k], 0));
+            else
+                screen_cell(&t, reply_field_text(&list->items[i], fields[is_host][k], "-"));
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    screen_table_fini(&t);
 }
 
 /* The server streams long lists and pads the array with a null for each entry that was removed meanwhile. */
@@ -285,21 +323,28 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
 {
     struct reply r;
     struct buf out;
-    int status = cli_check_operands(cli, a, 0, 1);
+    const struct arg_row *option = cli_next_option(cli, a);
+    bool is_host = option != NULL && option->key == KEY_HOST;
+    const char *argv[3] = {is_host ? "HOST" : "OVERRIDE", a->value};
+    if (option != NULL && cli_next_option(cli, a) != NULL)
+        return cli_usage(cli, "give only one of --host and --overrides");
+    int status = cli_check_operands(cli, a, 0, option == NULL);
     if (status != CLI_OK)
         return status;
     bool has_service = a->n_operands > 0;
-    const char *argv[3];
-    status = cli_request(cli, argv, client_list_request(has_service ? a->operands[0] : NULL, argv), REPLY_LIST, &r);
+    size_t n = option != NULL ? 1U + is_host : client_list_request(has_service ? a->operands[0] : NULL, argv);
+    status = cli_request(cli, argv, n, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
     trim_nulls(&r);
-    if (!has_service)
+    if (!has_service && option == NULL)
         append_expired(cli, &r);
     bool is_cluster = has_service && r.n > 0 && owners_fetch(cli, a->operands[0], &r);
     buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &r);
+    else if (option != NULL)
+        write_matches(&r, is_host, &out);
     else if (r.n == 0)
         fprintf(stderr, has_service ? "no instances of %s; see `rollcall explain`\n" : "no services\n",
                 has_service ? a->operands[0] : "");

@@ -100,6 +100,8 @@ static int compare_with_registry(struct restore *r, struct client *c)
     qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
     if (rc == 0)
         rc = catalog_read(c, NULL, 0, &reader, &e);
+    if (rc == 0 && file->n > 0 && service_name_is_internal(file->items[0].service))
+        rc = catalog_read(c, (const char *[]){OVERRIDE_SERVICE}, 1, &reader, &e);
     return rc != 0 ? cli_fail_err(&e) : select_items(r);
 }
 

@@ -9,6 +9,7 @@ int cli_cmd_register(struct cli *cli, struct args *a);
 int cli_cmd_renew(struct cli *cli, struct args *a);
 int cli_cmd_deregister(struct cli *cli, struct args *a);
 int cli_cmd_drain(struct cli *cli, struct args *a);
+int cli_cmd_set(struct cli *cli, struct args *a);
 int cli_cmd_report(struct cli *cli, struct args *a);
 int cli_cmd_pick(struct cli *cli, struct args *a);
 int cli_cmd_explain(struct cli *cli, struct args *a);
@@ -29,6 +30,6 @@ int cli_cmd_doctor(struct cli *cli, struct args *a);
 
 extern const struct arg_row register_options[], deregister_options[], drain_options[], report_options[], pick_options[],
     watch_options[], events_options[], silence_options[], run_options[], export_options[], import_options[],
-    restore_options[], token_options[], queries_options[], doctor_options[];
+    restore_options[], token_options[], set_options[], ls_options[], queries_options[], doctor_options[];
 
 #endif

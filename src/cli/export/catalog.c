@@ -126,6 +126,10 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+    if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
+        collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));
+        collect_attribute(p, ATTRIBUTE_PRIORITY, reply_field(map, "override_priority"));
+    }
 }
 
 static enum instance_state state_of(const char *name)

@@ -95,6 +95,7 @@ static void begin_save(struct local_node *n)
     s->error.code = 0;
     s->stage = SAVE_COLLECTING;
     registry_walk(n->env->registry, NULL, &s->cursor);
+    s->cursor.includes_internal = true;
 }
 
 /* Collects the next instance or service name. Returns false at the end, or if out of memory. */
@@ -109,7 +110,8 @@ static bool collect_next(struct local_snapshot *s)
     }
     /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
     bool is_protected = instance_is_served(i) && !instance_state_is_served(i->state);
-    const struct sqlite_copy_row row = {s->service, i->desc, is_protected ? STATE_PASSING : i->state, i->is_draining};
+    const struct sqlite_copy_row row = {s->service, i->desc, is_protected ? STATE_PASSING : instance_own_state(i),
+                                        i->is_draining};
     buf_append(&s->rows, &row, sizeof(row));
     return !s->rows.failed && spec_ref(i->desc) != NULL;
 }

@@ -8,6 +8,7 @@
 
 #include "access/access.h"
 #include "base/log.h"
+#include "registry/override/override.h"
 
 static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
@@ -22,6 +23,8 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
 {
     if (x->u.change.instance->is_draining)
         return "DRAIN";
+    if ((x->u.change.old_state == STATE_MAINTENANCE) != (x->u.change.new_state == STATE_MAINTENANCE))
+        return x->u.change.instance->is_host_drained ? "HOST DRAIN" : "HOST OFF";
     if (x->u.change.instance->owner != NULL)
         return effect_health_reason(x, out);
     if (x->u.change.new_state == STATE_LOST) {
@@ -68,15 +71,20 @@ static void log_protection(enum change_kind kind, const struct service *s)
 void core_log_change(void *arg, const struct effect *x)
 {
     const struct service *s = x->u.change.service;
-    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !service_name_is_in_dns(s->name))
+    if (x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1 && !s->is_internal &&
+        !service_name_is_in_dns(s->name))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
     const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
-    char text[ADDRESS_TEXT_MAX], reason[CHECKS_REASON_MAX];
+    char text[OVERRIDE_TEXT_MAX], reason[CHECKS_REASON_MAX];
     const struct actor_fields by = actor_split(x->u.change.actor);
+    if (s->is_internal && d != NULL) {
+        log_event(LOG_LEVEL_INFO, "override", "change", kind, "value", override_text(d, text), ACTOR_LOG(by), NULL);
+        return;
+    }
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);

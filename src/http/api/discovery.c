@@ -129,15 +129,15 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_close(j, '}');
     json_close(j, '}');
     json_text(j, "health_status", envoy_health(i));
-    json_uint(j, "load_balancing_weight", i->desc->weight);
+    json_uint(j, "load_balancing_weight", instance_weight(i));
     json_close(j, '}');
 }
 
 static int by_priority(const void *a, const void *b)
 {
     const struct instance *x = *(const struct instance *const *)a, *y = *(const struct instance *const *)b;
-    if (x->desc->priority != y->desc->priority)
-        return x->desc->priority < y->desc->priority ? -1 : 1;
+    if (instance_priority(x) != instance_priority(y))
+        return instance_priority(x) < instance_priority(y) ? -1 : 1;
     return x->order < y->order ? -1 : 1;
 }
 
@@ -176,11 +176,11 @@ static void write_assignment(struct http_call *call, struct json *j, const char 
     json_text(j, "cluster_name", cluster);
     json_open(j, "endpoints", '[');
     for (size_t i = 0, rank = 0; i < n; rank++) {
-        uint16_t priority = all[i]->desc->priority;
+        uint16_t priority = instance_priority(all[i]);
         json_open(j, NULL, '{');
         json_uint(j, "priority", rank);
         json_open(j, "lb_endpoints", '[');
-        for (; i < n && all[i]->desc->priority == priority; i++)
+        for (; i < n && instance_priority(all[i]) == priority; i++)
             write_endpoint(j, call->server->deps->registry, all[i]);
         json_close(j, ']');
         json_close(j, '}');

@@ -81,7 +81,7 @@ static void write_change(struct sse_stream *v, const struct http_server *server,
 {
     char folded[SERVICE_NAME_MAX + 1];
     if ((v->service[0] != '\0' && strcmp(label_fold(c->service, folded), v->service) != 0) ||
-        !http_is_allowed(v->call, RIGHT_READ, c->service))
+        !http_is_allowed(v->call, RIGHT_READ, c->service) || service_name_is_internal(c->service))
         return;
     buf_printf(out, "id: %" PRIu64 "\n", c->revision);
     struct json j = begin_event(out, "change", change_kind_name(c->kind), c);

@@ -5,6 +5,7 @@
 #include "http/api/api.h"
 #include "http/consul/consul.h"
 #include "notify/alerts.h"
+#include "registry/override/override.h"
 #include "registry/spec_text.h"
 
 bool api_begin(struct http_call *call, struct json *j)
@@ -133,6 +134,8 @@ static void write_instance(struct json *j, const struct http_call *call, const s
     const struct core_deps *deps = call->server->deps;
     char address[ADDRESS_TEXT_MAX];
     json_open(j, NULL, '{');
+    if (call->route->run == api_host)
+        json_text(j, "service", i->service->name);
     json_text(j, "id", i->desc->id);
     json_text(j, "address", spec_address(i->desc, address));
     json_uint(j, "port", i->desc->port);
@@ -146,6 +149,12 @@ static void write_instance(struct json *j, const struct http_call *call, const s
     json_uint(j, "revision", i->revision);
     json_text(j, "file", registry_file(deps->registry, i));
     json_text(j, "in_region", publish_region_of(deps->publisher, i));
+    if (i->has_override) {
+        json_uint(j, "override_weight", instance_weight(i));
+        json_uint(j, "override_priority", instance_priority(i));
+    }
+    if (i->is_host_drained)
+        json_text(j, "host_drain", instance_drain_reason(i));
     if (i->desc->has_host)
         write_host(j, deps, i);
     ATTRIBUTE_FOREACH (id)
@@ -205,7 +214,51 @@ enum http_outcome api_service(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
-/* ── drain and deregister ── */
+enum http_outcome api_host(struct http_call *call)
+{
+    struct override_host host;
+    struct json j;
+    struct err e;
+    if (override_host_parse(call->args[0], &host, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    json_open(&j, NULL, '[');
+    for (const struct service *s = NULL; (s = registry_each(call->server->deps->registry, s)) != NULL;)
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            if (override_host_has(&host, i->desc) && http_is_allowed(call, RIGHT_READ, s->name))
+                write_instance(&j, call, i, call->server->time->now_ms);
+    json_close(&j, ']');
+    return HTTP_RESPONDED;
+}
+
+static void write_override(struct json *j, const struct instance_spec *d)
+{
+    json_open(j, NULL, '{');
+    for (size_t k = 0; k < d->n_meta; k++)
+        if (override_number(&d->more->meta[k]) >= 0)
+            json_int(j, d->more->meta[k].key, override_number(&d->more->meta[k]));
+        else
+            json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
+    json_close(j, '}');
+}
+
+enum http_outcome api_overrides(struct http_call *call)
+{
+    const struct service *s = registry_service(call->server->deps->registry, OVERRIDE_SERVICE);
+    struct json j;
+    if (!api_begin(call, &j))
+        return HTTP_RESPONDED;
+    json_open(&j, NULL, '[');
+    if (s != NULL)
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+            if (http_is_allowed(call, RIGHT_READ, spec_meta(i->desc, "service")))
+                write_override(&j, i->desc);
+    json_close(&j, ']');
+    return HTTP_RESPONDED;
+}
+
+/* ── drain, override and deregister ── */
 
 static enum http_outcome fail_event(struct http_call *call)
 {
@@ -214,14 +267,14 @@ static enum http_outcome fail_event(struct http_call *call)
     return http_fail(call, status, "%s", call->result->u.reply.text);
 }
 
-/* The first run submits the event for the instance named in the path. The second run responds with the result. */
-static enum http_outcome modify_instance(struct http_call *call, enum event_type type, bool is_off)
+/* The first run submits the event for the instance or host in the path. The second run responds with the result. */
+static enum http_outcome modify(struct http_call *call, struct event ev)
 {
     struct json j;
     if (call->step == 0) {
-        call->event = (struct event){.type = type, .service = call->args[0], .id = call->args[1]};
-        if (type == EVENT_DRAIN)
-            call->event.u.drain.off = is_off;
+        if (!http_is_allowed(call, RIGHT_WRITE, ev.service))
+            return http_fail(call, 403, "Permission denied");
+        call->event = ev;
         return HTTP_EVENT;
     }
     if (call->result->u.reply.code != 0)
@@ -229,7 +282,7 @@ static enum http_outcome modify_instance(struct http_call *call, enum event_type
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     json_open(&j, NULL, '{');
-    if (type == EVENT_DRAIN)
+    if (ev.type == EVENT_DRAIN || (ev.type == EVENT_OVERRIDE && !ev.u.override.is_off))
         json_uint(&j, "safe_s", call->result->u.reply.safe_s);
     else
         json_bool(&j, "removed", call->result->u.reply.removed);
@@ -241,12 +294,26 @@ enum http_outcome api_drain(struct http_call *call)
 {
     const char *drain = http_param(call, "drain");
     bool is_off = drain != NULL && strcmp(drain, "no") == 0;
-    if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0))
+    bool is_host = call->route->right == RIGHT_CUSTOM;
+    struct event ev = {.type = EVENT_OVERRIDE, .service = is_host ? NULL : call->args[0], .id = call->args[!is_host]};
+    const char *reset = http_param(call, "reset");
+    const struct override_request q = {http_param(call, "weight"), http_param(call, "priority"), NULL, reset != NULL};
+    if (q.weight != NULL || q.priority != NULL || reset != NULL) {
+        if (is_host || drain != NULL || (reset != NULL && strcmp(reset, "yes") != 0))
+            return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
+        ev.u.override = q;
+    } else if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0)) {
         return http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
-    return modify_instance(call, EVENT_DRAIN, is_off);
+    } else if (is_host) {
+        ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
+    } else {
+        ev.type = EVENT_DRAIN;
+        ev.u.drain.off = is_off;
+    }
+    return modify(call, ev);
 }
 
 enum http_outcome api_deregister(struct http_call *call)
 {
-    return modify_instance(call, EVENT_DEREGISTER, false);
+    return modify(call, (struct event){.type = EVENT_DEREGISTER, .service = call->args[0], .id = call->args[1]});
 }

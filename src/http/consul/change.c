@@ -31,12 +31,23 @@ enum http_outcome consul_deregister(struct http_call *call)
 enum http_outcome consul_maintenance(struct http_call *call)
 {
     const char *enable = http_param(call, "enable");
-    if (call->step > 0)
+    const struct http_server *s = call->server;
+    bool is_node = strchr(call->route->pattern, ':') == NULL;
+    /* A cluster node is drained by address and by name, which covers local instances with other addresses. */
+    unsigned n_steps = is_node && s->nodes != NULL && host_name_is_valid(s->node) ? 2 : 1;
+    if (call->step == n_steps || (call->step > 0 && call->result->u.reply.code != 0))
         return call->result->u.reply.code != 0 ? consul_fail_event(call, call->result) : consul_done(call, false);
     if (enable == NULL)
         return http_fail(call, 400, "Missing value for enable: expected enable=true or enable=false");
     if (http_parse_bool(enable) < 0)
         return http_fail(call, 400, "Invalid value for enable: \"%.32s\"", enable);
+    if (is_node) {
+        call->event =
+            (struct event){.type = EVENT_OVERRIDE,
+                           .id = call->step == 0 ? s->node_address : s->node,
+                           .u.override = {.reason = http_param(call, "reason"), .is_off = !http_parse_bool(enable)}};
+        return http_is_allowed(call, RIGHT_WRITE, NULL) ? HTTP_EVENT : denied(call);
+    }
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i == NULL)
         return http_fail(call, 404, "No service registered with ID \"%.200s\"", call->args[0]);

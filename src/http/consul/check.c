@@ -41,6 +41,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     snprintf(out->name, sizeof(out->name), "%s", is_drained ? "Service Maintenance Mode" : "Service State");
     out->status = CHECK_CRITICAL;
     out->notes = is_drained ? "Maintenance mode is enabled for this service, but no reason was provided." : "";
+    out->notes = i->is_host_drained ? instance_drain_reason(i) : out->notes;
     out->output = instance_state_name(i->state);
     out->type = is_drained ? "maintenance" : "state";
 }
@@ -55,7 +56,7 @@ bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *
     }
     for (uint16_t c = 0; c < n; c++)
         worst = status_at(i, c) > worst ? status_at(i, c) : worst;
-    if (k > n || (!i->is_draining && consul_instance_status(i) <= worst))
+    if (k > n || (!i->is_draining && !i->is_host_drained && consul_instance_status(i) <= worst))
         return false;
     fill_synthetic(i, out);
     return true;

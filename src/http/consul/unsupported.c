@@ -28,7 +28,6 @@ static const struct feature {
     {"/v1/coordinate", 501, "Network coordinates are not supported"},
     {"/v1/operator", 501, "The operator API is not supported"},
     {"/v1/snapshot", 501, "Snapshots are not supported"},
-    {"/v1/agent/maintenance", 501, "Node maintenance is not supported"},
 };
 
 static const struct feature *find_feature(const char *path)

@@ -266,7 +266,7 @@ void consul_meta(struct json *j, const char *key, const struct instance *i, bool
 void consul_weights(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
-    json_uint(j, "Passing", i->desc->weight);
+    json_uint(j, "Passing", instance_weight(i));
     const char *warning = spec_meta(i->desc, META_WARNING_WEIGHT);
     json_uint(j, "Warning", warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1);
     json_close(j, '}');

@@ -22,14 +22,16 @@ COMMANDS = [
     (PUBLIC, ["AUTH other-secret", "AUTH other other-secret", "HELLO 3 AUTH default other-secret", "QUIT", "RESET"]),
     (ANY, ["PING", "HELLO 3", "INFO", "HELP", "ECHO x", "CLIENT ID", "SELECT 0", "CONFIG GET save", "COMMAND", "LIST",
            "LIST CONSISTENT", "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
-           "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "EXPLAIN pairoll"]),
+           "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "EXPLAIN pairoll", "OVERRIDE", "HOST 10.9.9.9"]),
     (READ, ["PICK payroll", "LIST payroll", "LIST PayRoll CONSISTENT", "REGIONS payroll", "WATCH payroll",
             "WATCH payroll FROM 1", "WATCH payroll EVENTS", "WATCH payroll AUDIT", "SUBSCRIBE * payroll",
             "EVENTS payroll", "AUDIT payroll COUNT 1", "QUERIES payroll TOP"]),
     (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp", "EXPLAIN 9.9.9.10.in-addr.arpa"]),
     (WRITE, ["REGISTER payroll 10.9.9.9 81", "RENEW payroll a", "DEREGISTER payroll a", "DRAIN payroll a",
-             "REPORT payroll a CRITICAL", "SILENCE payroll 1h"]),
-    (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "QUERIES *"]),
+             "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
+             "OVERRIDE payroll a RESET"]),
+    (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
+             "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "REGISTER Rollcall.Overrides 10.0.0.1 1", "QUERIES *"]),
     (NODES, ["PASS 1 RENEW payroll a", "PASS 1 BY x RENEW payroll a", "NODE a admin-secret"]),
 ]
 
@@ -46,6 +48,7 @@ ROUTES = [
            "/v1/catalog/node-services/{far}", "/v1/catalog/datacenters", "/v1/health/state/{any}",
            "/v1/health/node/{far}", "/v1/agent/services", "/v1/agent/checks", "/v1/agent/self", "/v1/agent/members",
            "/v1/status/leader", "/v1/status/peers", "/v1/kv/{key}", "/v1/query?name=static.service.local",
+           "/v1/overrides", "/v1/hosts/{10.9.9.9}/instances",
            "/v1/kv/?keys", ("/v3/discovery:endpoints", {"resource_names": ["payroll"]})]),
     (ANY, ["/v1/explain/{pairoll}", "/v1/query?name=pairoll.service.local"]),
     (READ, ["/v1/explain/{payroll}", "/v1/explain/{a.payroll.service.local}"]),
@@ -65,7 +68,8 @@ ROUTES = [
              ("/v1/catalog/register", {**EXTERNAL, "Service": None}),
              ("/v1/catalog/deregister", {"Node": "far"}), ("/v1/catalog/deregister", {"Node": "far", "ServiceID": "b"}),
              ("/v1/catalog/deregister", {"Node": "far", "CheckID": "remote"}),
-             "/v1/instances/{payroll}/{a}?drain=yes"]),
+             "/v1/instances/{payroll}/{a}?drain=yes", "/v1/instances/{payroll}/{a}?weight=2"]),
+    (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true"]),
 ]
 
 ZONE = """static A 192.0.2.1
@@ -85,6 +89,7 @@ def s(server, tmp_path):
     restore(s)
     assert s.admin.line("REPORT payroll a CRITICAL") == s.admin.line("SILENCE payroll 1h") == "OK"
     restore(s)
+    assert s.admin.line("OVERRIDE payroll a WEIGHT 3") == 0
     yield s
     s.admin.close()
 

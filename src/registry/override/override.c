@@ -1,0 +1,265 @@
+/* Writes override records and derives their effect on instances; see override.h. */
+#include "registry/override/override.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "registry/private.h"
+
+#define RECORD_ADDRESS "192.0.2.0" /* A spec needs an address. This one is reserved by RFC 5737. */
+
+/* ── hosts ── */
+
+int override_host_parse(const char *text, struct override_host *out, struct err *e)
+{
+    struct address *a = &out->address;
+    if (strchr(text, ',') != NULL)
+        return err_set(e, ERR_BADARG, "invalid host \"%.64s\": give only one of its addresses", text);
+    int rc = address_parse(text, a, e);
+    if (rc == 0 && a->host != NULL)
+        label_fold(text, out->text);
+    else if (rc == 0)
+        inet_ntop(a->has_v4 ? AF_INET : AF_INET6, a->has_v4 ? a->v4 : a->v6, out->text, sizeof(out->text));
+    return rc;
+}
+
+/* Returns the cluster node on whose host the instance runs, or NULL. */
+static const char *node_of(const struct instance_spec *d)
+{
+    return d->has_extra && attribute_count(d, ATTRIBUTE_CLIENT) == 0 ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
+}
+
+bool override_host_has(const struct override_host *h, const struct instance_spec *d)
+{
+    char name[ADDRESS_TEXT_MAX];
+    return (h->address.has_v4 && d->has_v4 && memcmp(h->address.v4, d->v4, 4) == 0) ||
+           (h->address.has_v6 && d->has_v6 && memcmp(h->address.v6, d->more->v6, 16) == 0) ||
+           (d->has_host && strcmp(label_fold(d->more->host, name), h->text) == 0) ||
+           (node_of(d) != NULL && strcmp(label_fold(node_of(d), name), h->text) == 0);
+}
+
+/* ── reading records ── */
+
+static const char *field(const struct instance_spec *record, const char *key)
+{
+    const char *value = record != NULL ? spec_meta(record, key) : NULL;
+    return value != NULL ? value : "";
+}
+
+/* A target is a folded service name and instance ID, or "" and a canonical host. */
+static char *record_id(const char *service, const char *name, char out[INSTANCE_ID_MAX + 1])
+{
+    char text[FOLDED_MAX + ADDRESS_TEXT_MAX];
+    snprintf(text, sizeof(text), "%s/%s", service, name);
+    return instance_id_derive(text, out);
+}
+
+static struct instance_spec *find_record(const struct registry *r, const char *service, const char *name)
+{
+    char id[INSTANCE_ID_MAX + 1];
+    const struct instance *i = registry_find(r, OVERRIDE_SERVICE, record_id(service, name, id));
+    bool is_match = i != NULL && strcmp(field(i->desc, "service"), service) == 0 &&
+                    strcmp(field(i->desc, service[0] != '\0' ? "id" : "host"), name) == 0;
+    return is_match ? i->desc : NULL;
+}
+
+static const struct instance_spec *find_drain(const struct registry *r, const struct instance_spec *d)
+{
+    char text[ADDRESS_TEXT_MAX], name[ADDRESS_TEXT_MAX];
+    const struct instance_spec *found = node_of(d) != NULL ? find_record(r, "", label_fold(node_of(d), name)) : NULL;
+    for (char *rest = spec_address(d, text); found == NULL && rest != NULL;)
+        found = find_record(r, "", label_fold(strsep(&rest, ","), name));
+    return found;
+}
+
+const char *instance_drain_reason(const struct instance *i)
+{
+    const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
+    return i->is_host_drained ? field(find_drain(service_of(e)->registry, i->desc), "reason") : NULL;
+}
+
+int override_number(const struct meta *item)
+{
+    bool is_weight = strcmp(item->key, "weight") == 0;
+    unsigned long n = strtoul(item->value, NULL, 10);
+    bool is_valid = is_weight ? n > 0 : strcmp(item->key, "priority") == 0 && item->value[0] != '\0';
+    return is_valid && n <= UINT16_MAX ? (int)n : -1;
+}
+
+uint16_t instance_override(const struct instance *i, const char *key, uint16_t registered)
+{
+    const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
+    const struct instance_spec *record = find_record(service_of(e)->registry, i->service->folded, e->folded);
+    int n = override_number(&(struct meta){key, field(record, key)});
+    return n >= 0 ? (uint16_t)n : registered;
+}
+
+char *override_text(const struct instance_spec *record, char out[OVERRIDE_TEXT_MAX])
+{
+    out[0] = '\0';
+    for (size_t k = 0, len = 0; k < record->n_meta && len < OVERRIDE_TEXT_MAX; k++)
+        len += (size_t)snprintf(out + len, OVERRIDE_TEXT_MAX - len, "%s%s=%s", k > 0 ? " " : "",
+                                record->more->meta[k].key, record->more->meta[k].value);
+    return out;
+}
+
+uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64_t now_ms)
+{
+    struct override_host host;
+    uint32_t max_s = 0;
+    if (!e->pub.service->is_internal || override_host_parse(field(e->pub.desc, "host"), &host, NULL) != 0)
+        return 0;
+    LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
+        LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
+            if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i->desc))
+                max_s = service_safe_s(s, now_ms);
+    return max_s;
+}
+
+/* ── writing records ── */
+
+/* Writes the record with the items of `meta` that have a value; the first two are the target. */
+static int put_record(struct registry *r, struct event *put, struct meta meta[4], uint64_t now_ms, struct effects *out,
+                      struct err *x)
+{
+    static const struct spec_limits limits = {.meta = 4, .meta_bytes = OVERRIDE_TEXT_MAX};
+    struct spec_input in = {.id = put->id, .address = RECORD_ADDRESS, .port = "0", .meta = meta};
+    in.weight = meta[2].value; /* This makes spec_new validate the numbers. */
+    in.priority = meta[3].value;
+    for (size_t k = 0; k < 4; k++) {
+        if (meta[k].value == NULL && put->u.reg.base != NULL)
+            meta[k].value = spec_meta(put->u.reg.base, meta[k].key);
+        if (meta[k].value != NULL)
+            meta[in.n_meta++] = meta[k];
+    }
+    int rc = spec_new(&in, &limits, &put->u.reg.desc, x);
+    if (rc != 0)
+        return rc;
+    rc = register_event(r, put, now_ms, out);
+    spec_unref(put->u.reg.desc);
+    return rc;
+}
+
+static int write_record(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out, struct err *x)
+{
+    const struct override_request *q = &ev->u.override;
+    char service[FOLDED_MAX] = "", id[INSTANCE_ID_MAX + 1];
+    struct override_host name;
+    bool is_host = ev->service == NULL;
+    if (is_host ? override_host_parse(ev->id, &name, x) != 0
+                : service_name_check(ev->service, x) != 0 || instance_id_check(ev->id, x) != 0)
+        return ERR_BADARG;
+    if (!is_host && q->is_off == (q->weight != NULL || q->priority != NULL))
+        return err_set(x, ERR_BADARG, "invalid override: give a weight, a priority or both, or only reset");
+    if (q->reason != NULL && strlen(q->reason) > OVERRIDE_REASON_MAX)
+        return err_set(x, ERR_BADARG, "the reason exceeds %d bytes", OVERRIDE_REASON_MAX);
+    if (!is_host) {
+        label_fold(ev->service, service);
+        label_fold(ev->id, name.text);
+    }
+    struct instance_spec *old = find_record(r, service, name.text);
+    struct event write = {.type = q->is_off ? EVENT_DEREGISTER : EVENT_REGISTER,
+                          .request = ev->request,
+                          .service = OVERRIDE_SERVICE,
+                          .id = record_id(service, name.text, id),
+                          .actor = ev->actor};
+    if (old == NULL && !is_host && (service_name_is_internal(service) || registry_find(r, service, ev->id) == NULL))
+        return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", ev->id, ev->service);
+    if (old == NULL && registry_find(r, OVERRIDE_SERVICE, id) != NULL)
+        return err_set(x, ERR_BADARG, "the record %s of " OVERRIDE_SERVICE " belongs to another override", id);
+    if (q->is_off)
+        return request_submit(r, &write, OP_DEREGISTER, entry_lookup(r, OVERRIDE_SERVICE, id, 0), now_ms, out);
+    write.u.reg.base = old;
+    struct meta meta[] = {{is_host ? "host" : "service", is_host ? name.text : service},
+                          {is_host ? "reason" : "id", is_host ? q->reason : name.text},
+                          {"weight", q->weight},
+                          {"priority", q->priority}};
+    return put_record(r, &write, meta, now_ms, out, x);
+}
+
+int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct err x = {0};
+    int rc = effects_reserve(out, 1, 1) != 0 ? ERR_NOMEM : write_record(r, ev, now_ms, out, &x);
+    if (rc != 0 && rc != ERR_NOMEM)
+        reply_err(r, out, ev->request, &x);
+    return rc == ERR_NOMEM ? rc : 0;
+}
+
+int override_entry(struct registry *r, const struct instance_spec *record, struct entry **out, struct err *x)
+{
+    const struct service_entry *s = service_find(r, OVERRIDE_SERVICE);
+    unsigned max = OVERRIDES_MAX - (spec_meta(record, "host") != NULL ? 0 : OVERRIDES_RESERVED);
+    if (s != NULL && (*out = entry_find(s, record->id)) != NULL)
+        return 0;
+    if (s != NULL && s->n_entries >= max)
+        return err_set(x, ERR_LIMIT, "the limit of %u overrides is reached; reset those that are obsolete", max);
+    return entry_create_unlimited(r, OVERRIDE_SERVICE, record->id, out);
+}
+
+/* ── applying records ── */
+
+static void mark_target(struct registry *r, const struct instance_spec *record)
+{
+    struct entry *e = entry_lookup(r, field(record, "service"), field(record, "id"), 0);
+    if (e != NULL)
+        e->is_override_dirty = service_of(e)->is_override_dirty = r->is_override_dirty = true;
+    if (field(record, "host")[0] == '\0')
+        return;
+    /* One host is compared directly. After several changes, every instance needs a lookup. */
+    r->n_dirty_hosts += override_host_parse(field(record, "host"), &r->dirty_host, NULL) == 0 ? 1 : 2;
+    r->is_override_dirty = true;
+}
+
+void override_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before)
+{
+    struct instance *i = &e->pub;
+    if (i->service->is_internal && (before == NULL || i->desc == NULL || !spec_equal(before, i->desc))) {
+        r->n_overrides += (uint32_t)(before == NULL) - (uint32_t)(i->desc == NULL);
+        if (before != NULL && (i->desc == NULL || strcmp(field(before, "host"), field(i->desc, "host")) != 0))
+            mark_target(r, before);
+        mark_target(r, i->desc);
+    } else if (!i->service->is_internal && i->desc != NULL) {
+        i->has_override = r->n_overrides > 0 && find_record(r, i->service->folded, e->folded) != NULL;
+        i->is_host_drained = r->n_overrides > 0 && find_drain(r, i->desc) != NULL;
+    }
+}
+
+static int refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out)
+{
+    enum instance_state old = e->pub.state;
+    bool was_drained = e->pub.is_host_drained;
+    if (effects_reserve(out, 2, 0) != 0)
+        return ERR_NOMEM;
+    override_spec_changed(r, e, NULL);
+    if (was_drained != e->pub.is_host_drained)
+        entry_set_state(r, e, instance_stored_state(&e->pub));
+    else if (!e->is_override_dirty)
+        return 0;
+    struct effect *at = change_add_local(r, out, e, e->is_override_dirty ? CHANGE_REPLACED : CHANGE_STATE, old);
+    at->u.change.actor = actor;
+    at->u.change.is_quiet = r->has_gap;
+    e->is_override_dirty = false;
+    protection_update(r, service_of(e), false, now_ms, out);
+    return 0;
+}
+
+int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
+{
+    if (!r->is_override_dirty)
+        return 0;
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
+        if (s->pub.is_internal || (r->n_dirty_hosts == 0 && !s->is_override_dirty))
+            continue;
+        LIST_FOR_EACH (struct instance, i, &s->pub.ordered, link) {
+            bool is_hit = r->n_dirty_hosts == 1 ? override_host_has(&r->dirty_host, i->desc) : r->n_dirty_hosts > 1;
+            if ((is_hit || entry_of(i)->is_override_dirty) && refresh(r, entry_of(i), actor, now_ms, out) != 0)
+                return ERR_NOMEM;
+        }
+        s->is_override_dirty = false;
+    }
+    r->is_override_dirty = false;
+    r->n_dirty_hosts = 0;
+    return 0;
+}

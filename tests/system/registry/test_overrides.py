@@ -1,0 +1,176 @@
+"""`rollcall set` and `rollcall drain --host`."""
+
+import json
+
+import pytest
+from http_client import ask, register
+from ports import free_port
+from waiting import wait_until
+
+
+def add(s, name, address, *more):
+    s.call("REGISTER", "web", address, 80, "ID", name, "TTL", "1h", *more)
+
+
+def ls(s, *args):
+    return json.loads(s.cli("ls", "--json", *args).stdout)
+
+
+def served(s):
+    """Returns {id: (priority, weight)} from the SRV records."""
+    rows = [record.split() for record in s.ask("all.web.service.local", "SRV")]
+    return {target.split(".")[0]: (int(priority), int(weight)) for priority, weight, _, target in rows}
+
+
+def fill(s):
+    add(s, "a", "10.0.0.1", "TAG", "blue")
+    add(s, "b", "10.0.0.2,2001:db8::2")
+
+
+def override(s, other):
+    s.cli("set", "WEB", "A", "--weight", 7)
+    assert json.loads(other.cli("set", "--json", "web", "a", "--priority", 2).stdout) == {"override": "set"}
+    for node in (s, other):
+        assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_in":7}\n'
+
+
+def undo(s):
+    s.cli("set", "web", "a", "--reset")
+    s.cli("drain", "--host", "2001:db8::2", "--off")
+    assert served(s) == {"a": (0, 1), "b": (0, 1)} and ls(s, "--overrides") == []
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("event", ["registration", "crash", "upgrade", "restore"])
+def test_overrides_survive(server, tmp_path, event):
+    s = server(options={"store.type": "sqlite", "store.path": str(tmp_path / "db")} if event == "crash" else {},
+               dns=f"127.0.0.1:{free_port()}")
+    fill(s)
+    override(s, s)
+    if event == "registration":
+        assert s.call("DEREGISTER", "web", "a") == s.call("DEREGISTER", "web", "b") == 1
+        assert s.cli("backup", tmp_path / "backup", check=False).returncode == 4
+        fill(s)
+    elif event == "crash":
+        s.kill()
+        s.restart()
+    elif event == "upgrade":
+        s.replace()
+    else:
+        s.cli("backup", tmp_path / "backup")
+        s = server(options={"registry.allow_permanent": "no"})
+        s.cli("restore", tmp_path / "backup")
+        assert "registered 0 instances" in s.cli("restore", tmp_path / "backup").stdout
+    if event in ("registration", "restore"):
+        assert "state=maintenance" in s.cli("events", "--count", 1, "web").stdout
+    assert served(s) == {"a": (2, 7)} and s.ask("blue.web.service.local", "A") == ["10.0.0.1"]
+    undo(s)
+
+
+def test_every_view_shows_overrides(server):
+    s = server()
+    fill(s)
+    override(s, s)
+    assert ls(s, "--overrides") == json.loads(ask(s, "GET", "/v1/overrides")[2]) == [
+        {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"}]
+    for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(ask(s, "GET", "/v1/hosts/10.0.0.2/instances")[2])):
+        assert (b["service"], b["id"], b["state"], b["host_drain"]) == ("web", "b", "maintenance", "disk")
+    assert "maintenance  disk" in s.cli("ls", "--host", "10.0.0.2").stdout
+    assert "7 (overrides 1; priority 2)" in s.cli("ls", "web").stdout
+    assert "weight=7" in s.cli("export", "--format", "nginx").stdout
+    assert "weight=7" in s.cli("events").stdout and s.wait_log("reason=disk")
+    (a,) = json.loads(ask(s, "GET", "/v1/health/service/web?passing")[2])
+    assert a["Service"]["Weights"]["Passing"] == 7
+    assert [service["name"] for service in ls(s)] == ["web"] and s.redis().info("registry")["instances"] == 2
+    for path in ("catalog/services", "agent/services", "prometheus"):
+        assert "overrides" not in ask(s, "GET", f"/v1/{path}")[2]
+
+
+def test_service_files_consul_and_host_names(server, tmp_path):
+    (tmp_path / "web.json").write_text('{"service": {"name": "web", "id": "f", "address": "10.0.0.1", "port": 80}}')
+    s = server(options={"registry.services_dir": str(tmp_path)})
+    register(s, "web", ID="c", Address="")
+    for path, expected in (("instances/web/f?weight=3", {"f": (0, 3 * 256), "c": (0, 256)}),
+                           ("agent/maintenance?enable=true", {"f": (0, 3)}),
+                           ("instances/web/f?reset=yes", {"f": (0, 1)}),
+                           ("hosts/10.0.0.1?drain=yes", {}), ("instances/web/c?weight=5", {}),
+                           ("agent/maintenance?enable=false", {"c": (0, 5)})):
+        assert ask(s, "PUT", f"/v1/{path}")[0] == 200 and served(s) == expected, path
+    assert "has no instances" in s.cli("drain", "--host", "LocalHost").stderr
+    add(s, "n", "localhost")
+    assert [i["state"] for i in ls(s, "--host", "LOCALHOST")] == ["maintenance"]
+
+
+def test_health_and_instance_drains_continue_during_maintenance(server):
+    s = server()
+    for name, status in (("a", "PASSING"), ("b", "CRITICAL"), ("c", "PASSING")):
+        add(s, name, "10.0.0.1", "CHECK", "ttl 1h")
+        s.call("HOST", "10.0.0.1", "DRAIN")
+        s.call("REPORT", "web", name, status)
+    s.call("DRAIN", "web", "c")
+    assert served(s) == {} and s.call("EVENTS", "web") == []
+    s.call("HOST", "10.0.0.1", "OFF")
+    assert [i["state"] for i in ls(s, "web")] == ["passing", "critical", "draining"]
+
+
+def test_invalid_input_changes_nothing(server):
+    s = server()
+    fill(s)
+    before = s.call("AUDIT")
+    for line, message in (("set web x --weight 2", 'no instance "x"'), ("set wbe a --reset", '"wbe"'),
+                          *((f"set web a --priority 1 --weight={n}", "1 to 65535") for n in (0, 65536, -1, "5%", "")),
+                          ("set web a --priority 65536", "0 to 65535"), ("set web a", "give a weight"),
+                          ("set web a --reset --weight 2", "only reset"), ("set web a --weight 2 --weight 3", "once"),
+                          *((f"{command} --host={host}", "invalid address") for command in ("ls", "drain")
+                            for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "")),
+                          ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
+                          ("drain web a --reason x", "requires --host")):
+        done = s.cli(*line.split(), check=False)
+        assert done.returncode in (1, 2) and message in done.stderr, line
+    for path in ("instances/web/a?weight=0", "instances/web/a?weight=2&drain=yes", "instances/web/a?reset=no",
+                 "hosts/10.0.0?drain=yes", "hosts/10.0.0.1", "hosts/10.0.0.1?weight=2", "agent/maintenance"):
+        assert ask(s, "PUT", f"/v1/{path}")[0] == 400, path
+    assert ask(s, "PUT", "/v1/instances/web/x?weight=2")[0] == 404
+    assert s.call("AUDIT") == before
+
+
+@pytest.mark.extended
+def test_the_number_is_bounded(server):
+    s = server()
+    fill(s)
+    pipe = s.redis().pipeline(transaction=False)
+    for n in range(10001):
+        pipe.execute_command("REGISTER", "rollcall.overrides", "192.0.2.0", n, "TTL", 0, "META", "host", f"h{n}")
+    assert sum(isinstance(reply, Exception) for reply in pipe.execute(raise_on_error=False)) == 1
+    assert "limit of 10000" in s.cli("drain", "--host", "10.0.0.1", check=False).stderr
+    assert "limit of 9000" in s.cli("set", "web", "a", "--weight", 2, check=False).stderr
+
+
+def test_cluster(cluster):
+    c = cluster(nodes=2)
+    fill(c[0])
+    override(c[1], c[0])
+    assert served(c[0]) == served(c[1]) == {"a": (2, 7)}
+    assert "weight=7" in c[0].cli("events").stdout
+    c[0].stop()
+    wait_until(lambda: "owner" not in str(c[1].call("LIST", "web")))
+    c[0].start()
+    assert served(c[0]) == served(c[1]) == {"a": (2, 7)}
+    undo(c[0])
+    register(c[0], "web", ID="c", Address="10.0.0.3")
+    for enable in ("true", "false"):
+        assert ask(c[0], "PUT", f"/v1/agent/maintenance?enable={enable}")[0] == 200
+        wait_until(lambda: sorted(served(c[1])) == (["a", "b"] if enable == "true" else ["a", "b", "c"]))
+
+
+def test_the_local_snapshot_includes_overrides(cluster):
+    c = cluster(nodes=0)
+    c.add("a", dns=f"127.0.0.1:{free_port()}", options={"server.state_dir": "{folder}", "etcd.snapshot_max_age": "1h"})
+    fill(c[0])
+    override(c[0], c[0])
+    c[0].stop()
+    c.etcd.stop()
+    c[0].launch()
+    c[0].wait_log("event=snapshot_loaded")
+    wait_until(lambda: c[0].query("web.service.local", "A").rcode() == 0)
+    assert served(c[0]) == {"a": (2, 7)}
