@@ -23,13 +23,15 @@ struct explanation {
 
 static const char *reason_of(struct explanation *x, const struct instance *i, const struct alert_event *alert)
 {
+    const char *drain = instance_drain_reason(i);
     if (i->state == STATE_HELD || i->state == STATE_LOST)
         return i->state == STATE_HELD ? "its health changes too often" : "its lease was not renewed";
+    snprintf(x->text, sizeof(x->text), "its host is drained; %s", drain != NULL && *drain ? drain : "no reason given");
     if (i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE)
-        return "";
+        return drain != NULL ? x->text : "";
     if (i->is_unresolved || i->state == STATE_STARTING)
         return i->is_unresolved ? "its host name has no address" : "its checks have not passed yet";
-    if (instance_is_healthy(i) && i->desc->priority > x->priority)
+    if (instance_is_healthy(i) && instance_priority(i) > x->priority)
         return "standby, because another instance has a lower priority value";
     return instance_n_checks(i) == 0 && alert != NULL ? alert->reason : checks_reason(i->checks, x->text);
 }
@@ -69,8 +71,8 @@ static void write_instances(struct explanation *x)
     const struct alert_event *gone;
     for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL; x->n++) {
         x->n_served += instance_is_served(i);
-        if (instance_is_served(i) && i->desc->priority < x->priority)
-            x->priority = i->desc->priority;
+        if (instance_is_served(i) && instance_priority(i) < x->priority)
+            x->priority = instance_priority(i);
     }
     x->serves_all = x->match.is_id || (x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL);
     json_open(x->j, "instances", '[');

@@ -44,7 +44,6 @@ static void add_service(const struct http_call *call, struct service_values *v, 
 static void collect_services(const struct http_call *call)
 {
     struct service_values v = {.registry = call->server->deps->registry};
-    const struct alert_event *x;
     struct alert *at = NULL;
     for (int rank = 0; rank < 3; rank++) {
         for (const struct service *s = NULL; (s = registry_each(v.registry, s)) != NULL;)
@@ -53,8 +52,8 @@ static void collect_services(const struct http_call *call)
                                                          : 2) &&
                 http_is_allowed(call, RIGHT_READ, s->name))
                 add_service(call, &v, s->name);
-        while (rank == 0 && (x = alert_next_vanished(call->server->alert_events, &call->access, NULL, &at)) != NULL)
-            add_service(call, &v, x->service);
+        while (rank == 0 && alert_next_vanished(call->server->alert_events, &call->access, NULL, &at) != NULL)
+            add_service(call, &v, at->newest->event.service);
     }
     metrics_emit(&(struct metric_sink){.prometheus = &call->response->body}, &service_metrics, &v);
 }

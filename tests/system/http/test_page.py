@@ -93,6 +93,8 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     assert "rack=r1" in b.texts(".meta")
     assert [text.split(": ")[1] for text in b.texts("#silences li")] == ["<upgrade>"]
     b.wait(lambda: b.texts("#changes a") == ["web"] * 5)
+    page.cli("set", "web", "b", "--weight", "99")
+    b.wait(lambda: "weight 99, overridden, 50 % of traffic" in b.texts(".share"))
 
 
 def test_search_and_hosts(page):
@@ -106,6 +108,8 @@ def test_search_and_hosts(page):
         b.wait(lambda: b.texts("#services span") == found)
     b.click("[href='#hosts']")
     b.wait(lambda: b.texts("#host-list li") == ["10.0.0.10\nweb\ndb (starting)", "fd00::9\nportless"])
+    page.cli("drain", "--host", "10.0.0.9", "--reason", "new disk")
+    b.wait(lambda: b.texts("#host-list li")[0] == "10.0.0.9\ndrained: new disk")
 
 
 def test_cluster_state(cluster, chromium):

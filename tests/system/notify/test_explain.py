@@ -53,6 +53,16 @@ def test_every_instance_is_explained(server):
     assert s.cli("explain", "a..b", check=False).returncode == 1 and ask(s, "GET", "/v1/explain/a..b")[0] == 400
 
 
+def test_overrides_and_host_drains(server):
+    s = server()
+    for one in "ab":
+        register(s, "web", one)
+    s.cli("set", "web", "b", "--priority", "1")
+    assert "standby" in explain(s, "web")[2]
+    s.cli("drain", "--host", "10.0.0.5", "--reason", "new disk")
+    assert explain(s, "web")[1].endswith("its host is drained; new disk") and passing(s) == {"web": 0}
+
+
 def test_shadowing_and_on_empty(server):
     s = server(files={"zone": "x A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone", "dns.on_empty": "all"})
     register(s, "web", "a", "CHECK", "ttl 1h")
