@@ -20,7 +20,6 @@ static int start(struct cluster *c, struct core *core, const struct loop_time *t
     h->registry = core_deps(core)->registry;
     h->time = time;
     list_init(&h->running);
-    list_init(&h->finished);
     core_set_confirmer(core, (struct core_confirmer){c, confirm_intercept, confirm_probe_done});
     return 0;
 }

@@ -29,7 +29,7 @@ struct cluster_checks {
 
     struct map confirmations;
     struct fair_queue queue, peer_slots; /* Hanging checks of one client must not delay those of others. */
-    struct list running, finished;
+    struct list running;
     uint64_t batch_ms, serial, alert_until_ms;
     struct peer_probe probes[PEER_PROBES_MAX];
 

@@ -4,7 +4,7 @@
  * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. Any
  * other kind of result from the owner's own probes cancels the confirmation.
  *
- *     queued ──► running ──failure──► finished ──REPEAT_MS──► freed, so the next failure is confirmed again */
+ * Every further failure is confirmed again, because only the peers can see a recovery while the owner is cut off. */
 #include "cluster/checks.h"
 
 #include <stdio.h>
@@ -15,7 +15,6 @@
 #define BATCH_MS   100 /* Also gives the peers time to receive an instance that has just registered. */
 #define BATCH_MAX  100
 #define TRANSIT_MS 500 /* Allowance for the request and the verdict, in addition to the probe's timeout. */
-#define REPEAT_MS  2000
 #define ALERT_MS   300000
 
 struct confirmation {
@@ -125,11 +124,7 @@ bool confirm_intercept(void *cluster, const struct event *ev)
 static void finish(struct cluster *c, struct confirmation *x)
 {
     core_event(c->checks->core, &x->result, c->checks->time);
-    fair_finish(&c->checks->queue, x->share);
-    x->is_running = false;
-    x->due_ms = c->now_ms + REPEAT_MS;
-    list_remove(&x->link);
-    list_push(&c->checks->finished, &x->link);
+    discard(c, x);
 }
 
 void confirm_verdict(struct cluster *c, const struct proxy_request *q)
@@ -181,9 +176,6 @@ void confirm_begin(struct cluster *c)
     if (h->confirmations.len == 0 || !is_due(c, h->batch_ms))
         return;
     h->batch_ms = due_in(c, BATCH_MS);
-    LIST_FOR_EACH_SAFE (struct confirmation, x, &h->finished, link)
-        if (x->due_ms <= c->now_ms)
-            discard(c, x);
     LIST_FOR_EACH_SAFE (struct confirmation, x, &h->running, link)
         if (x->due_ms <= c->now_ms)
             finish(c, x);

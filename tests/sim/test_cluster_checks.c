@@ -152,9 +152,12 @@ static void recovery_behind_a_partition(struct fixture *f)
 {
     begin(f, PLAIN " timeout=100ms");
     f->dead = f->cut[0] = 1;
-    must(serves_after(f, 30, ALL - 1) && f->n_probes[1] <= 15);
+    must(serves_after(f, 30, ALL - 1) && f->n_probes[1] <= 30);
+    /* The worst case is a recovery just after both peers have probed. */
+    for (unsigned n = f->n_probes[1]; f->n_probes[1] == n || f->n_probes[2] != f->n_probes[1];)
+        must(vtime_step(&f->t.time, f->t.time.now_us + DETECT_S * SECOND));
     f->dead = 0;
-    must(serves_after(f, DETECT_S, ALL));
+    must(serves_after(f, 3, ALL));
 }
 
 static void an_isolated_node_removes_nothing(struct fixture *f)
