@@ -228,7 +228,7 @@ static const struct instance *next_instance(struct listing *l)
     do {
         for (const struct instance *i; (i = registry_walk_instance(&l->cursor)) != NULL;)
             if (l->lists_overrides ? access_allows(l->client, RIGHT_READ, spec_meta(i->desc, "service"))
-                                   : !l->lists_host || override_host_has(&l->host, i->desc))
+                                   : !l->lists_host || override_host_has(&l->host, i))
                 return i;
     } while (l->lists_host && next_service(l) != NULL);
     return NULL;

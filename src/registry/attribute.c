@@ -113,6 +113,14 @@ void attribute_add(struct spec_input *in, const struct attribute_lists *lists, e
 
 /* ── host-bound instances ── */
 
+const char *spec_local_node(const struct instance_spec *d)
+{
+    if (!d->has_extra || spec_meta(d, META_NODE) != NULL)
+        return NULL;
+    bool is_local_client = spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0;
+    return is_local_client || spec_is_bound(d) ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
+}
+
 bool spec_is_bound(const struct instance_spec *d)
 {
     return attribute_count(d, ATTRIBUTE_BOUND) > 0 && attribute_count(d, ATTRIBUTE_NODE) > 0;

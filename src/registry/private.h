@@ -442,6 +442,8 @@ struct effect *change_add_local(struct registry *r, struct effects *out, struct 
 
 /* ── override/override.c ── */
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Applies the records to one instance. Adds up to two effects. Returns 0 or ERR_NOMEM. */
+int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out);
 /* Like entry_find_or_create, with the limits for overrides. */
 int override_entry(struct registry *r, const struct instance_spec *record, struct entry **out, struct err *x);
 /* Updates the override flags after the spec has changed from `before`, which may be NULL. Set the state afterwards. */

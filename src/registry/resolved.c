@@ -60,13 +60,15 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     bool is_unresolved = !host_addresses_has_any(ev->u.resolved);
     if (e == NULL || !entry_is_registered(e) || !e->pub.desc->has_host || (is_unresolved && e->pub.is_unresolved))
         return 0; /* The instance was removed or replaced, or is still unresolved. */
-    int rc = effects_reserve(out, 2, 0);
+    int rc = effects_reserve(out, 4, 0);
     if (rc == 0)
         rc = find_or_create(r, e, &x);
     if (rc != 0)
         return rc;
     x->addresses = *ev->u.resolved;
     entry_set_unresolved(r, e, is_unresolved);
+    if (!e->pub.service->is_internal)
+        (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
     struct effect *at = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
     at->u.change.instance = &e->pub;
     at->u.change.old_desc = at->u.change.new_desc = e->pub.desc;

@@ -32,6 +32,7 @@
 /* Metadata that holds the fields of a Consul definition that have no attribute. Consul reserves the same prefix. */
 #define META_CONSUL         "consul-"
 #define META_ID             "consul-id"         /* the ServiceID */
+#define META_NODE           "consul-node"       /* metadata key for an external node, one without an agent */
 #define META_TAGGED         "consul-address-"   /* + name: a tagged address, as "PORT ADDRESS" */
 #define META_NO_ADDRESS     "consul-no-address" /* the registration had neither an address nor a port */
 #define META_TAG_OVERRIDE   "consul-tag-override"
@@ -145,6 +146,9 @@ void spec_unref(struct instance_spec *d); /* Frees the spec with its last refere
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
+/* Returns the cluster node on whose host the instance is known to run, or NULL. ATTRIBUTE_NODE alone only records
+ * where it was registered. */
+const char *spec_local_node(const struct instance_spec *d);
 /* Returns whether only the node in ATTRIBUTE_NODE may own the instance (docs/design/lease-protocol.md). */
 bool spec_is_bound(const struct instance_spec *d);
 /* Returns whether a check probes the loopback interface. `fallback` applies if `d` has no checks, and may be NULL.

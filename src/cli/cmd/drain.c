@@ -4,6 +4,7 @@
 
 #include "base/io/clock.h"
 #include "cli/cmd/table.h"
+#include "registry/spec.h"
 
 enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_REASON };
 
@@ -52,6 +53,9 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
         return status;
     if (host != NULL && r.number == 0)
         (void)cli_fail(CLI_OK, "warning: host %s %s", host, is_off ? "was not drained" : "has no instances");
+    if (host != NULL && !is_off && host_name_is_valid(host))
+        (void)cli_fail(CLI_OK,
+                       "warning: a name does not cover instances registered by IP address; also drain the address");
     uint64_t safe_ms = clock_mono_ms() + (uint64_t)(r.number > 0 ? r.number : 0) * 1000;
     if (cli->is_json)
         printf("{\"safe_in\":%lld}\n", is_off ? 0 : (long long)r.number);

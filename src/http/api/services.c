@@ -226,7 +226,7 @@ enum http_outcome api_host(struct http_call *call)
     json_open(&j, NULL, '[');
     for (const struct service *s = NULL; (s = registry_each(call->server->deps->registry, s)) != NULL;)
         LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-            if (override_host_has(&host, i->desc) && http_is_allowed(call, RIGHT_READ, s->name))
+            if (override_host_has(&host, i) && http_is_allowed(call, RIGHT_READ, s->name))
                 write_instance(&j, call, i, call->server->time->now_ms);
     json_close(&j, ']');
     return HTTP_RESPONDED;

@@ -137,14 +137,13 @@ static void add_entry(struct http_ids *ids, const struct consul_id_entry *e)
 static void add(struct http_ids *ids, struct instance *i)
 {
     const struct instance_spec *d = i->desc;
-    const char *node = d != NULL && spec_meta(d, META_NODE) == NULL ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
+    const char *node = d != NULL ? spec_local_node(d) : NULL;
     for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
         struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
         if (kind_of(&d->more->meta[k], &e.kind))
             add_entry(ids, &e);
     }
-    if (node != NULL &&
-        (spec_is_bound(d) || (spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0)))
+    if (node != NULL)
         add_entry(ids, &(struct consul_id_entry){.instance = i, .text = node, .kind = ENTRY_AGENT});
 }
 

@@ -17,8 +17,7 @@
 #include "registry/registry.h"
 
 #define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
-#define META_NODE         "consul-node"         /* metadata key for an external node, one without an agent */
-#define META_NODE_ADDRESS "consul-node-address" /* that node's address, if the instance has another */
+#define META_NODE_ADDRESS "consul-node-address" /* the address of META_NODE, if the instance has another */
 #define META_NODE_META    "consul-node-meta-"   /* key prefix for that node's metadata */
 
 struct http_ids;

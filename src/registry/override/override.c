@@ -2,6 +2,7 @@
 #include "registry/override/override.h"
 
 #include <arpa/inet.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -17,6 +18,9 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     if (strchr(text, ',') != NULL)
         return err_set(e, ERR_BADARG, "invalid host \"%.64s\": give only one of its addresses", text);
     int rc = address_parse(text, a, e);
+    if (rc == 0 && a->host != NULL && fnmatch("[0-9]*.[0-9]*.[0-9]*.*", text, 0) == 0 &&
+        fnmatch("*.*.*.*.*", text, 0) != 0)
+        return err_set(e, ERR_BADARG, "invalid address \"%.64s\": an IPv4 address consists of four numbers", text);
     if (rc == 0 && a->host != NULL)
         label_fold(text, out->text);
     else if (rc == 0)
@@ -24,19 +28,27 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     return rc;
 }
 
-/* Returns the cluster node on whose host the instance runs, or NULL. */
-static const char *node_of(const struct instance_spec *d)
+/* Returns the addresses of an instance's host name, or NULL if there are none or they may belong to several hosts. */
+static const struct host_addresses *resolved_host(const struct instance *i)
 {
-    return d->has_extra && attribute_count(d, ATTRIBUTE_CLIENT) == 0 ? attribute_text(d, ATTRIBUTE_NODE) : NULL;
+    const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
+    const struct host_addresses *a = registry_addresses(service_of(e)->registry, i);
+    return a != NULL && a->n_v4 <= 1 && a->n_v6 <= 1 ? a : NULL;
 }
 
-bool override_host_has(const struct override_host *h, const struct instance_spec *d)
+bool override_host_has(const struct override_host *h, const struct instance *i)
 {
+    const struct instance_spec *d = i->desc;
+    const struct host_addresses *a = resolved_host(i);
+    const char *node = spec_local_node(d);
     char name[ADDRESS_TEXT_MAX];
+    for (unsigned k = 0; a != NULL && host_addresses_text(a, k, name) != NULL; k++)
+        if (strcmp(name, h->text) == 0)
+            return true;
     return (h->address.has_v4 && d->has_v4 && memcmp(h->address.v4, d->v4, 4) == 0) ||
            (h->address.has_v6 && d->has_v6 && memcmp(h->address.v6, d->more->v6, 16) == 0) ||
            (d->has_host && strcmp(label_fold(d->more->host, name), h->text) == 0) ||
-           (node_of(d) != NULL && strcmp(label_fold(node_of(d), name), h->text) == 0);
+           (node != NULL && strcmp(label_fold(node, name), h->text) == 0);
 }
 
 /* ── reading records ── */
@@ -64,19 +76,23 @@ static struct instance_spec *find_record(const struct registry *r, const char *s
     return is_match ? i->desc : NULL;
 }
 
-static const struct instance_spec *find_drain(const struct registry *r, const struct instance_spec *d)
+static const struct instance_spec *find_drain(const struct registry *r, const struct instance *i)
 {
     char text[ADDRESS_TEXT_MAX], name[ADDRESS_TEXT_MAX];
-    const struct instance_spec *found = node_of(d) != NULL ? find_record(r, "", label_fold(node_of(d), name)) : NULL;
-    for (char *rest = spec_address(d, text); found == NULL && rest != NULL;)
+    const struct host_addresses *a = resolved_host(i);
+    const char *node = spec_local_node(i->desc);
+    const struct instance_spec *found = node != NULL ? find_record(r, "", label_fold(node, name)) : NULL;
+    for (char *rest = spec_address(i->desc, text); found == NULL && rest != NULL;)
         found = find_record(r, "", label_fold(strsep(&rest, ","), name));
+    for (unsigned k = 0; found == NULL && a != NULL && host_addresses_text(a, k, name) != NULL; k++)
+        found = find_record(r, "", name);
     return found;
 }
 
 const char *instance_drain_reason(const struct instance *i)
 {
     const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
-    return i->is_host_drained ? field(find_drain(service_of(e)->registry, i->desc), "reason") : NULL;
+    return i->is_host_drained ? field(find_drain(service_of(e)->registry, i), "reason") : NULL;
 }
 
 int override_number(const struct meta *item)
@@ -112,7 +128,7 @@ uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64
         return 0;
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
         LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-            if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i->desc))
+            if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i))
                 max_s = service_safe_s(s, now_ms);
     return max_s;
 }
@@ -222,11 +238,11 @@ void override_spec_changed(struct registry *r, struct entry *e, const struct ins
         mark_target(r, i->desc);
     } else if (!i->service->is_internal && i->desc != NULL) {
         i->has_override = r->n_overrides > 0 && find_record(r, i->service->folded, e->folded) != NULL;
-        i->is_host_drained = r->n_overrides > 0 && find_drain(r, i->desc) != NULL;
+        i->is_host_drained = r->n_overrides > 0 && find_drain(r, i) != NULL;
     }
 }
 
-static int refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out)
+int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out)
 {
     enum instance_state old = e->pub.state;
     bool was_drained = e->pub.is_host_drained;
@@ -253,8 +269,8 @@ int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, stru
         if (s->pub.is_internal || (r->n_dirty_hosts == 0 && !s->is_override_dirty))
             continue;
         LIST_FOR_EACH (struct instance, i, &s->pub.ordered, link) {
-            bool is_hit = r->n_dirty_hosts == 1 ? override_host_has(&r->dirty_host, i->desc) : r->n_dirty_hosts > 1;
-            if ((is_hit || entry_of(i)->is_override_dirty) && refresh(r, entry_of(i), actor, now_ms, out) != 0)
+            bool is_hit = r->n_dirty_hosts == 1 ? override_host_has(&r->dirty_host, i) : r->n_dirty_hosts > 1;
+            if ((is_hit || entry_of(i)->is_override_dirty) && override_refresh(r, entry_of(i), actor, now_ms, out) != 0)
                 return ERR_NOMEM;
         }
         s->is_override_dirty = false;

@@ -19,7 +19,7 @@ struct override_host {
     char text[ADDRESS_TEXT_MAX]; /* The canonical spelling. */
 };
 int override_host_parse(const char *text, struct override_host *out, struct err *e) MUST_CHECK; /* 0 or ERR_BADARG */
-bool override_host_has(const struct override_host *h, const struct instance_spec *d); /* Does `d` run on the host? */
+bool override_host_has(const struct override_host *h, const struct instance *i); /* Does `i` run on the host? */
 
 /* Returns the number in a metadata item of a record, or -1 if the item is not a weight or a priority. */
 int override_number(const struct meta *item);

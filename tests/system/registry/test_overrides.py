@@ -101,6 +101,19 @@ def test_service_files_consul_and_host_names(server, tmp_path):
     assert [i["state"] for i in ls(s, "--host", "LOCALHOST")] == ["maintenance"]
 
 
+def test_an_address_covers_host_names(server):
+    s = server()
+    add(s, "before", "localhost")
+    wait_until(lambda: served(s))
+    assert s.call("HOST", "127.0.0.1", "DRAIN") == 7
+    add(s, "after", "localhost")
+    wait_until(lambda: [i["state"] for i in ls(s, "--host", "127.0.0.1")] == ["maintenance"] * 2)
+    assert served(s) == {}
+    s.call("HOST", "127.0.0.1", "OFF")
+    assert [i["state"] for i in ls(s, "web")] == ["passing"] * 2 and served(s)
+    assert "also drain the address" in s.cli("drain", "--host", "localhost").stderr
+
+
 def test_health_and_instance_drains_continue_during_maintenance(server):
     s = server()
     for name, status in (("a", "PASSING"), ("b", "CRITICAL"), ("c", "PASSING")):
@@ -122,7 +135,8 @@ def test_invalid_input_changes_nothing(server):
                           ("set web a --priority 65536", "0 to 65535"), ("set web a", "give a weight"),
                           ("set web a --reset --weight 2", "only reset"), ("set web a --weight 2 --weight 3", "once"),
                           *((f"{command} --host={host}", "invalid address") for command in ("ls", "drain")
-                            for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "")),
+                            for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "",
+                                         "10.0.0.l", "1O.0.0.1x")),
                           ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
                           ("drain web a --reason x", "requires --host")):
         done = s.cli(*line.split(), check=False)
@@ -158,6 +172,8 @@ def test_cluster(cluster):
     assert served(c[0]) == served(c[1]) == {"a": (2, 7)}
     undo(c[0])
     register(c[0], "web", ID="c", Address="10.0.0.3")
+    add(c[0], "a", "10.0.0.1", "CHECK", "ttl 1h")  # records the node, but runs on another host
+    c[0].call("REPORT", "web", "a", "PASSING")
     for enable in ("true", "false"):
         assert ask(c[0], "PUT", f"/v1/agent/maintenance?enable={enable}")[0] == 200
         wait_until(lambda: sorted(served(c[1])) == (["a", "b"] if enable == "true" else ["a", "b", "c"]))
