@@ -123,7 +123,8 @@ static void add_weight(struct spillover_region *regions, size_t n, uint8_t regio
     }
 }
 
-/* Failed and drained instances count towards the expected weight, because their clients still send queries. */
+/* Failed and drained instances count towards the expected weight, because their clients still send queries.
+ * Overrides are ignored: they shift traffic within a region and do not change its capacity. */
 bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spillover_region *regions)
 {
     bool is_regional = false;
@@ -133,7 +134,7 @@ bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spi
         uint8_t region = pub_region_of(p->regions, i->desc);
         is_regional |= region != 0;
         if (instance_is_healthy(i) || i->has_passed)
-            add_weight(regions, p->regions->n, region, instance_weight(i), instance_is_healthy(i));
+            add_weight(regions, p->regions->n, region, i->desc->weight, instance_is_healthy(i));
     }
     return is_regional;
 }
@@ -195,8 +196,7 @@ static void lower_baseline(const struct publisher *p, struct pub_name *n, const 
     const struct instance_spec *d = x->u.change.old_desc;
     uint8_t region = pub_region_of(p->regions, d);
     if (n->baselines != NULL && region != 0)
-        spillover_remove(&n->baselines[region - 1],
-                         (uint64_t)instance_override(x->u.change.instance, "weight", d->weight) * p->regions->n);
+        spillover_remove(&n->baselines[region - 1], (uint64_t)d->weight * p->regions->n);
 }
 
 void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct effect *x)

@@ -268,7 +268,8 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
     const char *warning = spec_meta(i->desc, META_WARNING_WEIGHT);
-    json_uint(j, "Warning", warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1);
+    uint16_t weight = warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1;
+    json_uint(j, "Warning", i->has_override ? instance_override(i, "weight", weight) : weight);
     json_close(j, '}');
 }
 

@@ -86,6 +86,29 @@ def test_every_view_shows_overrides(server):
         assert "overrides" not in ask(s, "GET", f"/v1/{path}")[2]
 
 
+def test_every_balancer_follows_overrides(server):
+    s = server()
+    fill(s)
+    s.call("OVERRIDE", "web", "a", "WEIGHT", 9)
+    assert sum("10.0.0.1" in str(s.call("PICK", "web")) for _ in range(20)) == 18
+    assert "10.0.0.1:80 weight 9" in s.cli("export", "--format", "haproxy").stdout
+    assert f"0 {9 * 256} 80 a.web" in s.cli("export", "--format", "zone").stdout
+    assert '"ServiceWeights":{"Passing":9,"Warning":9}' in ask(s, "GET", "/v1/catalog/service/web")[2]
+    s.call("OVERRIDE", "web", "a", "PRIORITY", 1)
+    assert "10.0.0.2" in str(s.call("PICK", "web"))
+    (envoy,) = json.loads(ask(s, "POST", "/v3/discovery:endpoints", '{"resource_names": ["web"]}')[2])["resources"]
+    assert [[e["load_balancing_weight"] for e in group["lb_endpoints"]] for group in envoy["endpoints"]] == [[1], [9]]
+
+
+def test_overrides_do_not_change_the_capacity_of_a_region(server):
+    s = server(config="[region eu]\nsubnets = 10.0.0.0/16\n[region us]\nsubnets = 10.2.0.0/16\n")
+    fill(s)
+    add(s, "c", "10.2.0.1")
+    before = s.call("REGIONS", "web")
+    s.call("OVERRIDE", "web", "a", "WEIGHT", 99)
+    assert s.call("REGIONS", "web") == before
+
+
 def test_service_files_consul_and_host_names(server, tmp_path):
     (tmp_path / "web.json").write_text('{"service": {"name": "web", "id": "f", "address": "10.0.0.1", "port": 80}}')
     s = server(options={"registry.services_dir": str(tmp_path)})
