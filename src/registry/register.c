@@ -175,7 +175,7 @@ static void begin_checks(const struct entry *e, struct instance_checks *checks, 
 /* Counts the service towards the share of the instance's token. It stays uncounted if memory is short. */
 static void charge_service(struct registry *r, struct service_entry *s, const struct instance_spec *desc)
 {
-    if (s->share == NULL && spec_token(desc) != NULL)
+    if (s->share == NULL && !s->pub.is_internal && spec_token(desc) != NULL)
         s->share = fair_get(&r->shares, spec_token(desc), "");
 }
 
@@ -222,6 +222,8 @@ static int add_service(struct registry *r, const char *name, const struct instan
 int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *desc, struct entry **out,
                          struct err *x)
 {
+    if (service_name_is_internal(service))
+        return override_entry(r, desc, out, x);
     struct service_entry *s = service_find(r, service);
     int rc = s == NULL ? add_service(r, service, desc, &s, x) : 0;
     if (rc != 0 || (*out = entry_find(s, desc->id)) != NULL)
@@ -282,16 +284,14 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct err x = {0};
     struct entry *e;
     int rc = service_name_check(ev->service, &x);
-    bool is_internal = service_name_is_internal(ev->service);
-    if (rc == 0 && !is_internal)
+    if (rc == 0 && !service_name_is_internal(ev->service))
         rc = check_lease(&r->options, ev->u.reg.desc->lease_ms, &x);
     if (rc == 0)
         rc = check_import_key(r, ev, &x);
     if (rc == 0)
         rc = verify_checks(r, ev, &x);
     if (rc == 0)
-        rc = is_internal ? override_entry(r, ev->u.reg.desc, &e, &x)
-                         : entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
+        rc = entry_find_or_create(r, ev->service, ev->u.reg.desc, &e, &x);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0)

@@ -8,6 +8,7 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 #include "cli/stream.h"
+#include "registry/spec.h"
 
 enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };
 
@@ -37,7 +38,9 @@ static void write_text(const struct reply *e, struct buf *out)
     buf_puts(out, reason[0] != '\0' ? "  " : "");
     screen_text(out, reason);
     static const char *const audit_fields[] = {"address", "state", "token", "client", "interface", NULL};
-    for (const char *const *name = audit_fields; *name != NULL && reply_field_text(e, *name, NULL) != NULL; name++) {
+    size_t first = service_name_is_internal(service) ? 2 : 0; /* An override has neither an address nor a state. */
+    for (const char *const *name = audit_fields + first; *name != NULL && reply_field_text(e, *name, NULL) != NULL;
+         name++) {
         buf_printf(out, "  %s=", *name);
         screen_text(out, reply_field_text(e, *name, ""));
     }

@@ -298,6 +298,12 @@ enum http_outcome api_drain(struct http_call *call)
     struct event ev = {.type = EVENT_OVERRIDE, .service = is_host ? NULL : call->args[0], .id = call->args[!is_host]};
     const char *reset = http_param(call, "reset");
     const struct override_request q = {http_param(call, "weight"), http_param(call, "priority"), NULL, reset != NULL};
+    const char *known[] = {"drain", "weight", "priority", "reset", "token", "pretty", is_host ? "reason" : NULL, NULL};
+    size_t n_unused = call->request->target.n_params;
+    for (const char **name = known; *name != NULL; name++)
+        n_unused -= http_param(call, *name) != NULL;
+    if (n_unused > 0)
+        return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
     if (q.weight != NULL || q.priority != NULL || reset != NULL) {
         if (is_host || drain != NULL || (reset != NULL && strcmp(reset, "yes") != 0))
             return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");

@@ -127,13 +127,26 @@ uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64
     if (!e->pub.service->is_internal || override_host_parse(field(e->pub.desc, "host"), &host, NULL) != 0)
         return 0;
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
-        LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-            if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i))
-                max_s = service_safe_s(s, now_ms);
+        if (!s->pub.is_internal)
+            LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
+                if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i))
+                    max_s = service_safe_s(s, now_ms);
     return max_s;
 }
 
 /* ── writing records ── */
+
+/* Overrides outlive instances, so a token may use only half of the records that the others leave. */
+static bool has_used_share(const struct registry *r, const char *token)
+{
+    const struct service_entry *s = service_find(r, OVERRIDE_SERVICE);
+    uint32_t max = OVERRIDES_MAX - OVERRIDES_RESERVED, n_others = 0;
+    if (s == NULL || token == NULL || s->n_entries < max / 2)
+        return false;
+    LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
+        n_others += spec_token(i->desc) == NULL || strcmp(spec_token(i->desc), token) != 0;
+    return 2 * s->n_entries - n_others >= max;
+}
 
 /* Writes the record with the items of `meta` that have a value; the first two are the target. */
 static int put_record(struct registry *r, struct event *put, struct meta meta[4], uint64_t now_ms, struct effects *out,
@@ -141,6 +154,9 @@ static int put_record(struct registry *r, struct event *put, struct meta meta[4]
 {
     static const struct spec_limits limits = {.meta = 4, .meta_bytes = OVERRIDE_TEXT_MAX};
     struct spec_input in = {.id = put->id, .address = RECORD_ADDRESS, .port = "0", .meta = meta};
+    char author[sizeof("remote:") + ACTOR_MAX] = "remote:";
+    if (put->actor != NULL && strcmp(meta[0].key, "service") == 0)
+        in.author = strncat(author, put->actor, strcspn(put->actor, " "));
     in.weight = meta[2].value; /* This makes spec_new validate the numbers. */
     in.priority = meta[3].value;
     for (size_t k = 0; k < 4; k++) {
@@ -152,7 +168,11 @@ static int put_record(struct registry *r, struct event *put, struct meta meta[4]
     int rc = spec_new(&in, &limits, &put->u.reg.desc, x);
     if (rc != 0)
         return rc;
-    rc = register_event(r, put, now_ms, out);
+    const char *token = spec_token(put->u.reg.desc);
+    if (put->u.reg.base == NULL && has_used_share(r, token))
+        rc = err_set(x, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", token);
+    else
+        rc = register_event(r, put, now_ms, out);
     spec_unref(put->u.reg.desc);
     return rc;
 }
@@ -206,7 +226,15 @@ int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 int override_entry(struct registry *r, const struct instance_spec *record, struct entry **out, struct err *x)
 {
     const struct service_entry *s = service_find(r, OVERRIDE_SERVICE);
-    unsigned max = OVERRIDES_MAX - (spec_meta(record, "host") != NULL ? 0 : OVERRIDES_RESERVED);
+    const char *service = field(record, "service");
+    bool is_host = service[0] == '\0';
+    unsigned max = OVERRIDES_MAX - (is_host ? 0 : OVERRIDES_RESERVED);
+    char id[INSTANCE_ID_MAX + 1];
+    /* A restore sends records as registrations. */
+    if (strcmp(record->id, record_id(service, field(record, is_host ? "host" : "id"), id)) != 0 ||
+        record->lease_ms != 0 || record->n_checks > 0 || record->has_host || spec_is_imported(record))
+        return err_set(x, ERR_BADARG,
+                       "the service " OVERRIDE_SERVICE " is reserved; use `rollcall set` or `drain --host`");
     if (s != NULL && (*out = entry_find(s, record->id)) != NULL)
         return 0;
     if (s != NULL && s->n_entries >= max)

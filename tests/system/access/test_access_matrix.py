@@ -31,7 +31,8 @@ COMMANDS = [
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
              "OVERRIDE payroll a RESET"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
-             "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "REGISTER Rollcall.Overrides 10.0.0.1 1", "QUERIES *"]),
+             "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "QUERIES *",
+             "REGISTER Rollcall.Overrides 192.0.2.0 0 ID typo-08dc6a9494b3 TTL 0 META host typo"]),
     (NODES, ["PASS 1 RENEW payroll a", "PASS 1 BY x RENEW payroll a", "NODE a admin-secret"]),
 ]
 

@@ -78,7 +78,7 @@ def test_every_view_shows_overrides(server):
     assert "maintenance  disk" in s.cli("ls", "--host", "10.0.0.2").stdout
     assert "7 (overrides 1; priority 2)" in s.cli("ls", "web").stdout
     assert "weight=7" in s.cli("export", "--format", "nginx").stdout
-    assert "weight=7" in s.cli("events").stdout and s.wait_log("reason=disk")
+    assert "weight=7  token=" in s.cli("events").stdout and s.wait_log("reason=disk")
     (a,) = json.loads(ask(s, "GET", "/v1/health/service/web?passing")[2])
     assert a["Service"]["Weights"]["Passing"] == 7
     assert [service["name"] for service in ls(s)] == ["web"] and s.redis().info("registry")["instances"] == 2
@@ -161,10 +161,12 @@ def test_invalid_input_changes_nothing(server):
                             for host in ("10.0.0", "10.0.0.256", "10.0.0.1:80", "10.0.0.0/8", "0.0.0.0", "",
                                          "10.0.0.l", "1O.0.0.1x")),
                           ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
+                          ("register Rollcall.Overrides 10.0.0.1 80 --ttl 0 --meta host=10.0.0.1", "is reserved"),
                           ("drain web a --reason x", "requires --host")):
         done = s.cli(*line.split(), check=False)
         assert done.returncode in (1, 2) and message in done.stderr, line
     for path in ("instances/web/a?weight=0", "instances/web/a?weight=2&drain=yes", "instances/web/a?reset=no",
+                 "instances/web/a?weight=2&priorty=1", "instances/web/a?drain=yes&reason=x",
                  "hosts/10.0.0?drain=yes", "hosts/10.0.0.1", "hosts/10.0.0.1?weight=2", "agent/maintenance"):
         assert ask(s, "PUT", f"/v1/{path}")[0] == 400, path
     assert ask(s, "PUT", "/v1/instances/web/x?weight=2")[0] == 404
@@ -177,10 +179,27 @@ def test_the_number_is_bounded(server):
     fill(s)
     pipe = s.redis().pipeline(transaction=False)
     for n in range(10001):
-        pipe.execute_command("REGISTER", "rollcall.overrides", "192.0.2.0", n, "TTL", 0, "META", "host", f"h{n}")
+        pipe.execute_command("HOST", f"h{n}", "DRAIN")
     assert sum(isinstance(reply, Exception) for reply in pipe.execute(raise_on_error=False)) == 1
     assert "limit of 10000" in s.cli("drain", "--host", "10.0.0.1", check=False).stderr
-    assert "limit of 9000" in s.cli("set", "web", "a", "--weight", 2, check=False).stderr
+    assert "LIMIT" in s.cli("set", "web", "a", "--weight", 2, check=False).stderr
+
+
+@pytest.mark.extended
+def test_a_token_cannot_use_all_overrides(server, tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text("everybody - write=web\nother other-secret write=web\n")
+    tokens.chmod(0o600)
+    s = server(options={"access.tokens": str(tokens)})
+    fill(s)
+    pipe = s.redis().pipeline(transaction=False)
+    for n in range(4501):
+        pipe.execute_command("REGISTER", "web", "10.0.0.3", 80, "ID", f"i{n}")
+        pipe.execute_command("OVERRIDE", "web", f"i{n}", "WEIGHT", 2)
+        pipe.execute_command("DEREGISTER", "web", f"i{n}")
+    (error,) = [reply for reply in pipe.execute(raise_on_error=False) if isinstance(reply, Exception)]
+    assert "used its share" in str(error)
+    assert ask(s, "PUT", "/v1/instances/web/a?weight=2&token=other-secret")[0] == 200
 
 
 def test_cluster(cluster):
