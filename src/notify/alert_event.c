@@ -135,7 +135,7 @@ struct alert_update {
     struct instance_spec *desc; /* becomes alert_record.desc */
     bool is_quiet;              /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
-    bool is_removed_by_check;
+    bool has_vanished;          /* it left without deregistering, even if that is not a failure */
     bool is_cluster_wide;
 };
 
@@ -146,7 +146,7 @@ static int record_event(struct alert_tracker *n, struct alert_update *x, struct 
     struct alert_record *r;
     if (!x->is_quiet && event->number <= n->last)
         event->number = n->last + 1;
-    if (!alert_kind_is_failure(event->kind))
+    if (!alert_kind_is_failure(event->kind) && *p != NULL)
         event->since_us = (*p)->began_us;
     int rc = alert_record_new(event, x->desc, &r);
     if (rc != 0)
@@ -185,10 +185,12 @@ static void update_alert(struct alert_tracker *n, struct alert_update *x)
     bool is_failure = alert_kind_is_failure(x->event.kind);
     struct alert *p = alerts_find(&n->alerts, x->event.service, x->event.subject);
     bool is_active = p != NULL && alert_is_active(p);
-    if (is_failure ? !is_active || p->newest->event.kind != x->event.kind : is_active) {
+    x->is_quiet |= !is_failure && !is_active; /* nothing to resolve; only alert_next_vanished needs the record */
+    if (is_failure ? !is_active || p->newest->event.kind != x->event.kind
+                   : is_active || (x->is_unregistered && x->has_vanished)) {
         int rc = record_event(n, x, &p);
         if (rc != 0 && !is_active) {
-            n->alerts.dropped[x->event.kind]++;
+            n->alerts.dropped[x->event.kind] += is_failure;
             return;
         }
         alerts_set_unverified(&n->alerts, p, rc != 0);
@@ -201,7 +203,7 @@ static void update_alert(struct alert_tracker *n, struct alert_update *x)
         if (p->is_cluster_wide && !x->is_cluster_wide)
             alerts_update(&n->alerts, p, alert_record_ref(p->newest)); /* re-evaluate: this node must now notify */
         p->is_cluster_wide = x->is_cluster_wide;
-        p->has_vanished = x->event.service != NULL && x->is_unregistered && (is_failure || x->is_removed_by_check);
+        p->has_vanished = x->event.service != NULL && x->is_unregistered && (is_failure || x->has_vanished);
         alerts_set_evictable(&n->alerts, p, x->is_unregistered || !is_failure);
     }
 }
@@ -249,7 +251,8 @@ static void update_instance_alert(struct alert_tracker *n, const struct effect *
     struct alert_update update = {.desc = desc,
                                   .is_quiet = x->u.change.is_quiet,
                                   .is_unregistered = x->u.change.is_removed,
-                                  .is_removed_by_check = x->u.change.kind == CHANGE_REMOVED,
+                                  .has_vanished =
+                                      x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
                                   .is_cluster_wide = true};
     if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING)
         effect_health_reason(x, reason);
@@ -259,7 +262,8 @@ static void update_instance_alert(struct alert_tracker *n, const struct effect *
         .kind = kind,
         .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
         .subject = desc->id,
-        .reason = reason,
+        .reason =
+            kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED ? "its lease expired during a drain" : reason,
     };
     count_served(&update.event, x->u.change.service);
     update_alert(n, &update);
@@ -296,7 +300,8 @@ void alert_tracker_change(struct alert_tracker *n, const struct effect *x, uint6
         .desc = desc,
         .is_quiet = x->u.change.is_quiet,
         .is_unregistered = x->u.change.service->n_registered == 0,
-        .is_removed_by_check = x->u.change.kind == CHANGE_REMOVED,
+        .has_vanished = x->u.change.kind == CHANGE_REMOVED ||
+                        (x->u.change.kind == CHANGE_EXPIRED && x->u.change.old_state == STATE_MAINTENANCE),
         .is_cluster_wide = true,
         .event = {.number = 2 * x->u.change.revision + 1,
                   .wall_us = wall_us,

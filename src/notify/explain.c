@@ -83,7 +83,9 @@ static void write_instances(struct explanation *x)
     for (struct alert *at = NULL; (gone = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at));)
         if (x->match.owner[0] != '\0' && x->n_expired++ < ROWS_MAX)
             write_row(x, gone->subject, alert_kind_name(gone->kind), false, gone->wall_us, true,
-                      gone->kind == ALERT_EXPIRED ? "its lease was not renewed" : "its checks failed for too long");
+                      gone->kind == ALERT_EXPIRED ? "its lease was not renewed"
+                      : gone->reason[0] != '\0'   ? gone->reason
+                                                  : "its checks failed for too long");
     json_close(x->j, ']');
 }
 

@@ -95,6 +95,17 @@ def test_expired_service_stays_down_until_it_is_deregistered(server):
     assert passing(s) == {}
 
 
+def test_expiry_during_maintenance_is_remembered_without_an_alert(server):
+    s = server()
+    s.call("HOST", "10.0.0.5", "DRAIN")
+    register(s, "web", "a", ttl="1s")
+    wait_until(lambda: s.call("LIST") == [])
+    assert passing(s) == {"web": 0} and "expired during a drain" in explain(s, "web")[1]
+    register(s, "web", "a")
+    s.call("DEREGISTER", "web", "a")
+    assert passing(s) == {} and s.call("EVENTS") == []
+
+
 def test_service_that_a_check_removed_is_down(server):
     s = server()
     register(s, "web", "a", "CHECK", "ttl 1h remove=1s")
