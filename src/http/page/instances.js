@@ -127,7 +127,7 @@ function fill(row, i) {
   row.element.dataset.id = i.id
   setText(row.state, i.state)
   setText(row.id, i.id)
-  setText(row.address, `${i.address.includes(":") ? `[${i.address}]` : i.address}:${i.port}`)
+  setText(row.address, i.address.split(",").map((a) => `${a.includes(":") ? `[${a}]` : a}:${i.port}`).join(", "))
   setText(row.share, share_text(i))
   setText(row.meta, meta_text(i))
   setText(row.region, region_of(i))

@@ -67,7 +67,7 @@ let newest = 0 // revision of the newest change that is shown
 // Updates the instance counts of a service from an event.
 function update_counts(c) {
   const s = services.get(fold(c.service))
-  const has_failed = c.kind === "removed" || (c.kind === "expired" && !["draining", "maintenance"].includes(c.old))
+  const has_failed = c.kind === "removed" || (c.kind === "expired" && c.old !== "draining")
   if (c.registered === 0 && !c.kind) return // the removal of the last instance has its own event
   if (c.registered === 0 && !has_failed) services.delete(fold(c.service))
   else if (s) Object.assign(s, {name: c.service, registered: c.registered, served: c.served, states: c.states})

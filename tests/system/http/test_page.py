@@ -49,6 +49,17 @@ def states(b):
                  "e.dataset.state]))")
 
 
+def test_service_of_a_drained_host_stays_listed(page):
+    b = page.page
+    page.call("HOST", "10.0.0.5", "DRAIN")
+    page.call("REGISTER", "web", "10.0.0.5,fd00::5", 80, "ID", "a")
+    b.wait(lambda: rows(b))
+    b.click("#services [role=option]")
+    b.wait(lambda: b.texts(".identity code") == ["10.0.0.5:80, [fd00::5]:80"])
+    page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", "1s")
+    b.wait(lambda: "expired during a drain" in str(b.texts(".expired li")) and rows(b) == ["web\ndown"])
+
+
 def test_instance_appears_turns_red_and_leaves(page):
     b = page.page
     assert b.texts("#overview h2") == ["No services are registered"]
