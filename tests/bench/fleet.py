@@ -36,6 +36,8 @@ def peak_mb(pid):
 
 
 class Node(servers.Rollcalld):
+    environment = {}  # as in the systemd unit
+
     def __init__(self, build, number, etcd, folder):
         first = number % len(etcd.members)
         endpoints = ",".join(m.endpoint for m in etcd.members[first:] + etcd.members[:first])

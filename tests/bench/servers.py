@@ -13,7 +13,7 @@ import names
 import tools
 
 READY_SECONDS = 30
-ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as contrib/systemd/rollcalld.service starts the server
+ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as docs/capacity.md recommends for large registries
 
 
 def free_port():
@@ -48,6 +48,7 @@ class Server:
 class Rollcalld(Server):
     """The server under test; `registry` is the port of its protocol."""
     name = "rollcalld"
+    environment = ENVIRONMENT
 
     def __init__(self, build, options=None, config=None):
         read_end, write_end = os.pipe()
@@ -58,7 +59,7 @@ class Rollcalld(Server):
         for key, value in wanted.items():
             command += ["-o", f"{key}={value}"]
         self.process = machine.start([*command, "--ready-fd", str(write_end)], machine.SERVER_CORE,
-                                     pass_fds=[write_end], env={**os.environ, **ENVIRONMENT})
+                                     pass_fds=[write_end], env={**os.environ, **self.environment})
         os.close(write_end)
         with os.fdopen(read_end) as f:
             line = f.readline()
