@@ -1,4 +1,4 @@
-/* Decides which connection a server closes at its connection limit. A server cannot know who is connecting before it
+/* Decides which connection a server closes at its connection limit. A server cannot identify a client before it
  * has read a request, so it always accepts, and evicts the connection with the weakest claim.
  *
  * A connection has a rank and an owner, which is a token, an IP address or the user of a Unix socket. The victim is the

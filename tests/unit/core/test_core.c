@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "core/core.h"
+#include "registry/private.h"
 
 #define TRACE_MAX      4096
 #define BACKLOG_TICKET UINT64_C(999999)
@@ -162,6 +163,11 @@ const struct host_addresses *registry_addresses(const struct registry *r, const 
 const char *registry_file(const struct registry *r, const struct instance *i)
 {
     return w.file;
+}
+
+
+{
+    return 0;
 }
 
 uint64_t registry_next_ms(const struct registry *r)
