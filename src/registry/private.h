@@ -436,7 +436,8 @@ void replica_finish_write(struct registry *r, struct effects *out, size_t from);
 /* Extends the lease and TTL checks so that at least half of their duration remains after the node's last pause. */
 void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out);
 
-/* Like change_add, for a change that is not stored. In a cluster, the instance keeps the revision that writes compare. */
+/* Like change_add, for a change that is not stored. In a cluster, the instance keeps the revision that writes
+ * compare. */
 struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
                                 enum instance_state old);
 

@@ -22,8 +22,8 @@ struct sqlite_copy {
 /* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. */
 int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
                       struct err *e) MUST_CHECK;
-/* Sets the time and revision, and calls `each` per instance. Fails if the file is missing or damaged, has another source, or
- * has a time that differs from the wall clock by `max_age_ms` or more. */
+/* Sets the time and revision, and calls `each` per instance. Fails if the file is missing or damaged, has another
+ * source, or has a time that differs from the wall clock by `max_age_ms` or more. */
 int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, int (*each)(const struct store_record *rec, void *arg),
                      void *arg, struct err *e) MUST_CHECK;
 
