@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "core/core.h"
-#include "registry/private.h"
+#include "registry/override/override.h"
 
 #define TRACE_MAX      4096
 #define BACKLOG_TICKET UINT64_C(999999)
@@ -165,7 +165,7 @@ const char *registry_file(const struct registry *r, const struct instance *i)
     return w.file;
 }
 
-
+int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
 {
     return 0;
 }
@@ -575,7 +575,7 @@ static void static_instance_state_is_saved(void **state)
 {
     struct instance_spec *d = calloc(1, sizeof(*d) + 2);
     struct service service = {.name = "web"};
-    struct instance i = {.service = &service, .desc = d, .is_draining = true};
+    struct instance i = {.service = &service, .desc = d, .state = STATE_DRAINING, .is_draining = true};
     const struct event drain = {.type = EVENT_DRAIN};
     strcpy(d->id, "a");
     w.changed = &i;
