@@ -44,7 +44,7 @@ EXTRA_DIST += \
 bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir)/tests/bench/RESULTS.md
 
 .PHONY: bench bench-checks bench-scale bench-store bench-cluster bench-http bench-notify bench-publisher bench-registry
-bench: rollcalld $(bench_tools)
+bench: rollcalld rollcall $(bench_tools)
 	$(bench_run) answers forward renewals
 
 bench-checks: rollcalld $(bench_tools)

@@ -268,7 +268,7 @@ class Bench:
         for n in range(self.args.pairs):
             self.where = f"round {n + 1} of {self.args.pairs}"
             self.round(plain)
-        if self.wants("querylog"):  # Runs last, because a stream's backlog would disturb the other scenarios.
+        if "a1" in self.generators and self.wants("querylog"):  # Last, because a stream's backlog disturbs the others.
             self.start_querylog()
             for key in list(QUERYLOG) * self.args.pairs:
                 self.progress.step(f"query log: {key}", self.args.seconds + 0.02)
