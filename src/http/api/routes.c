@@ -13,7 +13,7 @@ const struct http_route http_api_routes[] = {
      .help = "Drains an instance (drain=yes or no), or overrides its weight and priority."},
     {HTTP_PUT, "/v1/hosts/:host", RIGHT_CUSTOM, api_drain, .query = "drain reason",
      .help = "Drains a host (drain=yes or no)."},
-    {HTTP_GET, "/v1/hosts/:host/instances", RIGHT_ANY, api_host, .help = "Lists the instances on a host."},
+    {HTTP_GET, "/v1/host-instances/:host", RIGHT_ANY, api_host, .help = "Lists the instances on a host."},
     {HTTP_GET, "/v1/overrides", RIGHT_ANY, api_overrides, .help = "Lists the overrides and the drained hosts."},
     {HTTP_DELETE, "/v1/instances/:service/:id", RIGHT_WRITE, api_deregister, .help = "Deregisters an instance."},
     {HTTP_GET, "/v1/history", RIGHT_ANY, api_history, .query = "service count",

@@ -73,7 +73,7 @@ def test_every_view_shows_overrides(server):
     override(s, s)
     assert ls(s, "--overrides") == json.loads(ask(s, "GET", "/v1/overrides")[2]) == [
         {"service": "web", "id": "a", "weight": 7, "priority": 2}, {"host": "2001:db8::2", "reason": "disk"}]
-    for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(ask(s, "GET", "/v1/hosts/10.0.0.2/instances")[2])):
+    for (b,) in (ls(s, "--host", "10.0.0.2"), json.loads(ask(s, "GET", "/v1/host-instances/10.0.0.2")[2])):
         assert (b["service"], b["id"], b["state"], b["host_drain"]) == ("web", "b", "maintenance", "disk")
     assert "maintenance  disk" in s.cli("ls", "--host", "10.0.0.2").stdout
     assert "7 (overrides 1; priority 2)" in s.cli("ls", "web").stdout
