@@ -130,6 +130,8 @@ def random_options(rng):
                ("CHECK", 'https://u:p@127.0.0.1:9/ interval=1h header="X-Key: a b" body=secret remove=9h'),
                ("AUTHOR", rng.choice(["local:app", "remote:app"])), ("CLIENT", "10.0.0.9"),
                ("NODE", rng.choice(["n0", "n1", "gone"]), *rng.choice([(), ("BOUND",)]))]
+    if ("AUTHOR", "remote:app") in options:  # A remote client may not probe loopback.
+        options = [option for option in options if "127.0.0.1" not in str(option)]
     return [word for option in rng.sample(options, rng.randint(0, len(options))) for word in option]
 
 

@@ -164,10 +164,10 @@ def test_registrations_and_state_changes_are_logged(server):
     s.call("REPORT", "web", "one", "PASSING", "all good")
     s.call("DRAIN", "web", "one")
     line, = s.wait_log("event=state service=web id=one old=passing new=draining")
-    assert line.endswith("reason=DRAIN")  # not the check output
+    assert " reason=DRAIN token=" in line  # not the check output
     s.call("DRAIN", "web", "one", "OFF")
     line, = s.wait_log("event=state service=web id=one old=draining new=passing")
-    assert line.endswith('reason="DRAIN OFF"')
+    assert ' reason="DRAIN OFF" token=' in line
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1s", "CHECK", "ttl 2h")
     s.wait_log("event=expired service=web id=one state=passing")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1h", "CHECK", "ttl 2h")
