@@ -4,6 +4,7 @@
 
 #include "querylog/io/dnstap.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fstrm.h>
