@@ -123,6 +123,9 @@ def verdicts(backend, node, samples, faults, is_alone):
         is_served = backend.address in sample.addresses
         window = window_start(sample.sent, bound_s, periods[is_served]), sample.received
         may_serve, may_omit = was_alive(known_dead, *window), was_dead(dead, *window)
+        # A node that has returned needs the usual time to detect a death that occurred just before.
+        if not any(f.begin <= sample.received <= f.end for f in absences(backend, faults)):
+            may_serve |= was_alive(backend.downtime, sample.sent - bound_s, sample.received)
         # A node that reaches no peer cannot confirm a failure, but must not empty a service.
         if (may_serve and may_omit) or (may_serve and sample.addresses and is_isolated(sample, faults)):
             yield "undecided", sample
