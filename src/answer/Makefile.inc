@@ -6,17 +6,21 @@ libanswer_a_SOURCES = \
 	src/answer/chaos.c \
 	src/answer/compress.c \
 	src/answer/compress.h \
-	src/answer/db/addr_index.c \
-	src/answer/db/addr_index.h \
 	src/answer/db/balance.c \
 	src/answer/db/balance.h \
-	src/answer/db/build_queue.c \
-	src/answer/db/build_queue.h \
+	src/answer/db/cache.c \
+	src/answer/db/cache.h \
 	src/answer/db/db.c \
 	src/answer/db/db.h \
 	src/answer/db/failover.h \
 	src/answer/db/id_filter.c \
 	src/answer/db/id_filter.h \
+	src/answer/db/lookup.c \
+	src/answer/db/lookup.h \
+	src/answer/db/member_index.c \
+	src/answer/db/member_index.h \
+	src/answer/db/members.c \
+	src/answer/db/members.h \
 	src/answer/db/regions.c \
 	src/answer/db/regions.h \
 	src/answer/db/rotation.h \
@@ -36,10 +40,13 @@ libanswer_a_SOURCES = \
 	src/answer/match.h \
 	src/answer/metrics.c \
 	src/answer/node.c \
+	src/answer/records.c \
+	src/answer/records.h \
 	src/answer/response.h \
 	src/answer/response_balanced.c \
-	src/answer/response_regions.c \
-	src/answer/response_regions.h \
 	src/answer/response_set.c \
 	src/answer/rrl.c \
-	src/answer/rrl.h
+	src/answer/rrl.h \
+	src/answer/source.c \
+	src/answer/source.h \
+	src/answer/window.c

@@ -4,49 +4,51 @@
  * A target gets all of its addresses or none, so that a dual-stack host does not appear to lack one family. */
 #include "answer/compress.h"
 #include "answer/match.h"
-#include "answer/response_regions.h"
+#include "answer/source.h"
 #include "dns/wire.h"
 
 #define TARGETS_MAX 128 /* Records examined per response, which is more than fit in a UDP response. */
 
-/* Selects the template of the target in resp->q. Leaves sel->tmpl NULL if the server has no data for it. */
-static void find_target(struct response *resp, bool accepts_glue, struct selection *sel)
+/* Returns the target in resp->q, with `node` NULL if the server has no data for it. */
+static struct selection find_target(const struct response *resp, bool accepts_glue)
 {
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
-    if (d == NULL)
-        return;
-    struct name_match m = match_name(resp, d);
+    struct name_match m = d != NULL ? match_name(resp, d) : (struct name_match){.kind = MATCH_MISSING};
     if (m.kind == MATCH_NODE)
-        sel->node = m.node;
-    else if (m.kind == MATCH_CUT && accepts_glue)
-        sel->node = match_suffix(resp, 0);
-    if (sel->node != NULL)
-        response_use_node_for_client(resp, sel);
-    if (sel->tmpl == NULL && response_needs_build(resp, d))
-        sel->tmpl = &template_uncached;
+        return (struct selection){.node = m.node, .member = m.member};
+    return (struct selection){.node = m.kind == MATCH_CUT && accepts_glue ? match_suffix(resp, 0) : NULL};
 }
 
-/* Writes the selected template's addresses, whose owner name is at `name_at`. Returns false if they do not fit. */
-static bool put_addresses(struct response *resp, struct selection *sel, size_t name_at)
+/* Writes one address RRset of a target. Returns false if it does not fit. */
+static bool put_family(struct response *resp, struct selection *sel, uint16_t type, size_t name_at)
 {
-    static const uint16_t types[] = {DNS_A, DNS_AAAA};
     /* A service starts at a random instance. Advancing its own rotation would make clients that alternate MX and A
      * queries skip instances. */
-    uint32_t start = sel->node->n_loose != 0 ? (uint32_t)(rng_u64(&resp->reader->rng) >> 33) : 0;
-    rotation_position positions = {start, start};
+    struct template_entry start = {.position =
+                                       sel->node->n_loose != 0 ? (uint32_t)rng_u64(&resp->reader->rng) >> 1 : 0};
+    if (sel->tmpl == &template_registered) {
+        source_set_key(sel, type);
+        source_find_entry(resp->reader, sel);
+        source_load(resp, sel, type);
+    }
+    sel->entry = &start;
+    response_select(resp->reader, sel, type);
+    return sel->set == NULL || sel->set->type != type || sel->tmpl->is_failing_over ||
+           response_put_set(resp, sel, (uint16_t)(0xc000 | name_at));
+}
+
+/* Adds the addresses of the target in resp->q, whose name is at `name_at`. Returns false if they do not fit. */
+static bool put_target(struct response *resp, uint16_t type, size_t name_at)
+{
+    struct selection v4 = find_target(resp, type == DNS_NS);
+    if (v4.node == NULL)
+        return true;
+    source_begin(resp, &v4);
+    struct selection v6 = v4;
     uint8_t *at = resp->at;
     uint16_t flags = resp->flags, n_answers = resp->n_answers;
     uint8_t extras = resp->q->extras;
-    bool fits = true;
-    for (size_t i = 0; i < 2; i++) {
-        struct selection family = *sel;
-        family.positions = positions;
-        family.rotation_id = 0;
-        response_select(resp->reader, &family, types[i]);
-        if (family.set == NULL || family.set->type != types[i])
-            continue;
-        fits &= response_put_set(resp, &family, (uint16_t)(0xc000 | name_at));
-    }
+    bool fits = put_family(resp, &v4, DNS_A, name_at) && put_family(resp, &v6, DNS_AAAA, name_at);
     int n = resp->n_answers - n_answers;
     resp->q->extras = extras; /* QUERY_NARROWED describes the answer section. */
     resp->n_answers = n_answers;
@@ -56,21 +58,6 @@ static bool put_addresses(struct response *resp, struct selection *sel, size_t n
     else
         resp->at = at;
     return fits;
-}
-
-/* Adds the addresses of the target in resp->q, or defers the query to build them. Returns false if they do not fit. */
-static bool put_target(struct response *resp, uint16_t type, size_t name_at)
-{
-    struct selection sel = {.tmpl = NULL};
-    find_target(resp, type == DNS_NS, &sel);
-    if (sel.tmpl == &template_uncached && resp->rq->retries < ANSWER_RETRIES_MAX) {
-        (void)response_request_build(resp);
-        resp->is_deferred = true;
-    }
-    if (sel.tmpl == NULL || sel.tmpl == &template_uncached)
-        return true;
-    template_mark_used(&sel.tmpl->is_used);
-    return sel.tmpl->is_failing_over || put_addresses(resp, &sel, name_at);
 }
 
 void response_put_targets(struct response *resp, const struct template_set *set, size_t at)

@@ -6,8 +6,9 @@
  *
  *     parse    queries, hashes             prefetches the table slots
  *     find     slots                       prefetches the nodes
- *     match    nodes, names                prefetches the templates and rotation positions
- *     select   RRset and rotation index    prefetches the records, a few responses ahead of the last step
+ *     match    nodes, names                prefetches static templates, or member names and cache buckets
+ *     enter    cache entries               prefetches the cached templates
+ *     select   RRset and rotation index    builds missing templates; prefetches the records, a few responses ahead
  *     write    responses
  *
  * Packets are untrusted, so only the fields that query_parse has validated are used. A response never exceeds its
@@ -17,7 +18,7 @@
 #include <string.h>
 
 #include "answer/match.h"
-#include "answer/response_regions.h"
+#include "answer/source.h"
 #include "base/counter.h"
 #include "base/hash.h"
 #include "base/must.h"
@@ -73,7 +74,7 @@ static inline void response_begin(struct response *resp, size_t cap)
     resp->end = resp->limit - (q->has_opt ? DNS_OPT_LEN + (q->extras != 0 ? options_len(resp) : 0) : 0);
     if (resp->end < resp->at) /* The caller's buffer is smaller than the documented minimum. */
         resp->end = resp->at;
-    resp->is_deferred = false;
+    resp->is_forwarded = false;
     resp->n_answers = resp->n_authority = resp->n_extra = 0;
     resp->flags = 0;
     resp->rcode = DNS_NOERROR;
@@ -219,22 +220,11 @@ static size_t mark_forwarded(struct response *resp, struct answer_item *item)
     return 0;
 }
 
-/* Handles a query that cannot be answered yet: passes it to the forwarder, or requests a template build. */
-__attribute__((noinline, cold)) static size_t defer_query(struct response *resp, struct answer_item *item)
+/* Passes a query that fails over, or whose response is partial, to the forwarder. */
+__attribute__((noinline, cold)) static size_t forward_local(struct response *resp, struct answer_item *item)
 {
-    const struct parsed_query *q = resp->q;
-    if (item->failover != NULL || item->is_partial) {
-        item->len = query_rebuild(q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
-        return mark_forwarded(resp, item);
-    }
-    if (resp->rq->retries >= ANSWER_RETRIES_MAX) {
-        response_begin(resp, item->cap);
-        set_servfail(resp, NULL, 0);
-        return response_finish(resp);
-    }
-    item->is_build_queued = response_request_build(resp);
-    item->deferred_len = query_rebuild(q, resp->packet, item->cap);
-    return 0;
+    item->len = query_rebuild(resp->q, resp->packet, item->cap); /* A CNAME may have overwritten OPT. */
+    return mark_forwarded(resp, item);
 }
 
 /* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
@@ -250,38 +240,36 @@ __attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp
     return response_finish(resp);
 }
 
-/* Handles a reverse lookup. PTR names are built on demand, so the name may exist although it has no node. */
-__attribute__((noinline)) static size_t answer_reverse(struct response *resp, struct answer_item *item)
-{
-    return response_needs_build(resp, NULL) ? defer_query(resp, item) : answer_out_of_zone(resp, item);
-}
-
-/* Handles a query whose name is not in the name table, or is occluded. */
-static size_t answer_missing(struct response *resp, struct answer_item *item)
+/* Handles a query whose name is not in the name table, is occluded, or is an empty non-terminal. */
+static size_t answer_missing(struct response *resp, struct selection *sel, struct answer_item *item)
 {
     const struct parsed_query *q = resp->q;
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
-    if (d == NULL)
-        return reverse_is_arpa(q->exact, q->name_len) ? answer_reverse(resp, item) : answer_out_of_zone(resp, item);
-    resp->flags = DNS_AA;
-    if (d->has_cuts || d->has_wildcards) {
+    if (d != NULL && (d->has_cuts || d->has_wildcards || sel->node != NULL)) {
         answer_search(resp, d);
-        return resp->is_deferred ? defer_query(resp, item) : response_finish(resp);
+    } else if ((d != NULL || reverse_is_arpa(q->exact, q->name_len)) &&
+               (sel->node = match_member(resp, d, 0, &sel->member)) != NULL) {
+        source_select(resp, sel);
+        answer_node(resp, sel);
+    } else if (d == NULL) {
+        resp->flags = 0;
+        return answer_out_of_zone(resp, item);
+    } else if (resp->snapshot->has_failover && response_failover_missing(resp, d)) {
+        resp->is_forwarded = true;
+    } else {
+        resp->rcode = DNS_NXDOMAIN;
+        response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
     }
-    if (response_needs_build(resp, d) || (resp->snapshot->has_failover && response_failover_missing(resp, d)))
-        return defer_query(resp, item);
-    resp->rcode = DNS_NXDOMAIN;
-    response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
-    return response_finish(resp);
+    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
 }
 
-static size_t answer_name(struct response *resp, const struct selection *sel, struct answer_item *item)
+static size_t answer_name(struct response *resp, struct selection *sel, struct answer_item *item)
 {
-    if (sel->node == NULL)
-        return answer_missing(resp, item);
     resp->flags = DNS_AA;
+    if (sel->tmpl == NULL)
+        return answer_missing(resp, sel, item);
     answer_node(resp, sel);
-    return resp->is_deferred ? defer_query(resp, item) : response_finish(resp);
+    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
 }
 
 /* Returns true for a well-formed, ordinary class IN query from a permitted client. */
@@ -337,7 +325,7 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
 __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp, enum answer_db_view view)
 {
     if (resp->snapshot != NULL && answer_search_early(resp, view))
-        return resp->is_deferred ? defer_query(resp, resp->item) : response_finish(resp);
+        return resp->is_forwarded ? forward_local(resp, resp->item) : response_finish(resp);
     response_begin(resp, resp->item->cap);
     set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
     return response_finish(resp);
@@ -347,7 +335,7 @@ __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *
 
 struct tally {
     uint32_t rcode[DNS_BADCOOKIE + 1];
-    uint32_t nodata, truncated, dropped, cache_misses, forwarded;
+    uint32_t nodata, truncated, dropped, forwarded;
 };
 
 static void tally_response(struct tally *t, const struct response *resp)
@@ -359,8 +347,7 @@ static void tally_response(struct tally *t, const struct response *resp)
 
 static void count_batch(struct answer_counters *c, const struct tally *t, uint32_t n)
 {
-    n -= t->cache_misses + t->forwarded;
-    counter_add(&c->cache_misses, t->cache_misses);
+    n -= t->forwarded;
     counter_add(&c->queries, n);
     counter_add(&c->noerror, t->rcode[DNS_NOERROR] - t->nodata);
     counter_add(&c->nodata, t->nodata);
@@ -388,10 +375,7 @@ struct pending {
 };
 
 struct answer_batch {
-    struct answer_reader *reader;
-    const struct answer_request *rq;
-    const struct snapshot *snapshot;
-    uint64_t lease_ms;
+    struct response resp; /* Reused for each query. Zeroing it would cost more than writing the DNS header. */
     enum answer_db_view view;
     uint16_t ra;               /* DNS_RA if every response must have the RA flag, otherwise 0. */
     _Atomic uint64_t *by_type; /* The per-type query counters of this batch's transport. */
@@ -406,9 +390,9 @@ __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, c
 {
     if (has_valid_cookie(item, &p->q))
         return false;
-    if (rrl_permits(b->rq->rrl, item->client.address, item->client.len, b->rq->now_ms))
+    if (rrl_permits(b->resp.rq->rrl, item->client.address, item->client.len, b->resp.rq->now_ms))
         return false;
-    counter_add(&b->reader->counters.limited, 1);
+    counter_add(&b->resp.reader->counters.limited, 1);
     p->q.extras &= (uint8_t)~QUERY_NSID; /* It would make the response larger than the query. */
     if (p->q.end != 0)                   /* Without a question section, the normal response is minimal already. */
         p->kind = PENDING_LIMITED;
@@ -431,6 +415,7 @@ __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, 
 static void parse_item(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
 {
     p->kind = PENDING_DROP;
+    p->sel.tmpl = NULL;
     if (item->len < DNS_HEADER_LEN || (item->packet[2] & (DNS_QR >> 8)) != 0)
         return;
     p->kind = PENDING_SPECIAL;
@@ -438,16 +423,16 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
     if (p->q.extras != 0 && item->client.cookies == NULL)
         p->q.extras &= (uint8_t)~QUERY_COOKIE;
     if ((p->q.extras & QUERY_SUBNET) != 0)
-        check_subnet(b->snapshot, item, &p->q);
+        check_subnet(b->resp.snapshot, item, &p->q);
     if (item->is_unverified && is_limited(b, item, p))
         return;
     if (!is_name_lookup(&p->q, item->is_refused))
         return;
-    p->kind = b->snapshot != NULL ? PENDING_NAME : PENDING_NOT_READY;
-    if (b->snapshot == NULL)
+    p->kind = b->resp.snapshot != NULL ? PENDING_NAME : PENDING_NOT_READY;
+    if (b->resp.snapshot == NULL)
         return;
     p->hash = hash_padded(p->q.loose, p->q.name_len, key);
-    table_prefetch_slots(&b->snapshot->table, p->hash);
+    table_prefetch_slots(&b->resp.snapshot->table, p->hash);
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
@@ -464,7 +449,7 @@ __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
         struct pending *p = &b->pending[i];
         if (p->kind == PENDING_NAME && b->view != VIEW_NONE)
             p->q.extras |= QUERY_STALE;
-        if (p->kind == PENDING_NAME && b->view != VIEW_STALE && is_local_name(b->snapshot, &b->items[i], &p->q))
+        if (p->kind == PENDING_NAME && b->view != VIEW_STALE && is_local_name(b->resp.snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;
     }
 }
@@ -475,44 +460,46 @@ static void match_node(const struct answer_batch *b, struct pending *p)
     if (p->sel.node == NULL)
         return;
     if (!table_guess_matches(p->sel.node, q->loose, q->exact, q->name_len))
-        p->sel.node = table_find(&b->snapshot->table, p->hash, q->loose, q->exact, q->name_len);
+        p->sel.node = table_find(&b->resp.snapshot->table, p->hash, q->loose, q->exact, q->name_len);
     if (p->sel.node != NULL)
-        response_use_node(b->reader, &p->sel);
+        source_use_node(b->resp.reader, &p->sel, q->type);
 }
 
 /* Discards the nodes that a delegation or DNAME overrides, so that answer_missing handles their queries. */
 __attribute__((noinline)) static void drop_occluded(struct answer_batch *b)
 {
-    struct response resp = {.reader = b->reader, .snapshot = b->snapshot};
     for (struct pending *p = b->pending; p < b->pending + b->n; p++) {
-        resp.q = &p->q;
-        if (p->kind == PENDING_NAME && p->sel.node != NULL && match_is_occluded(&resp))
-            p->sel.node = NULL;
+        b->resp.q = &p->q;
+        if (p->sel.tmpl != NULL && match_is_occluded(&b->resp))
+            p->sel.tmpl = NULL;
     }
 }
 
 /* For names with regional answers, switches each query to the template for its client's region. */
 __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
 {
-    struct selection *entered[ANSWER_BATCH];
-    size_t n = 0;
-    const struct response_regions x = {b->reader, b->snapshot->regions, b->rq->retries};
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
-        if (p->kind == PENDING_NAME && p->sel.node != NULL && response_use_region(&x, &b->items[i], &p->q, &p->sel))
-            entered[n++] = &p->sel;
+        if (p->sel.tmpl != &template_registered)
+            continue;
+        b->resp.q = &p->q;
+        b->resp.item = &b->items[i];
+        source_use_region(&b->resp, &p->sel);
+        source_set_key(&p->sel, p->q.type);
+        __builtin_prefetch(cache_bucket(&b->resp.reader->cache, p->sel.key));
     }
-    for (size_t i = 0; i < n; i++)
-        response_spill_over(b->reader, entered[i]);
 }
 
-static void select_rrset(struct answer_batch *b, size_t i)
+static inline void select_rrset(struct answer_batch *b, size_t i)
 {
-    if (i >= b->n)
+    if (i >= b->n || b->pending[i].sel.tmpl == NULL)
         return;
     struct pending *p = &b->pending[i];
-    if (p->kind == PENDING_NAME && p->sel.node != NULL)
-        response_select(b->reader, &p->sel, p->q.type);
+    if (p->sel.tmpl == &template_registered) {
+        b->resp.q = &p->q;
+        source_load(&b->resp, &p->sel, p->q.type);
+    }
+    response_select(b->resp.reader, &p->sel, p->q.type);
 }
 
 static void write_response(struct answer_batch *b, struct tally *t, size_t i)
@@ -524,38 +511,22 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
         item->len = 0;
         return;
     }
-    struct response resp; /* Set field by field: zeroing the struct costs more than writing the DNS header. */
-    resp.reader = b->reader;
-    resp.rq = b->rq;
-    resp.snapshot = b->snapshot;
-    resp.q = &p->q;
-    resp.item = item;
-    resp.lease_ms = b->lease_ms;
-    resp.packet = item->packet;
-    resp.ra = b->ra | (item->out_of_zone & DNS_RA);
-    response_begin(&resp, item->cap);
-    item->len = p->kind == PENDING_NAME        ? answer_name(&resp, &p->sel, item)
-                : p->kind == PENDING_SPECIAL   ? answer_special(&resp)
-                : p->kind == PENDING_NOT_READY ? answer_not_ready(&resp, b->view)
-                                               : answer_limited(&resp);
+    struct response *resp = &b->resp;
+    resp->q = &p->q;
+    resp->item = item;
+    resp->packet = item->packet;
+    resp->ra = b->ra | (item->out_of_zone & DNS_RA);
+    response_begin(resp, item->cap);
+    item->len = p->kind == PENDING_NAME        ? answer_name(resp, &p->sel, item)
+                : p->kind == PENDING_SPECIAL   ? answer_special(resp)
+                : p->kind == PENDING_NOT_READY ? answer_not_ready(resp, b->view)
+                                               : answer_limited(resp);
     if (item->len != 0) {
-        tally_response(t, &resp);
+        tally_response(t, resp);
         counter_add(&b->by_type[p->q.type < ANSWER_TYPES ? p->q.type : 0], 1);
-    } else if (item->forward_len != 0) {
-        t->forwarded++;
     } else {
-        t->cache_misses++;
+        t->forwarded++;
     }
-}
-
-uint32_t answer_reader_posted(const struct answer_reader *r)
-{
-    return atomic_load_explicit(&r->build_queue.posted, memory_order_relaxed);
-}
-
-uint32_t answer_reader_completed(const struct answer_reader *r)
-{
-    return atomic_load_explicit(&r->build_queue.completed, memory_order_acquire);
 }
 
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n)
@@ -564,12 +535,14 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     const uint64_t key = r->db->key; /* A local copy lets the compiler hoist the hash setup out of the loop. */
     uint64_t lag_ms = atomic_load_explicit(&r->db->lease_lag_ms, memory_order_relaxed);
     struct answer_batch b;
-    b.reader = r;
-    b.rq = rq;
+    b.resp.reader = r;
+    b.resp.rq = rq;
     b.view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
-    b.snapshot = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
-    b.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
-    b.ra = b.snapshot != NULL && atomic_load_explicit(&b.snapshot->is_ra_always, memory_order_relaxed) ? DNS_RA : 0;
+    b.resp.snapshot = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
+    b.resp.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
+    b.ra = b.resp.snapshot != NULL && atomic_load_explicit(&b.resp.snapshot->is_ra_always, memory_order_relaxed)
+               ? DNS_RA
+               : 0;
     b.by_type = r->counters.by_type[rq->is_tcp];
     b.items = items;
     b.n = n;
@@ -579,14 +552,17 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         apply_view(&b);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
-            b.pending[i].sel.node = table_guess(&b.snapshot->table, b.pending[i].hash);
+            b.pending[i].sel.node = table_guess(&b.resp.snapshot->table, b.pending[i].hash);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
             match_node(&b, &b.pending[i]);
-    if (b.snapshot != NULL && b.snapshot->has_cuts)
+    if (b.resp.snapshot != NULL && b.resp.snapshot->has_cuts)
         drop_occluded(&b);
-    if (b.snapshot != NULL && b.snapshot->regions != NULL)
+    if (b.resp.snapshot != NULL && b.resp.snapshot->regions != NULL)
         enter_regions(&b);
+    for (size_t i = 0; i < n; i++)
+        if (b.pending[i].sel.tmpl == &template_registered)
+            source_find_entry(r, &b.pending[i].sel);
     for (size_t i = 0; i < PREFETCH_AHEAD; i++)
         select_rrset(&b, i);
     struct tally t = {0};
@@ -595,4 +571,6 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         write_response(&b, &t, i);
     }
     count_batch(&r->counters, &t, (uint32_t)n);
+    if (!list_is_empty(&r->cache.unused))
+        cache_collect(&r->cache);
 }

@@ -1,6 +1,7 @@
 /* The query fast path. Each response is built in place in the buffer of its query, whose ID and question section do not
- * move. This code does not allocate, lock, log, read a clock or use atomic read-modify-write operations. Call it inside
- * an RCU read section (QSBR: the thread is registered and online). */
+ * move. This code does not lock, log, read a clock or wait for another thread, and it allocates only to build a
+ * template that is not in the worker's cache. Call it inside an RCU read section (the thread is registered and
+ * online). */
 #ifndef ANSWER_ANSWER_H
 #define ANSWER_ANSWER_H
 
@@ -9,6 +10,7 @@
 #include <stdint.h>
 
 #include "answer/db/db.h"
+#include "answer/db/failover.h"
 #include "answer/rrl.h"
 #include "dns/cookie.h"
 #include "dns/proto.h"
@@ -19,7 +21,6 @@
 struct answer_request {
     uint64_t now_ms; /* Monotonic time, read once per batch. */
     bool is_tcp;
-    uint8_t retries;        /* Earlier cache misses of these queries. After ANSWER_RETRIES_MAX, a miss is SERVFAIL. */
     uint16_t tcp_keepalive; /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
     struct rrl *rrl;        /* Response rate limiter; may be NULL if no item has is_unverified set. */
 };
@@ -48,36 +49,20 @@ struct answer_item {
     bool is_unverified;
     struct cookie_client client; /* The client's address, used for cookies, regions and load balancing. */
     struct answer_path path;
-    /* Output; initialise to 0. Nonzero after a cache miss: `len` is 0 and `packet` holds a reduced query of this length
-     * (the question, and OPT with only the cookie, subnet and NSID). Retry it when answer_reader_completed reaches
-     * the current value of answer_reader_posted. */
-    size_t deferred_len;
-    bool is_build_queued; /* Output after a cache miss: false if the queue had no room for the build request. */
-    uint8_t out_of_zone;  /* The enum answer_out_of_zone that applies to this client. */
+    uint8_t out_of_zone; /* The enum answer_out_of_zone that applies to this client. */
     /* Output; initialise to 0. Nonzero if the query must be forwarded: `len` is 0 and `packet` holds a query of this
-     * length, either as received or, if `failover` is set, reduced as for deferred_len. */
+     * length, either as received or, if `failover` is set, reduced to the question, and OPT with only the cookie,
+     * subnet and NSID. */
     size_t forward_len;
     bool is_ra; /* Output with forward_len: set RA in the response to the forwarded query. */
     /* Output with forward_len; initialise to false. Local data has a response, but it ends in an external CNAME target
      * or a referral, or it is for a reverse name that an upstream may know. The query is reduced. */
     bool is_partial;
     /* Output with forward_len; initialise to NULL. Set if the name is local and remote clusters are to be queried for
-     * it. Points to an unaligned struct failover_list, which is valid until the reader goes offline. */
-    const void *failover;
+     * it. Points to `failover_list`. */
+    const struct failover_list *failover;
+    struct failover_list failover_list;
 };
-
-#define ANSWER_RETRIES_MAX 3
-#define ANSWER_DEFERRED_MAX                                                                                            \
-    (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX + 4)
-
-/* Return how many build requests this reader has posted, and how many are completed. Both counters wrap. */
-uint32_t answer_reader_posted(const struct answer_reader *r);
-uint32_t answer_reader_completed(const struct answer_reader *r);
-/* Returns true if the `completed` counter has reached request_seq, allowing for wraparound. */
-static inline bool answer_is_built(uint32_t request_seq, uint32_t completed)
-{
-    return (int32_t)(completed - request_seq) >= 0;
-}
 
 /* Writes the NSID option (RFC 5001). Returns its length, or 0 if it exceeds `cap` bytes or has_chaos is not set. */
 size_t answer_nsid(const struct answer_reader *r, uint8_t *out, size_t cap);

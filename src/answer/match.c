@@ -8,7 +8,11 @@
 
 #include <string.h>
 
+#include "answer/db/lookup.h"
 #include "base/hash.h"
+
+const struct answer_node instance_node = {.tmpl = &template_registered, .n_loose = 1};
+const struct answer_node pointer_node = {.tmpl = &template_registered};
 
 static const struct answer_node *find(const struct response *resp, const uint8_t *loose, const uint8_t *exact,
                                       size_t len)
@@ -19,6 +23,32 @@ static const struct answer_node *find(const struct response *resp, const uint8_t
 const struct answer_node *match_suffix(const struct response *resp, size_t at)
 {
     return find(resp, resp->q->loose + at, resp->q->exact + at, resp->q->name_len - at);
+}
+
+/* A static name also hides the registered names that differ from it only in '_' and '-'. */
+static bool is_shadowed(const struct response *resp, size_t at)
+{
+    const struct answer_db *db = resp->reader->db;
+    uint8_t len = (uint8_t)(resp->q->name_len - at);
+    if (table_guess(&resp->snapshot->table, hash_bytes(resp->q->loose + at, len, db->key)) == NULL)
+        return false;
+    struct dns_name name = {.len = len};
+    memcpy(name.wire, resp->q->loose + at, len);
+    return snapshot_has_static(db, resp->snapshot, &name, false);
+}
+
+const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
+                                       const struct member **member)
+{
+    const struct parsed_query *q = resp->q;
+    const struct answer_db *db = resp->reader->db;
+    size_t len = q->name_len - at, first_len = 1U + q->exact[at];
+    if (d != NULL && len > first_len + d->apex.len && len == first_len + 1 + q->exact[at + first_len] + d->apex.len &&
+        (*member = lookup_instance(db, q->loose + at)) != NULL)
+        return is_shadowed(resp, at) ? NULL : &instance_node;
+    const struct member *first;
+    bool is_pointer = (d == NULL || d->is_reverse) && lookup_address(db, q->exact + at, len, &first, 1) > 0;
+    return is_pointer && lookup_target_domain(resp->snapshot) != NULL ? &pointer_node : NULL;
 }
 
 static bool has_static_set(const struct answer_node *node, uint16_t type)
@@ -81,12 +111,11 @@ static bool is_known_service(const struct response *resp, size_t apex_at, const 
 }
 
 /* Applies the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). */
-static void match_wildcard(const struct response *resp, size_t apex_at, struct name_match *m)
+static void match_wildcard(const struct response *resp, const struct snapshot_domain *d, struct name_match *m)
 {
     const uint8_t *label;
-    size_t len;
-    /* The result must not depend on whether an enclosing instance or PTR name happens to have a node. */
-    if (m->at != 0 && (response_may_be_id(resp, m->at) || response_may_be_ptr(resp, m->at)))
+    size_t len, apex_at = (size_t)resp->q->name_len - d->apex.len;
+    if (m->at != 0 && match_member(resp, d, m->at, &m->member) != NULL) /* That name is the closest encloser. */
         return;
     m->node = find_child(resp, "*", 1, m->at + 1 + resp->q->exact[m->at]);
     if (m->node == NULL || !service_label(resp->q, apex_at, m->at, &label, &len))
@@ -101,13 +130,16 @@ struct name_match match_name(const struct response *resp, const struct snapshot_
 {
     struct name_match m =
         d->has_cuts || d->has_wildcards ? descend(resp, d) : (struct name_match){.kind = MATCH_MISSING};
-    if (m.kind != MATCH_MISSING)
+    if (m.kind == MATCH_CUT || m.kind == MATCH_DNAME)
         return m;
-    m.node = match_suffix(resp, 0); /* Also after a descent, because a PTR name may have no parent. */
-    if (m.node == NULL && response_needs_build(resp, d))
-        return (struct name_match){.kind = MATCH_UNCACHED};
+    if (!d->has_cuts && !d->has_wildcards)
+        m.node = match_suffix(resp, 0);
+    if (m.node == NULL || node_template(m.node) == NULL) { /* An instance name may also be an empty non-terminal. */
+        const struct answer_node *node = match_member(resp, d, 0, &m.member);
+        m.node = node != NULL ? node : m.node;
+    }
     if (m.node == NULL && d->has_wildcards)
-        match_wildcard(resp, (size_t)resp->q->name_len - d->apex.len, &m);
+        match_wildcard(resp, d, &m);
     m.kind = m.node != NULL ? MATCH_NODE : MATCH_MISSING;
     return m;
 }

@@ -6,18 +6,18 @@
 #include "answer/response.h"
 
 enum match_kind {
-    MATCH_MISSING,  /* The name does not exist, and `node` is NULL. */
-    MATCH_UNCACHED, /* The name is probably an instance or PTR name that must be built first. `node` is NULL. */
-    MATCH_NODE,     /* `node` is the name or the wildcard that covers it. */
-    MATCH_CUT,      /* `node` is a delegation at or above the name. */
-    MATCH_DNAME,    /* `node` has a DNAME and is above the name. */
+    MATCH_MISSING, /* The name does not exist, and `node` is NULL. */
+    MATCH_NODE,    /* `node` is the name, the wildcard that covers it, instance_node or pointer_node. */
+    MATCH_CUT,     /* `node` is a delegation at or above the name. */
+    MATCH_DNAME,   /* `node` has a DNAME and is above the name. */
 };
 
 struct name_match {
     enum match_kind kind;
     const struct answer_node *node;
-    size_t at;               /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
-    bool is_unknown_service; /* `node` is a wildcard, which a registration could replace. */
+    const struct member *member; /* Set for instance_node. */
+    size_t at;                   /* For MATCH_CUT and MATCH_DNAME, the offset of the node's name within the name. */
+    bool is_unknown_service;     /* `node` is a wildcard, which a registration could replace. */
 };
 
 /* Looks up the name in resp->q, which lies in the domain `d`. A DS query for a zone cut gives MATCH_NODE, because the
@@ -25,6 +25,10 @@ struct name_match {
 struct name_match match_name(const struct response *resp, const struct snapshot_domain *d);
 /* Returns the node of the name in resp->q without its first `at` bytes, even if a cut or DNAME occludes it, or NULL. */
 const struct answer_node *match_suffix(const struct response *resp, size_t at);
+/* Returns instance_node or pointer_node if the name in resp->q without its first `at` bytes is such a name, or else
+ * NULL. `d` is the name's domain, or NULL if it is out of zone. Sets `*member` for an instance name. */
+const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
+                                       const struct member **member);
 /* Returns true if a delegation or DNAME takes precedence over the node of the name in resp->q. Needs only the `reader`,
  * `snapshot` and `q` members. */
 bool match_is_occluded(const struct response *resp);

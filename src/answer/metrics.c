@@ -1,13 +1,13 @@
 /* Metrics of authoritative responses. Each worker has its own counters, which are summed here. */
 #include <stdio.h>
 
-#include "answer/db/db.h"
+#include "answer/db/snapshot.h"
 #include "base/counter.h"
 #include "dns/proto.h"
 
 struct answer_values {
     struct answer_counters sum;
-    uint64_t all_noerror;
+    uint64_t all_noerror, cached, cache_bytes;
 };
 
 /* Unused types are omitted, except for A, so that the metric always has a series. */
@@ -51,16 +51,23 @@ static const struct metric rows[] = {
     {"rate_limited", "rollcall_dns_rate_limited_total", "Responses limited by [dns] rate_limit.", AT(sum.limited)},
     {"truncated", "rollcall_dns_truncated_total", "Responses with the TC flag set.", AT(sum.truncated)},
     {"dropped", NULL, "Messages dropped without a response.", AT(sum.dropped)},
-    {"cache_misses", "rollcall_dns_cache_misses_total", "Cache misses: the response had to be built first.",
-     AT(sum.cache_misses)},
+    {"cache_misses", "rollcall_dns_cache_misses_total",
+     "Cache misses: the worker built the response from the instances.", AT(sum.cache_misses)},
+    {"cache_entries", "rollcall_dns_cache_entries", "Cached responses for registered names, over all workers.",
+     AT(cached)},
+    {"cache_bytes", "rollcall_dns_cache_bytes", "Size of the cached responses for registered names.", AT(cache_bytes)},
 };
 const struct metric_table answer_metrics = METRIC_TABLE(INFO_DNS, rows);
 
 void answer_db_collect(struct answer_db *db, unsigned n_workers, struct metric_sink *sink)
 {
     struct answer_values v = {.all_noerror = 0};
-    for (unsigned i = 0; i < n_workers; i++)
-        counters_accumulate(&v.sum, answer_reader_counters(answer_db_reader(db, i)), sizeof(v.sum));
+    for (unsigned i = 0; i < n_workers; i++) {
+        const struct answer_reader *r = answer_db_reader(db, i);
+        counters_accumulate(&v.sum, &r->counters, sizeof(v.sum));
+        v.cached += counter_get(&r->cache.n);
+        v.cache_bytes += counter_get(&r->cache.bytes);
+    }
     v.all_noerror = v.sum.noerror + v.sum.nodata;
     metrics_emit(sink, &answer_metrics, &v);
 }

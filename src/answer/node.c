@@ -3,7 +3,7 @@
  *
  * A chain is followed while it stays inside the local domains (RFC 1034 section 4.3.2), for at most CHAIN_LINKS
  * distinct links. A loop or a longer chain gives the partial chain, which the resolver may continue. */
-#include "answer/response_regions.h"
+#include "answer/source.h"
 
 #include <string.h>
 
@@ -11,7 +11,6 @@
 #include "answer/match.h"
 #include "base/counter.h"
 #include "base/hash.h"
-#include "dns/reverse.h"
 #include "dns/wire.h"
 
 #define CHAIN_LINKS 16
@@ -24,12 +23,13 @@ struct denial {
 };
 
 /* Adds the template's EDE to the response. Returns true if the query fails over to remote clusters instead. */
-__attribute__((noinline)) static bool apply_ede(struct response *resp, const struct response_template *tmpl)
+__attribute__((noinline)) static bool apply_ede(struct response *resp, const struct selection *sel)
 {
+    const struct response_template *tmpl = sel->tmpl;
     resp->ede = template_at(tmpl, tmpl->ede);
     resp->ede_len = tmpl->ede_len;
-    resp->is_deferred = tmpl->is_failing_over && response_try_failover(resp, tmpl);
-    return resp->is_deferred;
+    resp->is_forwarded = tmpl->is_failing_over && response_try_failover(resp, sel);
+    return resp->is_forwarded;
 }
 
 /* Writes NXDOMAIN or NODATA for the name being looked up, which is at offset `name_at` in the packet. */
@@ -48,36 +48,20 @@ static void put_any(struct response *resp, uint16_t owner)
     response_put_record(resp, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
-bool response_may_be_id(const struct response *resp, size_t at)
-{
-    const struct parsed_query *q = resp->q;
-    size_t skip = at + q->exact[at] + 1, len = q->name_len - skip;
-    uint64_t key = resp->reader->db->key, hash = hash_bytes(q->loose + skip, len, key);
-    const struct id_filter *r = table_id_filter(&resp->snapshot->table, hash, q->loose + skip, q->exact + skip, len);
-    return r != NULL && id_filter_has(r, id_filter_hash(q->loose + at + 1, q->loose[at], key));
-}
-
-bool response_may_be_ptr(const struct response *resp, size_t at)
-{
-    uint8_t address[REVERSE_ADDRESS_MAX];
-    size_t len = reverse_parse(resp->q->exact + at, resp->q->name_len - at, address);
-    const struct answer_db *a = resp->reader->db;
-    return len != 0 && addr_index_has(&a->addresses, addr_index_hash(address, len, a->key));
-}
-
 /* Handles a node that has neither the queried type nor a CNAME. */
 __attribute__((noinline)) static void put_no_match(struct response *resp, const struct response_template *tmpl,
                                                    size_t name_at)
 {
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
-    /* An uncached instance or PTR name looks like an empty non-terminal if static names exist below it. */
-    if (tmpl == &template_uncached || (tmpl == NULL && response_needs_build(resp, d))) {
-        resp->is_deferred = true;
+    if (tmpl == &template_registered) { /* There was no memory to build the template. */
+        resp->rcode = DNS_SERVFAIL;
+        resp->flags &= (uint16_t)~DNS_AA;
+        counter_add(&resp->reader->counters.servfail, 1);
         return;
     }
     if (d == NULL)
         response_continue(resp);
-    if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->n_sets > 0) {
+    if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->has_records) {
         put_any(resp, (uint16_t)(0xc000 | name_at));
         return;
     }
@@ -90,11 +74,8 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
 /* Writes the node's records for the query. Returns true if it wrote a CNAME that must be followed. */
 static inline bool put_node(struct response *resp, const struct selection *sel, size_t name_at)
 {
-    if (sel->tmpl != NULL) {
-        template_mark_used(&sel->tmpl->is_used);
-        if (sel->tmpl->ede_len > 0 && apply_ede(resp, sel->tmpl))
-            return false;
-    }
+    if (sel->tmpl != NULL && sel->tmpl->ede_len > 0 && apply_ede(resp, sel))
+        return false;
     if (sel->set == NULL) {
         put_no_match(resp, sel->tmpl, name_at);
         return false;
@@ -129,8 +110,7 @@ bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n)
 /* Writes the NS or DNAME RRset of the matched ancestor of the name at `name_at`. */
 static void put_ancestor(struct response *resp, const struct name_match *m, size_t name_at, uint16_t type)
 {
-    struct selection sel = {.node = m->node};
-    response_use_node(resp->reader, &sel);
+    struct selection sel = {.node = m->node, .tmpl = node_template(m->node)};
     response_select(resp->reader, &sel, type);
     response_put_set(resp, &sel, (uint16_t)(0xc000 | compress_skip(resp->packet, name_at, m->at)));
 }
@@ -185,15 +165,15 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
 
 /* Returns true if the name can be answered before the registry is loaded. A name with records also gets NODATA for the
  * other types, because some clients fail if either their A or their AAAA query does. */
-static bool is_known_early(const struct name_match *m, enum answer_db_view view)
+static bool is_known_early(const struct name_match *m, const struct selection *sel, enum answer_db_view view)
 {
     if (m->kind != MATCH_NODE)
-        return m->kind == MATCH_UNCACHED ? view == VIEW_SAVED : m->kind != MATCH_MISSING;
-    const struct response_template *tmpl = node_template(m->node);
-    bool is_wildcard = m->node->name[0] == 1 && m->node->name[1] == '*'; /* A registered name would override it. */
-    if (tmpl == NULL || is_wildcard || (view == VIEW_NONE && m->node->n_loose != 0))
+        return m->kind != MATCH_MISSING;
+    if (sel->tmpl == NULL || !sel->tmpl->has_records)
         return false;
-    return tmpl == &template_uncached || tmpl->n_sets > 0;
+    if (node_template(m->node) == &template_registered)
+        return view == VIEW_SAVED;
+    return m->node->name[0] != 1 || m->node->name[1] != '*'; /* A registered name would override a wildcard. */
 }
 
 /* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
@@ -201,16 +181,16 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
 {
     const struct name_match m = match_name(resp, d);
     const uint8_t *link = resp->at;
-    struct selection sel = {.node = m.node};
-    c->needs_registry = c->view != VIEW_CURRENT && !is_known_early(&m, c->view);
+    struct selection sel = {.node = m.node, .member = m.member};
+    if (m.kind == MATCH_NODE)
+        source_select(resp, &sel);
+    c->needs_registry = c->view != VIEW_CURRENT && !is_known_early(&m, &sel, c->view);
     if (c->needs_registry)
         return NULL;
     switch (m.kind) {
     case MATCH_NODE:
         if (m.is_unknown_service && (resp->q->flags & DNS_RD) == 0) /* The client may be a cluster that fails over. */
             resp->q->extras |= QUERY_WILDCARD;
-        response_use_node_for_client(resp, &sel);
-        response_select(resp->reader, &sel, resp->q->type);
         if (c->n == CHAIN_LINKS && sel.set != NULL && sel.set->type == DNS_CNAME)
             return NULL;
         return put_node(resp, &sel, c->name_at) ? link : NULL;
@@ -224,9 +204,8 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
         put_referral(resp, &m, c->name_at);
         return NULL;
     default:
-        resp->is_deferred =
-            m.kind == MATCH_UNCACHED || (resp->snapshot->has_failover && response_failover_missing(resp, d));
-        if (!resp->is_deferred)
+        resp->is_forwarded = resp->snapshot->has_failover && response_failover_missing(resp, d);
+        if (!resp->is_forwarded)
             put_denial(resp, d, &(struct denial){.is_missing = true, .name_at = c->name_at});
         return NULL;
     }

@@ -20,7 +20,7 @@ struct response {
     const struct snapshot *snapshot;
     struct parsed_query *q;
     struct answer_item *item;
-    bool is_deferred;  /* A cache miss or failover occurred, so no response is written now. */
+    bool is_forwarded; /* The query fails over or the response is partial, so the forwarder takes over. */
     uint64_t lease_ms; /* Current time on the lease clock. */
     uint8_t *packet;
     uint8_t *at;    /* Write position of the next record. */
@@ -42,6 +42,12 @@ static inline size_t response_room(const struct response *resp)
     return (size_t)(resp->end - resp->at);
 }
 
+/* Returns the TTL of a registered name's records, before leases shorten it. */
+static inline uint32_t response_ttl_s(const struct response *resp, const struct member_list *list)
+{
+    return list->ttl_s > resp->snapshot->ttl_floor_s ? list->ttl_s : resp->snapshot->ttl_floor_s;
+}
+
 static inline bool response_may_recurse(const struct answer_item *item, const struct parsed_query *q)
 {
     return item->out_of_zone == OUT_OF_ZONE_FORWARDED && (q->flags & DNS_RD) != 0;
@@ -50,24 +56,32 @@ static inline bool response_may_recurse(const struct answer_item *item, const st
 /* Declares the response partial (see answer_item.is_partial). If the client may recurse, the forwarder takes over. */
 static inline void response_continue(struct response *resp)
 {
-    if (!resp->is_deferred && response_may_recurse(resp->item, resp->q))
-        resp->is_deferred = resp->item->is_partial = true;
+    if (!resp->is_forwarded && response_may_recurse(resp->item, resp->q))
+        resp->is_forwarded = resp->item->is_partial = true;
 }
 
 /* The result of a lookup: the node's RRset of the queried type (or its CNAME) and the record to put first. */
 struct selection {
-    const struct answer_node *node;       /* NULL if the name is not in the table. */
-    const struct response_template *tmpl; /* Loaded once from the node; NULL for an empty non-terminal. */
-    uint32_t *positions;                  /* This worker's rotation counters for the name, or NULL if it has none. */
+    const struct answer_node *node;       /* NULL if the name does not exist. See also instance_node. */
+    const struct response_template *tmpl; /* NULL for an empty non-terminal. */
     const struct template_set *set;       /* The selected RRset, or NULL if none matches the query type. */
-    uint32_t rotation_id;                 /* Identifies `positions`. If 0, balanced RRsets start at a random record. */
-    uint32_t n_answers; /* Like `shape`, copied from the RRset unless the name asks for all records. */
+    const struct member_name *name;       /* For a registered name other than a PTR name, its members or service. */
+    const struct member *member;          /* For an instance name, the instance. */
+    uint64_t hash, key;                   /* For a registered name, its hash and its key in the worker's cache. */
+    /* The rotation counter and cached template, or NULL if there are none yet. With the tag 0, balanced RRsets start at
+     * a random record. */
+    struct template_entry *entry;
+    uint8_t client, target; /* The client's region, and the region whose instances it receives; 0 for none and all. */
+    uint32_t n_answers;     /* Like `shape`, copied from the RRset unless the name asks for all records. */
     uint8_t shape;
     uint32_t rotation_index; /* This and `first` are not set for TEMPLATE_BALANCED. */
     uint32_t first;          /* Index in the first priority group of the record that starts the answer. */
 };
 
-#define TEMPLATE_LINES 4 /* Cache lines that cover the header, RRsets and groups of most templates. */
+/* The nodes that stand for all instance names and all PTR names, which are not in the name table. */
+extern const struct answer_node instance_node, pointer_node;
+
+#define TEMPLATE_LINES 3 /* Cache lines that cover the header, RRsets and groups of most templates. */
 
 /* Prefetches `n` cache lines; invalid addresses are harmless. Always inlined, because gcc considers a function that
  * only prefetches to have no effect and removes calls to it. */
@@ -78,23 +92,6 @@ __attribute__((always_inline)) static inline void prefetch_lines(const void *at,
         __builtin_prefetch((const void *)((uintptr_t)at + 64 * (uintptr_t)i));
 }
 
-/* Selects a template and the rotation counters with the given id, and prefetches both. */
-static inline void response_use_template(const struct answer_reader *r, struct selection *sel,
-                                         const struct response_template *t, uint32_t rotation)
-{
-    sel->tmpl = t;
-    sel->rotation_id = rotation;
-    sel->positions = rotation != 0 ? r->chunks[rotation / ROTATION_CHUNK][rotation % ROTATION_CHUNK] : NULL;
-    prefetch_lines(t, TEMPLATE_LINES);
-    __builtin_prefetch(sel->positions, 1);
-}
-
-/* Selects and prefetches the template and the rotation counters of sel->node. */
-static inline void response_use_node(const struct answer_reader *r, struct selection *sel)
-{
-    response_use_template(r, sel, node_template(sel->node),
-                          atomic_load_explicit(&sel->node->rotation, memory_order_acquire));
-}
 /* Selects the RRset for `type` in the template, advances its rotation and prefetches its records. */
 void response_select(struct answer_reader *r, struct selection *sel, uint16_t type);
 /* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
@@ -102,8 +99,8 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
 bool response_put_set(struct response *resp, const struct selection *sel, uint16_t owner);
 /* Copies the records of a TEMPLATE_BALANCED RRset for this client. Returns how many of the `*n_selected` fit. */
 uint32_t response_put_balanced(struct response *resp, const struct selection *sel, uint32_t *n_selected);
-/* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Sets is_deferred if
- * a target must be built first. Leaves the RRset's owner name in resp->q. */
+/* Adds the addresses of the targets of a static RRset that was just written at packet offset `at`. Leaves
+ * the RRset's owner name in resp->q. */
 void response_put_targets(struct response *resp, const struct template_set *set, size_t at);
 /* Writes the domain's SOA for a NODATA or NXDOMAIN response. `apex_at` is the offset of the apex name in the packet. */
 void response_put_negative(struct response *resp, const struct snapshot_domain *d, size_t apex_at);
@@ -111,24 +108,9 @@ void response_put_negative(struct response *resp, const struct snapshot_domain *
 void response_put_record(struct response *resp, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
                          const void *rdata, uint16_t len);
 
-/* Test whether a queried name without a template may still exist: as an instance name, as the PTR name of an instance's
- * address, or (response_needs_build) as either. `d` is the name's domain, or NULL if it is out of zone. The first `at`
- * bytes of the name are skipped. */
-bool response_may_be_id(const struct response *resp, size_t at);
-bool response_may_be_ptr(const struct response *resp, size_t at);
-static inline bool response_needs_build(const struct response *resp, const struct snapshot_domain *d)
-{
-    const struct parsed_query *q = resp->q;
-    if (resp->rq->retries != 0)
-        return false; /* A build was already attempted, so the name does not exist. */
-    if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && response_may_be_id(resp, 0))
-        return true;
-    return (d == NULL || d->is_reverse) && response_may_be_ptr(resp, 0);
-}
-/* Marks an eligible query for failover to the clusters listed in its name's template. Returns true if it did. */
-bool response_try_failover(struct response *resp, const struct response_template *tmpl);
-/* Like response_try_failover, for a name that does not exist in `d`. Also returns true if the query must be deferred
- * because the template of the name's service is not built yet. */
+/* Marks an eligible query for failover to the clusters of its registered name. Returns true if it did. */
+bool response_try_failover(struct response *resp, const struct selection *sel);
+/* Like response_try_failover, for a name that does not exist in `d`. */
 bool response_failover_missing(struct response *resp, const struct snapshot_domain *d);
 /* Writes the records for an existing name after response_select, following CNAMEs. */
 void answer_node(struct response *resp, const struct selection *sel);

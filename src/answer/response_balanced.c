@@ -29,17 +29,17 @@ static struct balance_client source_of(const struct cookie_client *c)
 static uint32_t next_index(const struct response *resp, const struct selection *sel, struct balance_address client)
 {
     const struct template_set *set = sel->set;
-    if (set->order == ORDER_RANDOM || sel->rotation_id == 0)
+    if (set->order == ORDER_RANDOM || sel->entry->tag == 0)
         return (uint32_t)(rng_u64(&resp->reader->rng) >> 32);
     const struct answer_path *path = &resp->item->path;
-    uint64_t key = resp->reader->db->key, rrset = (uint64_t)(2 * sel->rotation_id + set->position) << 32;
+    uint64_t key = resp->reader->db->key, rrset = (uint64_t)sel->entry->tag << 32;
     const struct rotation_query q = {
         .client = hash_mix(hash_mix(client.high ^ key, client.low ^ ~key), (rrset | path->server) ^ key),
         .transaction = path->port != 0 ? rrset | (uint32_t)path->port << 16 | wire_get16(resp->packet) : 0,
-        .counter = &sel->positions[set->position],
+        .counter = &sel->entry->position,
         .wrap = set->wrap,
         .step = set->step,
-        .family = set->position,
+        .family = set->type == DNS_AAAA,
     };
     return rotation_next(&resp->reader->rotation, &q);
 }

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "answer/compress.h"
+#include "base/hash.h"
 #include "dns/name.h"
 #include "dns/wire.h"
 
@@ -19,6 +20,15 @@
 
 /* ── RRset selection and rotation ── */
 
+/* A static RRset uses the worker's cache only for its rotation counter. */
+__attribute__((noinline)) static struct template_entry *static_entry(struct answer_reader *r,
+                                                                     const struct selection *sel)
+{
+    uint64_t key = sel->node->hash + sel->set->type * HASH_C1;
+    struct template_entry *entry = cache_find(&r->cache, key);
+    return entry != NULL ? entry : cache_add(&r->cache, key, &r->rng);
+}
+
 static uint32_t next_rotation(struct answer_reader *r, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
@@ -26,9 +36,8 @@ static uint32_t next_rotation(struct answer_reader *r, const struct selection *s
         return 0;
     if (set->order == ORDER_RANDOM)
         return (uint32_t)(rng_u64(&r->rng) >> 32);
-    if (sel->positions == NULL)
-        return 0;
-    return rotation_advance(&sel->positions[set->position], set->wrap);
+    struct template_entry *entry = sel->entry != NULL ? sel->entry : static_entry(r, sel);
+    return rotation_advance(&entry->position, set->wrap);
 }
 
 /* Returns the byte offset of record `i` in the group's ring. */
@@ -42,18 +51,11 @@ static size_t rr_at(const struct selection *sel, const struct template_group *g,
 
 static uint32_t effective_ttl(const struct response *resp, const struct selection *sel)
 {
-    uint64_t expiry_ms = atomic_load_explicit(&sel->tmpl->expiry_ms, memory_order_relaxed);
+    uint64_t expiry_ms = sel->tmpl->expiry_ms;
     if (expiry_ms >= resp->lease_ms + (uint64_t)sel->set->ttl_s * 1000)
         return sel->set->ttl_s;
     uint64_t left_s = expiry_ms > resp->lease_ms ? (expiry_ms - resp->lease_ms) / 1000 : 0;
     return left_s > resp->snapshot->ttl_floor_s ? (uint32_t)left_s : resp->snapshot->ttl_floor_s;
-}
-
-static const struct template_set *node_set(const struct selection *sel, uint16_t type)
-{
-    if (type != DNS_SRV && node_role(sel->node) == NODE_SRV_ONLY)
-        return NULL;
-    return template_find(sel->tmpl, type);
 }
 
 void response_select(struct answer_reader *r, struct selection *sel, uint16_t type)
@@ -61,9 +63,9 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
     sel->set = NULL;
     if (sel->tmpl == NULL)
         return;
-    sel->set = node_set(sel, type);
+    sel->set = template_find(sel->tmpl, type);
     if (sel->set == NULL)
-        sel->set = node_set(sel, DNS_CNAME);
+        sel->set = template_find(sel->tmpl, DNS_CNAME);
     if (sel->set == NULL)
         return;
     sel->shape = sel->set->shape;
@@ -172,7 +174,9 @@ static uint32_t put_compressed(struct response *resp, const struct selection *se
     while (written < g->n && compress_put_record(resp, ring + rr_at(sel, g, sel->first + written)))
         written++;
     if (sel->set->type == DNS_SOA && written > 0) {
-        template_mark_used(&resp->reader->db->is_serial_used);
+        _Atomic bool *is_used = &resp->reader->db->is_serial_used;
+        if (!atomic_load_explicit(is_used, memory_order_relaxed)) /* Avoid needless writes to shared memory. */
+            atomic_store_explicit(is_used, true, memory_order_relaxed);
         patch_serial(resp);
     }
     return written;

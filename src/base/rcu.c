@@ -65,9 +65,9 @@ static void begin_grace_period(struct rcu *g, struct retire_batch *b)
 
 void rcu_flush(struct rcu *g, struct retire_batch *b)
 {
-    while (g->waiting.first == NULL || has_grace_period_ended(g)) {
+    while (g->waiting.bytes == 0 || has_grace_period_ended(g)) {
         retire_free_all(&g->waiting);
-        if (b->first == NULL)
+        if (b->bytes == 0)
             return;
         begin_grace_period(g, b);
     }

@@ -12,11 +12,17 @@ struct retired {
 
 struct retire_batch {
     struct retired *first;
-    size_t bytes; /* Total allocated size of the objects. */
+    struct retired *holders;                 /* Objects that hold other resources. */
+    void (*release)(struct retired *holder); /* Releases those resources just before the holder is freed. */
+    size_t bytes;                            /* Total allocated size of the objects; 0 if the batch is empty. */
 };
 
 /* Adds `object` to the batch, which takes ownership. New readers must no longer be able to reach it. */
 void retire(struct retire_batch *b, struct retired *object);
+/* Like retire, for an object that holds other resources. All holders in a batch must have the same `release`. */
+void retire_holder(struct retire_batch *b, struct retired *holder, void (*release)(struct retired *holder));
+/* Moves all objects of `from` to `to`. */
+void retire_move(struct retire_batch *to, struct retire_batch *from);
 /* Frees all objects in the batch immediately. No reader may hold a pointer to any of them. */
 void retire_free_all(struct retire_batch *b);
 

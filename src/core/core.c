@@ -1,7 +1,7 @@
 /* Executes the registry's effects.
  *
  * For a write, core_event steps the registry and submits the resulting operation to the store. At the end of the
- * iteration, core_tick polls the store and passes its updates to the registry, whose effects mark names for rebuilding
+ * iteration, core_tick polls the store and passes its updates to the registry, whose effects edit the DNS names
  * and extend the changelog. The reply is delivered only after those names are published.
  *
  * Only replies and operations that the store rejected outlive their step. They are moved to the front of the effects
@@ -31,7 +31,7 @@
 #define WRITES_PER_TICK  1024 /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
 #define UPDATES_PER_TICK 2048 /* Higher than the write limit, so that the backlog of a slow store drains. */
 #define PROBE_BATCH      32
-#define HOSTS_PER_TICK   512 /* Host address changes per iteration. Each rebuilds an instance's DNS names. */
+#define HOSTS_PER_TICK   512 /* Host address changes per iteration. Each updates an instance's DNS names. */
 #define RETRY_MS         20  /* Delay after an allocation failure. */
 
 struct core {
@@ -171,9 +171,9 @@ void core_delete_saved_health(struct core *c, const char *service, const char *i
     }
 }
 
-static void apply_change(struct core *c, const struct effect *x, bool can_wait, const struct loop_time *t)
+static void apply_change(struct core *c, const struct effect *x, const struct loop_time *t)
 {
-    publish_effect(c->deps.publisher, x, can_wait);
+    publish_effect(c->deps.publisher, x);
     if (x->type != EFFECT_CHANGE)
         return;
     update_monitoring(c, x, t);
@@ -188,20 +188,11 @@ static void apply_change(struct core *c, const struct effect *x, bool can_wait, 
         c->callbacks.log(c->callbacks.arg, x);
 }
 
-/* Returns whether the effects from index `from` on include a reply, in which case publishing must not be delayed. */
-static bool has_reply(const struct effects *x, size_t from)
-{
-    while (from < x->n && x->items[from].type != EFFECT_REPLY)
-        from++;
-    return from < x->n;
-}
-
 /* Executes the effects from index `from` on, in order, and leaves only replies and rejected store operations in the
  * vector. Returns the number of rejected operations. */
 static size_t execute_effects(struct core *c, struct effects *x, size_t from, const struct loop_time *t)
 {
     size_t n_queued = from, rejected = 0;
-    bool can_wait = !has_reply(x, from);
     for (size_t i = from; i < x->n; i++) {
         const struct effect *e = &x->items[i];
         c->n_writes += e->type == EFFECT_PERSIST || e->type == EFFECT_CHANGE;
@@ -219,7 +210,7 @@ static size_t execute_effects(struct core *c, struct effects *x, size_t from, co
             break;
         case EFFECT_CHANGE:
         case EFFECT_LEASE:
-            apply_change(c, e, can_wait, t);
+            apply_change(c, e, t);
             break;
         case EFFECT_GAP:
             changelog_reset(c->deps.changelog, e->u.gap.revision);
@@ -350,7 +341,7 @@ int core_restore(struct core *c, const struct store_record *rec, const struct lo
     int rc = registry_restore(c->deps.registry, rec, t->now_ms, &c->queue);
     for (size_t i = from; i < c->queue.n; i++) {
         must(c->queue.items[i].type == EFFECT_CHANGE);
-        publish_effect(c->deps.publisher, &c->queue.items[i], true);
+        publish_effect(c->deps.publisher, &c->queue.items[i]);
         update_monitoring(c, &c->queue.items[i], t);
     }
     c->queue.n = from;

@@ -124,13 +124,11 @@ static void set_step(struct forward_chase *c, const struct forward_waiter *w, co
 {
     (void)forward_query_rename(&w->query, forward_query_name_len(&w->query), name, &c->step); /* A whole name fits. */
     wire_put16(c->step.bytes + c->step.end - 4, type);
-    c->build = (struct forward_build){0};
 }
 
 static void rewind_chase(struct forward_chase *c, const struct forward_waiter *w, enum forward_fallback fallback)
 {
     c->step = w->query;
-    c->build = (struct forward_build){0};
     c->fallback = fallback;
     c->n_restarts = 0;
     c->zone.cut.len = 0;
@@ -267,18 +265,16 @@ static size_t step_local(struct forward *f, struct forward_waiter *w, uint64_t n
 {
     struct forward_chase *c = chase_of(f, w);
     struct forward_local local = forward_local_query(f, w, &c->step);
-    local.build = c->build;
     /* Leave room for the chain, so that the service's own policy applies to records that do not fit. */
     local.cap = w->limit;
     if (!c->is_finding_servers && c->prefix.len + (local.len - c->step.end) <= w->limit)
         local.cap -= c->prefix.len > c->step.end ? (size_t)c->prefix.len - c->step.end : 0;
     size_t at, len = f->callbacks.answer_locally(f->callbacks.arg, &local);
-    c->build = local.build;
-    if (local.failover != NULL) {
-        forward_failover_begin(f, w, &c->step, local.failover);
+    if (local.failover.clusters[0] != 0) {
+        forward_failover_begin(f, w, &c->step, &local.failover);
         return forward_failover_next(f, w, now_ms);
     }
-    if (len == 0 || (f->copy[3] & DNS_RCODE_MASK) != DNS_REFUSED)
+    if (len > 0 && (f->copy[3] & DNS_RCODE_MASK) != DNS_REFUSED)
         return len;
     const struct forward_local_zone *zone = forward_local_find(&c->step, &at); /* No instance has the address. */
     return zone != NULL ? forward_write_local(&c->step, zone, at, f->copy) : step_failed(f, c);
@@ -311,9 +307,7 @@ static void arm_timer(struct forward *f, const struct forward_waiter *w, uint64_
 {
     struct forward_chase *c = chase_of(f, w);
     uint64_t at_ms = c->deadline_ms;
-    if (w->inflight == NULL) /* Poll for a template that is being built. */
-        at_ms = now_ms + 1;
-    else if (c->is_finding_servers && c->referral.zone.n_servers + c->referral.n_names > 0)
+    if (c->is_finding_servers && c->referral.zone.n_servers + c->referral.n_names > 0)
         at_ms = now_ms + FORWARD_OPTIONAL_MS;
     wheel_arm(&f->chase_wheel, &c->timer, at_ms < c->deadline_ms ? at_ms : c->deadline_ms);
 }

@@ -76,7 +76,7 @@ static size_t respond_retry(struct forward *f, const struct forward_failover *o)
     return forward_write_status(&o->query, &status, f->copy);
 }
 
-/* Writes the local response to f->copy. Returns its length, or 0 if a template must be built first. */
+/* Writes the local response to f->copy. Returns its length, or 0 if a reload has just made the name remote. */
 static size_t query_without_failover(struct forward *f, const struct forward_waiter *w, const struct forward_query *q)
 {
     struct forward_local local = forward_local_query(f, w, q);
@@ -98,8 +98,8 @@ static bool is_remote_wildcard(struct forward *f, const struct forward_waiter *w
     return local_len == 0 || forward_ede(f->copy, local_len, EDE_SYNTHESIZED) < 0;
 }
 
-/* Responds from local data. The response is normally empty, but an instance may have registered meanwhile, and its
- * template may not be built yet. NXDOMAIN becomes NOERROR if another cluster knows the name, because resolvers would
+/* Responds from local data. The response is normally empty, but an instance may have registered meanwhile.
+ * NXDOMAIN becomes NOERROR if another cluster knows the name, because resolvers would
  * apply NXDOMAIN to all record types. */
 static size_t respond_locally(struct forward *f, const struct forward_waiter *w, const struct failover_ede *reason)
 {

@@ -46,11 +46,7 @@ struct forward_local { /* A query for local data. */
     bool is_tcp;
     struct cookie_client client;
     struct answer_path path;
-    struct forward_build { /* Zero at first. The callback updates it, and needs it back when the query is repeated. */
-        uint32_t seq;
-        uint8_t retries;
-    } build;
-    const void *failover; /* Output; see forward_request.failover. */
+    struct failover_list failover; /* Output: the clusters to fail over to, if clusters[0] is not 0. */
 };
 
 struct forward_callbacks {
@@ -62,7 +58,7 @@ struct forward_callbacks {
     void (*send)(void *arg, uint32_t sock, const uint8_t *query, size_t len);
     /* Delivers the response for a waiter, and may modify `packet`. Never called from within forward_submit. */
     void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
-    /* Responds from local data. Returns the length, or 0 if the query fails over or its template is not built yet. */
+    /* Responds from local data. Returns the length, or 0 if the query fails over. */
     size_t (*answer_locally)(void *arg, struct forward_local *query);
     /* Classifies a lower-case name in wire format. The subdomains of remote clusters are outside. */
     enum forward_place (*locate)(void *arg, const uint8_t *name, size_t len);

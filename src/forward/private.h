@@ -73,9 +73,8 @@ struct forward_chase {
     enum forward_fallback fallback;
     uint32_t n_restarts;
     struct forward_query step; /* The current query. */
-    struct forward_build build;
-    struct forward_zone zone; /* Receives `step`, unless zone.cut is empty. */
-    bool is_finding_servers;  /* `step` looks up a name server of `referral`, which is needed for `delegated_name`. */
+    struct forward_zone zone;  /* Receives `step`, unless zone.cut is empty. */
+    bool is_finding_servers;   /* `step` looks up a name server of `referral`, which is needed for `delegated_name`. */
     struct forward_referral referral;
     struct dns_name delegated_name;
     struct forward_prefix prefix; /* Describes `bytes`, the response so far. */

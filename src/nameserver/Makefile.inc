@@ -1,8 +1,6 @@
 noinst_LIBRARIES += libnameserver.a
 libnameserver_a_SOURCES = \
 	src/nameserver/counters.h \
-	src/nameserver/deferred.c \
-	src/nameserver/deferred.h \
 	src/nameserver/metrics.c \
 	src/nameserver/module.c \
 	src/nameserver/module.h \

@@ -4,7 +4,7 @@
 static void emit_dropped(const void *values, struct metric_sink *sink)
 {
     const struct io_counters *sum = values;
-    metric_sample(sink, sum->udp_dropped + sum->udp_deferred_dropped, NULL);
+    metric_sample(sink, sum->udp_dropped, NULL);
 }
 
 #define AT(member) METRIC_MEMBER(struct io_counters, member)
@@ -14,12 +14,9 @@ static const struct metric rows[] = {
     {"udp_dropped", NULL, "Datagrams dropped because they were malformed or came from port 0.", AT(udp_dropped)},
     {"udp_refused", "rollcall_dns_refused_clients_total", "Datagrams denied by [dns] allow.", AT(udp_refused)},
     {"udp_send_errors", NULL, "Datagrams that could not be sent.", AT(udp_send_errors)},
-    {"udp_deferred", NULL, "UDP queries deferred until their response was built.", AT(udp_deferred)},
-    {"udp_deferred_dropped", NULL, "UDP queries dropped because too many were deferred.", AT(udp_deferred_dropped)},
     {NULL, "rollcall_dns_dropped_total", "Datagrams dropped without a response.", .emit = emit_dropped},
     {"tcp_accepted", "rollcall_dns_connections_total", "TCP connections accepted.", AT(tcp_accepted)},
     {"tcp_queries", NULL, "Queries received over TCP.", AT(tcp_queries)},
-    {"tcp_deferred", NULL, "TCP queries deferred until their response was built.", AT(tcp_deferred)},
     {"tcp_closed_idle", NULL, "Connections closed by the idle timeout.", AT(tcp_closed_idle)},
     {"tcp_evicted", NULL, "Idle connections closed to admit new ones.", AT(tcp_closed_for_new)},
     {"tcp_limited", NULL, "Connections rejected by the per-client limit.", AT(tcp_limited)},

@@ -229,9 +229,6 @@ static void on_event(void *self, enum module_event event)
     struct nameserver *n = self;
     if (event == MODULE_AFTER_CORE) {
         log_stall(n);
-        for (unsigned i = 0; i < n->n_workers; i++)
-            if (answer_db_take_wakeup(n->env->answer_db, i))
-                worker_wake(n->workers[i]);
     } else if (event == MODULE_UPSTREAMS_CHANGED) { /* Also emitted when the host's addresses change. */
         update_host(n);
         configure_workers(n);

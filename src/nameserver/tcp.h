@@ -40,8 +40,6 @@ int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t k
 int tcp_listen(struct tcp *t, int fd) MUST_CHECK;
 /* Applies new options immediately. Connections above a lowered limit stay open until they are idle. */
 void tcp_configure(struct tcp *t, const struct tcp_options *o);
-/* Retries the deferred queries whose templates have been built. */
-void tcp_resume(struct tcp *t);
 /* Starts a graceful shutdown: stops accepting, and closes each connection after answering its next queries or after one
  * idle second. */
 void tcp_drain(struct tcp *t);

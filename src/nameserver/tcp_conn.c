@@ -6,8 +6,8 @@
  *     in:   [len|query][len|query][len|que          <- the connection saves a partial query until more data arrives
  *     out:  [len|response][len|response]            <- sent when full, or when no complete query is left
  *
- * On a cache miss the query stays in the input and reading pauses until the template is built, so local responses keep
- * the order of their queries. Forwarded queries block nothing and may complete out of order (RFC 7766 section 6.2.1.1).
+ * Local responses keep the order of their queries. Forwarded queries block nothing and may complete out of order (RFC
+ * 7766 section 6.2.1.1).
  *
  * If the peer does not read its responses, the unsent bytes are saved and reading pauses until they are sent. The
  * connection is closed on a socket error or an unanswerable message (shorter than a header, or with QR set). */
@@ -71,14 +71,13 @@ static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, s
 }
 
 /* Writes the length-prefixed response to `out` and returns its total size. Returns 0 if there is no response now;
- * `item` then shows whether the query was deferred or forwarded. */
+ * `item` then shows whether the query was forwarded. */
 static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len, uint8_t *out, struct answer_item *item)
 {
     uint32_t keepalive = c->tcp->o.idle_ms / KEEPALIVE_UNIT_MS;
     struct answer_request rq = {
         .now_ms = clock_mono_ms(),
         .is_tcp = true,
-        .retries = c->retries,
         .tcp_keepalive = (uint16_t)(keepalive < UINT16_MAX ? keepalive : UINT16_MAX),
     };
     const struct config_network *remote = &c->remote;
@@ -97,15 +96,6 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
     return item->len > 0 ? item->len + 2 : 0;
 }
 
-/* Queues the connection until the template for its next query has been built. */
-static void wait_for_build(struct tcp_conn *c, const struct answer_item *item)
-{
-    c->request_seq = answer_reader_posted(c->tcp->deps.reader);
-    c->retries += item->is_build_queued;
-    list_push(&c->tcp->waiting, &c->waiting);
-    counter_add(&c->tcp->deps.counters->tcp_deferred, 1);
-}
-
 /* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. */
 static enum conn_state process(struct tcp_conn *c, size_t len)
 {
@@ -119,14 +109,11 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
         if (len - at - 2 < query_len)
             break;
         size_t n = answer_query(c, &t->in[at + 2], query_len, &t->out[out_len], &item);
-        if (item.deferred_len > 0)
-            break;
         if (n == 0 && item.forward_len == 0) {
             counter_add(&t->deps.counters->tcp_malformed, 1);
             (void)send_responses(c, t->out, out_len);
             return CONN_CLOSED;
         }
-        c->retries = 0;
         at += 2 + query_len;
         out_len += n;
         queries++;
@@ -137,11 +124,6 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     }
     if (state == CONN_OPEN)
         state = send_responses(c, t->out, out_len);
-    /* A blocked connection need not wait for the build: it retries the query when its output has been sent. */
-    if (state == CONN_OPEN && item.deferred_len > 0) {
-        state = CONN_WAITING;
-        wait_for_build(c, &item);
-    }
     if (queries > 0) {
         counter_add(&t->deps.counters->tcp_queries, queries);
         tcp_conn_touch(c);
@@ -240,26 +222,8 @@ static void on_forwarded(struct forwarder_client *client, uint8_t *packet, size_
     memcpy(frame + 2, packet, len);
     tcp_conn_touch(c);
     enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_responses(c, frame, len + 2);
-    if (state == CONN_BLOCKED) {
-        /* A deferred query is retried as soon as the output is sent, possibly before its build, so reset its retry
-         * count. */
-        list_remove(&c->waiting);
-        c->retries = 0;
-    }
     if (state != CONN_OPEN || c->is_closing)
         apply_state(c, state);
-}
-
-void tcp_resume(struct tcp *t)
-{
-    uint32_t completed = answer_reader_completed(t->deps.reader);
-    while (!list_is_empty(&t->waiting)) {
-        struct tcp_conn *c = CONTAINER_OF(t->waiting.next, struct tcp_conn, waiting);
-        if (!answer_is_built(c->request_seq, completed))
-            return;
-        list_remove(&c->waiting);
-        apply_state(c, process_saved(c));
-    }
 }
 
 void tcp_conn_start(struct tcp_conn *c)

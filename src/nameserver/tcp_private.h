@@ -33,10 +33,7 @@ struct tcp_conn {
     bool is_closing;              /* Reading has stopped; the connection closes after its pending responses. */
     uint8_t out_of_zone;          /* The enum answer_out_of_zone that applies to this client. */
     struct forwarder_client forward_client;
-    struct list waiting;  /* In tcp->waiting while the template for the next query is being built. */
-    uint32_t request_seq; /* Sequence number of the build request that the connection waits for. */
-    uint8_t retries;      /* Number of cache misses of the deferred query so far. */
-    uint8_t *in, *out;    /* Unprocessed input and unsent output; NULL when empty. */
+    uint8_t *in, *out; /* Unprocessed input and unsent output; NULL when empty. */
     size_t in_len, out_at, out_len;
 };
 
@@ -51,7 +48,6 @@ struct tcp {
     struct tcp_options o;
     uint64_t key;
     struct list listeners, idle;
-    struct list waiting; /* Connections that wait for a template build, ordered by request_seq. */
     uint32_t n_conns;
     bool is_draining;
     struct map clients;
@@ -62,10 +58,10 @@ struct tcp {
     uint8_t out[TCP_OUTPUT_MAX];
 };
 
-/* Returns true if a forwarded or deferred query of this connection still awaits its response. */
+/* Returns true if a forwarded query of this connection still awaits its response. */
 static inline bool tcp_conn_has_pending(const struct tcp_conn *c)
 {
-    return !list_is_empty(&c->forward_client.waiting) || !list_is_empty(&c->waiting);
+    return !list_is_empty(&c->forward_client.waiting);
 }
 
 /* Starts reading from a new connection. */

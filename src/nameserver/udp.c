@@ -14,8 +14,7 @@
  *
  * Watching a socket adds kernel overhead to every packet, which is wasted while packets arrive continuously.
  *
- * A query that misses the cache is deferred (deferred.h), and an out-of-zone query is forwarded
- * (forward/io/transport.h).
+ * An out-of-zone query is forwarded (forward/io/transport.h).
  *
  * A datagram larger than a slot is cut to its header and gets FORMERR. Datagrams from port 0 are dropped. A response
  * that the kernel does not accept immediately is counted and dropped, and the client retries. */
@@ -152,10 +151,6 @@ static void answer_all(struct udp *u, int n)
         if (items[i].len > 0) {
             responses++;
             continue;
-        }
-        if (items[i].deferred_len > 0) {
-            deferred_add(u->o.deferred, u->io.fd, &u->msgs[i].msg_hdr, &items[i]);
-            waiting++;
         }
         sent += send_run(u, run, i);
         run = i + 1;

@@ -8,8 +8,8 @@
 #include "base/err.h"
 #include "forward/io/acl.h"
 #include "forward/io/transport.h"
+#include "forward/io/transport.h"
 #include "nameserver/counters.h"
-#include "nameserver/deferred.h"
 #include "net/acl.h"
 
 struct udp;
@@ -21,7 +21,6 @@ struct udp_options {
     struct query_ring *log;
     const struct acl *acl;
     struct io_counters *counters;
-    struct deferred_queue *deferred;
     struct forwarder *forwarder;
     const struct forward_acl *out_of_zone;
     const struct acl *rrl_exempt; /* Clients exempt from rate limiting, besides those allowed to use forwarding. */

@@ -1,11 +1,10 @@
 /* A worker thread runs one event loop, with a UDP and a TCP socket per listen address.
  *
- * Between polls the thread is online for RCU and may hold templates (base/rcu.h). libev's release and acquire callbacks
- * take it offline during each poll, so a sleeping worker never delays memory reclamation.
+ * Between polls the thread is online for RCU and may hold published data (base/rcu.h). libev's release and acquire
+ * callbacks take it offline during each poll, so a sleeping worker never delays memory reclamation.
  *
- * One ev_async delivers four messages: stop, drain, new options, and completed builds. Options are passed under a mutex
- * that is taken only when a message arrives. In the other direction, the worker wakes the control thread once before
- * each poll if it has posted new build requests. */
+ * One ev_async delivers three messages: stop, drain and new options. Options are passed under a mutex that is taken
+ * only when a message arrives. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/worker.h"
@@ -36,9 +35,7 @@ struct worker {
     struct worker_options o; /* Current options; accessed only by the worker thread. */
     void (*wake)(void *arg);
     void *wake_arg;
-    struct ev_prepare prepare;
-    uint32_t notified_seq; /* Number of build requests posted when the control thread was last woken. */
-    struct deferred_queue *deferred;
+    struct ev_prepare prepare; /* Detects the end of draining. */
     struct forwarder *forwarder;
     struct rrl *rrl;
     struct cookies cookies;
@@ -86,6 +83,7 @@ static void start_draining(struct worker *w)
     for (size_t i = 0; i < w->n_udp; i++)
         udp_stop(w->udp[i]);
     tcp_drain(w->tcp);
+    ev_prepare_start(w->loop, &w->prepare);
     enter_stage(w, WORKER_DRAINING);
 }
 
@@ -108,21 +106,12 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         start_draining(w);
     if (is_stopping)
         ev_break(loop, EVBREAK_ALL);
-    if (deferred_run(w->deferred))
-        ev_async_send(loop, async);
-    tcp_resume(w->tcp);
 }
 
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct worker *w = prepare->data;
-    uint32_t posted = answer_reader_posted(w->reader);
-    if (posted != w->notified_seq) {
-        w->notified_seq = posted;
-        w->wake(w->wake_arg);
-    }
-    if (worker_stage(w) == WORKER_DRAINING && deferred_is_empty(w->deferred) && tcp_is_drained(w->tcp) &&
-        forward_is_idle(forwarder_state(w->forwarder)))
+    if (worker_stage(w) == WORKER_DRAINING && tcp_is_drained(w->tcp) && forward_is_idle(forwarder_state(w->forwarder)))
         enter_stage(w, WORKER_DONE);
 }
 
@@ -167,10 +156,7 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_async_start(w->loop, &w->message);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
-    ev_prepare_start(w->loop, &w->prepare);
     int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
-    if (rc == 0)
-        rc = deferred_new(w->reader, w->log, &w->counters, &w->cookies, w->forwarder, &w->deferred);
     if (rc == 0)
         rc = rrl_new(deps->key, deps->limited, &w->rrl);
     if (rc == 0) {
@@ -206,7 +192,6 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
         .log = w->log,
         .acl = &w->o.acl,
         .counters = &w->counters,
-        .deferred = w->deferred,
         .out_of_zone = &w->o.out_of_zone,
         .forwarder = w->forwarder,
         .rrl_exempt = &w->o.rrl_exempt,
@@ -284,7 +269,6 @@ void worker_free(struct worker *w)
     tcp_free(w->tcp);
     forwarder_free(w->forwarder);
     rrl_free(w->rrl);
-    deferred_free(w->deferred);
     if (w->loop != NULL) {
         ev_async_stop(w->loop, &w->message);
         ev_prepare_stop(w->loop, &w->prepare);
@@ -292,11 +276,6 @@ void worker_free(struct worker *w)
     }
     pthread_mutex_destroy(&w->mutex);
     free(w);
-}
-
-void worker_wake(struct worker *w)
-{
-    ev_async_send(w->loop, &w->message);
 }
 
 const struct io_counters *worker_counters(const struct worker *w)

@@ -1,8 +1,9 @@
 noinst_LIBRARIES += libpublish.a
 libpublish_a_SOURCES = \
+	src/publish/configure.c \
 	src/publish/failed.c \
-	src/publish/lazy.c \
-	src/publish/members.c \
+	src/publish/instances.c \
+	src/publish/lookup.c \
 	src/publish/metrics.c \
 	src/publish/names.c \
 	src/publish/nodes.c \
@@ -10,15 +11,12 @@ libpublish_a_SOURCES = \
 	src/publish/private.h \
 	src/publish/publish.c \
 	src/publish/publish.h \
-	src/publish/records.c \
 	src/publish/regions.c \
 	src/publish/reload_key.c \
-	src/publish/reverse.c \
 	src/publish/serial.c \
 	src/publish/service.c \
 	src/publish/spillover.c \
-	src/publish/static.c \
-	src/publish/ttl.c
+	src/publish/static.c
 
 noinst_LIBRARIES += libpublish_io.a
 libpublish_io_a_SOURCES = \

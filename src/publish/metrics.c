@@ -4,18 +4,13 @@
 #include "publish/private.h"
 
 struct publish_values {
-    struct publish_counts counts;
-    uint64_t uncached, retired_bytes, stalled_ms;
+    uint64_t names, retired_bytes, stalled_ms;
 };
 
 #define AT(member) METRIC_MEMBER(struct publish_values, member)
 static const struct metric rows[] = {
-    {NULL, "rollcall_names", "Published DNS names; the name of an instance counts only while it is cached.",
-     AT(counts.names)},
-    {"names_cached", "rollcall_names_cached", "Names with cached responses.", AT(counts.cached)},
-    {"names_uncached", NULL, "Names without cached responses.", AT(uncached)},
-    {"build_requests", NULL, "Build requests received from the workers.", AT(counts.build_requests)},
-    {"retired_bytes", "rollcall_retired_bytes", "Size of replaced responses not yet freed.", AT(retired_bytes)},
+    {"names", "rollcall_names", "Published services, tags and named ports.", AT(names)},
+    {"retired_bytes", "rollcall_retired_bytes", "Size of replaced DNS data not yet freed.", AT(retired_bytes)},
     {"publish_stalled_ms", "rollcall_publish_stalled_seconds",
      "Time for which a stalled worker has blocked publishing.", AT(stalled_ms)},
 };
@@ -39,8 +34,7 @@ const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_row
 void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink)
 {
     uint64_t since_ms = publish_stalled_since_ms(p);
-    struct publish_values v = {.counts = p->counts,
-                               .uncached = p->counts.names - p->counts.cached,
+    struct publish_values v = {.names = publish_name_count(p),
                                .retired_bytes = answer_db_retired(p->db),
                                .stalled_ms = since_ms != 0 ? mono_ms - since_ms : 0};
     metrics_emit(sink, &publish_metrics, &v);

@@ -42,10 +42,11 @@ static int build_name(struct publisher *p, struct snapshot *snap, const struct s
 {
     struct dns_name name;
     struct address a;
-    struct node_state state = {.is_rotated = true};
+    struct node_state state = {.role = NODE_PLAIN};
     if (d->is_reverse || !name_of(node, &d->apex, &name) || snapshot_domain_of(snap, name.wire, name.len) != d)
         return 0;
-    struct answer_node *n = snapshot_static(p->db, snap, &name);
+    struct answer_node *n = snapshot_get(p->db, snap, &name, 0);
+    n = n != NULL && n->is_owned ? n : NULL;
     if (n != NULL && !n->is_cluster_node)
         return 0;
     struct response_template *old = n != NULL ? atomic_load(&n->tmpl) : NULL;
@@ -57,12 +58,11 @@ static int build_name(struct publisher *p, struct snapshot *snap, const struct s
             return ERR_NOMEM;
         }
         n->is_cluster_node = true;
-        snapshot_set(p->db, n, &state);
     } else if (n != NULL) {
-        snapshot_unpublish(p->db, snap, n);
+        snapshot_unpublish(p->db, snap, &d->apex, n);
     }
     if (old != NULL)
-        pub_template_retire(p, old, NULL);
+        retire(&p->db->batch, &old->retired);
     return 0;
 }
 
@@ -77,7 +77,7 @@ int pub_nodes_build(struct publisher *p, struct snapshot *snap)
 
 int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)
 {
-    struct snapshot *snap = atomic_load_explicit(&p->db->snapshot, memory_order_relaxed);
+    struct snapshot *snap = publisher_snapshot(p);
     p->nodes = nodes;
     p->own_addresses = own_addresses;
     p->serial.is_outdated = true;

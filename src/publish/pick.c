@@ -29,8 +29,8 @@ struct candidates {
 
 static const struct named_port *named_port(const struct instance *i, const char *port)
 {
-    const struct named_port *found = pub_member_port(i, port, false);
-    return found != NULL ? found : pub_member_port(i, port, true);
+    const struct named_port *found = spec_port(i->desc, port, false);
+    return found != NULL ? found : spec_port(i->desc, port, true);
 }
 
 static bool matches_request(const struct candidates *c, const struct instance *i)
@@ -66,19 +66,23 @@ static void add_candidate(struct candidates *c, uint16_t weight, uint16_t priori
     c->are_weights_equal &= weight == c->weight;
 }
 
+/* Returns a cursor for next(). */
+static struct member_cursor begin(const struct candidates *c)
+{
+    return (struct member_cursor){.list = pub_list(c->name)};
+}
+
 /* Iterates like pub_next, but yields only c->only if that is set. */
-static const struct instance *next(const struct candidates *c, struct list **at)
+static const struct instance *next(const struct candidates *c, struct member_cursor *at)
 {
     if (c->only == NULL)
-        return pub_next(c->name, at);
-    const struct instance *i = *at == NULL ? c->only : NULL;
-    *at = &c->name->links; /* Any non-NULL value ends the iteration. */
-    return i;
+        return pub_next(at);
+    return at->slot++ == 0 ? c->only : NULL;
 }
 
 static void collect(struct candidates *c)
 {
-    struct list *at = NULL;
+    struct member_cursor at = begin(c);
     c->n = c->n_registered = 0;
     for (const struct instance *i; (i = next(c, &at)) != NULL;) {
         c->n_registered += matches_request(c, i);
@@ -90,9 +94,13 @@ static void collect(struct candidates *c)
 /* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
 static void collect_regional(struct publisher *p, struct candidates *c, uint8_t client)
 {
+    const struct member_list *list = name_list(&c->name->shared);
+    const struct member_plan *plan = list != NULL ? list->plan : NULL;
+    if (plan == NULL || plan->n != p->regions->n)
+        return;
     const struct candidates all = *c;
     c->regions = p->regions;
-    c->region = pub_regions_pick(p, c->name, client);
+    c->region = spillover_pick(plan->shares, plan->n, client, &p->rng);
     collect(c);
     if (c->n == 0 || (c->n == all.n && c->priority == all.priority)) {
         c->region = 0;
@@ -109,7 +117,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
         order = ORDER_RANDOM; /* All regions share one counter, so rotation within a region would be skewed. */
     switch (order) {
     case ORDER_RANDOM:
-        return rng_u64(&p->db->rotation.rng) % slots;
+        return rng_u64(&p->rng) % slots;
     case ORDER_FIXED:
         return 0;
     case ORDER_ROTATE:
@@ -123,7 +131,7 @@ static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 
 static const struct instance *instance_at(const struct candidates *c, uint64_t slot)
 {
-    struct list *at = NULL;
+    struct member_cursor at = begin(c);
     for (const struct instance *i; (i = next(c, &at)) != NULL;) {
         if (!is_candidate(c, i) || instance_priority(i) != c->priority)
             continue;
@@ -159,16 +167,17 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     struct service *s = registry_service(p->registry, rq->service);
     if (s == NULL)
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
-    struct pub_service *ps = s->publish;
+    if (pub_sync(p) != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     struct candidates c = {.service = s};
-    struct pub_name *n = ps != NULL ? ps->self : NULL;
+    struct pub_name *n = s->publish;
     if (rq->port != NULL && strlen(rq->port) < sizeof(port_label))
         c.port = label_fold(rq->port, port_label);
     else if (rq->port != NULL)
         n = NULL;
     c.only = rq->tag != NULL ? registry_instance(s, rq->tag) : NULL; /* An id takes precedence over a tag. */
     if (rq->tag != NULL && c.only == NULL && n != NULL)
-        n = strlen(rq->tag) < sizeof(label) ? pub_name_find(p, ps, PUB_LABEL, label_fold(rq->tag, label), false) : NULL;
+        n = strlen(rq->tag) < sizeof(label) ? pub_name_find(p, n, NAME_LABEL, label_fold(rq->tag, label)) : NULL;
     if (n == NULL)
         return no_candidates(&c, rq, e);
     c.name = n;
@@ -185,7 +194,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
     const struct named_port *named = c.port != NULL ? named_port(i, c.port) : NULL;
     *out = (struct publish_pick){.instance = i,
-                                 .address = pub_region_address(p, i->desc, region),
+                                 .address = regions_address(p->regions, i->desc, region),
                                  .port = named != NULL ? named->number : i->desc->port};
     return 0;
 }

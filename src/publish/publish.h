@@ -1,5 +1,5 @@
-/* The publisher builds the answer database from the registry. publish_effect marks the names that a change affects as
- * dirty, and publish_flush rebuilds each of them once and swaps it in. Replaced data is freed by a later flush
+/* The publisher builds the answer database from the registry. publish_effect edits the member lists of the names that
+ * a change affects, and publish_flush swaps them in. Replaced data is freed by a later flush
  * (base/rcu.h), so nothing here waits for a worker. Control thread only; `now_ms` is on the lease clock. */
 #ifndef PUBLISH_PUBLISH_H
 #define PUBLISH_PUBLISH_H
@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "answer/db/db.h"
+#include "answer/db/lookup.h"
 #include "answer/db/regions.h"
 #include "answer/db/spillover.h"
 #include "base/clock.h"
@@ -45,32 +46,28 @@ struct publish_options {
 int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out) MUST_CHECK;
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
-/* Applies domains, static records and options at startup or on reload, atomically and immediately. Costs O(names) if
- * the domains, their records or a TTL changed; otherwise O(static records) plus the rebuilding of dirty names. */
+/* Applies domains, static records and options at startup or on reload, atomically and immediately. Costs O(static
+ * records) plus a copy of the name table if they changed, O(names) if the domains did, and O(instances) for regions. */
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
-/* Marks the names affected by an EFFECT_CHANGE or EFFECT_LEASE, in O(names of the instance), and ignores other effects.
- * If memory runs out, a later flush catches up. Set `can_wait` if no reply acknowledges the change: rebuilds of a large
- * name are then throttled to at most a fifth of the time. */
-void publish_effect(struct publisher *p, const struct effect *x, bool can_wait);
-/* Builds and publishes the dirty names. Call once per event loop iteration, before replies are sent. Workers derive the
+/* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), and ignores other effects. If memory runs out,
+ * a later flush catches up. */
+void publish_effect(struct publisher *p, const struct effect *x);
+/* Publishes the dirty names. Call once per event loop iteration, before replies are sent. Workers derive the
  * lease clock from the difference between `now_ms` and the monotonic time `mono_ms`. Returns 0, ERR_NOMEM, or
  * ERR_UNAVAILABLE while publishing is stalled. After an error, some names serve their old data until a later flush. */
 int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms) MUST_CHECK;
 /* Limit on the retired bytes queued for the next RCU grace period; one flush may overshoot it. Above it, publishing
  * stalls and names stay dirty, because memory use would grow until the stalled worker resumes. Workers are normally
- * online for microseconds. At 10,000 changes per second to 2 kB templates, the limit covers a three-second stall. */
+ * online for microseconds. At 10,000 changes per second to lists of 250 members, the limit covers a three-second
+ * stall. */
 #define PUBLISH_RETIRED_MAX ((size_t)64 << 20)
 /* Returns the monotonic time since which PUBLISH_RETIRED_MAX has stalled publishing, or 0 if it is not stalled. */
 uint64_t publish_stalled_since_ms(const struct publisher *p);
 /* Returns when publish_flush must run next even without further changes (lease clock), or UINT64_MAX. */
 uint64_t publish_next_ms(const struct publisher *p);
-/* Name statistics, filled in by publish_counts. Instance names are counted only while cached. */
-struct publish_counts {
-    uint64_t names, cached;  /* All tracked names, and those with cached templates. */
-    uint64_t build_requests; /* Build requests received from the workers since startup. */
-};
-void publish_counts(const struct publisher *p, struct publish_counts *out);
-/* Returns the number of names built plus instances visited since startup, a clock-independent measure of work. */
+/* Returns the number of published services, tags and named ports. */
+uint64_t publish_name_count(const struct publisher *p);
+/* Returns the number of list edits plus names published since startup, a clock-independent measure of work. */
 uint64_t publish_visits(const struct publisher *p);
 
 /* How the queries for one service are distributed among regions; see answer/db/spillover.h. */
@@ -82,13 +79,13 @@ struct publish_shares {
     uint64_t served[SPILLOVER_REGIONS_MAX], present[SPILLOVER_REGIONS_MAX], expected[SPILLOVER_REGIONS_MAX];
     uint8_t shares[SPILLOVER_REGIONS_MAX * SPILLOVER_REGIONS_MAX]; /* The output of spillover_plan. */
 };
-/* Computes the service's current shares, even if it is not being queried. Costs O(instances). */
+/* Computes the service's current shares. Costs up to O(instances). */
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out);
 /* Return the name of an instance's region, or of the region with a zero-based index; NULL if there is none. */
 const char *publish_region_of(const struct publisher *p, const struct instance *i);
 const char *publish_region_name(const struct publisher *p, size_t region);
 /* The callback set with publish_on_spillover runs inside publish_flush when a region starts or stops spilling over for
- * a queried service. It is delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped
+ * a service. It is delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped
  * if the change has reverted by then. */
 #define SPILLOVER_REPORT_MS 10000
 typedef void publish_spillover_fn(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
@@ -114,7 +111,7 @@ struct pick_request {
     size_t client_len;
 };
 /* publish_pick selects one instance for the PICK command, with the same load balancing as DNS. It returns ERR_NOTFOUND,
- * with the reason in `e`, if no instance is eligible. */
+ * with the reason in `e`, if no instance is eligible, or ERR_NOMEM. */
 struct publish_pick {
     const struct instance *instance;
     const struct region_address *address; /* Address for the client's region, or NULL to use the default. */
@@ -122,8 +119,6 @@ struct publish_pick {
 };
 int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out,
                  struct err *e) MUST_CHECK;
-
-#define REVERSE_MAX 8 /* Maximum number of instances in the answer to a PTR query. */
 
 /* The service or instances that a DNS name refers to. Used to explain a response to the operator. */
 struct publish_lookup {
@@ -135,7 +130,8 @@ struct publish_lookup {
     bool is_local, is_static;      /* The name is in a local domain; static zone data defines it. */
     bool may_be_covered;           /* Its domain has wildcards, delegations or DNAME records. */
     char owner[DNS_NAME_MAX];      /* The normalised service that would own the name, registered or not, or "". */
-    void *name, *at;               /* Private iterator state of publish_lookup_next. */
+    const struct instance *only;   /* This and `at` are the private iterator state of publish_lookup_next. */
+    struct member_cursor at;
 };
 /* Looks up a lower-case name. The result is valid until the next registry change. Returns 0 or ERR_NOMEM. */
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out) MUST_CHECK;

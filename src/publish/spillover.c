@@ -1,40 +1,39 @@
 /* Reports regional spillover to operators: the log, `rollcall ls` and /metrics.
  *
- * The state is updated whenever a service's regional answers are planned, which costs almost nothing and covers the
- * services that clients query. During spillover the service stays cached and is replanned every minute, so the end is
- * detected even without queries. Reports are delayed and describe the state at that later time: a rack failure produces
- * one complete log line, and a flapping instance does not produce one per transition.
+ * The state is updated whenever a service's regional answers are planned. Reports are delayed and describe the state at
+ * that later time: a rack failure produces one complete log line, and a flapping instance does not produce one per
+ * transition.
  *
  * While no region has healthy instances there is nowhere to spill over to, and the state is left unchanged. */
 #include "publish/private.h"
 
-void pub_spillover_update(struct publisher *p, struct pub_name *n, const struct spillover_region *regions)
+void pub_spillover_update(struct publisher *p, struct pub_regions *r, const struct spillover_region *regions,
+                          const uint8_t *shares)
 {
-    struct pub_cache_entry *entry = n->cache;
     size_t n_regions = p->regions->n;
     uint64_t current = 0, served = 0;
     for (size_t k = 0; k < n_regions; k++) {
         served += regions[k].healthy;
-        if (regions[k].expected > 0 && p->shares[k * n_regions + k] < SPILLOVER_SLOTS)
+        if (regions[k].expected > 0 && shares[k * n_regions + k] < SPILLOVER_SLOTS)
             current |= UINT64_C(1) << k;
     }
-    if (served == 0 || current == entry->spillover)
+    if (served == 0 || current == r->spillover)
         return;
     for (size_t k = 0; k < n_regions; k++)
-        p->n_spillover[k] += (uint32_t)(current >> k & 1) - (uint32_t)(entry->spillover >> k & 1);
-    entry->spillover = current;
-    if (entry->report_ms == 0) {
-        entry->report_ms = p->now_ms + SPILLOVER_REPORT_MS;
-        list_push(&p->unreported, &entry->unreported);
+        p->n_spillover[k] += (uint32_t)(current >> k & 1) - (uint32_t)(r->spillover >> k & 1);
+    r->spillover = current;
+    if (r->report_ms == 0) {
+        r->report_ms = p->now_ms + SPILLOVER_REPORT_MS;
+        list_push(&p->unreported, &r->unreported);
     }
 }
 
-void pub_spillover_reset(struct publisher *p, struct pub_cache_entry *entry)
+void pub_spillover_reset(struct publisher *p, struct pub_regions *r)
 {
-    for (size_t k = 0; entry->spillover != 0 && k < SPILLOVER_REGIONS_MAX; k++)
-        p->n_spillover[k] -= entry->spillover >> k & 1;
-    entry->spillover = entry->reported = entry->report_ms = 0;
-    list_remove(&entry->unreported);
+    for (size_t k = 0; r->spillover != 0 && k < SPILLOVER_REGIONS_MAX; k++)
+        p->n_spillover[k] -= r->spillover >> k & 1;
+    r->spillover = r->reported = r->report_ms = 0;
+    list_remove(&r->unreported);
 }
 
 static void report(struct publisher *p, const struct service *s, uint64_t regions)
@@ -49,34 +48,34 @@ static void report(struct publisher *p, const struct service *s, uint64_t region
 void pub_spillover_report(struct publisher *p)
 {
     while (pub_spillover_next_ms(p) <= p->now_ms) {
-        struct pub_cache_entry *entry = CONTAINER_OF(p->unreported.next, struct pub_cache_entry, unreported);
-        uint64_t changed = entry->spillover ^ entry->reported;
-        list_remove(&entry->unreported);
-        entry->report_ms = 0;
-        entry->reported = entry->spillover;
-        if (changed != 0 && entry->name->service->service != NULL)
-            report(p, entry->name->service->service, changed);
+        struct pub_regions *r = CONTAINER_OF(p->unreported.next, struct pub_regions, unreported);
+        uint64_t changed = r->spillover ^ r->reported;
+        list_remove(&r->unreported);
+        r->report_ms = 0;
+        r->reported = r->spillover;
+        if (changed != 0 && r->name->service != NULL)
+            report(p, r->name->service, changed);
     }
 }
 
 uint64_t pub_spillover_next_ms(const struct publisher *p)
 {
-    return list_is_empty(&p->unreported)
-               ? UINT64_MAX
-               : CONTAINER_OF(p->unreported.next, struct pub_cache_entry, unreported)->report_ms;
+    return list_is_empty(&p->unreported) ? UINT64_MAX
+                                         : CONTAINER_OF(p->unreported.next, struct pub_regions, unreported)->report_ms;
 }
 
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out)
 {
     struct spillover_region regions[SPILLOVER_REGIONS_MAX];
-    struct pub_service *at = s->publish;
+    const struct pub_name *head = s->publish;
     *out = (struct publish_shares){.n = p->regions != NULL ? p->regions->n : 0};
-    if (out->n == 0 || at == NULL)
+    if (out->n == 0 || head == NULL)
         return;
-    out->is_regional = pub_regions_weigh(p, at->self, regions);
+    out->is_regional = head->region != 0 && head->region != REGION_UNSET && pub_list(head)->n_regional > 0;
+    pub_regions_weigh(p, head, regions);
     for (size_t k = 0; k < out->n; k++)
         out->present[k] = regions[k].expected / out->n;
-    pub_regions_share(p, at->self, regions, out->shares);
+    pub_regions_share(p, head, regions, out->shares);
     for (size_t k = 0; k < out->n; k++) {
         out->served[k] = regions[k].healthy / out->n;
         out->expected[k] = regions[k].expected / out->n;
@@ -96,8 +95,8 @@ void publish_on_spillover(struct publisher *p, publish_spillover_fn *callback, v
 
 bool publish_has_spillover(const struct service *s, size_t region)
 {
-    const struct pub_service *at = s->publish;
-    return at != NULL && at->self->cache != NULL && (at->self->cache->spillover >> region & 1) != 0;
+    const struct pub_name *head = s->publish;
+    return head != NULL && head->regions != NULL && (head->regions->spillover >> region & 1) != 0;
 }
 
 uint64_t publish_spillover_count(const struct publisher *p, size_t region)

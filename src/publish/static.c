@@ -61,7 +61,7 @@ static void add_set(struct builder *b, const struct zone_rrset *set)
 
 static int publish_name(struct builder *b, const struct dns_name *name)
 {
-    struct node_state state = {.is_rotated = true};
+    struct node_state state = {.role = NODE_PLAIN};
     int rc = template_new(&b->p->source, &state.tmpl);
     if (rc != 0)
         return rc;

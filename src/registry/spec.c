@@ -540,6 +540,14 @@ char *spec_target(const struct instance_spec *d, const struct host_addresses *re
     return out;
 }
 
+const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp)
+{
+    for (unsigned k = 0; k < d->n_ports; k++)
+        if (d->more->ports[k].is_udp == is_udp && strcmp(d->more->ports[k].name, folded) == 0)
+            return &d->more->ports[k];
+    return NULL;
+}
+
 const char *spec_meta(const struct instance_spec *d, const char *key)
 {
     for (uint16_t i = 0; i < d->n_meta; i++)

@@ -1,5 +1,5 @@
 /* An instance spec holds the data that an instance registered with. It is one immutable, reference-counted block,
- * shared by the registry, health checks, the publisher and watchers. Control thread only. */
+ * shared by the registry, health checks, the publisher and watchers. Only the control thread counts references. */
 #ifndef REGISTRY_SPEC_H
 #define REGISTRY_SPEC_H
 
@@ -158,6 +158,8 @@ bool spec_probes_loopback(const struct instance_spec *d, const struct check_spec
 const char *spec_meta(const struct instance_spec *d, const char *key);
 /* Like spec_meta, for a key that ends with the number of the check at index `k`. */
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k);
+/* Returns the named port with this normalized name and protocol, which `d` owns, or NULL. */
+const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
 /* Returns a CheckID, which points into `d` or `buffer`, or NULL if only its text identifies the check. */

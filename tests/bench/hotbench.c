@@ -11,7 +11,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "answer/db/balance.h"
+#include "answer/db/snapshot.h"
 #include "base/must.h"
 #include "base/rng.h"
 #include "dns/wire.h"
@@ -31,6 +31,8 @@ struct row {
     bool has_spillover;  /* Half of the instances in the clients' region are unhealthy. */
     const char *client;  /* If set, use answer = balanced, and query from this address instead of 127.0.0.1. */
     bool has_weights;    /* The instances have the weights 1, 2, 3, 1 and so on. */
+    bool is_uncached;    /* Each query is the first for its name. */
+    bool is_instance;    /* Query the name of an instance. */
     bool is_scattered;   /* Each instance is in a different subnet. */
 };
 
@@ -69,6 +71,10 @@ static const struct row rows[] = {
     {"aaaa-10-narrowed", .n_instances = 10, .type = DNS_AAAA, .has_edns = true, .client = "2001:db8::c"},
     {"random-a-edns", .n_services = 10000, .n_instances = 2, .type = DNS_A, .has_edns = true},
     {"random-srv-edns", .n_services = 10000, .n_instances = 2, .type = DNS_SRV, .has_edns = true},
+    {"instance-a", .n_instances = 10, .type = DNS_A, .has_edns = true, .is_instance = true},
+    {"first-a-10", .n_services = 2000, .n_instances = 10, .type = DNS_A, .client = "192.0.2.1", .is_uncached = true},
+    {"first-srv-10", .n_services = 2000, .n_instances = 10, .type = DNS_SRV, .has_edns = true, .is_uncached = true},
+    {"first-instance", .n_services = 2000, .n_instances = 10, .type = DNS_A, .is_instance = true, .is_uncached = true},
     {"huge-a-edns", .n_services = 100000, .n_instances = 10, .type = DNS_A, .has_edns = true},
 };
 
@@ -154,21 +160,17 @@ static void populate(const struct row *row)
         }
     }
     must(dns_fixture_flush(&fixture) == 0);
-    /* Query each name once, because response templates are built on first use. */
-    for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
-        char service[64], name[128];
-        service_name(row, s, service);
-        snprintf(name, sizeof(name), "%s.service.local", service);
-        dns_fixture_query(&fixture, &(struct test_query){.name = name, .type = row->type, .from = "127.0.0.1"});
-    }
 }
 
 static size_t random_query(const struct row *row, uint8_t *packet)
 {
     char service[64], name[128];
     service_name(row, row->n_services > 1 ? rng_below(&rng, row->n_services) : 0, service);
-    snprintf(name, sizeof(name), "%s%s%s", row->is_missing ? "no" : "", service,
-             row->is_out_of_zone ? ".example.com" : ".service.local");
+    snprintf(name, sizeof(name), "%s%s%s",
+             row->is_missing    ? "no"
+             : row->is_instance ? "node-03."
+                                : "",
+             service, row->is_out_of_zone ? ".example.com" : ".service.local");
     return test_query_encode(packet, &(struct test_query){.name = name,
                                                           .type = row->type,
                                                           .has_edns = row->has_edns,
@@ -273,6 +275,15 @@ void measured(struct bench *b)
     }
 }
 
+static void clear_cache(void)
+{
+    struct template_cache *cache = &answer_db_reader(fixture.answer_db, 0)->cache;
+    size_t budget = cache->budget;
+    cache_fini(cache);
+    *cache = (struct template_cache){0};
+    must(cache_init(cache, budget) == 0);
+}
+
 static double now_ns(void)
 {
     struct timespec t;
@@ -291,9 +302,15 @@ static int run(const struct row *row, unsigned n_batches)
         fill_cache(row);
     b.packets = calloc(b.n, b.cap + 64);
     must(b.packets != NULL);
+    for (unsigned i = 0; i < 8 + (row->is_uncached ? 0 : row->n_services / 2); i++) { /* Fill the template cache. */
+        prepare(&b);
+        answer_batch(answer_db_reader(fixture.answer_db, 0), &b.rq, b.items, b.n);
+    }
     double ns = 0;
     for (unsigned i = 0; i < n_batches; i++) {
         prepare(&b);
+        if (row->is_uncached)
+            clear_cache();
         double from = now_ns();
         measured(&b);
         ns += now_ns() - from;

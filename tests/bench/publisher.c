@@ -1,6 +1,5 @@
-/* Benchmarks the publisher on one thread: memory per instance with no names and with all names cached, reload time, and
- * the time to build the response for one large service. `make bench-publisher` prints a table. No thresholds are
- * enforced. */
+/* Benchmarks the publisher and one worker on one thread: memory per instance, reload time, the cost of uncached names,
+ * and of a change in one large service. `make bench-publisher` prints a table. No thresholds are enforced. */
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>
@@ -16,7 +15,7 @@
 #define PER_SERVICE 10
 #define BIG         50000
 #define NOW_MS      1000
-#define REPEATS     20
+#define REPEATS     200
 
 static struct registry *registry;
 static struct answer_db *db;
@@ -43,7 +42,7 @@ static void apply_effects(void)
 {
     for (size_t i = 0; i < effects.n && is_publishing; i++)
         if (effects.items[i].type == EFFECT_CHANGE)
-            publish_effect(publisher, &effects.items[i], false);
+            publish_effect(publisher, &effects.items[i]);
 }
 
 static void step(const struct event *ev)
@@ -100,8 +99,7 @@ static size_t build_query(uint8_t *packet, const char *text)
     return (size_t)(w.at - packet);
 }
 
-/* Queries `name`. Returns true if the response was cached, or false if the query was deferred. */
-static bool query_is_cached(const char *name)
+static void query(const char *name)
 {
     uint8_t packet[DNS_UDP_MAX];
     struct answer_request rq = {.now_ms = NOW_MS};
@@ -110,8 +108,7 @@ static bool query_is_cached(const char *name)
     answer_reader_online(r);
     answer_batch(r, &rq, &item, 1);
     answer_reader_offline(r);
-    must(item.deferred_len > 0 || (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR);
-    return item.deferred_len == 0;
+    must((packet[3] & DNS_RCODE_MASK) == DNS_NOERROR);
 }
 
 static void configure(uint32_t ttl_s)
@@ -134,7 +131,7 @@ static void print_bytes(const char *label, size_t bytes)
 
 static void print_ms(const char *label, double elapsed_s)
 {
-    printf("%-52s %9.2f ms\n", label, elapsed_s * 1000);
+    printf("%-52s %9.3f ms\n", label, elapsed_s * 1000);
 }
 
 static void bench_uncached(void)
@@ -153,7 +150,7 @@ static void bench_uncached(void)
     flush();
     print_ms("first flush", seconds() - from);
     flush();
-    print_bytes("publisher, per instance, all cold", heap_bytes() - before);
+    print_bytes("publisher, per instance", heap_bytes() - before);
 }
 
 /* Times a reload that changes the NS record TTL, which forces a new snapshot, and then a reload without changes. */
@@ -168,26 +165,21 @@ static void bench_reload(const char *label)
     print_ms("the same again", seconds() - from);
 }
 
-static void bench_cache_fill(const char *label, bool is_id)
+static void bench_walk(const char *label, bool is_id)
 {
     size_t before = heap_bytes();
-    uint64_t step_by = is_id ? 1 : PER_SERVICE, n = 0;
+    uint64_t n = is_id ? instances : instances / PER_SERVICE;
     double from = seconds();
-    for (uint64_t first = 0; first < instances;) {
-        uint64_t end = first;
-        for (unsigned k = 0; k < 128 && end < instances; k++, end += step_by) {
-            char name[64], id[32] = "";
-            if (is_id)
-                snprintf(id, sizeof(id), "i%" PRIu64 ".", end);
-            snprintf(name, sizeof(name), "%sservice-%" PRIu64 ".service.local", id, end / PER_SERVICE);
-            must(!query_is_cached(name));
-            n++;
-        }
-        first = end;
-        flush();
+    for (uint64_t i = 0; i < n; i++) {
+        char name[64], id[32] = "";
+        uint64_t k = i * 7919 % n; /* Not in the order of memory. */
+        if (is_id)
+            snprintf(id, sizeof(id), "i%" PRIu64 ".", k);
+        snprintf(name, sizeof(name), "%sservice-%" PRIu64 ".service.local", id, is_id ? k / PER_SERVICE : k);
+        query(name);
     }
     printf("%-52s %9.2f us each, %.0f bytes each\n", label, (seconds() - from) * 1e6 / (double)n,
-           (double)(heap_bytes() - before) / (double)n);
+           ((double)heap_bytes() - (double)before) / (double)n);
 }
 
 static void bench_big(void)
@@ -195,20 +187,20 @@ static void bench_big(void)
     for (uint64_t n = 0; n < BIG; n++)
         add("big", n);
     flush();
-    must(!query_is_cached("big.service.local"));
-    double from = seconds(), best = 1;
-    flush();
-    print_ms("service of 50,000: first build", seconds() - from);
-    must(query_is_cached("big.service.local"));
+    double change_s = 0, query_s = 0;
     for (unsigned i = 0; i < REPEATS; i++) {
         char id[32];
-        snprintf(id, sizeof(id), "i%u", i);
+        snprintf(id, sizeof(id), "i%u", i * 100);
+        double from = seconds();
         step(&(struct event){.type = EVENT_DRAIN, .service = "big", .id = id});
-        from = seconds();
         flush();
-        best = seconds() - from < best ? seconds() - from : best;
+        change_s += seconds() - from;
+        from = seconds();
+        query("big.service.local");
+        query_s += seconds() - from;
     }
-    print_ms("service of 50,000: built again, best of 20", best);
+    print_ms("service of 50,000: one change", change_s / REPEATS);
+    print_ms("service of 50,000: the next query", query_s / REPEATS);
 }
 
 int main(int argc, char **argv)
@@ -220,17 +212,18 @@ int main(int argc, char **argv)
                                                     .max_instances = 10000000,
                                                     .limits = {.tags = 4},
                                                     .expiry_slice = 1000};
-    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
+    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_BALANCED};
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 100000;
     effects_init(&effects);
     int rc = registry_new(&options, &policy, 1, 7, NOW_MS, &registry);
     must(rc == 0 && answer_db_new(1, 1, &db) == 0 && publisher_new(db, registry, &publisher) == 0);
     configure(5);
     bench_uncached();
-    bench_reload("reload, all cold");
-    bench_cache_fill("services become hot", false);
-    bench_cache_fill("ids become hot", true);
-    bench_reload("reload, all hot");
+    bench_reload("reload with new static records");
+    bench_walk("first query for a service", false);
+    bench_walk("second query for a service", false);
+    bench_walk("cached service", false);
+    bench_walk("first query for an instance", true);
     bench_big();
     publisher_free(publisher);
     answer_db_free(db);

@@ -94,7 +94,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     answer_batch(answer_db_reader(w->answer_db, 0), &rq, &item, 1);
     rrl_free(rq.rrl);
     item.is_unverified = false;
-    dns_fixture_retry_deferred(w, answer_db_reader(w->answer_db, 0), &rq, &item, query, len);
     size_t n = item.len;
     if (item.failover != NULL) {
         struct parsed_query q;

@@ -95,11 +95,27 @@ static int compare_inputs(const void *a, const void *b)
     return (x->group != y->group ? x->group < y->group : is_below(x->address, y->address)) ? -1 : x != y;
 }
 
+/* Workers sort on the first query for a name. Most sets are small, and qsort would then take a fifth of the time. */
+static void sort_inputs(struct balance_input *inputs, uint32_t n)
+{
+    if (n > BALANCE_MIXED_MAX) {
+        qsort(inputs, n, sizeof(*inputs), compare_inputs);
+        return;
+    }
+    for (uint32_t i = 1; i < n; i++) {
+        const struct balance_input next = inputs[i];
+        struct balance_input *at = &inputs[i];
+        for (; at > inputs && compare_inputs(&next, at - 1) < 0; at--)
+            *at = at[-1];
+        *at = next;
+    }
+}
+
 void balance_set_init(struct balance_set *set, struct balance_input *inputs)
 {
     for (struct balance_input *in = inputs; in < inputs + set->n; in++)
         in->group = (set->n > BALANCE_MIXED_MAX ? (uint64_t)in->weight << 8 : 0) | kind_of(in->address, set->len);
-    qsort(inputs, set->n, sizeof(*inputs), compare_inputs);
+    sort_inputs(inputs, set->n);
     set->min_weight = UINT32_MAX;
     set->common_bits = INT8_MAX;
     for (uint32_t i = 0; i < set->n; i++) {

@@ -1,19 +1,15 @@
 /* The answer database, which the control thread builds and the workers read.
  *
- * The control thread (publish/publish.h) builds a response template for each changed name and swaps it in. The old
- * template is freed after an RCU grace period (base/rcu.h). A worker (answer/answer.h) finds a node by the hash of the
- * normalised name and writes the response from its template, without allocating or locking.
+ * The control thread (publish/publish.h) publishes the records of static names and the members of registered names.
+ * Replaced data is freed after an RCU grace period (base/rcu.h). A worker (answer/answer.h) finds a node by the hash of
+ * the normalised name and answers from this data alone, without waiting for another thread.
  *
- *     answer_db ──► shard[64] ──► slots ──► node {normalised name, rotation id}
- *                                             └──► template {RRsets: wire-format records, offsets, weighted schedule;
- *                                                            expiry bound; EDE}
+ *     answer_db ──► name table ──► node ──► static name: template {RRsets in wire format}
+ *          │                          └───► service, tag or port: member list ──┐
+ *          └──────► member index ──► instance or PTR name: members ─────────────┴─► template in the worker's cache
  *
- * Every existing name has a node, including empty non-terminals, which have no template. A missing node means NXDOMAIN
- * inside a domain and REFUSED outside. Instance names are the exception: they get a node when first queried, and until
- * then are listed in the id filter of their service's node.
- *
- * Templates are built lazily, so changes to names that are not queried cost almost nothing. On a cache miss the worker
- * posts a build request (answer/db/build_queue.h) and retries the query after the build. */
+ * Every existing name has a node, including empty non-terminals, except for instance and PTR names. A name that is in
+ * neither structure gets NXDOMAIN inside a domain and REFUSED outside. */
 #ifndef ANSWER_DB_DB_H
 #define ANSWER_DB_DB_H
 
@@ -27,7 +23,7 @@
 
 struct balance_source;
 struct answer_db;     /* One per server. */
-struct answer_reader; /* Per-worker state: rotation positions, random number generator and counters. */
+struct answer_reader; /* Per-worker state: template cache, random number generator and counters. */
 
 struct answer_options {
     bool is_ra_always;
@@ -60,8 +56,6 @@ void answer_db_set_view(struct answer_db *db, enum answer_db_view view);
 /* Copies this host's addresses, by which local clients sort responses. On ERR_NOMEM the previous ones remain in use.
  * Control thread only. */
 int answer_db_set_host(struct answer_db *db, const struct balance_source *sources, uint32_t n) MUST_CHECK;
-/* Returns true if build requests of this worker have completed since the last call. Control thread only. */
-bool answer_db_take_wakeup(struct answer_db *db, unsigned index);
 
 /* Per-worker counters. Only the owning worker writes them; other threads read them with relaxed atomics. */
 #define ANSWER_TYPES 66 /* Query types up to HTTPS (65) are counted individually, all others at index 0. */
@@ -70,7 +64,7 @@ struct answer_counters {
         dropped;
     _Atomic uint64_t badcookie, yxdomain;
     _Atomic uint64_t limited;                  /* Queries over the rate limit, which got a minimal response. */
-    _Atomic uint64_t cache_misses;             /* Lookups that had to wait for a template; not included in `queries`. */
+    _Atomic uint64_t cache_misses;             /* Templates that the worker had to build. */
     _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* Responses by transport (0 UDP, 1 TCP) and query type. */
 };
 /* Returns the worker's counters, which any thread may read. */

@@ -1,5 +1,5 @@
-/* The remote clusters to query when a name has no local instance to serve. The list is stored in response templates
- * and domains, and is read by forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
+/* The remote clusters to query when a name has no local instance to serve. The list is read by
+ * forward_submit. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
 #ifndef ANSWER_DB_FAILOVER_H
 #define ANSWER_DB_FAILOVER_H
 

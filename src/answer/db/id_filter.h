@@ -1,10 +1,8 @@
-/* A set of the 32-bit hashes of a service's instance ids. Workers use it to test whether an id may exist, so instance
- * names need no node in the name table until they are queried. False positives occur with probability n / 2^32; there
- * are no false negatives.
+/* A set of the 32-bit hashes of labels, which lists the recently failed services (publish/failed.c). False positives
+ * occur with probability n / 2^32; there are no false negatives.
  *
- * Only the control thread writes; readers take no lock. Adding or removing an id is a single store. A full filter is
- * copied and the old block retired, after which the owner must publish the new pointer. Two ids with equal hashes have
- * two entries, so removing one leaves the other. */
+ * Only the control thread writes; readers take no lock. Adding or removing a hash is a single store. A full filter is
+ * copied and the old block retired, after which the owner must publish the new pointer. */
 #ifndef ANSWER_DB_ID_FILTER_H
 #define ANSWER_DB_ID_FILTER_H
 
@@ -23,7 +21,7 @@ struct id_filter {
     _Atomic uint32_t hashes[];
 };
 
-/* Hashes an instance id, which must be normalised (lower case, '_' replaced by '-'). */
+/* Hashes a label, which must be normalised (lower case, '_' replaced by '-'). */
 uint32_t id_filter_hash(const void *id, size_t len, uint64_t key);
 /* Add or remove a hash; a hash to be removed must be present. `*f` is NULL for an empty set. Both functions may replace
  * `*f` and retire the old block to `batch`. On ERR_NOMEM the filter is unchanged. */

@@ -156,13 +156,15 @@ int regions_new(const struct regions_options *o, struct regions **out)
     size_t n = o->n_resolvers;
     for (size_t i = 0; i < o->n; i++)
         n += o->regions[i].n_subnets;
-    struct regions *r = calloc(1, sizeof(*r) + (2 * n + 4) * sizeof(r->ranges[0]));
+    size_t size = sizeof(struct regions) + (2 * n + 4) * sizeof(struct region_range);
+    struct regions *r = calloc(1, size);
     struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))};
     if (r == NULL || s.items == NULL) {
         free(r);
         free(s.items);
         return ERR_NOMEM;
     }
+    r->size = size;
     number_regions(o, r);
     uint32_t at = 0;
     for (int is_v6 = 0; is_v6 < 2; is_v6++) {
@@ -243,4 +245,18 @@ bool regions_are_same(const struct regions *a, const struct regions *b)
         if (strcmp(a->list[i].name, b->list[i].name) != 0)
             return false;
     return true;
+}
+
+bool regions_are_equal(const struct regions *a, const struct regions *b)
+{
+    return a == NULL || b == NULL ? a == b : a->size == b->size && memcmp(a, b, a->size) == 0;
+}
+
+const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client)
+{
+    const struct spec_extra *extra = spec_extra(d);
+    for (size_t i = 0; client != 0 && i < extra->n_addresses; i++)
+        if (strcmp(extra->addresses[i].region, r->list[client - 1].name) == 0)
+            return &extra->addresses[i];
+    return NULL;
 }

@@ -12,6 +12,7 @@
 #include "base/rcu_retire.h"
 #include "config/config.h"
 #include "dns/wire.h"
+#include "registry/spec.h"
 
 struct regions_options {
     const struct config_region *regions;
@@ -47,6 +48,7 @@ struct region {
 
 struct regions {
     struct retired retired;
+    size_t size; /* Of the allocation, in bytes. */
     uint8_t n, local, threshold;
     struct region list[CONFIG_REGIONS_MAX];
     struct region_map clients[2], resolvers[2]; /* Index 0 is IPv4, index 1 is IPv6. */
@@ -69,7 +71,11 @@ uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t
 /* Returns true if EDNS Client Subnet options from this resolver address are trusted. */
 bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t len);
 uint8_t regions_find(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
+/* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */
+const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client);
 /* Returns true if both maps assign the same numbers to the same region names. Either may be NULL. */
 bool regions_are_same(const struct regions *a, const struct regions *b);
+/* Returns true if the maps are equal in every respect. Either may be NULL. */
+bool regions_are_equal(const struct regions *a, const struct regions *b);
 
 #endif

@@ -34,12 +34,33 @@ static uint64_t name_hash(const struct answer_db *db, const struct dns_name *nam
 
 /* ── nodes ── */
 
-static void node_drop(struct answer_db *db, struct snapshot *snap, struct answer_node *n)
+/* Computes the name of the parent node. Returns false if there is none: for an apex, and for a registered name directly
+ * below it, which can outlive the apex's node. */
+static bool parent_of(const struct dns_name *apex, struct dns_name *name, uint8_t *n_loose)
+{
+    uint8_t skip = (uint8_t)(name->wire[0] + 1);
+    if (name->len == apex->len || *n_loose == skip)
+        return false;
+    name->len = (uint8_t)(name->len - skip);
+    memmove(name->wire, name->wire + skip, name->len);
+    *n_loose = *n_loose != 0 ? (uint8_t)(*n_loose - skip) : 0;
+    return true;
+}
+
+struct answer_node *snapshot_get(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *name,
+                                 uint8_t n_loose)
+{
+    return table_get(&snap->table, name_hash(db, name), name, n_loose);
+}
+
+static void node_drop(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
     while (n != NULL && n->n_children == 0 && !n->is_owned) {
-        struct answer_node *parent = n->parent;
+        struct dns_name name = {.len = n->len};
+        uint8_t n_loose = n->n_loose;
+        memcpy(name.wire, n->name, n->len);
+        struct answer_node *parent = parent_of(apex, &name, &n_loose) ? snapshot_get(db, snap, &name, n_loose) : NULL;
         table_remove(&snap->table, n);
-        rotation_release(db, n->rotation);
         retire(&db->batch, &n->retired);
         if (parent != NULL)
             parent->n_children--;
@@ -47,43 +68,29 @@ static void node_drop(struct answer_db *db, struct snapshot *snap, struct answer
     }
 }
 
-static int node_new(struct answer_db *db, uint64_t hash, const struct dns_name *name, uint8_t n_loose,
-                    const struct node_state *state, struct answer_node **out)
+static void node_set(struct answer_node *n, const struct node_state *state)
+{
+    if (state->members != NULL) /* Otherwise keep the pointer for a worker that has already read the old `tmpl`. */
+        atomic_store_explicit(&n->members, state->members, memory_order_release);
+    atomic_store_explicit(&n->role, state->role, memory_order_relaxed);
+    atomic_store_explicit(&n->may_deny, state->may_deny, memory_order_relaxed);
+    atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
+}
+
+static int node_new(uint64_t hash, const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
+                    struct answer_node **out)
 {
     struct answer_node *n = malloc(sizeof(*n) + name->len);
     if (n == NULL)
         return ERR_NOMEM;
     memset(n, 0, sizeof(*n));
-    uint32_t rotation = 0;
-    if (state->is_rotated && rotation_acquire(db, &rotation) != 0) {
-        free(n);
-        return ERR_NOMEM;
-    }
-    atomic_init(&n->rotation, rotation);
-    atomic_init(&n->tmpl, state->tmpl);
+    node_set(n, state);
     n->hash = hash;
-    atomic_init(&n->role, state->role);
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
     *out = n;
     return 0;
-}
-
-static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                       const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                       struct answer_node **out);
-
-/* Finds or creates the node of the parent of `name`. */
-static int parent_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
-                         const struct dns_name *name, uint8_t n_loose, struct answer_node **out)
-{
-    static const struct node_state empty;
-    struct dns_name up;
-    uint8_t skip = (uint8_t)(name->wire[0] + 1);
-    up.len = (uint8_t)(name->len - skip);
-    memcpy(up.wire, name->wire + skip, up.len);
-    return node_ensure(db, snap, apex, &up, (uint8_t)(n_loose > skip ? n_loose - skip : 0), &empty, out);
 }
 
 static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
@@ -96,81 +103,48 @@ static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct
         return 0;
     struct answer_node *parent = NULL, *n = NULL;
     int rc = 0;
-    if (name->len > apex->len)
-        rc = parent_ensure(db, snap, apex, name, n_loose, &parent);
+    struct dns_name up = *name;
+    uint8_t up_loose = n_loose;
+    if (parent_of(apex, &up, &up_loose))
+        rc = node_ensure(db, snap, apex, &up, up_loose, &(struct node_state){.tmpl = NULL}, &parent);
     if (rc == 0)
-        rc = node_new(db, hash, name, n_loose, state, &n);
+        rc = node_new(hash, name, n_loose, state, &n);
     if (rc == 0)
         rc = table_insert(&snap->table, n, &db->batch);
     if (rc != 0) {
-        if (n != NULL)
-            rotation_release(db, n->rotation);
         free(n);
-        node_drop(db, snap, parent);
+        node_drop(db, snap, apex, parent);
         return rc;
     }
-    n->parent = parent;
     if (parent != NULL)
         parent->n_children++;
     *out = n;
     return 0;
 }
 
-void snapshot_set(struct answer_db *db, struct answer_node *n, const struct node_state *state)
-{
-    atomic_store_explicit(&n->role, state->role, memory_order_relaxed);
-    atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
-    if (state->tmpl == &template_uncached && n->rotation != 0) {
-        rotation_release(db, n->rotation);
-        atomic_store_explicit(&n->rotation, 0, memory_order_relaxed);
-    }
-}
-
 int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                      struct answer_node **node)
 {
-    struct answer_node *n = *node;
-    if (n == NULL) {
-        int rc = node_ensure(db, snap, apex, name, n_loose, state, &n);
-        if (rc != 0)
-            return rc;
+    int rc = node_ensure(db, snap, apex, name, n_loose, state, node);
+    if (rc == 0) {
+        (*node)->is_owned = true;
+        node_set(*node, state);
     }
-    if (state->is_rotated && n->rotation == 0) {
-        uint32_t id;
-        if (rotation_acquire(db, &id) != 0) {
-            node_drop(db, snap, n);
-            return ERR_NOMEM;
-        }
-        atomic_store_explicit(&n->rotation, id, memory_order_release);
-    }
-    if (*node == NULL) {
-        n->is_owned = true;
-        snapshot_set(db, n, state);
-        *node = n;
-    }
-    return 0;
+    return rc;
 }
 
-void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answer_node *n)
+void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
     n->is_owned = false;
     if (n->n_children == 0) {
-        node_drop(db, snap, n);
+        node_drop(db, snap, apex, n);
         return;
     }
     atomic_store_explicit(&n->tmpl, NULL, memory_order_release);
-    atomic_store_explicit(&n->id_filter, NULL, memory_order_release);
 }
 
 /* ── static names ── */
-
-struct answer_node *snapshot_static(const struct answer_db *db, const struct snapshot *snap,
-                                    const struct dns_name *name)
-{
-    struct answer_node *n = table_get(&snap->table, name_hash(db, name), name, 0);
-    return n != NULL && n->is_owned ? n : NULL;
-}
 
 struct static_search {
     const struct dns_name *loose;
@@ -180,7 +154,7 @@ struct static_search {
 static void static_each(void *arg, struct answer_node *n)
 {
     struct static_search *s = arg;
-    if (n->n_loose != 0 || n->len != s->loose->len || !(n->is_owned || s->or_empty))
+    if (n->n_loose != 0 || n->len != s->loose->len || (node_template(n) == NULL && !s->or_empty))
         return;
     struct dns_name folded = {.len = n->len};
     memcpy(folded.wire, n->name, n->len);
@@ -200,45 +174,28 @@ bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap
 
 /* ── snapshot replacement ── */
 
-struct snapshot_walk {
-    struct answer_db *db;
-    struct snapshot *other;
-};
-
-static void move_rotation_each(void *arg, struct answer_node *old)
+static void retire_static(void *batch, struct answer_node *n)
 {
-    struct snapshot_walk *h = arg;
-    if (old->rotation == 0)
-        return;
-    struct dns_name name = {.len = old->len};
-    memcpy(name.wire, old->name, old->len);
-    struct answer_node *n = table_get(&h->other->table, old->hash, &name, old->n_loose);
-    if (n == NULL || n->rotation == 0)
-        return;
-    uint32_t id = n->rotation;
-    n->rotation = old->rotation;
-    old->rotation = id;
-}
-
-static void release_each(void *arg, struct answer_node *n)
-{
-    struct snapshot_walk *h = arg;
-    rotation_release(h->db, n->rotation);
     struct response_template *tmpl = atomic_load_explicit(&n->tmpl, memory_order_relaxed);
-    if (n->n_loose == 0 && tmpl != NULL)
-        retire(&h->db->batch, &tmpl->retired);
+    if (n->n_loose != 0)
+        return;
+    if (tmpl != NULL)
+        retire(batch, &tmpl->retired);
+    retire(batch, &n->retired);
 }
 
-void snapshot_move_rotation(struct answer_db *db, struct snapshot *old, struct snapshot *next)
+static void retire_any(void *batch, struct answer_node *n)
 {
-    struct snapshot_walk h = {.db = db, .other = next};
-    table_each(&old->table, move_rotation_each, &h);
+    if (n->n_loose != 0)
+        retire(batch, &n->retired);
+    else
+        retire_static(batch, n);
 }
 
-void snapshot_retire(struct answer_db *db, struct snapshot *snap)
+void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared)
 {
-    struct snapshot_walk h = {.db = db};
-    table_clear(&snap->table, &db->batch, release_each, &h);
+    table_each(&snap->table, is_shared ? retire_static : retire_any, &db->batch);
+    table_retire(&snap->table, &db->batch);
     if (snap->regions != NULL)
         retire(&db->batch, &snap->regions->retired);
     retire(&db->batch, &snap->retired);

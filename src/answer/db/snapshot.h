@@ -3,11 +3,12 @@
 #ifndef ANSWER_DB_SNAPSHOT_H
 #define ANSWER_DB_SNAPSHOT_H
 
-#include "answer/db/addr_index.h"
 #include "answer/db/balance.h"
-#include "answer/db/build_queue.h"
+#include "answer/db/cache.h"
 #include "answer/db/db.h"
 #include "answer/db/failover.h"
+#include "answer/db/id_filter.h"
+#include "answer/db/member_index.h"
 #include "answer/db/regions.h"
 #include "answer/db/rotation.h"
 #include "answer/db/table.h"
@@ -33,11 +34,13 @@ struct snapshot_domain {
     bool has_wildcards;   /* The zone file has a name with the label "*". */
     struct snapshot_soa soa;
     struct failover_list failover; /* Remote clusters to query for unknown services; may be empty. */
+    char text[DNS_NAME_TEXT_MAX];  /* The apex in presentation format. */
 };
 
 struct snapshot {
     struct retired retired;
     struct table table;
+    uint64_t stamp;                       /* A random number, which invalidates the workers' cached templates. */
     uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
     _Atomic bool is_ra_always, has_chaos; /* From answer_options; a reload may update them in place. */
     const char *version, *server_id;      /* Not copied; must outlive the database. */
@@ -52,24 +55,22 @@ struct snapshot {
     struct snapshot_domain domains[];
 };
 
-/* ── per-worker rotation positions ── */
-
-#define ROTATION_CHUNK  4096  /* Names per chunk of rotation positions. */
-#define ROTATION_CHUNKS 16384 /* Enough for 67 million names; a service has four in each domain. */
-
-typedef uint32_t rotation_position[TEMPLATE_POSITIONS];
+/* A worker's reusable memory for building templates. */
+struct answer_scratch {
+    struct template_source source;
+    struct buf members; /* The pointers to the members of the template. */
+    struct buf dedupe;  /* A hash table of uint32_t that finds duplicate addresses in an RRset. */
+};
 
 struct answer_reader {
     struct rcu_reader rcu;
     struct answer_db *db;
     struct answer_counters counters;
     struct rng rng;
-    /* Indexed by rotation id. The control thread allocates a chunk before it publishes an id in that chunk. */
-    rotation_position *chunks[ROTATION_CHUNKS];
+    struct template_cache cache;
     struct rotation_clients rotation;
     struct balance_run selected[BALANCE_MAX]; /* Scratch space for balance_select. */
-    struct build_queue build_queue;
-    bool needs_wakeup; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
+    struct answer_scratch scratch;
 } __attribute__((aligned(64)));
 
 struct answer_host {
@@ -85,62 +86,51 @@ struct answer_db {
     _Atomic uint32_t serial;             /* Serial number of all SOA records. */
     _Atomic bool is_serial_used;         /* An SOA query was answered since the serial was last updated. */
     _Atomic enum answer_db_view view;
-    uint64_t key;                /* Hash key of the name table, the id filters and the address index. */
-    struct addr_index addresses; /* Instances by IP address, for reverse lookups. */
+    _Atomic uint64_t version;    /* The latest member_name.version. It invalidates cached PTR records. */
+    uint64_t key;                /* Hash key of the name table, the id filter and the member index. */
+    struct member_index members; /* Members by instance name and by IP address. */
     /* Names of the services whose last instance recently failed and was removed, or NULL. Owned by the publisher. */
     _Atomic(struct id_filter *) failed_services;
     struct rcu rcu;
     struct retire_batch batch; /* Replaced data whose RCU grace period has not begun. Control thread only. */
     unsigned n_readers;
     struct answer_reader **readers;
-    struct {
-        uint32_t *free; /* Stack of released ids, with capacity for every id ever allocated. */
-        uint32_t n_free, cap, next;
-        struct rng rng;
-    } rotation;
 };
-
-/* Allocate (or fail with ERR_NOMEM) and release the id of a name's rotation positions, which start at random values in
- * every reader. Releasing id 0 does nothing. Control thread only. */
-int rotation_acquire(struct answer_db *db, uint32_t *id) MUST_CHECK;
-void rotation_release(struct answer_db *db, uint32_t id);
 
 /* ── snapshot updates (control thread only) ── */
 
-struct node_state {
-    struct response_template *tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
-    uint8_t role;                   /* An enum node_role. */
-    bool is_rotated; /* The name may have RRsets of several records, so it needs a rotation id while cached. */
+struct node_state { /* See the same members of struct answer_node. */
+    struct response_template *tmpl;
+    struct member_name *members;
+    uint8_t role;
+    bool may_deny;
 };
 
 /* Allocates an empty snapshot, whose domains the caller fills in. Returns 0 or ERR_NOMEM. */
 int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out) MUST_CHECK;
-/* Ensures that `name` has a node under `apex`, with its empty non-terminals and, if needed, a rotation id. `*node` is
- * the caller's existing node, or NULL to receive one; `state` is applied only in the latter case. On ERR_NOMEM nothing
- * has changed. */
+/* Ensures that `name` has a node under `apex`, with its empty non-terminals, and sets its state. The caller retires a
+ * replaced template. On ERR_NOMEM nothing has changed. */
 int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                      struct answer_node **node) MUST_CHECK;
-/* Replaces the state of an acquired node. The caller retires the old template. */
-void snapshot_set(struct answer_db *db, struct answer_node *node, const struct node_state *state);
 /* Releases an acquired node, which remains as an empty non-terminal while it has children. */
-void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, struct answer_node *node);
-/* Moves the rotation positions of names that exist in both snapshots to `next`, so that rotation continues. */
-void snapshot_move_rotation(struct answer_db *db, struct snapshot *old, struct snapshot *next);
-/* Retires the snapshot, its nodes and the templates of static names. The publisher owns the other templates. */
-void snapshot_retire(struct answer_db *db, struct snapshot *snap);
-/* Returns the published static name that equals the lower-case `name`, or NULL. */
-struct answer_node *snapshot_static(const struct answer_db *db, const struct snapshot *snap,
-                                    const struct dns_name *name);
-/* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
-bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *loose,
-                         bool or_empty);
+void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                        struct answer_node *node);
+/* Retires the snapshot and its static names. Also retires the nodes of registered names, unless another snapshot
+ * shares them. */
+void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared);
+/* Returns the node with exactly this lower-case name and n_loose, or NULL. */
+struct answer_node *snapshot_get(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *name,
+                                 uint8_t n_loose);
 
 /* Prepares the domain's SOA for negative responses from the RDATA of its apex SOA record. */
 void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s);
 
 /* ── lookups (safe for workers) ── */
 
+/* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
+bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *loose,
+                         bool or_empty);
 /* Returns the local domain of a lower-case name, or NULL if the name is out of zone or in a remote cluster. */
 const struct snapshot_domain *snapshot_domain_of(const struct snapshot *snap, const uint8_t *exact, size_t len);
 /* Returns true if a local domain lies below the lower-case name. */

@@ -20,6 +20,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/rng.h"
+
 #define SPILLOVER_SLOTS       64 /* A region's queries are divided into this many equal slots. */
 #define SPILLOVER_REGIONS_MAX 64
 
@@ -38,6 +40,18 @@ struct spillover_region {
  * weight over the fallback regions, or over all regions if those have none. If no region has healthy instances, all
  * queries stay local. */
 void spillover_plan(const struct spillover_region *regions, size_t n, unsigned threshold, uint8_t *shares);
+
+/* Chooses the region that serves one query from region `client`, by the shares. Both are numbered from 1. */
+static inline uint8_t spillover_pick(const uint8_t *shares, size_t n, uint8_t client, struct rng *rng)
+{
+    const uint8_t *row = &shares[(client - 1U) * n];
+    uint8_t to = 0;
+    if (row[client - 1] == SPILLOVER_SLOTS)
+        return client;
+    for (uint64_t slot = rng_u64(rng) % SPILLOVER_SLOTS; slot >= row[to]; to++)
+        slot -= row[to];
+    return (uint8_t)(to + 1);
+}
 
 /* Converts a share in slots to a rounded percentage. */
 static inline unsigned spillover_percent(uint8_t slots)

@@ -131,18 +131,6 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
     return empty;
 }
 
-const struct id_filter *table_id_filter(const struct table *t, uint64_t hash, const uint8_t *loose,
-                                        const uint8_t *exact, size_t len)
-{
-    struct table_cursor p = probe_begin(t, hash);
-    for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
-        const struct id_filter *r = atomic_load_explicit(&n->id_filter, memory_order_acquire);
-        if (r != NULL && node_matches(n, loose, exact, len))
-            return r;
-    }
-    return NULL;
-}
-
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
     struct table_cursor p = probe_begin(t, hash);
@@ -187,7 +175,7 @@ static bool slots_put(struct table_slots *s, struct answer_node *n)
 static struct table_slots *slots_new(uint32_t n_live)
 {
     uint32_t cap = SLOTS_MIN;
-    while (cap < 4 * (uint64_t)n_live) /* Leave the resized shard at most a quarter full. */
+    while (cap < 3 * (uint64_t)n_live) /* Leave the resized shard at most a third full. */
         cap *= 2;
     struct table_slots *s = calloc(1, sizeof(*s) + cap * sizeof(s->slots[0]));
     if (s != NULL)
@@ -265,29 +253,17 @@ void table_each(const struct table *t, void (*each)(void *arg, struct answer_nod
         struct table_slots *s = atomic_load_explicit(&t->shards[k].slots, memory_order_relaxed);
         for (uint32_t i = 0; s != NULL && i <= s->mask; i++) {
             uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);
+            uint64_t ahead = atomic_load_explicit(&s->slots[(i + 4 * GROW_AHEAD) & s->mask], memory_order_relaxed);
+            if (ahead > SLOT_TOMBSTONE)
+                __builtin_prefetch(&slot_node(ahead)->n_loose);
             if (slot > SLOT_TOMBSTONE)
                 each(arg, slot_node(slot));
         }
     }
 }
 
-struct table_clear_args {
-    struct retire_batch *batch;
-    void (*each)(void *arg, struct answer_node *n);
-    void *arg;
-};
-
-static void clear_each(void *arg, struct answer_node *n)
+void table_retire(struct table *t, struct retire_batch *batch)
 {
-    struct table_clear_args *c = arg;
-    c->each(c->arg, n);
-    retire(c->batch, &n->retired);
-}
-
-void table_clear(struct table *t, struct retire_batch *batch, void (*each)(void *arg, struct answer_node *n), void *arg)
-{
-    struct table_clear_args c = {.batch = batch, .each = each, .arg = arg};
-    table_each(t, clear_each, &c);
     for (size_t k = 0; k < TABLE_SHARDS; k++) {
         struct table_slots *s = atomic_load_explicit(&t->shards[k].slots, memory_order_relaxed);
         if (s != NULL)

@@ -15,7 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "answer/db/id_filter.h"
+#include "answer/db/members.h"
 #include "answer/db/template.h"
 #include "base/err.h"
 #include "base/rcu_retire.h"
@@ -23,7 +23,7 @@
 
 #define TABLE_SHARDS 64
 
-/* How a node presents its template, which it may share with other nodes. */
+/* How a node presents the members of its name, which it shares with other nodes. */
 enum node_role {
     NODE_PLAIN,
     NODE_SRV_ONLY, /* An alias such as _NAME._tcp, which has only the SRV records. */
@@ -32,15 +32,14 @@ enum node_role {
 
 struct answer_node {
     struct retired retired;
-    _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_uncached if not built. */
-    _Atomic(struct id_filter *) id_filter;    /* For a service name, its instance ids; otherwise NULL. */
+    _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_registered with `members`. */
+    _Atomic(struct member_name *) members;    /* Valid after `tmpl` was read as &template_registered. */
     uint64_t hash;
-    _Atomic uint32_t rotation;  /* Index of the name's rotation positions in each reader, or 0 if none. */
-    uint32_t n_children;        /* Number of child nodes. Control thread only. */
-    struct answer_node *parent; /* NULL for a zone apex. Control thread only. */
-    bool is_owned : 1;          /* Explicitly published, not just an ancestor of other names. Control thread only. */
-    bool is_cluster_node : 1;   /* The name of a cluster node. Control thread only. */
-    _Atomic uint8_t role;       /* An enum node_role. */
+    uint32_t n_children : 30; /* This and the next two are for the control thread only. */
+    bool is_owned : 1;        /* Explicitly published, not just an ancestor of other names. */
+    bool is_cluster_node : 1; /* The name of a cluster node. */
+    _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
+    _Atomic uint8_t role;     /* An enum node_role. */
     uint8_t n_loose, len;
     uint8_t name[];
 };
@@ -49,6 +48,11 @@ struct answer_node {
 static inline const struct response_template *node_template(const struct answer_node *n)
 {
     return atomic_load_explicit(&n->tmpl, memory_order_acquire);
+}
+
+static inline const struct member_name *node_members(const struct answer_node *n)
+{
+    return atomic_load_explicit(&n->members, memory_order_acquire);
 }
 
 static inline enum node_role node_role(const struct answer_node *n)
@@ -87,10 +91,6 @@ bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, cons
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                      size_t len);
 
-/* Returns the id filter of a service name, or NULL if it is no service or has no instances. Workers may call this. */
-const struct id_filter *table_id_filter(const struct table *t, uint64_t hash, const uint8_t *loose,
-                                        const uint8_t *exact, size_t len);
-
 /* Returns the node with exactly this name and n_loose, or NULL. Control thread only. */
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose);
 /* Sizes an empty table for as many names as `like` has. On ERR_NOMEM some shards may already be allocated. */
@@ -99,12 +99,11 @@ int table_reserve(struct table *t, const struct table *like) MUST_CHECK;
 int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch) MUST_CHECK;
 /* Removes a node, which must be in the table. The caller retires the node. */
 void table_remove(struct table *t, struct answer_node *n);
-/* Calls `each` for every node with this hash. */
+/* Calls `each` for every node with this hash. Workers may call this. */
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg);
 /* Calls `each` for every node. */
 void table_each(const struct table *t, void (*each)(void *arg, struct answer_node *n), void *arg);
-/* Retires all nodes and slot arrays to `batch`, calling `each` on every node first. */
-void table_clear(struct table *t, struct retire_batch *batch, void (*each)(void *arg, struct answer_node *n),
-                 void *arg);
+/* Retires the slot arrays, but not the nodes, to `batch`. */
+void table_retire(struct table *t, struct retire_batch *batch);
 
 #endif

@@ -12,7 +12,7 @@
 #include "dns/proto.h"
 #include "dns/wire.h"
 
-struct response_template template_uncached;
+struct response_template template_registered;
 
 struct group_plan {
     size_t first, n;            /* The group's slice of the source's records. */
@@ -35,10 +35,9 @@ struct template_plan {
     size_t n_sets;
 };
 
-/* Write positions in the parts of the allocation: variants, groups, 32-bit tables, 16-bit tables, then bytes. */
+/* Write positions in the parts of the allocation: groups, 32-bit tables, 16-bit tables, then bytes. */
 struct template_layout {
     uint8_t *base;
-    struct template_variant *variants;
     struct template_group *groups;
     uint32_t *words;
     uint16_t *halves;
@@ -95,11 +94,6 @@ static int plan_set(struct template_plan *p, const struct template_set_source *s
     return 0;
 }
 
-static size_t failover_len(const struct template_source *s)
-{
-    return s->failover.clusters[0] != 0 ? sizeof(s->failover) : 0;
-}
-
 static size_t balance_words(const struct template_set_source *set)
 {
     return (set->balance_len + sizeof(uint32_t) - 1) / sizeof(uint32_t);
@@ -107,7 +101,7 @@ static size_t balance_words(const struct template_set_source *set)
 
 static size_t plan_size(const struct template_plan *p, struct template_layout *layout)
 {
-    size_t words = 0, halves = 0, bytes = p->source->ede_len + failover_len(p->source);
+    size_t words = 0, halves = 0, bytes = p->source->ede_len;
     for (size_t s = 0; s < p->n_sets; s++) {
         words += balance_words(p->sets[s].source);
         for (size_t i = 0; i < p->sets[s].n_groups; i++) {
@@ -117,26 +111,22 @@ static size_t plan_size(const struct template_plan *p, struct template_layout *l
             bytes += 2 * (g->ring_len + g->extra_len);
         }
     }
-    size_t at_variants = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
-    at_variants = (at_variants + _Alignof(struct template_variant) - 1) & ~(_Alignof(struct template_variant) - 1);
-    size_t at_groups = at_variants + p->source->n_variants * sizeof(struct template_variant);
+    size_t at_groups = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
     size_t at_words = at_groups + p->n_groups * sizeof(struct template_group);
     size_t at_halves = at_words + words * sizeof(uint32_t);
     size_t at_bytes = at_halves + halves * sizeof(uint16_t);
-    *layout = (struct template_layout){
-        NULL, (void *)at_variants, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
+    *layout = (struct template_layout){NULL, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
     return at_bytes + bytes;
 }
 
-static uint8_t *put_rr(uint8_t *at, const struct template_set_source *set, const struct template_rr *rr,
-                       const uint8_t *rdata)
+static uint8_t *put_rr(uint8_t *at, const uint8_t *head, const struct template_rr *rr, const uint8_t *rdata)
 {
-    wire_put16(at, TEMPLATE_OWNER);
-    wire_put16(at + 2, set->type);
-    wire_put16(at + 4, DNS_IN);
-    wire_put32(at + RR_TTL_AT, set->ttl_s);
+    memcpy(at, head, RR_LEN_AT);
     wire_put16(at + RR_LEN_AT, rr->rdata_len);
-    memcpy(at + RR_FIXED, rdata, rr->rdata_len);
+    if (rr->rdata_len == 4) /* A constant length avoids the call for the commonest records. */
+        memcpy(at + RR_FIXED, rdata, 4);
+    else
+        memcpy(at + RR_FIXED, rdata, rr->rdata_len);
     return at + RR_FIXED + rr->rdata_len;
 }
 
@@ -170,12 +160,19 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
     const uint8_t *ring = layout->bytes;
     g->ring = offset_in(layout, ring);
     g->at = at != NULL ? offset_in(layout, at) : 0;
-    for (size_t i = 0; i < plan->n; i++) {
-        const struct template_rr *rr = &p->source->rrs[plan->first + i];
+    uint8_t head[RR_LEN_AT], *to = layout->bytes;
+    wire_put16(head, TEMPLATE_OWNER);
+    wire_put16(head + 2, set->source->type);
+    wire_put16(head + 4, DNS_IN);
+    wire_put32(head + RR_TTL_AT, set->source->ttl_s);
+    const struct template_rr *rrs = &p->source->rrs[plan->first];
+    const uint8_t *bytes = p->source->bytes.data;
+    for (size_t i = 0, n = plan->n; i < n; i++) {
         if (at != NULL)
-            at[i] = (uint32_t)(layout->bytes - ring);
-        layout->bytes = put_rr(layout->bytes, set->source, rr, p->source->bytes.data + rr->rdata);
+            at[i] = (uint32_t)(to - ring);
+        to = put_rr(to, head, &rrs[i], bytes + rrs[i].rdata);
     }
+    layout->bytes = to;
     double_ring(layout, ring, at, plan->n);
 }
 
@@ -213,11 +210,6 @@ static void fill_group(struct template_group *g, const struct template_plan *p, 
     fill_extra(g, p, plan, layout);
 }
 
-static uint8_t set_position(uint16_t type)
-{
-    return type == DNS_A ? 0 : type == DNS_AAAA ? 1 : 2;
-}
-
 /* Returns true if records must be selected individually. Rotation with equal weights or with all records only varies
  * the first record, so a contiguous copy suffices. So it does for SRV, whose clients apply the weights (RFC 2782). */
 static bool is_picked(const struct template_set *set, const struct template_group *first)
@@ -243,7 +235,6 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         .type = source->type,
         .order = source->order,
         .target_at = source->target_at,
-        .position = set_position(source->type),
         .rr_len = (uint16_t)plan->rr_len,
         .n_groups = (uint16_t)plan->n_groups,
         .ttl_s = source->ttl_s,
@@ -276,64 +267,65 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->shape = TEMPLATE_STANDBY;
 }
 
-static int template_fill(const struct template_plan *p, struct response_template **out)
+static int template_fill(const struct template_plan *p, size_t offset, void **block, size_t *size)
 {
     struct template_layout layout;
     size_t len = plan_size(p, &layout);
-    struct response_template *t = len <= UINT32_MAX ? malloc(len) : NULL;
-    if (t == NULL)
+    *size = offset + len;
+    *block = len <= UINT32_MAX ? malloc(*size) : NULL;
+    if (*block == NULL)
         return ERR_NOMEM;
-    uint8_t *base = (uint8_t *)t;
+    uint8_t *base = (uint8_t *)*block + offset;
+    struct response_template *t = (void *)base;
     layout.base = base;
-    layout.variants = (void *)(base + (uintptr_t)layout.variants);
     layout.groups = (void *)(base + (uintptr_t)layout.groups);
     layout.words = (void *)(base + (uintptr_t)layout.words);
     layout.halves = (void *)(base + (uintptr_t)layout.halves);
     layout.bytes = base + (uintptr_t)layout.bytes;
     t->n_sets = (uint16_t)p->n_sets;
-    t->retired.next = NULL;
-    t->n_variants = p->source->n_variants;
-    t->variants = offset_in(&layout, layout.variants);
-    memset(layout.variants, 0, t->n_variants * sizeof(*layout.variants));
-    atomic_init(&t->expiry_ms, p->source->expiry_ms);
+    t->expiry_ms = p->source->expiry_ms;
+    t->has_records = p->n_sets > 0 || p->source->has_records;
     t->is_nxdomain = p->source->is_nxdomain;
-    atomic_init(&t->is_used, false);
     t->ede_len = p->source->ede_len;
     t->ede = offset_in(&layout, layout.bytes);
     memcpy(layout.bytes, p->source->ede, t->ede_len);
     layout.bytes += t->ede_len;
-    t->has_failover = failover_len(p->source) > 0;
-    t->is_failing_over = t->has_failover && p->source->is_failing_over;
-    memcpy(layout.bytes, &p->source->failover, failover_len(p->source));
-    layout.bytes += failover_len(p->source);
+    t->is_failing_over = p->source->is_failing_over;
     for (size_t i = 0; i < p->n_sets; i++)
         fill_set(&t->sets[i], p, &p->sets[i], &layout);
     must(layout.bytes == base + len);
-    *out = t;
     return 0;
 }
 
-int template_new(const struct template_source *s, struct response_template **out)
+int template_new_in(const struct template_source *s, size_t offset, void **block, size_t *size)
 {
     if (s->failed)
         return ERR_NOMEM;
-    struct template_plan p = {.source = s};
-    int rc = ERR_NOMEM;
-    uint32_t *weights = malloc((s->n_rrs + 1) * sizeof(*weights));
-    p.groups = malloc((s->n_rrs + 1) * sizeof(*p.groups));
-    if (weights == NULL || p.groups == NULL)
-        goto out;
-    rc = 0;
+    struct template_plan p; /* Not zeroed, because `sets` is large. */
+    p.source = s;
+    p.n_groups = p.n_sets = 0;
+    p.groups = malloc((s->n_rrs + 1) * (sizeof(*p.groups) + sizeof(uint32_t)));
+    if (p.groups == NULL)
+        return ERR_NOMEM;
+    uint32_t *weights = (uint32_t *)(p.groups + s->n_rrs + 1);
+    int rc = 0;
     for (size_t i = 0; i < s->n_sets && rc == 0; i++)
         if (s->sets[i].n > 0)
             rc = plan_set(&p, &s->sets[i], weights);
     if (rc == 0)
-        rc = template_fill(&p, out);
-out:
+        rc = template_fill(&p, offset, block, size);
     for (size_t i = 0; i < p.n_groups; i++)
         wrr_fini(&p.groups[i].schedule);
     free(p.groups);
-    free(weights);
+    return rc;
+}
+
+int template_new(const struct template_source *s, struct response_template **out)
+{
+    void *block = NULL;
+    size_t size;
+    int rc = template_new_in(s, 0, &block, &size);
+    *out = block;
     return rc;
 }
 

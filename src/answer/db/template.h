@@ -1,6 +1,5 @@
-/* A response template holds all records of one name, in wire format, in a single allocation. The records are immutable.
- * The expiry bound that caps their TTLs is updated in place; it is stored here rather than in the node so that it
- * always matches the records.
+/* A response template holds records of one name, in wire format, in a single immutable allocation. The publisher builds
+ * one with all RRsets for each static name. For a registered name, each worker builds its own for the queried type.
  *
  *     template ──► RRsets by type
  *                   RRset ──► groups (SRV: one per priority, lowest first; balanced: active, standby; others: one)
@@ -17,12 +16,10 @@
 #ifndef ANSWER_DB_TEMPLATE_H
 #define ANSWER_DB_TEMPLATE_H
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-#include "answer/db/failover.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/rcu_retire.h"
@@ -62,7 +59,6 @@ struct template_set {
     uint8_t target_at;     /* Offset of the target name (SRV, MX, NS) within a record, or 0 if none. */
     uint16_t rr_len;       /* Length of each record in bytes, or 0 if the lengths differ. */
     uint16_t n_groups;     /* Number of priority groups; at least 1. */
-    uint8_t position;      /* Index of this RRset's counter among the name's rotation positions. */
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
     uint32_t wrap;         /* The rotation position wraps at this multiple of the first group's cycle length. */
     uint32_t ttl_s;
@@ -71,45 +67,23 @@ struct template_set {
     uint32_t step;    /* For TEMPLATE_BALANCED, the wrr_step of the first group's cycle length. */
 };
 
-/* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed
- * by region number (answer/db/regions.h); region 0 uses the main template. During spillover (answer/db/spillover.h) a
- * region's template has no records, only links of which each query picks one at random. */
-struct template_variant {
-    struct response_template *tmpl; /* NULL if not built because no client in that region queries the name. */
-    uint32_t rotation;              /* Region link: rotation id for the region's clients. */
-    bool is_spillover;              /* Region link: the linked template only holds spillover links to pick from. */
-    _Atomic bool is_used;           /* Region link: a client in the region has queried the name recently. */
-    uint8_t slot_end;               /* Spillover link: the first link whose slot_end exceeds a random slot is chosen. */
-};
-
 struct response_template {
     struct retired retired;
     /* Lower bound on the earliest lease expiry of the records (lease clock), or UINT64_MAX if permanent. Caps TTLs. */
-    _Atomic uint64_t expiry_ms;
+    uint64_t expiry_ms;
     uint32_t ede;         /* Offset of a complete EDE option to include in every response. */
     uint8_t ede_len;      /* Length of the EDE option, or 0 if there is none. */
     bool is_nxdomain;     /* Return NXDOMAIN, not NODATA: on_empty requires it and no names exist below. */
-    bool has_failover;    /* A struct failover_list is stored after the EDE option. */
     bool is_failing_over; /* No local instance is served, so try remote clusters first. Implies an EDE. */
-    _Atomic bool is_used; /* Set by workers on a query; cleared by the control thread's cache eviction scan. */
-    uint8_t n_variants;   /* Number of links to regional templates, or 0 if this one serves all clients. */
+    bool has_records;     /* The name has records, although possibly of other types than those in `sets`. */
     uint16_t n_sets;
-    uint32_t variants; /* Offset of the template_variant array. */
     struct template_set sets[];
 };
 
-/* Placeholder for a name that exists but has no template, because it has not been queried recently. */
-extern struct response_template template_uncached;
-
-/* Sets an is_used flag from a worker. Skips the store to shared memory if the flag is already set. */
-static inline void template_mark_used(const _Atomic bool *is_used)
-{
-    if (!atomic_load_explicit(is_used, memory_order_relaxed))
-        atomic_store_explicit((_Atomic bool *)(uintptr_t)is_used, true, memory_order_relaxed);
-}
+/* Stands for the template of a registered name until the worker has found or built the real one. It has no records. */
+extern struct response_template template_registered;
 
 #define TEMPLATE_PICKED_MAX 64 /* Most records selected individually; larger answers are copied contiguously. */
-#define TEMPLATE_POSITIONS  3  /* Rotation counters per name: one for A, one for AAAA, one for all other types. */
 
 /* Returns how many names in the RDATA of this type may be compressed (RFC 3597 section 4). */
 unsigned template_compressible_names(uint16_t type);
@@ -148,13 +122,7 @@ static inline uint32_t template_group_first(const struct response_template *t, c
     return slots[rotation % g->n_slots];
 }
 
-/* Returns the links to regional templates, which the builder must fill in before it publishes the template. */
-static inline struct template_variant *template_variants(const struct response_template *t)
-{
-    return (struct template_variant *)((uintptr_t)t + t->variants);
-}
-
-/* ── building templates (control thread only) ── */
+/* ── building templates ── */
 
 struct template_rr {
     size_t rdata; /* Offset of the RDATA in template_source.bytes. */
@@ -184,13 +152,11 @@ struct template_source {
     size_t n_rrs, rrs_cap;
     struct template_set_source sets[TEMPLATE_SETS_MAX];
     size_t n_sets;
-    uint8_t n_variants;
     uint64_t expiry_ms;
-    bool is_nxdomain, is_failing_over; /* Copied to the same members of struct response_template. */
-    bool failed;                       /* Sticky error: out of memory, or too many RRsets. */
+    bool is_nxdomain, is_failing_over, has_records; /* Copied to the same members of struct response_template. */
+    bool failed;                                    /* Sticky error: out of memory, or too many RRsets. */
     uint8_t ede[96];
     uint8_t ede_len;
-    struct failover_list failover; /* Remote clusters to fail over to; clusters[0] is 0 if there are none. */
 };
 
 /* Initialise, release and empty a source. Resetting keeps the allocated memory. */
@@ -199,6 +165,9 @@ void template_source_fini(struct template_source *s);
 void template_source_reset(struct template_source *s);
 /* Starts an RRset for the records added next. Returns NULL and sets s->failed if there are too many RRsets. */
 struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
+/* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. Returns
+ * !s->failed. */
+bool template_source_reserve(struct template_source *s, size_t n, size_t len) MUST_CHECK;
 /* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
  * calls template_source_end. */
 struct template_rr *template_source_rr(struct template_source *s);
@@ -214,6 +183,8 @@ void template_source_balance(struct template_source *s, struct template_set_sour
 /* Builds a template, omitting empty RRsets. Returns ERR_NOMEM if out of memory, s->failed is set or the size would
  * exceed 4 GiB. */
 int template_new(const struct template_source *s, struct response_template **out) MUST_CHECK;
+/* Like template_new, but places the template `offset` bytes into a block of `*size` bytes, which the caller frees. */
+int template_new_in(const struct template_source *s, size_t offset, void **block, size_t *size) MUST_CHECK;
 void template_free(struct response_template *t); /* Frees a template that was never published. Accepts NULL. */
 
 #endif

@@ -1,5 +1,5 @@
-/* Collects the input for a template. Records refer to one byte buffer by offset, so both can be reallocated. The
- * publisher reuses one source for all names, so it soon stops allocating. Errors are sticky and are reported by
+/* Collects the input for a template. Records refer to one byte buffer by offset, so both can be reallocated. Each
+ * thread reuses one source for all names, so it soon stops allocating. Errors are sticky and are reported by
  * template_new. */
 #include "answer/db/template.h"
 
@@ -28,11 +28,9 @@ void template_source_reset(struct template_source *s)
 {
     buf_reset(&s->bytes);
     s->n_rrs = s->n_sets = 0;
-    s->n_variants = 0;
     s->expiry_ms = UINT64_MAX;
-    s->is_nxdomain = s->is_failing_over = s->failed = false;
+    s->is_nxdomain = s->is_failing_over = s->has_records = s->failed = false;
     s->ede_len = 0;
-    s->failover.clusters[0] = 0;
 }
 
 struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s)
@@ -46,23 +44,23 @@ struct template_set_source *template_source_set(struct template_source *s, uint1
     return set;
 }
 
-static bool rrs_grow(struct template_source *s)
+bool template_source_reserve(struct template_source *s, size_t n, size_t len)
 {
-    size_t cap = s->rrs_cap == 0 ? 64 : 2 * s->rrs_cap;
-    struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
-    if (rrs == NULL)
-        return false;
-    s->rrs = rrs;
-    s->rrs_cap = cap;
-    return true;
+    if (!s->failed && s->n_rrs + n > s->rrs_cap) {
+        size_t cap = 2 * s->n_rrs + n + 64;
+        struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
+        s->failed = rrs == NULL;
+        s->rrs_cap = rrs != NULL ? cap : s->rrs_cap;
+        s->rrs = rrs != NULL ? rrs : s->rrs;
+    }
+    s->failed |= len > 0 && buf_reserve(&s->bytes, len) == NULL;
+    return !s->failed;
 }
 
 struct template_rr *template_source_rr(struct template_source *s)
 {
     must(s->failed || s->n_sets > 0);
-    if (!s->failed && s->n_rrs == s->rrs_cap && !rrs_grow(s))
-        s->failed = true;
-    if (s->failed)
+    if (!template_source_reserve(s, 1, 0))
         return NULL;
     struct template_rr *rr = &s->rrs[s->n_rrs++];
     *rr = (struct template_rr){.rdata = s->bytes.len, .weight = 1};
@@ -102,12 +100,12 @@ void template_source_extra(struct template_source *s, struct template_rr *rr, ui
 /* Sorts n address records into member order and appends their balance_set to s->bytes. */
 static void append_balance_set(struct template_source *s, struct template_rr *rrs, uint32_t n, bool is_v4_only)
 {
-    struct balance_input *inputs = malloc(n * sizeof(*inputs) + balance_set_size(n));
-    if (inputs == NULL) {
-        s->failed = true;
+    /* The set is built in place, with the inputs behind it. Addresses keep the bytes aligned to four. */
+    size_t size = balance_set_size(n), align = _Alignof(struct balance_input);
+    if (!template_source_reserve(s, 0, size + align + n * sizeof(struct balance_input)))
         return;
-    }
-    struct balance_set *b = (void *)(inputs + n);
+    struct balance_set *b = (void *)(s->bytes.data + s->bytes.len);
+    struct balance_input *inputs = (void *)(s->bytes.data + (s->bytes.len + size + align) / align * align);
     *b = (struct balance_set){.n = n, .len = (uint8_t)rrs->rdata_len, .is_v4_only = is_v4_only};
     for (uint32_t i = 0; i < n; i++)
         inputs[i] = (struct balance_input){.address = balance_address(s->bytes.data + rrs[i].rdata, b->len),
@@ -118,8 +116,7 @@ static void append_balance_set(struct template_source *s, struct template_rr *rr
         rrs[i].rdata = inputs[i].index;
         rrs[i].weight = inputs[i].weight;
     }
-    buf_append(&s->bytes, b, balance_set_size(n));
-    free(inputs);
+    s->bytes.len += size;
 }
 
 void template_source_balance(struct template_source *s, struct template_set_source *set, bool is_v4_only,

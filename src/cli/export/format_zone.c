@@ -24,7 +24,7 @@
 #define OWNER_MAX     (2 * FORMAT_TEXT_MAX + 32)
 
 /* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
-struct member {
+struct zone_member {
     char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
     const char *original;             /* the tag as registered, or NULL for a port */
     const struct instance_spec *desc;
@@ -64,7 +64,7 @@ static const char *prefix_of(const char *tag_or_id)
 
 /* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct instance_spec *const *descs, const struct member *ports, size_t n)
+                      const struct instance_spec *const *descs, const struct zone_member *ports, size_t n)
 {
     char id[INSTANCE_ID_MAX + 1];
     struct srv_weights all = {0};
@@ -129,7 +129,7 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
 
 static int compare_members(const void *a, const void *b)
 {
-    const struct member *x = a, *y = b;
+    const struct zone_member *x = a, *y = b;
     int names = strcmp(x->name, y->name);
     return names != 0 ? names : (x->order > y->order) - (x->order < y->order);
 }
@@ -146,7 +146,7 @@ static bool is_id(const struct catalog_service *s, const char *folded)
     return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
 }
 
-static size_t collect_tags(const struct catalog_service *s, size_t at, struct member *out)
+static size_t collect_tags(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
     const struct instance_spec *d = s->instances[at].desc;
     size_t n = 0;
@@ -166,7 +166,7 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct me
     return n;
 }
 
-static size_t collect_ports(const struct catalog_service *s, size_t at, struct member *out)
+static size_t collect_ports(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
     const struct instance_spec *d = s->instances[at].desc;
     for (size_t i = 0; i < d->n_ports; i++) {
@@ -181,13 +181,13 @@ static size_t collect_ports(const struct catalog_service *s, size_t at, struct m
 }
 
 struct group_kind {
-    size_t (*collect)(const struct catalog_service *s, size_t at, struct member *out);
-    void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
+    size_t (*collect)(const struct catalog_service *s, size_t at, struct zone_member *out);
+    void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct zone_member *m,
                   const struct instance_spec *const *descs, size_t n);
 };
 
-static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
-                      const struct instance_spec *const *descs, size_t n)
+static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner,
+                      const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
 {
     char name[OWNER_MAX];
     if (name_fits(f, (size_t)snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner)))
@@ -196,15 +196,15 @@ static void write_tag(struct format_run *f, const struct catalog_service *s, con
         write_complete_alias(f, owner);
 }
 
-static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
-                       const struct instance_spec *const *descs, size_t n)
+static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner,
+                       const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
 {
     write_srv(f, s, owner, descs, m, n);
 }
 
 /* Writes the records of GROUP.NAME, and repeats them under the original spelling if that contains '_'. */
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
-                        const struct member *m, size_t n)
+                        const struct zone_member *m, size_t n)
 {
     const struct instance_spec **descs = malloc(n * sizeof(*descs));
     char owner[OWNER_MAX], alias[OWNER_MAX], lower[FORMAT_TEXT_MAX];
@@ -227,7 +227,7 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
     size_t cap = 1, n = 0;
     for (size_t i = 0; i < s->n; i++)
         cap += s->instances[i].desc->n_tags + (size_t)s->instances[i].desc->n_ports;
-    struct member *members = malloc(cap * sizeof(*members));
+    struct zone_member *members = malloc(cap * sizeof(*members));
     f->out->failed |= members == NULL;
     if (members == NULL)
         return;

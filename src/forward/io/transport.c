@@ -265,14 +265,10 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
 static size_t on_answer_locally(void *arg, struct forward_local *q)
 {
     const struct forwarder *f = arg;
-    if (q->build.retries > 0 && !answer_is_built(q->build.seq, answer_reader_completed(f->reader)))
-        return 0;
-    const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = q->is_tcp, .retries = q->build.retries};
+    const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = q->is_tcp};
     struct answer_item item = {.packet = q->packet, .len = q->len, .cap = q->cap, .client = q->client, .path = q->path};
     answer_batch(f->reader, &rq, &item, 1);
-    q->build.seq = answer_reader_posted(f->reader);
-    q->build.retries += item.is_build_queued;
-    q->failover = item.failover;
+    q->failover = item.failover_list;
     return item.len;
 }
 

@@ -2,7 +2,6 @@
  * with its own answer_reader. The explanation comes from notify/explain.h.
  *
  *     query ──► response ──► text and explanation
- *       ├──► no response template yet: the query is retried after the event loop has built it
  *       └──► needs other clusters, which this thread cannot query: shows the local result with a note
  *
  * The request fails if the name or type is invalid, or if only another cluster can answer. Running out of memory while
@@ -22,9 +21,6 @@ struct query {
     uint16_t type;
     const char *type_name;
     uint16_t flags; /* DNS_RD at first; 0 to retry with local data only if the query would be forwarded */
-    bool is_remote; /* only another cluster can answer, even without DNS_RD */
-    uint8_t round;
-    uint32_t build_seq; /* retry the query when this build request has completed; see answer/answer.h */
     uint8_t packet[DNS_TCP_MAX];
 };
 
@@ -38,8 +34,6 @@ static enum http_outcome parse_request(struct http_call *call)
     call->state = q;
     call->free_state = free;
     q->flags = DNS_RD;
-    q->is_remote = false;
-    q->round = 0;
     q->type_name = type != NULL && *type != '\0' ? type : "A";
     q->type = message_type(q->type_name);
     if (name == NULL || *name == '\0')
@@ -70,21 +64,15 @@ static size_t write_query(struct query *q)
     return (size_t)(w.at - q->packet);
 }
 
-/* Returns the length of the DNS response, or 0 if the query was deferred or would be forwarded. */
+/* Returns the length of the DNS response, or 0 if the query would be forwarded. */
 static size_t run_query(struct http_call *call, struct query *q)
 {
     struct answer_reader *reader = call->server->reader;
-    const struct answer_request rq = {.now_ms = call->server->time->mono_ms, .is_tcp = true, .retries = q->round};
+    const struct answer_request rq = {.now_ms = call->server->time->mono_ms, .is_tcp = true};
     struct answer_item item = {.packet = q->packet, .len = write_query(q), .cap = sizeof(q->packet)};
     answer_reader_online(reader);
     answer_batch(reader, &rq, &item, 1);
     answer_reader_offline(reader);
-    q->round += item.is_build_queued;
-    q->build_seq = answer_reader_posted(reader);
-    if (item.forward_len != 0) {
-        q->is_remote = q->flags == 0;
-        q->flags = 0;
-    }
     return item.len;
 }
 
@@ -169,15 +157,14 @@ enum http_outcome api_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
         return http_fail(call, 503, "this server does not serve DNS");
-    if (call->state == NULL && parse_request(call) == HTTP_RESPONDED)
+    if (parse_request(call) == HTTP_RESPONDED)
         return HTTP_RESPONDED;
     struct query *q = call->state;
-    bool is_due = q->round == 0 || answer_is_built(q->build_seq, answer_reader_completed(call->server->reader));
-    size_t len = is_due ? run_query(call, q) : 0;
-    if (len > 0)
-        return respond(call, q, len);
-    if (q->is_remote)
-        return http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
-    call->wait = (struct http_wait){.topic = TOPIC_ALL, .until_ms = call->server->time->now_ms};
-    return HTTP_WAIT;
+    size_t len = run_query(call, q);
+    if (len == 0) {
+        q->flags = 0;
+        len = run_query(call, q);
+    }
+    return len > 0 ? respond(call, q, len)
+                   : http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
 }

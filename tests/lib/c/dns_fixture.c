@@ -48,7 +48,7 @@ static size_t apply_effects(struct dns_fixture *s)
         case EFFECT_LEASE:
             if (s->fail_effects_at != 0)
                 s->heap->fail_at(s->fail_effects_at - 1);
-            publish_effect(s->publisher, x, s->can_defer);
+            publish_effect(s->publisher, x);
             if (s->fail_effects_at != 0)
                 s->heap->reset();
             if (x->type == EFFECT_CHANGE && s->change != NULL)
@@ -307,26 +307,8 @@ size_t test_query_encode(uint8_t *packet, const struct test_query *q)
     return (size_t)(w.at - packet);
 }
 
-void dns_fixture_retry_deferred(struct dns_fixture *s, struct answer_reader *reader, const struct answer_request *rq,
-                                struct answer_item *item, const uint8_t *query, size_t len)
-{
-    struct answer_request retry = *rq;
-    while (item->deferred_len > 0) {
-        CHECK(item->len == 0);
-        retry.retries += item->is_build_queued;
-        CHECK(dns_fixture_flush(s) == 0);
-        /* Like a TCP connection, retry with the original query, which includes the TCP-only EDNS options. */
-        if (rq->is_tcp)
-            memcpy(item->packet, query, len);
-        item->len = rq->is_tcp ? len : item->deferred_len;
-        item->deferred_len = 0;
-        answer_batch(reader, &retry, item, 1);
-    }
-}
-
 size_t dns_fixture_query(struct dns_fixture *s, const struct test_query *q)
 {
-    uint8_t query[512];
     size_t len = test_query_encode(s->packet, q);
     struct answer_item item = {
         .packet = s->packet, .len = len, .cap = q->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX, .is_refused = q->is_refused};
@@ -338,9 +320,7 @@ size_t dns_fixture_query(struct dns_fixture *s, const struct test_query *q)
     }
     struct answer_request rq = {.now_ms = s->now_ms + DNS_FIXTURE_LAG_MS, .is_tcp = q->is_tcp, .tcp_keepalive = 100};
     struct answer_reader *reader = answer_db_reader(s->answer_db, q->reader);
-    memcpy(query, s->packet, len);
     answer_batch(reader, &rq, &item, 1);
-    dns_fixture_retry_deferred(s, reader, &rq, &item, query, len);
     return item.len;
 }
 

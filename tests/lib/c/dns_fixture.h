@@ -59,8 +59,7 @@ struct dns_fixture {
     struct effects effects;
     struct zone *zones[DNS_FIXTURE_DOMAINS];
     uint64_t now_ms;
-    int code;       /* Result code of the registry's latest reply. */
-    bool can_defer; /* Lets the publisher defer the following changes, as if no client were waiting for them. */
+    int code;                                          /* Result code of the registry's latest reply. */
     void (*change)(void *arg, const struct effect *x); /* Optional callback for each EFFECT_CHANGE. */
     void *change_arg;
     /* Allocation failure injection; requires `heap`. The n-th allocation (counted from 1) fails while an effect is
@@ -106,10 +105,6 @@ struct test_query {
 
 /* Encodes the query into `packet` and returns its length. */
 size_t test_query_encode(uint8_t *packet, const struct test_query *q);
-/* Completes a deferred query: runs the publisher and retries `item` until its response template has been built, as the
- * control thread and a worker would. `query` is the original message. */
-void dns_fixture_retry_deferred(struct dns_fixture *s, struct answer_reader *reader, const struct answer_request *rq,
-                                struct answer_item *item, const uint8_t *query, size_t len);
 /* Runs the query, leaves the response in s->packet and returns its length. */
 size_t dns_fixture_query(struct dns_fixture *s, const struct test_query *q);
 /* Runs a UDP query with an EDNS payload size of 1232; see dns_fixture_query. */

@@ -22,7 +22,7 @@
 static struct answer_db empty_db;
 static struct publisher empty_publisher = {.db = &empty_db};
 
-void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+void publish_effect(struct publisher *p, const struct effect *x)
 {
 }
 

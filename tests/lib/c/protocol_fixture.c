@@ -14,7 +14,7 @@
 
 /* ── stub publisher ── */
 
-void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+void publish_effect(struct publisher *p, const struct effect *x)
 {
 }
 

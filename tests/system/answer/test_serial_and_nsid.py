@@ -52,7 +52,7 @@ def test_nsid_is_the_server_id(server, tcp):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     server_id = list(s.query("id.server", "TXT", rdclass="CH").answer[0][0].strings)
-    for name in ("web", "web", "absent"):  # The first query is deferred.
+    for name in ("web", "web", "absent"):  # The first query builds the template.
         assert nsid(s.query(s.name(name), tcp=tcp, **NSID)) == server_id
     assert nsid(s.query(s.name("web"), use_edns=0)) == []
 

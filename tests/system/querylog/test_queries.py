@@ -61,7 +61,7 @@ def test_every_response_path_is_logged_once(server):
         s = server(options={"forward.upstreams": upstream.address})
         s.cli("register", "web", "10.0.0.1", 80, "--id", "a")
         s.query("unlogged.service.local")
-        cases = [(WEB, "A", "udp", "NOERROR", ["10.0.0.1"])] * 2  # deferred, then cached
+        cases = [(WEB, "A", "udp", "NOERROR", ["10.0.0.1"])] * 2  # built, then cached
         cases += [("one.example.com.", "A", "udp", "NOERROR", [ADDRESS])] * 2
         cases += [("two.example.com.", "A", "tcp", "NOERROR", [ADDRESS]),
                   ("a." + WEB, "A", "tcp", "NOERROR", ["10.0.0.1"]), ("\\027[2J." + WEB, "MX", "udp", "NXDOMAIN", [])]

@@ -234,7 +234,8 @@ static void add_txt(struct ref_set *set, const struct ref_instance *i)
 static void add_member(struct ref_set *set, const struct ref_instance *i, enum form form, int k, uint16_t type,
                        const char *domain)
 {
-    set->expiry_ms = i->expiry_ms < set->expiry_ms ? i->expiry_ms : set->expiry_ms;
+    if (type == T_A ? i->has_v4 : type != T_AAAA || i->has_v6) /* Only instances with a record limit the TTL. */
+        set->expiry_ms = i->expiry_ms < set->expiry_ms ? i->expiry_ms : set->expiry_ms;
     bool srv_only = form == F_ALIAS || form == F_TAG_ALIAS || form == F_PORT;
     if (type == T_SRV)
         add_srv(set, i, form == F_PORT ? i->ports[k].number : i->port, domain);

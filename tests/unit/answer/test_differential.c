@@ -431,8 +431,7 @@ static void run_batch(unsigned n)
     struct answer_reader *reader = answer_db_reader(fixture.answer_db, random_below(2));
     answer_batch(reader, &rq, items, n);
     for (unsigned i = 0; i < n; i++)
-        dns_fixture_retry_deferred(&fixture, reader, &rq, &items[i], queries[i].query, queries[i].len);
-    model.now_ms = fixture.now_ms;
+        model.now_ms = fixture.now_ms;
     model.is_tcp = is_tcp;
     for (unsigned i = 0; i < n; i++)
         if (queries[i].is_well_formed)

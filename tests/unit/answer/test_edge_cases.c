@@ -48,7 +48,6 @@ static size_t send_with(const struct answer_request *rq, bool is_refused)
                                .cap = rq->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
                                .is_refused = is_refused};
     answer_batch(answer_db_reader(fixture.answer_db, 0), rq, &item, 1);
-    dns_fixture_retry_deferred(&fixture, answer_db_reader(fixture.answer_db, 0), rq, &item, query, query_len);
     return item.len;
 }
 
@@ -304,7 +303,7 @@ static void out_of_zone_query_follows_policy(void **state)
     assert_int_equal(fixture.packet[item.len - 1], EDE_PROHIBITED);
     uint64_t queries = c->queries;
     item = send_with_policy("www.example", OUT_OF_ZONE_FORWARDED);
-    assert_true(item.len == 0 && item.deferred_len == 0 && item.forward_len == query_len);
+    assert_true(item.len == 0 && item.forward_len == query_len);
     assert_memory_equal(fixture.packet, query, query_len);
     assert_int_equal(c->queries, queries); /* Forwarded queries are counted by the forwarder. */
     item = send_with_policy("nobody.service.local", OUT_OF_ZONE_FORWARDED);
@@ -382,7 +381,6 @@ static void fuzzed_queries_get_valid_responses(void **state)
         struct answer_request rq = {.is_tcp = is_tcp};
         struct answer_item item = {.packet = at, .len = len, .cap = cap};
         answer_batch(reader, &rq, &item, 1);
-        dns_fixture_retry_deferred(&fixture, reader, &rq, &item, packet, len);
         size_t n = item.len;
         assert_true(n <= cap);
         bool is_dropped = len < DNS_HEADER_LEN || (packet[2] & 0x80) != 0;

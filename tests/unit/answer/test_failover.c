@@ -49,7 +49,6 @@ static uint64_t route_of(const char *name, uint16_t type, bool no_rd)
     const struct answer_request rq = {.now_ms = s.now_ms + DNS_FIXTURE_LAG_MS};
     memcpy(query, s.packet, len);
     answer_batch(answer_db_reader(s.answer_db, 0), &rq, &item, 1);
-    dns_fixture_retry_deferred(&s, answer_db_reader(s.answer_db, 0), &rq, &item, query, len);
     assert_true((item.forward_len != 0) == (item.len == 0));
     if (item.forward_len == 0)
         return 0;

@@ -123,8 +123,8 @@ static void later_objects_need_new_grace_period(void **state)
 
 /* ── Stalled worker ── */
 
-#define N_CHANGES         100000
-#define N_INSTANCES       50 /* Each change rebuilds the response that lists all of these instances. */
+#define N_CHANGES         120000
+#define N_INSTANCES       250 /* Each change copies the member list of these instances. */
 #define MAX_RETIRED_BYTES (2 * PUBLISH_RETIRED_MAX + (1 << 20))
 
 static unsigned count_answers(struct dns_fixture *s, const char *name)
@@ -152,7 +152,6 @@ static void stalled_reader_pins_bounded_memory(void **state)
                 .policy = {.ttl_s = 5, .max_answers = N_INSTANCES + 1, .answer = ANSWER_ALL, .order = ORDER_ROTATE}});
     dns_fixture_add(&s, "web", &(struct test_instance){.id = "stays", .address = "10.0.1.1"});
     assert_int_equal(dns_fixture_flush(&s), 0);
-    /* Once a name has been queried, its response is rebuilt after every change. */
     assert_int_equal(count_answers(&s, "web.service.local"), 1);
     answer_reader_online(answer_db_reader(s.answer_db, 1));
     unsigned n_published = 0, n_stalled = 0;

@@ -27,7 +27,6 @@ static struct core_fixture {
     struct core *core;
     uint64_t feed_on_reply; /* Request ID that the reply callback submits once, or 0 for none. */
     size_t n_replies;
-    size_t n_deferrable;                    /* Number of effects published with can_wait set. */
     struct instance *changed;               /* Instance that EVENT_DRAIN reports as changed, or NULL. */
     const char *file;                       /* Service file that defines `changed`, or NULL. */
     struct store_op saved_state;            /* The last STORE_HEALTH operation submitted. */
@@ -180,9 +179,8 @@ bool registry_is_idle(const struct registry *r)
     return w.n_submitted == 0;
 }
 
-void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+void publish_effect(struct publisher *p, const struct effect *x)
 {
-    w.n_deferrable += can_wait;
     append_trace(x->type == EFFECT_LEASE ? "mark-lease " : "mark ");
 }
 
@@ -401,19 +399,6 @@ static void store_is_replaced_once_idle(void **state)
     assert_true(core_is_idle(w.core));
     core_set_store(w.core, &other, NULL);
     assert_ptr_equal(core_deps(w.core)->store_vtable, &other);
-}
-
-static void changes_without_reply_are_deferrable(void **state)
-{
-    feed(EVENT_REGISTER, 1);
-    feed(EVENT_RENEW, 2);
-    core_tick(w.core, &now);
-    assert_int_equal(w.n_deferrable, 0);
-    feed(EVENT_DRAIN, 3); /* Emits a change without a reply, so publishing can wait. */
-    assert_int_equal(w.n_deferrable, 1);
-    feed(EVENT_RENEW, 4);
-    assert_int_equal(w.n_deferrable, 1);
-    core_tick(w.core, &now);
 }
 
 static void rejected_write_is_reported_to_registry(void **state)
@@ -698,7 +683,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(reply_follows_publication, setup, teardown),
         cmocka_unit_test_setup_teardown(replies_go_to_the_handler_that_the_tag_selects, setup, teardown),
         cmocka_unit_test_setup_teardown(store_is_replaced_once_idle, setup, teardown),
-        cmocka_unit_test_setup_teardown(changes_without_reply_are_deferrable, setup, teardown),
         cmocka_unit_test_setup_teardown(rejected_write_is_reported_to_registry, setup, teardown),
         cmocka_unit_test_setup_teardown(request_gets_error_when_out_of_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(completions_survive_lack_of_memory, setup, teardown),

@@ -171,7 +171,6 @@ static size_t send_query(const struct cookie_query *a)
     memcpy(fixture.packet, query, len);
     answer_batch(answer_db_reader(fixture.answer_db, 0), &rq, &item, 1);
     item.is_unverified = false;
-    dns_fixture_retry_deferred(&fixture, answer_db_reader(fixture.answer_db, 0), &rq, &item, query, len);
     return item.len;
 }
 
@@ -206,8 +205,8 @@ static void client_cookie_gets_server_cookie(void **state)
     assert_false(ends_with_cookie(send_query(&(struct cookie_query){.name = "web.service.local"})));
 }
 
-/* The first query for a name is deferred until its response template is built. The cookie must survive the deferral. */
-static void deferred_query_keeps_its_cookie(void **state)
+/* The first query for a name builds its response template, which must not disturb the cookie. */
+static void first_query_keeps_its_cookie(void **state)
 {
     dns_fixture_add(&fixture, "cold", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
     dns_fixture_flush(&fixture);
@@ -297,7 +296,7 @@ int main(void)
         cmocka_unit_test(cookie_is_valid_for_one_client_for_an_hour),
         cmocka_unit_test(secrets_are_lines_of_hexadecimal_digits),
         ROW(client_cookie_gets_server_cookie),
-        ROW(deferred_query_keeps_its_cookie),
+        ROW(first_query_keeps_its_cookie),
         ROW(invalid_cookie_length_is_formerr),
         ROW(only_the_first_cookie_counts),
         ROW(truncated_response_includes_cookie),

@@ -55,13 +55,11 @@ static void reverse_name_is_answered_during_overload(void **state)
     upstreams_expect(&u, "0 a\n0 a\n0 own\n");
 }
 
-static void wait_for_a_template_ends_with_the_timeout(void **state)
+static void missing_local_response_fails_at_once(void **state)
 {
     setup(1);
-    u.is_quiet = u.servers[0].is_alias = u.is_local_unbuilt = true;
-    resolve("www", 3990);
-    assert_int_equal(u.n_responses, 0);
-    upstreams_run(&u, 20);
+    u.is_quiet = u.servers[0].is_alias = u.has_no_local_response = true;
+    resolve("www", 100);
     assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_SERVFAIL);
     assert_true(forward_is_idle(u.forward));
 }
@@ -69,9 +67,11 @@ static void wait_for_a_template_ends_with_the_timeout(void **state)
 static void cancelled_chase_leaves_no_timer(void **state)
 {
     setup(1);
-    u.servers[0].is_alias = u.is_local_unbuilt = true;
-    resolve("www", 100);
+    u.is_partial = true;
+    u.servers[0].delay_ms = 200;
+    resolve(REVERSE, 100);
     forward_cancel(u.forward, 0);
+    upstreams_run(&u, 60000);
     assert_true(forward_next_ms(u.forward) == UINT64_MAX && u.n_responses == 0);
 }
 
@@ -150,7 +150,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(late_reverse_response_serves_the_next_client),
         TEST(reverse_name_is_answered_during_overload),
-        TEST(wait_for_a_template_ends_with_the_timeout),
+        TEST(missing_local_response_fails_at_once),
         TEST(cancelled_chase_leaves_no_timer),
         TEST(ordered_upstreams_fail_over_and_back),
         TEST(response_of_a_spare_is_cached_briefly),

@@ -388,7 +388,7 @@ static void concurrent_change_sets_tc(void **state)
     upstreams_expect(&u, "0 a\n5 a\n25 web.service.local NOERROR truncated\n");
     set_nxdomain(&u.servers[0]);
     set_nxdomain(&u.servers[1]);
-    u.is_local_unbuilt = true; /* An instance has just registered locally; its response is not built yet. */
+    u.has_no_local_response = true; /* An instance has just registered locally; its response is not built yet. */
     send_query("new.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "105 b\n125 a\n145 own\n145 new.service.local NOERROR truncated\n");

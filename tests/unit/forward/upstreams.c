@@ -84,7 +84,7 @@ static size_t on_local_answer(void *arg, struct forward_local *q)
     record_event(arg, "own", "");
     assert_true(u->may_recurse || (wire_get16(q->packet + 2) & DNS_RD) == 0);
     wire_put16(q->packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->local_rcode));
-    return u->is_local_unbuilt ? 0 : q->len;
+    return u->has_no_local_response ? 0 : q->len;
 }
 
 static enum forward_place on_locate(void *arg, const uint8_t *name, size_t len)

@@ -61,7 +61,7 @@ struct upstreams {
     char qnames[64][32];                  /* Query names of the first 64 waiter slots. */
     bool is_quiet;                        /* Disables the event log. */
     uint16_t local_rcode;                 /* RCODE of the local response during failover. */
-    bool is_local_unbuilt;                /* Simulates a local response that is not built yet. */
+    bool has_no_local_response;           /* Simulates a name that a reload has just made remote. */
     bool may_recurse, is_partial;         /* Copied to subsequent requests. */
     const char *local_name;               /* The only local name, in wire format, or NULL. */
     struct cookie_client client;          /* Cookie secrets and client address for subsequent queries. */

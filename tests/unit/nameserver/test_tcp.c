@@ -84,19 +84,12 @@ static void send_query(struct fixture *f, const char *name)
     assert_int_equal(send(f->client, frame, 2 + len, 0), 2 + len);
 }
 
-/* Runs the event loop until `n` queries have been deferred. Returns the server side of the connection. */
-static struct tcp_conn *wait_deferred(struct fixture *f, uint64_t n)
+/* Runs the event loop until the client is connected. Returns the server side of the connection. */
+static struct tcp_conn *wait_connected(struct fixture *f)
 {
-    while (counter_get(&f->counters.tcp_deferred) < n)
+    while (f->counters.tcp_open == 0)
         ev_run(f->loop, EVRUN_ONCE);
     return CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
-}
-
-/* Acts as the control thread: builds the requested names and resumes the deferred queries. */
-static void build(struct fixture *f)
-{
-    assert_int_equal(dns_fixture_flush(&f->dns), 0);
-    tcp_resume(f->tcp);
 }
 
 /* Reads exactly `len` bytes. Returns false if the server has closed the connection. */
@@ -130,37 +123,27 @@ static void assert_found(struct fixture *f)
     assert_int_equal(test_header_parse(f->response).an, 1);
 }
 
-/* Draining a backlog of forwarded responses retries the deferred query before its name is built. The query must be
- * deferred again instead of getting NXDOMAIN. */
-static void early_retry_is_deferred_again(void **state)
+static void query_follows_backlog_of_forwarded_responses(void **state)
 {
     static uint8_t large[LARGE];
     struct fixture *f = *state;
     size_t n = 0;
+    struct tcp_conn *c = wait_connected(f);
     send_query(f, "a.web.service.local");
-    struct tcp_conn *c = wait_deferred(f, 1);
     for (; c->out == NULL; n++)
         c->forward_client.on_response(&c->forward_client, large, sizeof(large));
     while (n-- > 0)
         assert_int_equal(receive(f), sizeof(large));
-    assert_int_equal(counter_get(&f->counters.tcp_deferred), 2);
-    build(f);
     assert_found(f);
 }
 
-/* During a graceful upgrade, a connection closes after its next queries, including deferred ones, are answered. */
-static void connection_closes_after_deferred_queries(void **state)
+/* During a graceful upgrade, a connection closes after its next queries are answered. */
+static void draining_connection_closes_after_its_queries(void **state)
 {
     struct fixture *f = *state;
-    uint8_t forwarded[100] = {0};
+    wait_connected(f);
     f->tcp->is_draining = true;
-    send_query(f, "nobody.service.local");
     send_query(f, "a.web.service.local");
-    struct tcp_conn *c = wait_deferred(f, 1);
-    c->forward_client.on_response(&c->forward_client, forwarded, sizeof(forwarded));
-    assert_true(receive(f) > 0);
-    assert_int_equal(receive(f), sizeof(forwarded));
-    build(f);
     assert_found(f);
     assert_int_equal(receive(f), 0);
 }
@@ -173,9 +156,7 @@ static void slow_reader_uses_bounded_memory(void **state)
     wire_put16(frames, (uint16_t)(len - 2));
     for (size_t i = 1; i < 100; i++)
         memcpy(frames + i * len, frames, len);
-    while (f->counters.tcp_open == 0)
-        ev_run(f->loop, EVRUN_ONCE);
-    const struct tcp_conn *c = CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
+    const struct tcp_conn *c = wait_connected(f);
     size_t sent = 0;
     for (ssize_t n = 1; n > 0 || c->out == NULL; sent += n > 0 ? (size_t)n : 0) {
         ev_run(f->loop, EVRUN_NOWAIT);
@@ -191,8 +172,8 @@ static void slow_reader_uses_bounded_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(early_retry_is_deferred_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(connection_closes_after_deferred_queries, setup, teardown),
+        cmocka_unit_test_setup_teardown(query_follows_backlog_of_forwarded_responses, setup, teardown),
+        cmocka_unit_test_setup_teardown(draining_connection_closes_after_its_queries, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_reader_uses_bounded_memory, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,6 @@
 unit_tests += \
-	tests/unit/publish/test_lazy \
+	tests/unit/publish/test_cache \
+	tests/unit/publish/test_large \
 	tests/unit/publish/test_publish \
 	tests/unit/publish/test_regions \
 	tests/unit/publish/test_reload \
@@ -7,8 +8,10 @@ unit_tests += \
 	tests/unit/publish/test_spillover \
 	tests/unit/publish/test_threads
 
-tests_unit_publish_test_lazy_SOURCES = tests/unit/publish/test_lazy.c $(heap) $(dns_fixture)
-tests_unit_publish_test_lazy_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_cache_SOURCES = tests/unit/publish/test_cache.c $(heap) $(dns_fixture)
+tests_unit_publish_test_cache_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_large_SOURCES = tests/unit/publish/test_large.c $(heap) $(dns_fixture)
+tests_unit_publish_test_large_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(dns_fixture)
 tests_unit_publish_test_publish_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_regions_SOURCES = tests/unit/publish/test_regions.c $(heap) $(dns_fixture)

@@ -31,6 +31,7 @@ static unsigned rcode(const char *name, uint16_t type)
 
 static unsigned answer_count(const char *name, uint16_t type)
 {
+    dns_fixture_lookup(&f, name, type); /* The second query caches the template, which must not become outdated. */
     dns_fixture_lookup(&f, name, type);
     return test_header_parse(f.packet).an;
 }
@@ -95,7 +96,7 @@ static void test_late_renewal_raises_the_ttl_again(void **state)
     dns_fixture_renew(&f, "web", "a");
     dns_fixture_flush(&f);
     assert_int_equal(ttl("a.web.service.local", DNS_A), 5); /* The instance's own name is updated immediately. */
-    dns_fixture_advance(&f, 150); /* Wait for the next periodic check of the service's leases. */
+    dns_fixture_advance(&f, 150); /* Wait until the worker looks at the service's leases again. */
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
     dns_fixture_fini(&f);
 }
@@ -107,10 +108,8 @@ static void test_next_ms_reports_next_deadline(void **state)
     add("web", "a", "10.0.0.1", 30000);
     assert_true(publish_next_ms(f.publisher) <= f.now_ms);
     dns_fixture_flush(&f);
-    assert_true(publish_next_ms(f.publisher) == UINT64_MAX); /* No timer is needed while no name is cached. */
     answer_count("web.service.local", DNS_A);
-    uint64_t next = publish_next_ms(f.publisher);
-    assert_true(next > f.now_ms && next <= f.now_ms + 25000);
+    assert_true(publish_next_ms(f.publisher) == UINT64_MAX); /* The workers track the TTLs themselves. */
     dns_fixture_fini(&f);
 }
 
@@ -244,7 +243,7 @@ static void register_many(unsigned n)
     }
 }
 
-/* Flushes and returns the work done, counted as names built plus instances examined. */
+/* Flushes and returns the work done, counted as names published. */
 static uint64_t flush_visits(void)
 {
     uint64_t before = publish_visits(f.publisher);
@@ -252,7 +251,7 @@ static uint64_t flush_visits(void)
     return publish_visits(f.publisher) - before;
 }
 
-static void test_only_affected_names_are_rebuilt(void **state)
+static void test_only_affected_names_are_published(void **state)
 {
     enum { N = 1000 };
     setup();
@@ -260,79 +259,41 @@ static void test_only_affected_names_are_rebuilt(void **state)
     /* One visit for each unique tag, each unique port, the 100 shared tags and the service. */
     assert_int_equal(flush_visits(), 2 * N + 100 + 1);
     assert_int_equal(flush_visits(), 0);
-    dns_fixture_add(&f, "web", &(struct test_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
-    /* Only the removed port and this instance's unique tag are visited, because no name is cached. */
-    assert_int_equal(flush_visits(), 2);
     assert_int_equal(answer_count("web.service.local", DNS_A), 8);
-    assert_int_equal(answer_count("rare7.web.service.local", DNS_A), 8);
-    for (unsigned i = 0; i < 3; i++) {
-        char id[16], unique[16];
-        snprintf(id, sizeof(id), "n%u", 100 * i + 7);
-        snprintf(unique, sizeof(unique), "own%u", 100 * i + 7);
-        dns_fixture_add(&f, "web", &(struct test_instance){.id = id, .address = "10.1.1.1", .tags = {unique, "rare7"}});
-        /* The flush visits the instance's name, unique tag and removed port, the 10 instances of rare7, and all
-         * instances of the service. */
-        uint64_t visits = flush_visits();
-        assert_true(visits >= N + N / 100 && visits <= N + N / 100 + 10);
-    }
+    assert_int_equal(answer_count("rare1.web.service.local", DNS_A), 8);
+    dns_fixture_add(&f, "web", &(struct test_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
+    assert_int_equal(flush_visits(), 4); /* The service, both tags and the removed port. */
     dns_fixture_remove(&f, "web", "n500");
-    assert_true(flush_visits() <= N + N / 100 + 10);
+    assert_int_equal(flush_visits(), 4);
     assert_int_equal(rcode("own500.web.service.local", DNS_A), DNS_NXDOMAIN);
     assert_int_equal(answer_count("own501.web.service.local", DNS_A), 1);
     dns_fixture_fini(&f);
 }
 
-static void drain(unsigned i, bool can_wait)
+/* Every change to a large service is visible after the next flush, whether or not a client waits for it. */
+static void test_large_service_is_current_after_each_flush(void **state)
 {
-    char id[16];
-    snprintf(id, sizeof(id), "n%u", i);
-    f.can_defer = can_wait;
-    dns_fixture_drain(&f, "web", id, false);
-    f.can_defer = false;
-}
-
-/* Rebuilds of a large response are throttled, unless a client is waiting for the change to be acknowledged. */
-static void test_large_rebuilds_are_throttled(void **state)
-{
-    enum { N = 5000, THROTTLE_MS = 6 };
+    enum { N = 5000 };
     setup();
     register_many(N);
     assert_int_equal(dns_fixture_flush(&f), 0);
     assert_int_equal(answer_count("web.service.local", DNS_A), 8);
-    for (unsigned i = 0; i < N - 3; i++)
-        drain(i, true);
-    assert_true(flush_visits() < N);
-    assert_int_equal(answer_count("web.service.local", DNS_A), 8);
-    assert_int_equal(publish_next_ms(f.publisher), f.now_ms + THROTTLE_MS);
-    f.now_ms += THROTTLE_MS - 1;
-    assert_int_equal(flush_visits(), 0);
-    f.now_ms++;
-    assert_true(flush_visits() > N);
-    assert_int_equal(answer_count("web.service.local", DNS_A), 3);
-    drain(N - 3, true);
-    assert_int_equal(flush_visits(), 0);
-    drain(N - 2, false);
-    assert_true(flush_visits() > N);
-    assert_int_equal(answer_count("web.service.local", DNS_A), 1);
-    assert_int_equal(flush_visits(), 0);
-    f.now_ms += THROTTLE_MS;
-    assert_int_equal(flush_visits(), 0);
-    assert_true(publish_next_ms(f.publisher) > f.now_ms);
-    for (unsigned i = 0; i < N; i++) { /* Remove the whole service while its rebuild is throttled. */
+    for (unsigned i = 0; i < N; i++) {
         char id[16];
-        snprintf(id, sizeof(id), "n%u", i);
-        f.can_defer = true;
-        dns_fixture_remove(&f, "web", id);
+        snprintf(id, sizeof(id), "n%u", i * 7 % N);
+        dns_fixture_drain(&f, "web", id, false);
+        if (i % 500 != 0 && i < N - 10)
+            continue;
+        assert_int_equal(dns_fixture_flush(&f), 0);
+        assert_int_equal(answer_count("web.service.local", DNS_A), N - 1 - i < 8 ? N - 1 - i : 8);
     }
-    assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_int_equal(rcode("web.service.local", DNS_A), DNS_NXDOMAIN);
     dns_fixture_fini(&f);
 }
 
-/* Renewing a nearly expired lease updates only the names that include the instance, not the service's other names. */
-static void test_late_renewal_updates_only_its_names(void **state)
+/* A renewal publishes nothing, however late it is. The workers read the new deadline within 100 ms. */
+static void test_late_renewal_publishes_nothing(void **state)
 {
-    enum { N = 1000 };
+    enum { N = 500 };
     setup();
     register_many(N);
     dns_fixture_flush(&f);
@@ -344,16 +305,33 @@ static void test_late_renewal_updates_only_its_names(void **state)
             dns_fixture_renew(&f, "web", id);
     }
     dns_fixture_advance(&f, 9000); /* The original expiry time approaches; only n7 has not been renewed. */
-    dns_fixture_flush(&f);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 1);
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
     assert_int_equal(ttl("own8.web.service.local", DNS_A), 5);
     dns_fixture_renew(&f, "web", "n7");
-    uint64_t visits = flush_visits();
-    assert_true(visits >= N && visits <= N + N / 100 + 2);
+    assert_int_equal(flush_visits(), 0);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 5);
     assert_int_equal(ttl("rare7.web.service.local", DNS_A), 5);
+    dns_fixture_advance(&f, 100);
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
+    dns_fixture_fini(&f);
+}
+
+/* A cached template must not outlast a lease that became shorter. */
+static void test_shortened_lease_lowers_ttl_at_once(void **state)
+{
+    static const char *const names[] = {"web.service.local", "blue.web.service.local", "a.web.service.local"};
+    setup();
+    dns_fixture_add(&f, "web",
+                    &(struct test_instance){.id = "a", .address = "10.0.0.1", .tags = {"blue"}, .lease_ms = 60000});
+    for (unsigned ttl_s = 5; ttl_s >= 3; ttl_s -= 2) {
+        dns_fixture_flush(&f);
+        for (unsigned k = 0; k < 3; k++)
+            assert_int_equal(ttl(names[k], DNS_A), ttl_s);
+        assert_int_equal(ttl("1.0.0.10.in-addr.arpa", DNS_PTR), ttl_s);
+        assert_int_equal(registry_shorten(f.registry, "web", "a", 3000, f.now_ms, &f.effects), 0);
+        dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
+    }
     dns_fixture_fini(&f);
 }
 
@@ -432,10 +410,12 @@ static void expect_everything(unsigned round)
 /* Fails each allocation of a flush in turn. The next flush must complete the work. */
 static void test_flush_survives_allocation_failure(void **state)
 {
-    setup();
-    unsigned round = 0, failures = 0;
-    for (unsigned n = 0;; n++, round++) {
-        change_everything(round);
+    unsigned failures = 0;
+    for (unsigned n = 0;; n++) {
+        setup();
+        change_everything(1);
+        assert_int_equal(dns_fixture_flush(&f), 0);
+        change_everything(2);
         heap_fail_at(n);
         int rc = dns_fixture_flush(&f);
         if (!heap_reset()) {
@@ -443,15 +423,14 @@ static void test_flush_survives_allocation_failure(void **state)
             break;
         }
         failures++;
-        if (rc != 0) {
-            assert_int_equal(rc, ERR_NOMEM);
-            assert_true(publish_next_ms(f.publisher) <= f.now_ms + 1000);
-            rcode("web.service.local", DNS_A); /* The response may be outdated, but querying must be safe. */
-        }
+        assert_int_equal(rc, ERR_NOMEM);
+        assert_true(publish_next_ms(f.publisher) <= f.now_ms + 1000);
+        rcode("web.service.local", DNS_A); /* The response may be outdated, but querying must be safe. */
         assert_int_equal(dns_fixture_flush(&f), 0);
-        expect_everything(round);
+        expect_everything(2);
+        dns_fixture_fini(&f);
     }
-    expect_everything(round);
+    expect_everything(2);
     assert_true(failures > 5);
     dns_fixture_fini(&f);
 }
@@ -498,12 +477,14 @@ static void test_reload_survives_allocation_failure(void **state)
     dns_fixture_fini(&f);
 }
 
-static void test_queries_allocate_nothing(void **state)
+static void test_cached_queries_allocate_nothing(void **state)
 {
     setup();
     change_everything(0);
+    add("db", "one", "10.0.1.1", 60000); /* A lease that limits the TTL is read again for each query. */
     dns_fixture_flush(&f);
-    expect_everything(0); /* Warm up, so that all names are cached. */
+    for (int i = 0; i < 2; i++) /* Warm up, so that all names are cached. */
+        expect_everything(0);
     unsigned long before = heap_calls();
     expect_everything(0);
     rcode("nowhere.service.local", DNS_A);
@@ -525,14 +506,15 @@ int main(void)
         cmocka_unit_test(test_reload_changes_domains_and_zones),
         cmocka_unit_test(test_reserved_name_hides_service),
         cmocka_unit_test(test_thousand_instances_over_tcp),
-        cmocka_unit_test(test_only_affected_names_are_rebuilt),
-        cmocka_unit_test(test_large_rebuilds_are_throttled),
-        cmocka_unit_test(test_late_renewal_updates_only_its_names),
+        cmocka_unit_test(test_only_affected_names_are_published),
+        cmocka_unit_test(test_large_service_is_current_after_each_flush),
+        cmocka_unit_test(test_late_renewal_publishes_nothing),
+        cmocka_unit_test(test_shortened_lease_lowers_ttl_at_once),
         cmocka_unit_test(test_records_keep_registration_order),
         cmocka_unit_test(test_flush_survives_allocation_failure),
         cmocka_unit_test(test_effects_survive_allocation_failure),
         cmocka_unit_test(test_reload_survives_allocation_failure),
-        cmocka_unit_test(test_queries_allocate_nothing),
+        cmocka_unit_test(test_cached_queries_allocate_nothing),
     };
     return cmocka_run_group_tests_name("publish", tests, NULL, NULL);
 }

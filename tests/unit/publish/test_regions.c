@@ -202,6 +202,7 @@ static struct query_result send_query(const struct test_query *q)
     query.type = q->type != 0 ? q->type : DNS_A;
     query.name = q->name != NULL ? q->name : "web.service.local";
     query.udp_size = 1232;
+    assert_int_equal(dns_fixture_flush(&f), 0);
     a.len = dns_fixture_query(&f, &query);
     a.n = test_header_parse(f.packet).an;
     read_addresses(&a);
@@ -274,51 +275,6 @@ static void test_rotation_by_region(void **state)
     dns_fixture_fini(&f);
 }
 
-/* Queries `name` once from `client`. Returns true on a cache hit. */
-static bool is_built(const char *name, const char *client)
-{
-    uint8_t from[4];
-    struct answer_request rq = {.now_ms = f.now_ms + DNS_FIXTURE_LAG_MS};
-    struct answer_item item = {.packet = f.packet, .cap = DNS_UDP_MAX, .client = {.address = from, .len = 4}};
-    inet_pton(AF_INET, client, from);
-    item.len = test_query_encode(f.packet, &(struct test_query){.name = name, .type = DNS_A});
-    answer_batch(answer_db_reader(f.answer_db, 0), &rq, &item, 1);
-    return item.deferred_len == 0;
-}
-
-/* A regional response is cached only while that region's clients query it, and only for names that vary by region. */
-static void test_regional_responses_are_built_on_demand(void **state)
-{
-    setup();
-    dns_fixture_add(&f, "plain", &(struct test_instance){.id = "a", .address = "172.16.0.1"});
-    query_from(clients[1]);
-    assert_true(is_built("web.service.local", clients[1]));
-    assert_true(is_built("web.service.local", "172.16.0.1"));
-    assert_false(is_built("web.service.local", clients[2]));
-    assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_true(is_built("web.service.local", clients[2]));
-    for (int i = 0; i < 5; i++) {
-        dns_fixture_advance(&f, 30000);
-        assert_true(is_built("web.service.local", clients[1]));
-    }
-    assert_false(is_built("web.service.local", clients[2]));
-    send_query(&(struct test_query){.name = "plain.service.local", .from = clients[0]});
-    assert_true(is_built("plain.service.local", clients[1]));
-    dns_fixture_fini(&f);
-}
-
-/* A region that queried a name keeps its response at the next eviction sweep, even if the name was rebuilt since. */
-static void test_rebuild_keeps_regional_usage(void **state)
-{
-    setup();
-    query_from(clients[1]);
-    add("new", "192.168.1.9", "eu");
-    assert_int_equal(dns_fixture_flush(&f), 0);
-    dns_fixture_advance(&f, 61000);
-    assert_true(is_built("web.service.local", clients[1]));
-    dns_fixture_fini(&f);
-}
-
 /* Sends 6,400 queries from region `from` and counts how many are directed to each region. */
 static void count_regions(int from, unsigned counts[3])
 {
@@ -357,12 +313,10 @@ static void test_spillover(void **state)
     dns_fixture_fini(&f);
 }
 
-/* Advances time by `minutes`, querying from EU once a minute to keep the names cached. */
+/* Advances time by `minutes`. No query is needed for the server to learn the normal capacity. */
 static void run_minutes(int minutes)
 {
     for (; minutes > 0; minutes--) {
-        query_from(clients[1]);
-        send_query(&(struct test_query){.name = "blue.web.service.local", .from = clients[1]});
         dns_fixture_advance(&f, 60000);
         assert_int_equal(dns_fixture_flush(&f), 0);
     }
@@ -426,22 +380,6 @@ static void test_routine_restarts_cause_no_spillover(void **state)
     dns_fixture_remove(&f, "web", "eu1");
     assert_int_equal(dns_fixture_flush(&f), 0);
     assert_int_equal(count_local("web.service.local"), 6400);
-    dns_fixture_fini(&f);
-}
-
-/* A build request counts as a use, so the flush that serves it must not evict the name. */
-static void test_build_request_prevents_eviction(void **state)
-{
-    struct dns_fixture_options o = three_regions();
-    dns_fixture_init(&f, &o);
-    dns_fixture_add(
-        &f, "nat",
-        &(struct test_instance){.id = "a", .address = "192.168.0.9", .region_addresses = {{"us", "198.51.100.9"}}});
-    assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_int_equal(send_query(&(struct test_query){.name = "a.nat.service.local", .from = clients[1]}).n, 1);
-    dns_fixture_advance(&f, 60000); /* The eviction sweep clears the name's "recently used" flag. */
-    f.now_ms += 60000;
-    assert_int_equal(send_query(&(struct test_query){.name = "a.nat.service.local", .from = clients[2]}).n, 1);
     dns_fixture_fini(&f);
 }
 
@@ -521,8 +459,8 @@ static void test_region_addresses_during_spillover(void **state)
     dns_fixture_fini(&f);
 }
 
-/* The cost of a change is linear in the number of regions: there is no response template per pair of regions. */
-static void test_cost_is_linear_in_regions(void **state)
+/* A change allocates the same few objects however many regions have clients. */
+static void test_cost_is_independent_of_regions(void **state)
 {
     enum { N = CONFIG_REGIONS_MAX };
     static struct config_region many[N];
@@ -548,7 +486,7 @@ static void test_cost_is_linear_in_regions(void **state)
     unsigned long calls = heap_calls();
     dns_fixture_report(&f, "web", many[N - 1].name, CHECK_CRITICAL);
     assert_int_equal(dns_fixture_flush(&f), 0);
-    assert_in_range(heap_calls() - calls, N, 12 * N);
+    assert_in_range(heap_calls() - calls, 1, 12);
     dns_fixture_fini(&f);
 }
 
@@ -711,7 +649,6 @@ static void test_build_survives_allocation_failure(void **state)
         setup();
         query_from(clients[0]);
         dns_fixture_report(&f, "web", "eu1", CHECK_CRITICAL);
-        assert_false(is_built("web.service.local", clients[1]));
         heap_fail_at(n);
         int rc = dns_fixture_flush(&f);
         bool has_failed = heap_reset();
@@ -726,7 +663,7 @@ static void test_build_survives_allocation_failure(void **state)
         if (!has_failed)
             break;
     }
-    assert_true(failures > 10);
+    assert_true(failures >= 2);
 }
 
 int main(void)
@@ -735,17 +672,14 @@ int main(void)
         cmocka_unit_test(test_longest_prefix_match),
         cmocka_unit_test(test_clients_get_local_instances),
         cmocka_unit_test(test_rotation_by_region),
-        cmocka_unit_test(test_regional_responses_are_built_on_demand),
-        cmocka_unit_test(test_rebuild_keeps_regional_usage),
         cmocka_unit_test(test_spillover),
         cmocka_unit_test(test_expired_instances_cause_spillover),
         cmocka_unit_test(test_routine_restarts_cause_no_spillover),
-        cmocka_unit_test(test_build_request_prevents_eviction),
         cmocka_unit_test(test_address_family_fallback),
         cmocka_unit_test(test_instance_without_region),
         cmocka_unit_test(test_addresses_for_a_region),
         cmocka_unit_test(test_region_addresses_during_spillover),
-        cmocka_unit_test(test_cost_is_linear_in_regions),
+        cmocka_unit_test(test_cost_is_independent_of_regions),
         cmocka_unit_test(test_pick_follows_regions),
         cmocka_unit_test(test_region_of_a_registration),
         cmocka_unit_test(test_own_region_and_reload),

@@ -1,5 +1,5 @@
-/* Tests the effect and cost of a reload: nothing is rebuilt if the DNS data is unchanged, and everything is rebuilt
- * otherwise. */
+/* Tests the effect and cost of a reload: nothing is rebuilt if the DNS data is unchanged, and registered names are
+ * rebuilt only if the domains change. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "answer/db/template.h"
+#include "answer/db/snapshot.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
@@ -43,8 +43,7 @@ static const char *service_name(unsigned n, const char *domain)
     return text;
 }
 
-/* Registers `n` services with two instances each and queries the first N_CACHED. Rebuilding costs three visits for a
- * cached service and one for an uncached service. */
+/* Registers `n` services with two instances each and queries the first N_CACHED.  */
 static void add_services(unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -90,8 +89,8 @@ static void test_unchanged_config_rebuilds_nothing(void **state)
     unsigned last[N_CACHED];
     for (unsigned i = 0; i < N_CACHED; i++)
         last[i] = first_address(service_name(i, ".service.local"));
-    struct publish_counts before, after;
-    publish_counts(f.publisher, &before);
+    const struct answer_counters *counters = answer_reader_counters(answer_db_reader(f.answer_db, 0));
+    uint64_t misses = counters->cache_misses;
     size_t retired = answer_db_retired(f.answer_db);
     struct dns_fixture_options o = options;
     assert_int_equal(reload_visits(&o), 0);
@@ -100,8 +99,7 @@ static void test_unchanged_config_rebuilds_nothing(void **state)
     assert_true(answer_db_retired(f.answer_db) == retired);
     for (unsigned i = 0; i < N_CACHED; i++) /* The rotation continues where it left off. */
         assert_int_equal(first_address(service_name(i, ".service.local")), 3 - last[i]);
-    publish_counts(f.publisher, &after);
-    assert_true(after.build_requests == before.build_requests && after.cached == N_CACHED);
+    assert_int_equal(counters->cache_misses, misses);
     dns_fixture_fini(&f);
 }
 
@@ -145,21 +143,21 @@ static void domain_of(struct publish_domain *d, const char *name, const struct z
     d->zone = z;
 }
 
-static uint64_t configure_visits(const struct publish_options *o)
+static bool replaces_snapshot(const struct publish_options *o)
 {
-    uint64_t before = publish_visits(f.publisher);
+    uint64_t before = f.answer_db->snapshot->stamp;
     assert_int_equal(publish_configure(f.publisher, o, f.now_ms), 0);
-    return publish_visits(f.publisher) - before;
+    return f.answer_db->snapshot->stamp != before;
 }
 
-/* Switches from `base` to `other` and back. Each switch must rebuild the names; reapplying the same options must
+/* Switches from `base` to `other` and back. Each switch must replace the snapshot; reapplying the same options must
  * not. */
 static void expect_new_snapshot(const struct publish_options *base, const struct publish_options *other)
 {
-    assert_true(configure_visits(other) >= N_CACHED);
-    assert_int_equal(configure_visits(other), 0);
-    assert_true(configure_visits(base) >= N_CACHED);
-    assert_int_equal(configure_visits(base), 0);
+    assert_true(replaces_snapshot(other));
+    assert_false(replaces_snapshot(other));
+    assert_true(replaces_snapshot(base));
+    assert_false(replaces_snapshot(base));
 }
 
 static void test_changed_options_rebuild_snapshot(void **state)
@@ -178,7 +176,7 @@ static void test_changed_options_rebuild_snapshot(void **state)
                                          .ns_v4 = ns_v4,
                                          .n_ns_v4 = 1,
                                          .answer = {.version = "rollcall 0", .server_id = "node1"}};
-    assert_true(configure_visits(&base) >= N_CACHED);
+    assert_true(replaces_snapshot(&base));
     struct publish_options o[9];
     for (unsigned i = 0; i < 9; i++)
         o[i] = base;
@@ -197,9 +195,9 @@ static void test_changed_options_rebuild_snapshot(void **state)
         expect_new_snapshot(&base, &o[i]);
     struct publish_options floor = base;
     floor.ttl_min_s = 0; /* 0 is treated as 1, so nothing changes. */
-    assert_int_equal(configure_visits(&floor), 0);
+    assert_false(replaces_snapshot(&floor));
     struct publish_domain swapped[2] = {two[1], two[0]};
-    assert_true(configure_visits(&o[8]) >= N_CACHED);
+    assert_true(replaces_snapshot(&o[8]));
     o[0] = o[8];
     o[0].domains = swapped;
     expect_new_snapshot(&o[8], &o[0]);
@@ -226,7 +224,7 @@ static void test_changed_zone_rebuilds_snapshot(void **state)
     domain_of(&domain, "service.local", base_zone);
     const struct publish_options base = {
         .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
-    assert_true(configure_visits(&base) >= N_CACHED);
+    assert_true(replaces_snapshot(&base));
     for (unsigned i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
         struct zone *z = zone_of(others[i]);
         domain_of(&other_domain, "service.local", z);
@@ -251,13 +249,13 @@ static void test_new_snapshot_keeps_rotation(void **state)
         last[i] = first_address(service_name(i, ".service.local"));
     struct dns_fixture_options o = options;
     o.zones[0] = "s7 A 192.0.2.7\n";
-    assert_true(reload_visits(&o) >= N_SERVICES / 100);
+    assert_int_equal(reload_visits(&o), 1); /* Only the shadowed service is published again. */
     for (unsigned i = 0; i < N_CACHED; i++)
         if (i != 7)
             assert_int_equal(first_address(service_name(i, ".service.local")), 3 - last[i]);
     assert_int_equal(first_address("s7.service.local"), 7);
     assert_int_equal(send_query("www.service.local", DNS_A, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
-    assert_true(reload_visits(&options) >= N_SERVICES / 100);
+    assert_int_equal(reload_visits(&options), 1);
     for (unsigned i = 0; i < N_CACHED; i++)
         if (i != 7)
             assert_int_equal(first_address(service_name(i, ".service.local")), last[i]);
@@ -267,7 +265,7 @@ static void test_new_snapshot_keeps_rotation(void **state)
 
 /* ── policies ── */
 
-static void test_policy_change_rebuilds_cached_names(void **state)
+static void test_policy_change_publishes_affected_names(void **state)
 {
     setup();
     add_services(N_SERVICES);
@@ -277,14 +275,14 @@ static void test_policy_change_rebuilds_cached_names(void **state)
     other.ttl_s = 40;
     dns_fixture_policy(&f, &other, NULL, 0);
     uint64_t before = publish_visits(f.publisher);
-    /* The reload itself rebuilds the cached names, without a flush. */
+    /* The reload itself publishes the names, without a flush. */
     assert_int_equal(dns_fixture_configure(&f, &options), 0);
-    assert_int_equal(publish_visits(f.publisher) - before, N_CACHED * 3);
+    assert_int_equal(publish_visits(f.publisher) - before, N_SERVICES);
     assert_int_equal(ttl("s3.service.local"), 40);
     assert_int_equal(ttl("s99.service.local"), 40);
     struct service_section section = {.name = "s5", .policy = policy};
     dns_fixture_policy(&f, &other, &section, 1);
-    assert_int_equal(reload_visits(&options), 3);
+    assert_int_equal(reload_visits(&options), 1);
     assert_int_equal(ttl("s5.service.local"), 5);
     dns_fixture_fini(&f);
 }
@@ -301,10 +299,10 @@ static void test_on_empty_change_updates_uncached_names(void **state)
     struct service_policy other = policy;
     other.on_empty = ON_EMPTY_NXDOMAIN;
     dns_fixture_policy(&f, &other, NULL, 0);
-    assert_int_equal(reload_visits(&options), N_CACHED * 3 + 2);
+    assert_int_equal(reload_visits(&options), N_CACHED + 1);
     assert_int_equal(send_query(uncached, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
     dns_fixture_policy(&f, &policy, NULL, 0);
-    assert_int_equal(reload_visits(&options), N_CACHED * 3 + 1);
+    assert_int_equal(reload_visits(&options), N_CACHED + 1);
     assert_int_equal(send_query(uncached, DNS_SRV, DNS_IN).flags & DNS_RCODE_MASK, DNS_NOERROR);
     dns_fixture_fini(&f);
 }
@@ -365,7 +363,7 @@ int main(void)
         cmocka_unit_test(test_changed_options_rebuild_snapshot),
         cmocka_unit_test(test_changed_zone_rebuilds_snapshot),
         cmocka_unit_test(test_new_snapshot_keeps_rotation),
-        cmocka_unit_test(test_policy_change_rebuilds_cached_names),
+        cmocka_unit_test(test_policy_change_publishes_affected_names),
         cmocka_unit_test(test_on_empty_change_updates_uncached_names),
         cmocka_unit_test(test_failed_reload_keeps_old_config),
         cmocka_unit_test(test_failed_rebuild_is_left_to_next_flush),

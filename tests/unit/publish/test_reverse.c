@@ -8,7 +8,7 @@
 #include <cmocka.h>
 #include <ldns/ldns.h>
 
-#include "answer/db/addr_index.h"
+#include "answer/db/member_index.h"
 #include "base/rng.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
@@ -16,74 +16,74 @@
 
 static struct dns_fixture f;
 
-/* ── address index ── */
+/* ── member index ── */
 
 #define HASHES    6
 #define INSTANCES 40
 
-static const struct instance *instance_at(size_t k) /* A fake pointer that is never dereferenced. */
+#define MEMBERS_MAX 200000
+
+/* Two versions of each member, with the same order. The index requires the alignment of malloc. */
+static struct member *member_at(size_t k, unsigned version)
 {
-    return (const void *)(uintptr_t)((k + 1) * 16);
+    static _Alignas(16) uint8_t memory[MEMBERS_MAX][2][48];
+    struct member *m = (void *)memory[k][version];
+    m->order = k;
+    m->priority = version;
+    return m;
 }
 
-struct seen {
-    bool has[INSTANCES];
-    unsigned n;
-};
-
-static bool mark_seen(void *arg, struct instance *i)
+static bool mark_seen(void *arg, const struct member *m)
 {
-    struct seen *s = arg;
-    size_t k = (uintptr_t)i / 16 - 1;
-    assert_false(s->has[k]);
-    s->has[k] = true;
-    s->n++;
+    uint8_t *seen = arg;
+    assert_int_equal(seen[m->order], 0);
+    seen[m->order] = (uint8_t)(1 + m->priority);
     return true;
 }
 
-/* Randomly adds and removes many instances at a few addresses, with occasional allocation failures. */
+/* Randomly adds, replaces and removes many members with a few hashes, with occasional allocation failures. */
 static void test_index_matches_model(void **state)
 {
-    struct addr_index *a = calloc(1, sizeof(*a));
+    struct member_index *a = calloc(1, sizeof(*a));
     struct retire_batch batch = {0};
-    static bool is_present[HASHES][INSTANCES];
+    static uint8_t model[HASHES][INSTANCES]; /* 0 if absent, otherwise 1 plus the version. */
     struct rng rng = {.state = 3};
     for (int i = 0; i < 60000; i++) {
         bool is_growing = i / 2000 % 2 == 0;
         uint32_t h = rng_below(&rng, HASHES), k = rng_below(&rng, INSTANCES);
         uint32_t hash = h * 3 + (h % 2) * (1U << 19); /* Some hashes are close together; others are in another shard. */
-        if (rng_below(&rng, 10) < (is_growing ? 8U : 2U)) {
+        bool is_wanted = rng_below(&rng, 10) < (is_growing ? 8U : 1U);
+        uint8_t *at = &model[h][k];
+        if (*at != 0) {
+            member_index_replace(a, hash, member_at(k, *at - 1U), is_wanted ? member_at(k, 2U - *at) : NULL, &batch);
+            *at = is_wanted ? (uint8_t)(3 - *at) : 0;
+        } else if (is_wanted) {
             heap_fail_at(rng_below(&rng, 8) == 0 ? 0 : 1000);
-            int rc = addr_index_add(a, hash, instance_at(k), &batch);
+            int rc = member_index_add(a, hash, member_at(k, 0), &batch);
             assert_int_equal(rc, heap_reset() ? ERR_NOMEM : 0);
-            is_present[h][k] |= rc == 0;
-        } else {
-            addr_index_remove(a, hash, instance_at(k), &batch);
-            is_present[h][k] = false;
+            *at = rc == 0;
         }
-        struct seen seen = {0};
-        addr_index_each(a, hash, mark_seen, &seen);
-        assert_memory_equal(seen.has, is_present[h], sizeof(seen.has));
-        assert_int_equal(addr_index_has(a, hash), seen.n > 0);
-        assert_false(addr_index_has(a, hash + 1));
+        uint8_t seen[INSTANCES] = {0};
+        member_index_each(a, hash, mark_seen, seen);
+        member_index_each(a, hash + 1, mark_seen, seen);
+        assert_memory_equal(seen, model[h], sizeof(seen));
         retire_free_all(&batch);
     }
-    addr_index_fini(a);
+    member_index_fini(a);
     free(a);
 }
 
 static void test_index_is_compact(void **state)
 {
-    enum { N = 200000 };
     long before = heap_bytes(), live = heap_live();
-    struct addr_index *a = calloc(1, sizeof(*a));
+    struct member_index *a = calloc(1, sizeof(*a));
     struct retire_batch batch = {0};
-    for (uint32_t i = 0; i < N; i++)
-        assert_int_equal(addr_index_add(a, addr_index_hash(&i, sizeof(i), 7), instance_at(i), &batch), 0);
+    for (uint32_t i = 0; i < MEMBERS_MAX; i++)
+        assert_int_equal(member_index_add(a, member_index_hash(&i, sizeof(i), 7), member_at(i, 0), &batch), 0);
     retire_free_all(&batch);
-    assert_in_range(heap_bytes() - before, 8L * N, 16L * N);
-    for (uint32_t i = 0; i < N; i++)
-        addr_index_remove(a, addr_index_hash(&i, sizeof(i), 7), instance_at(i), &batch);
+    assert_in_range(heap_bytes() - before, 8L * MEMBERS_MAX, 16L * MEMBERS_MAX);
+    for (uint32_t i = 0; i < MEMBERS_MAX; i++)
+        member_index_replace(a, member_index_hash(&i, sizeof(i), 7), member_at(i, 0), NULL, &batch);
     retire_free_all(&batch);
     free(a);
     assert_int_equal(heap_live(), live);
@@ -114,6 +114,8 @@ static const char *format_response(size_t len)
 
 static const char *query_ptr(const char *name)
 {
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    dns_fixture_lookup(&f, name, DNS_PTR); /* The second query caches the template, which must not become outdated. */
     return format_response(dns_fixture_lookup(&f, name, DNS_PTR));
 }
 
@@ -186,6 +188,7 @@ static void test_responses_are_never_truncated(void **state)
         id[63] = '\0';
         add(service, id, "2001:db8::5");
     }
+    dns_fixture_flush(&f);
     size_t len = dns_fixture_query(
         &f, &(struct test_query){.name = "5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa",
                                  .type = DNS_PTR});
@@ -244,20 +247,19 @@ static void test_static_name_takes_precedence(void **state)
 
 /* ── cost ── */
 
-/* Processes one PTR query as a worker with forwarding enabled, without waiting for a lazy build. */
-static struct answer_item try_query(const char *name, uint8_t round)
+/* Processes one PTR query as a worker with forwarding enabled. */
+static struct answer_item try_query(const char *name)
 {
-    struct answer_request rq = {.now_ms = f.now_ms + DNS_FIXTURE_LAG_MS, .retries = round};
+    struct answer_request rq = {.now_ms = f.now_ms + DNS_FIXTURE_LAG_MS};
     struct answer_item item = {.packet = f.packet, .cap = DNS_UDP_MAX, .out_of_zone = OUT_OF_ZONE_FORWARDED};
     item.len = test_query_encode(f.packet, &(struct test_query){.name = name, .type = DNS_PTR});
     answer_batch(answer_db_reader(f.answer_db, 0), &rq, &item, 1);
     return item;
 }
 
-static void test_unknown_addresses_request_no_builds(void **state)
+static void test_unknown_addresses_are_forwarded(void **state)
 {
     struct rng rng = {.state = 9};
-    unsigned n_deferred = 0;
     setup();
     for (int i = 0; i < 5000; i++) {
         char address[24], id[8];
@@ -270,49 +272,21 @@ static void test_unknown_addresses_request_no_builds(void **state)
         char name[64];
         snprintf(name, sizeof(name), "%u.%u.%u.%u.in-addr.arpa", rng_below(&rng, 256), rng_below(&rng, 256),
                  rng_below(&rng, 256), 11 + rng_below(&rng, 200));
-        struct answer_item item = try_query(name, 0);
-        assert_true(item.forward_len > 0 || item.deferred_len > 0);
-        n_deferred += item.deferred_len > 0;
+        struct answer_item item = try_query(name);
+        assert_true(item.forward_len > 0 && !item.is_partial);
     }
-    assert_in_range(n_deferred, 0, 2); /* The expected number of hash collisions is 5000 * 100000 / 2^32. */
     dns_fixture_fini(&f);
 }
 
-/* The instance is removed while the query is deferred, so the retried query is forwarded. */
 static void test_removed_address_is_forwarded(void **state)
 {
     setup();
     add("web", "a", "10.0.0.5");
     dns_fixture_flush(&f);
-    assert_true(try_query(NAME, 0).deferred_len > 0);
+    assert_true(try_query(NAME).is_partial); /* The upstream's record takes precedence over the local one. */
     dns_fixture_remove(&f, "web", "a");
     dns_fixture_flush(&f);
-    assert_true(try_query(NAME, 1).forward_len > 0);
-    dns_fixture_fini(&f);
-}
-
-/* Cached PTR responses are freed once they are no longer queried. */
-static void test_idle_names_are_evicted(void **state)
-{
-    setup();
-    for (int i = 0; i < 100; i++) {
-        char address[24], id[8];
-        snprintf(address, sizeof(address), "10.0.0.%d", i);
-        snprintf(id, sizeof(id), "n%d", i);
-        add("web", id, address);
-    }
-    dns_fixture_advance(&f, 1000); /* Free retired memory before taking the baseline. */
-    long before = heap_live();
-    for (int i = 0; i < 100; i++) {
-        char name[64];
-        snprintf(name, sizeof(name), "%d.0.0.10.in-addr.arpa", i);
-        dns_fixture_lookup(&f, name, DNS_PTR);
-    }
-    assert_true(heap_live() >= before + 300); /* Each name allocates an entry, a node and a template. */
-    dns_fixture_advance(&f, 6000);
-    dns_fixture_advance(&f, 100);
-    assert_in_range(heap_live(), 0, before + 70); /* The shards of the name table remain allocated. */
-    assert_true(publish_next_ms(f.publisher) == UINT64_MAX);
+    assert_true(try_query(NAME).forward_len > 0 && !try_query(NAME).is_partial);
     dns_fixture_fini(&f);
 }
 
@@ -330,9 +304,6 @@ static void test_index_survives_allocation_failure(void **state)
         add("web", "b", "10.0.0.5,2001:db8::5");
         add("web", "a", "10.0.0.6,2001:db8::6");
         f.fail_effects_at = 0;
-        while (dns_fixture_flush(&f) != 0)
-            ;
-        assert_true(try_query(NAME, 0).deferred_len > 0);
         heap_fail_at(n);
         int rc = dns_fixture_flush(&f);
         bool has_failed = heap_reset();
@@ -355,9 +326,8 @@ int main(void)
         cmocka_unit_test(test_responses_are_never_truncated),
         cmocka_unit_test(test_ttl_follows_lease),
         cmocka_unit_test(test_static_name_takes_precedence),
-        cmocka_unit_test(test_unknown_addresses_request_no_builds),
+        cmocka_unit_test(test_unknown_addresses_are_forwarded),
         cmocka_unit_test(test_removed_address_is_forwarded),
-        cmocka_unit_test(test_idle_names_are_evicted),
         cmocka_unit_test(test_index_survives_allocation_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

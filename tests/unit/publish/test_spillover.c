@@ -35,12 +35,7 @@ static void report(unsigned from, unsigned to, enum check_status status)
     }
 }
 
-static void query_from_eu(void)
-{
-    dns_fixture_query(&f, &(struct test_query){.name = "web.service.local", .type = DNS_A, .from = "10.1.9.9"});
-}
-
-/* Registers ten instances in each of two regions and sends one query from the EU region. */
+/* Registers ten instances in each of two regions. */
 static void setup(void)
 {
     static struct config_region regions[2];
@@ -61,7 +56,6 @@ static void setup(void)
     reported[0] = '\0';
     publish_on_spillover(f.publisher, on_spillover, NULL);
     assert_int_equal(dns_fixture_flush(&f), 0);
-    query_from_eu();
 }
 
 static void advance(uint64_t ms)
@@ -101,7 +95,7 @@ static void brief_spillover_is_not_reported(void **state)
     dns_fixture_fini(&f);
 }
 
-/* The end of spillover is reported even if the service no longer receives queries. */
+/* The end of spillover is reported, after which the service needs no more reviews. */
 static void end_of_spillover_is_reported(void **state)
 {
     setup();
@@ -113,9 +107,7 @@ static void end_of_spillover_is_reported(void **state)
     assert_non_null(strstr(reported, "is healthy"));
     for (int i = 0; i < 3; i++)
         advance(60000);
-    struct publish_counts names;
-    publish_counts(f.publisher, &names);
-    assert_int_equal(names.cached, 0);
+    assert_true(publish_next_ms(f.publisher) == UINT64_MAX);
     dns_fixture_fini(&f);
 }
 

@@ -51,28 +51,6 @@ static bool is_well_formed(const uint8_t *packet, size_t len, size_t question_en
     return at == len;
 }
 
-/* Retries a query, as a worker does, until the control thread has built the response. Returns false if the test ends
- * first. */
-static bool query_until_built(struct answer_reader *reader, struct answer_request *rq, struct answer_item *item)
-{
-    rq->retries = 0;
-    answer_batch(reader, rq, item, 1);
-    while (item->deferred_len > 0) {
-        uint32_t posted = answer_reader_posted(reader);
-        answer_reader_offline(reader);
-        while (!answer_is_built(posted, answer_reader_completed(reader)) && !atomic_load(&should_stop))
-            sched_yield();
-        answer_reader_online(reader);
-        if (atomic_load(&should_stop))
-            return false;
-        item->len = item->deferred_len;
-        item->deferred_len = 0;
-        rq->retries += item->is_build_queued;
-        answer_batch(reader, rq, item, 1);
-    }
-    return true;
-}
-
 static bool check_query(struct reader *r, const char *name, uint16_t type, bool must_resolve)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -81,8 +59,7 @@ static bool check_query(struct reader *r, const char *name, uint16_t type, bool 
     struct answer_request rq = {.now_ms = DNS_FIXTURE_START_MS + DNS_FIXTURE_LAG_MS};
     struct answer_item item = {.packet = packet, .len = query_len, .cap = sizeof(packet)};
     r->n_reads++;
-    if (!query_until_built(answer_db_reader(f.answer_db, r->index), &rq, &item))
-        return true;
+    answer_batch(answer_db_reader(f.answer_db, r->index), &rq, &item, 1);
     bool has_answer = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && wire_get16(packet + 6) > 0;
     return is_well_formed(packet, item.len, query_len - DNS_OPT_LEN) && (has_answer || !must_resolve);
 }
@@ -98,6 +75,7 @@ static void *read_all(void *arg)
         r->n_errors += !check_query(r, "stable.web.service.local", DNS_A, true);
         r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, true);
         r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, true);
+        r->n_errors += !check_query(r, "1.0.1.10.in-addr.arpa", DNS_PTR, true);
         r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, false);
         r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, false);
         answer_reader_offline(db_reader);
@@ -119,8 +97,18 @@ static void change(unsigned round, const struct dns_fixture_options *o)
                                                 .ports = {{"http", "8080"}}});
     else
         dns_fixture_remove(&f, "web", id);
+    if (round % 7 == 0) /* The names of an instance must not disappear while it is replaced. */
+        dns_fixture_add(&f, "web",
+                        &(struct test_instance){.id = "stable",
+                                                .address = "10.1.0.1,2001:db8::1:1",
+                                                .port = 1 + round % 5,
+                                                .priority = round % 2,
+                                                .tags = {"blue"}});
+    struct dns_fixture_options changed = *o;
+    changed.negative_ttl_s = 1 + round / 200;
+    changed.domains[1] = round / 1000 % 2 == 1 ? "corp.example" : NULL;
     if (round % 100 == 99)
-        assert_int_equal(dns_fixture_configure(&f, o), 0);
+        assert_int_equal(dns_fixture_configure(&f, &changed), 0);
     assert_int_equal(dns_fixture_flush(&f), 0);
 }
 
@@ -163,7 +151,8 @@ static void *read_ttls(void *arg)
             uint8_t response[DNS_UDP_MAX];
             memcpy(response, packet, query_len);
             struct answer_item item = {.packet = response, .len = query_len, .cap = sizeof(response)};
-            bool has_leased = query_until_built(db_reader, &rq, &item) && wire_get16(response + 6) == 2;
+            answer_batch(db_reader, &rq, &item, 1);
+            bool has_leased = wire_get16(response + 6) == 2;
             r->n_reads++;
             r->n_errors += has_leased && wire_get32(response + query_len + 6) > LEASE_S;
         }

@@ -73,6 +73,21 @@ static void count_node(void *arg, struct answer_node *n)
     (*count)++;
 }
 
+static void retire_node(void *arg, struct answer_node *n)
+{
+    retire(&batch, &n->retired);
+}
+
+/* Returns the number of nodes. */
+static size_t retire_table(struct table *t)
+{
+    size_t count = 0;
+    table_each(t, count_node, &count);
+    table_each(t, retire_node, NULL);
+    table_retire(t, &batch);
+    return count;
+}
+
 static void table_matches_array_model(void **state)
 {
     struct rng rng = {.state = 1};
@@ -91,8 +106,7 @@ static void table_matches_array_model(void **state)
         assert_int_equal(seen, n);
         retire_free_all(&batch);
     }
-    size_t count = 0;
-    table_clear(&table, &batch, count_node, &count);
+    retire_table(&table);
     retire_free_all(&batch);
 }
 
@@ -117,9 +131,7 @@ static void static_and_dynamic_names_match_differently(void **state)
     assert_null(find(&other, 9)); /* '_' and '-' are distinct in the domain part. */
     assert_ptr_equal(table_get(&table, 9, &name, 4), dynamic);
     assert_null(table_get(&table, 9, &name, 0));
-    size_t count = 0;
-    table_clear(&table, &batch, count_node, &count);
-    assert_int_equal(count, 2);
+    assert_int_equal(retire_table(&table), 2);
     retire_free_all(&batch);
 }
 

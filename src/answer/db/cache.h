@@ -1,0 +1,87 @@
+/* A worker's private cache of response templates and rotation positions. Everything in it can be rebuilt from the
+ * published data, so no other thread reads or invalidates it: the worker compares a template's stamp on each use.
+ *
+ *     key ──► bucket of four entries {tag, rotation position} ──► cached_template
+ *
+ * The first query for a key only creates its entry. The template is kept from the second query on, so a walk over all
+ * names allocates no lasting memory. */
+#ifndef ANSWER_DB_CACHE_H
+#define ANSWER_DB_CACHE_H
+
+#include "answer/db/template.h"
+#include "base/list.h"
+#include "base/rng.h"
+
+#define CACHE_BUCKETS 65536 /* A power of two. The table takes 4 MiB, of which only the pages in use are resident. */
+#define CACHE_WAYS    4
+#define CACHE_IDLE_MS 60000 /* A template is freed once it has been unused for one to two such periods. */
+
+/* The part of a long member list that a template covers; see answer/window.c. */
+struct member_window {
+    uint64_t start, next;   /* The member key at which this window starts, and that of the following window. */
+    uint64_t weight, spent; /* The window ends when the queries have spent the total weight of its members. */
+    uint32_t unit;          /* The weight that one query spends, or 0 if the window never moves. */
+    uint8_t jitter;         /* Additional members, so that window sizes vary. */
+    bool is_udp_only;       /* A TCP response would have room for more records than the window has. */
+};
+
+struct cached_template {
+    struct list link;             /* In template_cache.templates or .unused. */
+    struct template_entry *entry; /* The entry that points to this template, while it is in `templates`. */
+    uint64_t checked_ms;          /* When is_used was last cleared. */
+    size_t size;
+    struct member_window window;
+    uint64_t stamp;    /* Identifies the published data from which the template was built. */
+    uint64_t stale_ms; /* When to rebuild it because renewals may allow a longer TTL (lease clock). */
+    bool is_used, is_partial;
+    struct response_template tmpl;
+};
+
+struct template_entry {
+    uint32_t tag;                   /* The upper half of the key; 0 marks a free entry. */
+    uint32_t position;              /* The rotation counter, which starts at random and outlasts the templates. */
+    struct cached_template *cached; /* May be NULL or outdated. */
+};
+
+struct template_cache {
+    struct template_entry *entries; /* CACHE_BUCKETS * CACHE_WAYS, aligned within `memory`. */
+    void *memory;
+    struct list templates;     /* In the order of checked_ms. */
+    struct list unused;        /* Templates to free at the end of the batch, which may still refer to them. */
+    size_t budget;             /* Limit on `bytes`. */
+    _Atomic uint64_t n, bytes; /* Totals of `templates`. Other threads may read them. */
+};
+
+/* Initialises an empty cache, or returns ERR_NOMEM. cache_fini must be called in either case. */
+int cache_init(struct template_cache *c, size_t budget) MUST_CHECK;
+void cache_fini(struct template_cache *c);
+
+static inline struct template_entry *cache_bucket(const struct template_cache *c, uint64_t key)
+{
+    return &c->entries[key % CACHE_BUCKETS * CACHE_WAYS];
+}
+
+static inline uint32_t cache_tag(uint64_t key)
+{
+    return (uint32_t)(key >> 32) | 1;
+}
+
+/* Returns the entry for a key, which must be a hash, or NULL. Entries never move, but other keys may take them over. */
+static inline struct template_entry *cache_find(const struct template_cache *c, uint64_t key)
+{
+    struct template_entry *e = cache_bucket(c, key);
+    for (unsigned i = 0; i < CACHE_WAYS; i++, e++)
+        if (e->tag == cache_tag(key))
+            return e;
+    return NULL;
+}
+
+/* Creates the entry for a key that has none, if necessary in place of a random one. */
+struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct rng *rng);
+/* Takes ownership of `t` and makes it the template of `e`. If `e` is NULL, `t` lasts only until cache_collect. Evicts
+ * templates that are idle or exceed the budget. */
+void cache_store(struct template_cache *c, struct template_entry *e, struct cached_template *t, uint64_t now_ms);
+/* Frees the templates that have left the cache. No pointer to one may remain. */
+void cache_collect(struct template_cache *c);
+
+#endif

@@ -1,0 +1,83 @@
+/* The index compares only hashes, so each candidate's key is verified here. */
+#include "answer/db/lookup.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "dns/reverse.h"
+
+#define SCAN_MAX 1000 /* Maximum number of instances at one address that are searched for the earliest registered. */
+
+struct search {
+    const uint8_t *key;
+    size_t len;
+    const struct member **found;
+    size_t n, max, n_scanned;
+};
+
+static bool is_visible(const struct member *m)
+{
+    const struct member_list *list = name_list(m->service);
+    return list != NULL && !list->is_hidden;
+}
+
+static bool is_label(const uint8_t *label, const char *text)
+{
+    return strlen(text) == label[0] && strncasecmp((const char *)label + 1, text, label[0]) == 0;
+}
+
+static bool on_instance(void *arg, const struct member *m)
+{
+    struct search *s = arg;
+    if (is_label(s->key, m->spec->id) && is_label(s->key + 1 + s->key[0], m->service->label) && is_visible(m))
+        *s->found = m;
+    return *s->found == NULL;
+}
+
+const struct member *lookup_instance(const struct answer_db *db, const uint8_t *labels)
+{
+    const struct member *found = NULL;
+    struct search s = {.key = labels, .len = 2U + labels[0] + labels[1 + labels[0]], .found = &found};
+    member_index_each(&db->members, member_index_hash(labels, s.len, db->key), on_instance, &s);
+    return found;
+}
+
+static bool has_address(const struct instance_spec *d, const uint8_t *address, size_t len)
+{
+    if (len == sizeof(d->v4))
+        return d->has_v4 && memcmp(address, d->v4, sizeof(d->v4)) == 0;
+    return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
+}
+
+static bool on_address(void *arg, const struct member *m)
+{
+    struct search *s = arg;
+    size_t at = s->n;
+    while (at > 0 && s->found[at - 1]->order > m->order)
+        at--;
+    bool is_repeated = at > 0 && s->found[at - 1]->order == m->order;
+    if (at < s->max && !is_repeated && has_address(m->spec, s->key, s->len) && is_visible(m)) {
+        s->n += s->n < s->max;
+        memmove(&s->found[at + 1], &s->found[at], (s->n - 1 - at) * sizeof(const struct member *));
+        s->found[at] = m;
+    }
+    return ++s->n_scanned < SCAN_MAX && (s->max > 1 || s->n == 0);
+}
+
+size_t lookup_address(const struct answer_db *db, const uint8_t *name, size_t len, const struct member **out,
+                      size_t max)
+{
+    uint8_t address[REVERSE_ADDRESS_MAX];
+    struct search s = {.key = address, .len = reverse_parse(name, len, address), .found = out, .max = max};
+    if (s.len != 0)
+        member_index_each(&db->members, member_index_hash(address, s.len, db->key), on_address, &s);
+    return s.n;
+}
+
+const struct snapshot_domain *lookup_target_domain(const struct snapshot *snap)
+{
+    for (size_t d = 0; d < snap->n_domains; d++)
+        if (!snap->domains[d].is_reverse)
+            return &snap->domains[d];
+    return NULL;
+}

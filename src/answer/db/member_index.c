@@ -1,0 +1,273 @@
+/* Open addressing, in blocks that grow by three fifths. Entries never move while readers can see them: removal leaves a
+ * tombstone, and a full block is replaced by a copy.
+ *
+ * Thousands of instances may share one address. Stored inline, they would lengthen the probe sequences of other
+ * keys, so they move to an overflow block keyed by a hash of their registration order. */
+#include "answer/db/member_index.h"
+
+#include <stdlib.h>
+
+#include "answer/db/members.h"
+#include "base/hash.h"
+#include "base/must.h"
+
+#define KEY_BITS     19 /* Hash bits stored in a word; the other bits select the shard. */
+#define POINTER_BITS 45 /* A 48-bit pointer without its 3 low bits; malloc aligns to 16 bytes. */
+#define IS_OVERFLOW  1U /* The unused lowest pointer bit marks a pointer to an overflow block. */
+#define EMPTY        0
+#define TOMBSTONE    1
+#define SHRINK_MIN   64 /* Blocks of at least this many words shrink when seven eighths empty. */
+
+_Static_assert(MEMBER_INDEX_SHARDS == 1U << (32 - KEY_BITS), "shard and key are the whole hash");
+
+struct index_block {
+    struct retired retired;
+    uint32_t cap, n_live, n_used; /* n_used includes tombstones. Readers may access only cap. */
+    _Atomic uint64_t words[];
+};
+
+/* ── packing a key and a pointer into a word ── */
+
+static uint64_t word_of(uint32_t key, const void *to, unsigned is_overflow)
+{
+    uint64_t pointer = (uintptr_t)to;
+    must((pointer & 15) == 0 && pointer >> (POINTER_BITS + 3) == 0);
+    return (uint64_t)key << POINTER_BITS | pointer >> 3 | is_overflow;
+}
+
+static uint32_t key_of(uint64_t word)
+{
+    return (uint32_t)(word >> POINTER_BITS);
+}
+
+static void *pointer_of(uint64_t word)
+{
+    return (void *)(uintptr_t)((word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_OVERFLOW) << 3);
+}
+
+static uint64_t load(const _Atomic uint64_t *word)
+{
+    return atomic_load_explicit(word, memory_order_acquire);
+}
+
+/* ── hash table blocks ── */
+
+static uint32_t home_slot(const struct index_block *b, uint32_t key)
+{
+    return (uint32_t)((uint64_t)key * b->cap >> KEY_BITS);
+}
+
+static uint32_t next_slot(const struct index_block *b, uint32_t at)
+{
+    return at + 1 < b->cap ? at + 1 : 0;
+}
+
+/* Returns the next word with this key and advances `*at`, or returns NULL. Start at first_of(). `b` may be NULL. */
+static _Atomic uint64_t *next_of(struct index_block *b, uint32_t key, uint32_t *at)
+{
+    uint64_t word;
+    while (b != NULL && (word = load(&b->words[*at])) != EMPTY) {
+        _Atomic uint64_t *found = &b->words[*at];
+        *at = next_slot(b, *at);
+        if (word != TOMBSTONE && key_of(word) == key)
+            return found;
+    }
+    return NULL;
+}
+
+static uint32_t first_of(const struct index_block *b, uint32_t key)
+{
+    return b != NULL ? home_slot(b, key) : 0;
+}
+
+/* Inserts a word. The block must have an empty slot or a tombstone. */
+static void block_insert(struct index_block *b, uint64_t word)
+{
+    uint32_t at = home_slot(b, key_of(word));
+    uint64_t previous;
+    while ((previous = load(&b->words[at])) > TOMBSTONE)
+        at = next_slot(b, at);
+    atomic_store_explicit(&b->words[at], word, memory_order_release);
+    b->n_live++;
+    b->n_used += previous == EMPTY;
+}
+
+/* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. NULL if out of memory. */
+static struct index_block *block_copy(struct index_block *old, uint32_t n, struct retire_batch *batch)
+{
+    size_t cap = (size_t)n + (size_t)n * 3 / 5 + 1;
+    struct index_block *b = calloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
+    if (b == NULL)
+        return NULL;
+    b->cap = (uint32_t)cap;
+    for (uint32_t i = 0; old != NULL && i < old->cap; i++)
+        if (load(&old->words[i]) > TOMBSTONE)
+            block_insert(b, load(&old->words[i]));
+    if (old != NULL)
+        retire(batch, &old->retired);
+    return b;
+}
+
+/* Returns `b` or a replacement that has room for one more word, or NULL if out of memory. */
+static struct index_block *block_reserve(struct index_block *b, struct retire_batch *batch)
+{
+    if (b != NULL && 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap)
+        return b;
+    return block_copy(b, b != NULL ? b->n_live + 1 : 1, batch);
+}
+
+/* Removes a word. Returns the block to use from now on: `b`, a smaller copy, or NULL if no words remain. */
+static struct index_block *block_remove(struct index_block *b, _Atomic uint64_t *word, struct retire_batch *batch)
+{
+    atomic_store_explicit(word, TOMBSTONE, memory_order_release);
+    b->n_live--;
+    if (b->n_live == 0) {
+        retire(batch, &b->retired);
+        return NULL;
+    }
+    if (b->cap < SHRINK_MIN || 8 * (uint64_t)b->n_live > b->cap)
+        return b;
+    struct index_block *next = block_copy(b, b->n_live, batch);
+    return next != NULL ? next : b; /* Keep the large block if allocation fails. */
+}
+
+/* ── overflow blocks ── */
+
+static uint64_t overflow_word(const struct member *m)
+{
+    return word_of((uint32_t)((uint64_t)m->order * HASH_C1 >> (64 - KEY_BITS)), m, 0);
+}
+
+/* Adds a member to the overflow block that `word` points to. */
+static int overflow_add(_Atomic uint64_t *word, const struct member *m, struct retire_batch *batch)
+{
+    struct index_block *overflow = block_reserve(pointer_of(load(word)), batch);
+    if (overflow == NULL)
+        return ERR_NOMEM;
+    block_insert(overflow, overflow_word(m));
+    atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
+    return 0;
+}
+
+/* Replaces or removes a member of the overflow block. Returns false if the block became empty and was retired. */
+static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, const struct member *next,
+                             struct retire_batch *batch)
+{
+    struct index_block *overflow = pointer_of(load(word));
+    uint64_t wanted = overflow_word(old);
+    uint32_t at = first_of(overflow, key_of(wanted));
+    _Atomic uint64_t *found;
+    do {
+        found = next_of(overflow, key_of(wanted), &at);
+        must(found != NULL);
+    } while (load(found) != wanted);
+    if (next != NULL)
+        atomic_store_explicit(found, overflow_word(next), memory_order_release);
+    else if ((overflow = block_remove(overflow, found, batch)) != NULL)
+        atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
+    return overflow != NULL;
+}
+
+/* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
+static int overflow_create(struct index_block *b, _Atomic uint64_t *const matches[MEMBER_INDEX_INLINE_MAX])
+{
+    struct index_block *overflow = block_copy(NULL, MEMBER_INDEX_INLINE_MAX + 1, NULL);
+    if (overflow == NULL)
+        return ERR_NOMEM;
+    for (int k = 0; k < MEMBER_INDEX_INLINE_MAX; k++)
+        block_insert(overflow, overflow_word(pointer_of(load(matches[k]))));
+    atomic_store_explicit(matches[0], word_of(key_of(load(matches[0])), overflow, IS_OVERFLOW), memory_order_release);
+    for (int k = 1; k < MEMBER_INDEX_INLINE_MAX; k++)
+        atomic_store_explicit(matches[k], TOMBSTONE, memory_order_release);
+    b->n_live -= MEMBER_INDEX_INLINE_MAX - 1;
+    return 0;
+}
+
+/* ── public interface ── */
+
+void member_index_fini(struct member_index *a)
+{
+    for (size_t s = 0; s < MEMBER_INDEX_SHARDS; s++) {
+        struct index_block *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
+        for (uint32_t i = 0; b != NULL && i < b->cap; i++)
+            if (load(&b->words[i]) > TOMBSTONE && (load(&b->words[i]) & IS_OVERFLOW) != 0)
+                free(pointer_of(load(&b->words[i])));
+        free(b);
+    }
+}
+
+uint32_t member_index_hash(const void *bytes, size_t len, uint64_t key)
+{
+    return (uint32_t)hash_bytes(bytes, len, key);
+}
+
+static uint32_t key_in_shard(uint32_t hash)
+{
+    return hash & ((1U << KEY_BITS) - 1);
+}
+
+int member_index_add(struct member_index *a, uint32_t hash, const struct member *m, struct retire_batch *batch)
+{
+    _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
+    struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
+    uint64_t added = word_of(key_in_shard(hash), m, 0);
+    _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX], *word;
+    size_t n = 0;
+    for (uint32_t at = first_of(b, key_of(added)); (word = next_of(b, key_of(added), &at)) != NULL;) {
+        if ((load(word) & IS_OVERFLOW) != 0)
+            return overflow_add(word, m, batch);
+        matches[n++] = word;
+    }
+    if (n == MEMBER_INDEX_INLINE_MAX)
+        return overflow_create(b, matches) == 0 ? overflow_add(matches[0], m, batch) : ERR_NOMEM;
+    b = block_reserve(b, batch);
+    if (b == NULL)
+        return ERR_NOMEM;
+    atomic_store_explicit(shard, b, memory_order_release);
+    block_insert(b, added);
+    return 0;
+}
+
+void member_index_replace(struct member_index *a, uint32_t hash, const struct member *old, const struct member *next,
+                          struct retire_batch *batch)
+{
+    _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
+    struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
+    uint32_t key = key_in_shard(hash), at = first_of(b, key);
+    _Atomic uint64_t *word;
+    do {
+        word = next_of(b, key, &at);
+        must(word != NULL);
+    } while ((load(word) & IS_OVERFLOW) == 0 && pointer_of(load(word)) != old);
+    bool is_overflow = (load(word) & IS_OVERFLOW) != 0;
+    if (is_overflow ? !overflow_replace(word, old, next, batch) : next == NULL)
+        atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
+    else if (!is_overflow)
+        atomic_store_explicit(word, word_of(key, next, 0), memory_order_release);
+}
+
+/* Calls `each` for the members of an overflow block. Returns false if the callback stopped the iteration. */
+static bool overflow_each(const struct index_block *overflow, bool (*each)(void *arg, const struct member *m),
+                          void *arg)
+{
+    for (uint32_t i = 0; i < overflow->cap; i++) {
+        uint64_t word = load(&overflow->words[i]);
+        if (word > TOMBSTONE && !each(arg, pointer_of(word)))
+            return false;
+    }
+    return true;
+}
+
+void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
+                       void *arg)
+{
+    struct index_block *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
+    uint32_t key = key_in_shard(hash);
+    _Atomic uint64_t *found;
+    for (uint32_t at = first_of(b, key); (found = next_of(b, key, &at)) != NULL;) {
+        uint64_t word = load(found); /* The control thread may have removed the entry since next_of read it. */
+        void *to = pointer_of(word);
+        if (word != TOMBSTONE && ((word & IS_OVERFLOW) != 0 ? !overflow_each(to, each, arg) : !each(arg, to)))
+            return;
+    }
+}

@@ -1,0 +1,36 @@
+/* Turns the members of a registered name into the records of one type, on a worker. Internal to answer/. */
+#ifndef ANSWER_RECORDS_H
+#define ANSWER_RECORDS_H
+
+#include "answer/response.h"
+
+#define WINDOW_MIN 512 /* A name with at most this many eligible members always gets a template with all of them. */
+
+struct records {
+    struct response *resp; /* The name is in resp->q. */
+    const struct selection *sel;
+    uint16_t type;
+    struct member_window window; /* The previous template's window or all zero; on return, that of the new one. */
+    bool is_partial;             /* Output: the records cover only that window. */
+    /* Set by records_fill. */
+    struct template_source *source;
+    const struct snapshot_domain *domain;
+    const struct member_list *list;
+    struct member_filter filter;
+    const struct member **members; /* The members that get records. */
+    size_t n;
+    uint32_t ttl_s;
+};
+
+/* Fills the reader's template source. Errors are sticky in the source and are reported by template_new. */
+void records_fill(struct records *b);
+
+/* Sets b->members to the members of b->list that pass b->filter, or to a window of about `limit` of them. With
+ * `by_priority`, lower priority values come first and are preferred. Returns 0 or ERR_NOMEM. */
+int window_gather(struct records *b, size_t limit, bool by_priority) MUST_CHECK;
+/* Leaves the last `n` members to the next window as well, so that they can follow the others in responses. */
+void window_overlap(struct records *b, size_t n);
+/* Accounts for one query. Returns false if that moved the window, so that its template must be rebuilt. */
+bool window_spend(struct member_window *w, struct rng *rng);
+
+#endif

@@ -1,0 +1,127 @@
+/* Maps a DNS name back to the service and the instances behind it, for diagnostics and reloads. */
+#include "publish/private.h"
+
+#include <string.h>
+
+/* Converts the labels below the domain to dotted text, with '-' for any '_' that does not start a label. Returns false
+ * if the name cannot belong to a service. */
+static bool relative_text(char text[DNS_NAME_MAX], const struct dns_name *name, size_t apex_len)
+{
+    char *out = text;
+    for (const uint8_t *at = name->wire, *end = name->wire + name->len - apex_len; at < end; at += 1 + *at) {
+        if (memchr(at + 1, 0, *at) != NULL || memchr(at + 1, '.', *at) != NULL)
+            return false;
+        if (out != text)
+            *out++ = '.';
+        memcpy(out, at + 1, *at);
+        out[*at] = '\0';
+        label_fold(out + 1, out + 1);
+        out += *at;
+    }
+    return out != text;
+}
+
+/* Removes the last label from dotted text and returns it. Returns NULL if there is only one label. */
+static const char *cut_label(char *text)
+{
+    char *dot = strrchr(text, '.');
+    if (dot == NULL)
+        return NULL;
+    *dot = '\0';
+    return dot + 1;
+}
+
+static bool is_protocol(const char *label)
+{
+    return strcmp(label, "_tcp") == 0 || strcmp(label, "_udp") == 0;
+}
+
+struct name_parts {
+    const char *service; /* NULL if the name has no form that a registration produces. */
+    enum member_name_kind kind;
+    const char *label; /* NULL for NAME_SERVICE. */
+};
+
+/* Splits text in one of the forms of plan_nodes (service.c). The result points into `text`. */
+static struct name_parts split_text(char *text)
+{
+    if (strncmp(text, "all.", 4) == 0 && text[4] != '_')
+        text += 4;
+    const char *last = cut_label(text);
+    if (last != NULL && text[0] != '_') /* TAG.NAME or ID.NAME */
+        return (struct name_parts){last, NAME_LABEL, text};
+    const char *protocol = cut_label(text);
+    if (protocol != NULL) /* _PORT._tcp.NAME */
+        return (struct name_parts){is_protocol(protocol) ? last : NULL,
+                                   strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT, text + 1};
+    if (last != NULL && !is_protocol(last)) /* _NAME._TAG */
+        return (struct name_parts){last[0] == '_' ? text + 1 : NULL, NAME_LABEL, last + 1};
+    return (struct name_parts){last != NULL ? text + 1 : text, NAME_SERVICE, NULL}; /* _NAME._tcp or NAME */
+}
+
+static struct pub_name *find_parts(const struct publisher *p, struct name_parts parts)
+{
+    struct pub_name *head = parts.service != NULL ? pub_name_find(p, NULL, NAME_SERVICE, parts.service) : NULL;
+    return head != NULL && parts.label != NULL ? pub_name_find(p, head, parts.kind, parts.label) : head;
+}
+
+struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name)
+{
+    char text[DNS_NAME_MAX];
+    return relative_text(text, name, d->apex.len) ? find_parts(p, split_text(text)) : NULL;
+}
+
+static void lookup_service(const struct publisher *p, struct name_parts parts, struct publish_lookup *out)
+{
+    const struct service *s = parts.service != NULL ? registry_service(p->registry, parts.service) : NULL;
+    if (s == NULL || s->is_hidden)
+        return;
+    const struct pub_name *n = find_parts(p, parts);
+    out->only = parts.kind == NAME_LABEL ? registry_instance(s, parts.label) : NULL;
+    out->is_id = out->only != NULL;
+    if (n == NULL && !out->is_id)
+        return;
+    out->service = s;
+    out->label = out->is_id ? out->only->desc->id : parts.label != NULL ? n->shared.label : "";
+    out->at.list = out->is_id ? NULL : pub_list(n);
+}
+
+int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
+{
+    const struct snapshot *snap = publisher_snapshot(p);
+    const struct member *found[REVERSE_MAX];
+    char text[DNS_NAME_MAX];
+    *out = (struct publish_lookup){.label = ""};
+    if (snap == NULL || pub_sync(p) != 0)
+        return snap == NULL ? 0 : ERR_NOMEM;
+    bool is_static = snapshot_has_static(p->db, snap, name, false);
+    out->n_at_address = is_static ? 0 : lookup_address(p->db, name->wire, name->len, found, REVERSE_MAX);
+    for (size_t i = 0; i < out->n_at_address; i++)
+        out->at_address[i] = found[i]->instance;
+    const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
+    if (out->n_at_address > 0 || d == NULL)
+        return 0;
+    out->is_local = true;
+    out->is_static = is_static;
+    out->may_be_covered = d->has_wildcards || d->has_cuts;
+    if (!relative_text(text, name, d->apex.len))
+        return 0;
+    char copy[DNS_NAME_MAX];
+    const char *last = cut_label(strcpy(copy, text));
+    strcpy(out->owner, last == NULL ? copy : copy[0] == '_' && last[0] == '_' ? copy + 1 : last);
+    lookup_service(p, split_text(text), out);
+    return 0;
+}
+
+const struct instance *publish_lookup_next(struct publish_lookup *lookup)
+{
+    const struct instance *only = lookup->only;
+    lookup->only = NULL;
+    return only != NULL ? only : pub_next(&lookup->at);
+}
+
+const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
+{
+    const struct snapshot *snap = publisher_snapshot(p);
+    return snap != NULL && i < snap->n_domains ? &snap->domains[i].apex : NULL;
+}
