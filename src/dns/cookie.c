@@ -6,6 +6,7 @@
  * The server keeps no per-client state. An invalid server cookie is treated as absent, not as an error. */
 #include "dns/cookie.h"
 
+#include <endian.h>
 #include <string.h>
 
 #include "base/ascii.h"
@@ -44,8 +45,9 @@ static inline void sip_round(struct sip *s)
 
 static inline uint64_t little_endian(const uint8_t *p)
 {
-    return (uint64_t)p[0] | (uint64_t)p[1] << 8 | (uint64_t)p[2] << 16 | (uint64_t)p[3] << 24 | (uint64_t)p[4] << 32 |
-           (uint64_t)p[5] << 40 | (uint64_t)p[6] << 48 | (uint64_t)p[7] << 56;
+    uint64_t word;
+    memcpy(&word, p, sizeof(word));
+    return le64toh(word);
 }
 
 static inline void sip_word(struct sip *s, uint64_t word)
@@ -77,6 +79,7 @@ static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const 
     }
     sip_word(&s, last);
     s.v2 ^= 0xff;
+#pragma GCC unroll 4
     for (int i = 0; i < 4; i++)
         sip_round(&s);
     return s.v0 ^ s.v1 ^ s.v2 ^ s.v3;
@@ -89,11 +92,11 @@ void cookie_write_option(const struct cookie_client *c, const uint8_t client_coo
     wire_put16(out, DNS_OPTION_COOKIE);
     wire_put16(out + 2, COOKIE_LEN);
     memcpy(cookie, client_cookie, COOKIE_CLIENT_LEN);
-    wire_put32(cookie + 8, (uint32_t)VERSION << 24);
-    wire_put32(cookie + 12, c->cookies->now_s);
-    uint64_t hash = cookie_hash(c, 0, cookie);
-    wire_put32(cookie + HASHED_LEN, __builtin_bswap32((uint32_t)hash));
-    wire_put32(cookie + HASHED_LEN + 4, __builtin_bswap32((uint32_t)(hash >> 32)));
+    /* One store per word, because the processor stalls if the hash loads a word that was stored in pieces. */
+    uint64_t stamp = htobe64((uint64_t)VERSION << 56 | c->cookies->now_s);
+    memcpy(cookie + COOKIE_CLIENT_LEN, &stamp, sizeof(stamp));
+    uint64_t hash = htole64(cookie_hash(c, 0, cookie));
+    memcpy(cookie + HASHED_LEN, &hash, sizeof(hash));
 }
 
 bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN])
