@@ -32,7 +32,6 @@ struct worker {
     int cpu;         /* The CPU that the thread is pinned to, or WORKER_ANY_CPU. */
     struct answer_reader *reader;
     struct query_ring *log;
-    struct worker_options o; /* Current options; accessed only by the worker thread. */
     void (*wake)(void *arg);
     void *wake_arg;
     struct ev_prepare prepare; /* Detects the end of draining. */
@@ -44,9 +43,11 @@ struct worker {
     struct tcp *tcp;
     pthread_mutex_t mutex; /* Protects the three flags below and `next`. */
     bool is_stopping, has_next, is_drain_requested;
-    struct worker_options next;
     _Atomic(enum worker_stage) stage;
     _Alignas(64) struct io_counters counters; /* Aligned to avoid false sharing. */
+    /* The options take 29 KB each. They come last, so that the members that every query uses are close together. */
+    _Alignas(64) struct worker_options o; /* Current options; accessed only by the worker thread. */
+    struct worker_options next;
 };
 
 /* Passes the options to the components that keep their own copy instead of reading w->o. */
