@@ -14,6 +14,9 @@
  *
  * Watching a socket adds kernel overhead to every packet, which is wasted while packets arrive continuously.
  *
+ * At low load, each wake-up finds one datagram. recvfrom and sendto are cheaper for that, because the kernel copies no
+ * message header and does not look for a second datagram. They cannot carry a wildcard socket's destination address.
+ *
  * An out-of-zone query is forwarded (forward/io/transport.h).
  *
  * A datagram larger than a slot is cut to its header and gets FORMERR. Datagrams from port 0 are dropped. A response
@@ -35,6 +38,7 @@
 #define BATCH    ANSWER_BATCH
 #define ROUNDS   4    /* Batches (128 queries in total, about 0.5 ms) before yielding to other sockets. */
 #define BUSY_MIN 8    /* A batch with fewer datagrams than this ends busy polling. */
+#define SINGLES  7    /* Reads of one datagram that follow a batch of one. The next batch detects a rising load. */
 #define SLOT_LEN 2048 /* Largest datagram received in full; also holds a response of DNS_UDP_MAX bytes. */
 /* An odd number of cache lines, so that the slots map to different CPU cache sets. */
 #define SLOT_STRIDE (SLOT_LEN + 64)
@@ -47,6 +51,7 @@ struct udp {
     struct ev_io io;     /* Active while waiting for the socket to become readable. */
     struct ev_idle busy; /* Active while the socket is busy-polled. */
     struct ev_loop *loop;
+    int singles_left; /* Number of reads before the next batch. */
     struct udp_options o;
     struct mmsghdr msgs[BATCH];
     struct iovec iov[BATCH];
@@ -111,12 +116,37 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
     item->path.server = (uint32_t)u->io.fd + (u->o.is_wildcard ? prepare_control(h) : 0);
 }
 
+/* Reads datagrams into the slots. Returns their number, or -1 with errno set. */
+static int receive(struct udp *u)
+{
+    if (u->singles_left == 0) {
+        int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
+        u->singles_left = n == 1 && !u->o.is_wildcard ? SINGLES : 0;
+        return n;
+    }
+    u->singles_left--;
+    struct msghdr *h = &u->msgs[0].msg_hdr;
+    ssize_t len = recvfrom(u->io.fd, u->slots[0], SLOT_LEN, MSG_DONTWAIT | MSG_TRUNC, h->msg_name, &h->msg_namelen);
+    u->msgs[0].msg_len = (unsigned)len;
+    h->msg_flags = len > SLOT_LEN ? MSG_TRUNC : 0;
+    return len < 0 ? -1 : 1;
+}
+
+/* Sends `n` slots, starting at `at`. Returns the number sent, or -1 with errno set. */
+static int transmit(struct udp *u, int at, int n)
+{
+    const struct msghdr *h = &u->msgs[at].msg_hdr;
+    if (n > 1 || u->o.is_wildcard)
+        return sendmmsg(u->io.fd, &u->msgs[at], (unsigned)n, MSG_DONTWAIT);
+    return sendto(u->io.fd, u->slots[at], u->iov[at].iov_len, MSG_DONTWAIT, h->msg_name, h->msg_namelen) < 0 ? -1 : 1;
+}
+
 /* Sends slots [at, end). Returns the number of datagrams that the kernel accepted. */
 static uint64_t send_run(struct udp *u, int at, int end)
 {
     uint64_t sent = 0;
     while (at < end) {
-        int n = sendmmsg(u->io.fd, &u->msgs[at], (unsigned)(end - at), MSG_DONTWAIT);
+        int n = transmit(u, at, end - at);
         if (n > 0) {
             sent += (uint64_t)n;
             at += n;
@@ -170,7 +200,7 @@ static void answer_all(struct udp *u, int n)
 static bool drain(struct udp *u, int min_batch)
 {
     for (int round = 0; round < ROUNDS; round++) {
-        int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
+        int n = receive(u);
         if (n <= 0)
             return false; /* The socket is empty, or a transient error affected one datagram. */
         answer_all(u, n);

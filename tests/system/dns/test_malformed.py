@@ -101,6 +101,16 @@ def test_oversized_datagram(daemon):
     assert is_responsive(daemon)
 
 
+def test_datagram_size_limit_applies_to_every_read(server):
+    """At low load, a worker alternates between recvmmsg and recvfrom, which report truncation differently."""
+    s = server(options={"server.workers": 1})
+    s.call("REGISTER", "web", "10.0.0.1", 80)
+    padding = 2048 - len(GOOD) - 4
+    largest = GOOD[:-2] + struct.pack("!3H", padding + 4, 12, padding) + bytes(padding)
+    for packet, rcode in ((largest, 0), (largest + b"\0", 1)):
+        assert [s.dns.send_udp(packet)[3] & 15 for _ in range(10)] == [rcode] * 10
+
+
 @pytest.mark.parametrize("size", [12, 100, 4096, 65535])
 def test_tcp_garbage(daemon, size):
     with daemon.dns.tcp() as t:
