@@ -8,9 +8,9 @@ endif
 tests_bench_beside_etcd_SOURCES = tests/bench/beside_etcd.c tests/bench/latency.h
 tests_bench_beside_etcd_LDADD = $(IO_LIBS)
 tests_bench_echo_SOURCES = tests/bench/echo.c
-tests_bench_echo_LDADD =
+tests_bench_echo_LDADD = $(EV_LIBS)
 tests_bench_generator_SOURCES = tests/bench/generator.c tests/bench/queries.c tests/bench/queries.h tests/bench/latency.h \
-	tests/bench/upstream.c tests/bench/upstream.h
+	tests/bench/stream.c tests/bench/stream.h tests/bench/upstream.c tests/bench/upstream.h
 tests_bench_generator_LDADD =
 tests_bench_http_load_SOURCES = tests/bench/http_load.c
 tests_bench_http_load_LDADD =
@@ -37,6 +37,7 @@ TESTS += $(bench_tests)
 endif
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \
+	tests/bench/chart.svg \
 	tests/bench/instructions \
 	tests/bench/instructions.budget \
 	tests/bench/run
@@ -45,7 +46,7 @@ bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir
 
 .PHONY: bench bench-checks bench-scale bench-store bench-cluster bench-http bench-notify bench-publisher bench-registry
 bench: rollcalld rollcall $(bench_tools)
-	$(bench_run) answers forward renewals
+	$(bench_run) paths answers forward renewals
 
 bench-checks: rollcalld $(bench_tools)
 	$(bench_run) checks
@@ -62,9 +63,9 @@ bench-cluster: rollcalld $(bench_tools)
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
 
-.PHONY: bench-peers
-bench-peers: rollcalld $(bench_tools)
-	$(bench_run) peers
+.PHONY: bench-paths
+bench-paths: rollcalld $(bench_tools)
+	$(bench_run) paths
 
 bench-notify: tests/bench/notify
 	tests/bench/notify

@@ -3,18 +3,21 @@
  *
  *     generator NAMES_FILE [OTHERS_FILE]    See queries.h for the file format.
  *
- *     warm PORT                             Queries each name until it gets the expected response, because the
- *                                           server may build responses on demand.
+ *     warm PORT                             Queries each name until it gets the expected response.
  *     saturate PORT SECONDS WINDOW CHECK    Measures throughput with WINDOW queries in flight.
  *     fresh PORT SECONDS WINDOW             Like saturate, but rewrites the first letters to make each name unique.
+ *     stream PORT SECONDS WINDOW            Like saturate, but with pipelined queries over TCP.
+ *     once PORT FIRST COUNT WINDOW          Like saturate, but queries COUNT names from line FIRST on, once each.
  *     pace PORT SECONDS RATE CHECK          Measures latency at a fixed RATE of queries per second.
+ *     singly PORT SECONDS RATE CHECK        Like pace, but waits for each response and never catches up.
+ *     walk PORT RATE CHECK                  Like pace, but queries every name once.
  *     beside PORT SECONDS RATE OTHERS       Like pace, plus OTHERS background queries per second for unique names
  *                                           based on OTHERS_FILE. Their results are reported as "others".
  *     upstream                              Starts the stub upstream (upstream.h), which responds while any of
  *                                           the other commands runs.
  *
- * Names are chosen uniformly at random with a fixed seed. With CHECK 1, each response must be NOERROR and have the
- * expected number of records. With CHECK 0, for the echo server, only the ID must match. Queries are sent from SOCKETS
+ * The other commands choose names uniformly at random with a fixed seed. Each response must have the expected response
+ * code and number of records. With CHECK 0, for the echo server, only the ID must match. Queries are sent from SOCKETS
  * source ports.
  *
  * The generator busy-polls for responses. Waking a sleeping client would cost the server time, and would penalize a
@@ -28,15 +31,18 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "tests/bench/latency.h"
 #include "tests/bench/queries.h"
+#include "tests/bench/stream.h"
 #include "tests/bench/upstream.h"
 
 #define SOCKETS       8 /* Number of sockets per query stream. */
@@ -52,6 +58,8 @@
 /* Replaces DRAIN_NS if no response has arrived at all, because the server may not have been scheduled yet. */
 #define LONG_DRAIN_NS     (5 * SECOND_NS)
 #define WARMUP_TIMEOUT_NS (10 * SECOND_NS) /* Warm-up ends after this long without progress. */
+#define NXDOMAIN          3
+#define ONCE_TIMEOUT_S    60
 #define SEED              0x9e3779b97f4a7c15ULL
 
 /* An in-flight query, stored at the index given by the low bits of its ID. It counts as lost if its slot is reused
@@ -76,6 +84,7 @@ struct sender {
     bool is_unique;
     uint16_t next_id;
     unsigned in_flight;
+    struct stream stream;
     struct pending_query pending[SLOTS_MAX];
 };
 
@@ -85,7 +94,12 @@ static struct sender senders[2 * SOCKETS]; /* The second half sends the backgrou
 static int n_senders;
 static struct upstream upstream;
 static uint32_t n_unique;
-static bool check;
+/* How the current command sends its queries. */
+static struct mode {
+    unsigned is_checked;
+    bool is_tcp, is_unique;
+    unsigned next, end; /* The range of names to query in order. If `end` is 0, names are chosen at random. */
+} mode;
 static unsigned slots = SLOTS_MAX;
 static uint64_t rng;
 static uint8_t *warm; /* Per-name flag, set once warm-up gets the expected response. */
@@ -104,8 +118,10 @@ static uint64_t now_ns(void)
     return (uint64_t)t.tv_sec * SECOND_NS + (uint64_t)t.tv_nsec;
 }
 
-static uint32_t random_name(const struct queries *q)
+static uint32_t next_name(const struct queries *q)
 {
+    if (mode.end > 0)
+        return mode.next++;
     rng ^= rng << 13;
     rng ^= rng >> 7;
     rng ^= rng << 17;
@@ -137,8 +153,10 @@ static void senders_open(uint16_t port, unsigned n_slots, int n)
     for (int i = 0; i < n; i++) {
         senders[i].queries = i < SOCKETS ? &queries : &background;
         senders[i].stats = i < SOCKETS ? &main_stats : &background_stats;
-        senders[i].is_unique = i >= SOCKETS;
-        senders[i].fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+        senders[i].is_unique = mode.is_unique || i >= SOCKETS;
+        senders[i].fd = socket(AF_INET, SOCK_CLOEXEC | (mode.is_tcp ? SOCK_STREAM : SOCK_DGRAM | SOCK_NONBLOCK), 0);
+        if (mode.is_tcp)
+            setsockopt(senders[i].fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
         setsockopt(senders[i].fd, SOL_SOCKET, SO_RCVBUF, &(int){4 * 1024 * 1024}, sizeof(int));
         if (senders[i].fd < 0 || connect(senders[i].fd, (struct sockaddr *)&to, sizeof(to)) != 0) {
             perror("generator");
@@ -177,20 +195,20 @@ static void send_queries(struct sender *l, const uint32_t *names, unsigned n, ui
     l->in_flight += n;
     l->stats->sent += n;
     for (unsigned at = 0; at < n;) {
-        int sent = sendmmsg(l->fd, out_msgs + at, n - at, 0);
+        int sent = mode.is_tcp ? stream_send(l->fd, out_msgs + at, n - at) : sendmmsg(l->fd, out_msgs + at, n - at, 0);
         if (sent < 0 && errno != EINTR && errno != ECONNREFUSED)
             return; /* The unsent queries are later counted as lost. */
         at += sent > 0 ? (unsigned)sent : 0;
     }
 }
 
-/* Sends queries for n <= BATCH random names. The messages are prefetched first, because a million of them do not fit in
- * the CPU caches. */
-static void send_random(struct sender *l, unsigned n, uint64_t due_ns)
+/* Sends queries for the next n <= BATCH names. The messages are prefetched first, because a million of them do not fit
+ * in the CPU caches. */
+static void send_next(struct sender *l, unsigned n, uint64_t due_ns)
 {
     uint32_t names[BATCH];
     for (unsigned i = 0; i < n; i++) {
-        names[i] = random_name(l->queries);
+        names[i] = next_name(l->queries);
         __builtin_prefetch(queries_at(l->queries, names[i]));
     }
     send_queries(l, names, n, due_ns);
@@ -198,8 +216,9 @@ static void send_random(struct sender *l, unsigned n, uint64_t due_ns)
 
 static bool is_expected(const uint8_t *response, size_t len, const struct query *q)
 {
-    return !check || (len > 12 && (response[2] & 0x82) == 0x80 && (response[3] & 0x0f) == 0 &&
-                      (response[6] << 8 | response[7]) == q->n_expected);
+    int rcode = q->n_expected > 0 ? 0 : NXDOMAIN;
+    return !mode.is_checked || (len > 12 && (response[2] & 0x82) == 0x80 && (response[3] & 0x0f) == rcode &&
+                                (response[6] << 8 | response[7]) == q->n_expected);
 }
 
 static void mark_warm(const struct pending_query *a, const struct query *q, size_t len)
@@ -235,7 +254,7 @@ static void handle_response(struct sender *l, const uint8_t *response, size_t le
 static unsigned receive(struct sender *l)
 {
     upstream_serve(&upstream);
-    int n = recvmmsg(l->fd, in_msgs, BATCH, 0, NULL);
+    int n = mode.is_tcp ? stream_receive(&l->stream, l->fd, in_msgs, BATCH) : recvmmsg(l->fd, in_msgs, BATCH, 0, NULL);
     if (n <= 0)
         return 0;
     uint64_t at_ns = now_ns();
@@ -288,23 +307,24 @@ static void print_counts(double seconds, uint64_t responses)
     printf("}}\n");
 }
 
-static void saturate(uint16_t port, double seconds, unsigned window, bool is_unique)
+static unsigned names_left(void)
+{
+    return mode.end > 0 ? mode.end - MIN(mode.next, mode.end) : UINT32_MAX;
+}
+
+static void saturate(uint16_t port, double seconds, unsigned window)
 {
     unsigned per_socket = (window + SOCKETS - 1) / SOCKETS;
     per_socket = per_socket < SLOTS_SMALL / 2 ? per_socket : SLOTS_SMALL / 2;
     senders_open(port, SLOTS_SMALL, SOCKETS);
-    for (int i = 0; i < SOCKETS; i++)
-        senders[i].is_unique = is_unique;
     uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), now = start, last_response = start;
-    for (; now < end; now = now_ns()) {
+    for (; now < end && names_left() > 0; now = now_ns()) {
         for (int i = 0; i < SOCKETS; i++) {
             struct sender *l = &senders[i];
             if (receive(l) > 0)
                 last_response = now;
-            while (l->in_flight < per_socket) {
-                unsigned room = per_socket - l->in_flight;
-                send_random(l, room < BATCH ? room : BATCH, now);
-            }
+            while (l->in_flight < per_socket && names_left() > 0)
+                send_next(l, MIN(MIN(per_socket - l->in_flight, BATCH), names_left()), now);
         }
         if (now - last_response > TIMEOUT_NS) {
             mark_all_lost();
@@ -330,7 +350,7 @@ static void send_due(struct schedule *s)
         uint64_t due = s->start_ns + (uint64_t)((double)s->n * 1e9 / s->rate);
         if (due > now)
             break;
-        send_random(&s->senders[s->n % SOCKETS], 1, due);
+        send_next(&s->senders[s->n % SOCKETS], 1, due);
     }
 }
 
@@ -339,20 +359,32 @@ static void pace(uint16_t port, double seconds, double rate, double background_r
     /* Poll the background sockets even at a rate of 0, so that the generator's overhead is the same in all runs. */
     senders_open(port, SLOTS_MAX, background.n > 0 ? 2 * SOCKETS : SOCKETS);
     uint64_t start = now_ns();
-    struct schedule s = {.start_ns = start, .total = (uint64_t)(seconds * rate), .rate = rate, .senders = senders};
-    struct schedule background_schedule = {.start_ns = start,
-                                           .total = (uint64_t)(seconds * background_rate),
-                                           .rate = background_rate,
-                                           .senders = senders + SOCKETS};
+    struct schedule s = {
+        .start_ns = start, .total = (uint64_t)(seconds * rate + 0.5), .rate = rate, .senders = senders};
+    struct schedule others = {start, 0, (uint64_t)(seconds * background_rate), background_rate, senders + SOCKETS};
     while (s.n < s.total) {
         send_due(&s);
-        send_due(&background_schedule);
+        send_due(&others);
         for (int i = 0; i < n_senders; i++)
             receive(&senders[i]);
     }
     double elapsed = (double)(now_ns() - start) / 1e9;
     drain();
     print_counts(elapsed, main_stats.responses);
+}
+
+/* Each query wakes the server once. After a stall, pace() would send a burst, which costs less per query. */
+static void singly(uint16_t port, double seconds, double rate)
+{
+    senders_open(port, SLOTS_SMALL, SOCKETS);
+    uint64_t start = now_ns(), now = start;
+    while (main_stats.sent < (uint64_t)(seconds * rate) && main_stats.lost == 0) {
+        send_next(&senders[main_stats.sent % SOCKETS], 1, now);
+        drain();
+        for (uint64_t due = now + (uint64_t)(1e9 / rate); (now = now_ns()) < due;)
+            continue;
+    }
+    print_counts((double)(now - start) / 1e9, main_stats.responses);
 }
 
 /* Queries each name that has not been answered yet. Few queries are in flight at a time, so that socket buffers do not
@@ -382,7 +414,6 @@ static void warm_up(uint16_t port)
         fprintf(stderr, "generator: out of memory\n");
         exit(EXIT_FAILURE);
     }
-    check = true;
     warm_left = queries.n;
     uint64_t start = now_ns(), progress = start, left = warm_left;
     while (warm_left > 0 && now_ns() - progress < WARMUP_TIMEOUT_NS) {
@@ -409,23 +440,33 @@ static void warm_up(uint16_t port)
 
 static void run_command(const char *line)
 {
-    unsigned port, window, check_arg = 1;
+    uint16_t port;
+    unsigned window, count;
     double seconds, rate, background_rate;
-    if (sscanf(line, "warm %u", &port) == 1) {
-        warm_up((uint16_t)port);
-    } else if (sscanf(line, "saturate %u %lf %u %u", &port, &seconds, &window, &check_arg) == 4) {
-        check = check_arg != 0;
-        saturate((uint16_t)port, seconds, window, false);
-    } else if (sscanf(line, "fresh %u %lf %u", &port, &seconds, &window) == 3) {
-        check = true;
-        saturate((uint16_t)port, seconds, window, true);
-    } else if (sscanf(line, "pace %u %lf %lf %u", &port, &seconds, &rate, &check_arg) == 4) {
-        check = check_arg != 0;
-        pace((uint16_t)port, seconds, rate, 0);
-    } else if (sscanf(line, "beside %u %lf %lf %lf", &port, &seconds, &rate, &background_rate) == 4 &&
+    mode = (struct mode){.is_checked = 1};
+    if (sscanf(line, "warm %hu", &port) == 1) {
+        warm_up(port);
+    } else if (sscanf(line, "saturate %hu %lf %u %u", &port, &seconds, &window, &mode.is_checked) == 4) {
+        saturate(port, seconds, window);
+    } else if (sscanf(line, "fresh %hu %lf %u", &port, &seconds, &window) == 3) {
+        mode.is_unique = true;
+        saturate(port, seconds, window);
+    } else if (sscanf(line, "stream %hu %lf %u", &port, &seconds, &window) == 3) {
+        mode.is_tcp = true;
+        saturate(port, seconds, window);
+    } else if (sscanf(line, "once %hu %u %u %u", &port, &mode.next, &count, &window) == 4) {
+        mode.end = (unsigned)MIN(mode.next + count, queries.n);
+        saturate(port, ONCE_TIMEOUT_S, window);
+    } else if (sscanf(line, "pace %hu %lf %lf %u", &port, &seconds, &rate, &mode.is_checked) == 4) {
+        pace(port, seconds, rate, 0);
+    } else if (sscanf(line, "singly %hu %lf %lf %u", &port, &seconds, &rate, &mode.is_checked) == 4) {
+        singly(port, seconds, rate);
+    } else if (sscanf(line, "walk %hu %lf %u", &port, &rate, &mode.is_checked) == 3) {
+        mode.end = (unsigned)queries.n;
+        pace(port, mode.end / rate, rate, 0);
+    } else if (sscanf(line, "beside %hu %lf %lf %lf", &port, &seconds, &rate, &background_rate) == 4 &&
                background.n > 0) {
-        check = true;
-        pace((uint16_t)port, seconds, rate, background_rate);
+        pace(port, seconds, rate, background_rate);
     } else if (strcmp(line, "upstream\n") == 0) {
         printf("{\"port\": %u}\n", upstream_open(&upstream));
     } else {

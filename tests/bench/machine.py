@@ -1,8 +1,10 @@
 """Benchmark support: CPU accounting, core pinning, child processes, version detection and progress output."""
 
+import contextlib
 import json
 import os
 import platform
+import re
 import shutil
 import subprocess
 import sys
@@ -13,6 +15,8 @@ sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../li
 import tools  # noqa: E402
 
 SERVER_CORE, LOAD_CORE = 0, 1
+SETTLE_SECONDS = 2
+GENERATED = ("RESULTS.md", "chart.svg")
 
 
 class Failure(Exception):
@@ -26,6 +30,17 @@ def choose_cores():
     if len(cores) < 2:
         raise Failure("the comparison needs two cores: one for the server, one for the load")
     SERVER_CORE, LOAD_CORE = cores[0], cores[1]
+
+
+@contextlib.contextmanager
+def on_load_core():
+    """Keeps this process off the server's core, where it would evict the server's data from the CPU caches."""
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {LOAD_CORE})
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, cores)
 
 
 def cpu_by_thread(pid):
@@ -42,6 +57,26 @@ def cpu_by_thread(pid):
 
 def cpu_seconds(pid):
     return sum(cpu_by_thread(pid).values())
+
+
+def settled_seconds(pid):
+    """Waits until the process has stopped running, and returns the CPU time of all its threads, including those that
+    have ended. A short measurement would otherwise miss the work that a server does after its last response."""
+    clock = ~pid << 3 | 2  # The ID that clock_getcpuclockid returns on Linux.
+    end = time.monotonic() + SETTLE_SECONDS
+    while is_running(pid) and time.monotonic() < end:
+        time.sleep(0.0005)
+    return time.clock_gettime(clock)
+
+
+def is_running(pid):
+    """Returns whether any thread of the process is runnable."""
+    for task in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            with open(f"/proc/{pid}/task/{task}/stat", "rb") as f:
+                if f.read().rsplit(b") ", 1)[1].startswith(b"R"):
+                    return True
+    return False
 
 
 def busiest_thread(pid):
@@ -89,7 +124,7 @@ def cpu_model():
 
 
 def commit(source):
-    """Returns the commit ID, with "-dirty" if files other than RESULTS.md are modified, or None outside git."""
+    """Returns the commit ID, with "-dirty" if files other than the results are modified, or None outside git."""
     try:
         done = subprocess.run(["git", "-C", source, "rev-parse", "--short=10", "HEAD"], capture_output=True, text=True,
                               check=True)
@@ -97,7 +132,7 @@ def commit(source):
                                  capture_output=True, text=True, check=True).stdout.splitlines()
     except (OSError, subprocess.CalledProcessError):
         return None
-    return done.stdout.strip() + ("-dirty" if any("RESULTS.md" not in line for line in changed) else "")
+    return done.stdout.strip() + ("-dirty" if any(not line.endswith(GENERATED) for line in changed) else "")
 
 
 def describe(source):
@@ -111,9 +146,10 @@ def version(command, *args):
     """Returns "COMMAND VERSION", or None if the program is not installed."""
     if tools.find(command) is None:
         return None
-    words = tools.Tool(command).run(*args).stdout.split("\n", 1)[0].replace(",", " ").split()
-    number = next((w.lstrip("v=") for w in words if any(c.isdigit() for c in w) and "." in w), "")
-    return f"{command} {number}".strip()
+    tool = tools.Tool(command)
+    tool.env["CHECKPOINT_DISABLE"] = "1"  # Keeps Consul from checking for updates.
+    number = re.search(r"\d+(\.\d+)+", tool.run(*args).stdout)
+    return f"{command} {number.group()}" if number else command
 
 
 class Neighbours:

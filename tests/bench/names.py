@@ -40,8 +40,8 @@ def write_everything(path, services):
         f.writelines(f"{instance_name(i)} A 1\n" for i in range(services * PER_SERVICE))
 
 
-def write_zone(path, services):
-    """Writes the records of all services as a zone file, relative to DOMAIN."""
+def write_zone(path, services, tags=()):
+    """Writes the records of all services as a zone file, relative to DOMAIN. Every instance has all of `tags`."""
     with open(path, "w", encoding="ascii") as f:
         f.write("$TTL 5\n@ SOA ns hostmaster 1 7200 1800 259200 5\n@ NS ns\nns A 127.0.0.1\n")
         for n in range(services):
@@ -49,3 +49,4 @@ def write_zone(path, services):
             for i in range(n * PER_SERVICE, (n + 1) * PER_SERVICE):
                 target = f"{instance_id(i)}.{name}"
                 f.write(f"{name} A {address(i)}\n{name} SRV 0 1 {PORT} {target}\n{target} A {address(i)}\n")
+                f.writelines(f"{tag}.{name} A {address(i)}\n" for tag in tags)

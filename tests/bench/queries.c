@@ -8,6 +8,7 @@
 
 #define NAME_MAX_TEXT 253
 #define EDNS_SIZE     1232
+#define COOKIE_LEN    12 /* Option code, option length and client cookie. */
 
 static const struct {
     const char *name;
@@ -45,13 +46,23 @@ static uint16_t query_write(uint8_t *at, const char *name, uint16_t type)
     return (uint16_t)(at + sizeof(question) + sizeof(opt) - start);
 }
 
+/* Appends a COOKIE option to the OPT record, which ends the query. */
+static void add_cookie(struct query *q, uint64_t cookie)
+{
+    static const uint8_t option[4] = {0, 10, 0, sizeof(cookie)};
+    q->bytes[q->len - 1] = COOKIE_LEN;
+    memcpy(q->bytes + q->len, option, sizeof(option));
+    memcpy(q->bytes + q->len + sizeof(option), &cookie, sizeof(cookie));
+    q->len += COOKIE_LEN;
+}
+
 /* First pass: counts the lines and derives the entry size from the longest name. */
 static void measure(struct queries *q, FILE *f)
 {
     char line[QUERY_MAX];
     size_t longest = 0;
     while (fgets(line, sizeof(line), f) != NULL) {
-        size_t len = strcspn(line, " ");
+        size_t len = strcspn(line, " ") + (strstr(line, " cookie") != NULL ? COOKIE_LEN : 0);
         longest = len > longest ? len : longest;
         q->n++;
     }
@@ -81,6 +92,8 @@ void queries_read(struct queries *q, const char *path)
             exit(EXIT_FAILURE);
         }
         to->n_expected = (uint16_t)n_expected;
+        if (strstr(line, " cookie") != NULL)
+            add_cookie(to, i + 1);
     }
     fclose(f);
     if (q->n == 0) {

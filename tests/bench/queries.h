@@ -1,9 +1,9 @@
 /* Pre-encoded DNS queries, so that the generator only has to copy them. The input file has one query per line:
  *
- *     NAME TYPE COUNT        for example: web.service.local SRV 10
+ *     NAME TYPE COUNT [cookie]        for example: web.service.local SRV 10
  *
- * TYPE is A, AAAA, SRV or TXT. COUNT is the expected number of answer records. All queries use EDNS with a UDP size of
- * 1232 bytes. */
+ * TYPE is A, AAAA, SRV or TXT. COUNT is the expected number of answer records, or 0 for NXDOMAIN. All queries use EDNS
+ * with a UDP size of 1232 bytes. The word "cookie" adds a client cookie that is different for each line. */
 #ifndef TESTS_BENCH_QUERIES_H
 #define TESTS_BENCH_QUERIES_H
 

@@ -6,16 +6,16 @@ import statistics
 
 HEAD = """# Benchmark results
 
-Written by `make bench` (answers, forwarding, renewals), `make bench-checks`, `make bench-scale`, `make bench-store`,
-`make bench-cluster`, `make bench-http` and `make bench-peers`; each replaces its own sections.
+Written by `make bench` (query paths, answers, forwarding, renewals), `make bench-checks`, `make bench-scale`,
+`make bench-store`, `make bench-cluster` and `make bench-http`; each replaces its own sections.
 The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
 
 "4.95 (4.45 to 5.39)" is a median with its quartiles. "A x 10" is a response with ten A records. "echo" is a UDP echo
 server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
 project's own load generators have a resolution of 3 to 6 %.
 """
-ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Large cluster",
-         "Import and export", "HTTP", "Consul and CoreDNS")
+ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Large cluster",
+         "Import and export", "HTTP")
 
 
 def quartiles(values):
@@ -42,17 +42,20 @@ class Goals:
     def __init__(self):
         self.rows = []
 
-    def at_most(self, what, seen, limit, form="{:.3f}"):
-        self._add(what, seen, limit, form, "at most", seen <= limit)
+    def at_most(self, what, seen, limit, form="{:.3f}", noise=0.0):
+        """A value that exceeds the limit by no more than the fraction `noise` passes, and is marked as such."""
+        remark = " within the spread" if seen > limit else ""
+        self._add(what, seen, limit, form, "at most", seen <= limit * (1 + noise), remark)
 
     def at_least(self, what, seen, limit, form="{:.3f}"):
         self._add(what, seen, limit, form, "at least", seen >= limit)
 
-    def _add(self, what, seen, limit, form, word, met):
-        self.rows.append((what, form.format(seen), f"{word} {form.format(limit)}", "met" if met else "**not met**"))
+    def _add(self, what, seen, limit, form, word, met, remark=""):
+        verdict = "met" + remark if met else "**not met**"
+        self.rows.append((what, form.format(seen), f"{word} {form.format(limit)}", verdict))
 
     def all_met(self):
-        return all(row[-1] == "met" for row in self.rows)
+        return all(row[-1].startswith("met") for row in self.rows)
 
     def text(self):
         return table(("goal", "measured", "required", ""), self.rows) if self.rows else ""

@@ -25,7 +25,7 @@ LEASE = "90s"           # long enough that no lease expires between phases
 RENEW_SHARE = 0.03     # fraction of the instances renewed per second
 FLAPS_PER_S = 100
 TIMEOUT_SECONDS = 120
-BYTES_PER_INSTANCE = 500
+BYTES_PER_INSTANCE = 450
 
 
 class Bench:

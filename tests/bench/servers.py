@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -35,6 +34,17 @@ def wait_for(what, condition, seconds=READY_SECONDS):
 class Server:
     """Base class of the benchmarked servers. `note` is an optional remark for the report on how responses differ."""
     name = note = process = port = None
+    program = source = None  # for other servers: the executable, and the package that provides it
+
+    @classmethod
+    def missing(cls):
+        """Returns the reason why the server cannot run, or None."""
+        return None if tools.find(cls.program) else f"not installed ({cls.source})"
+
+    def launch(self, *args):
+        tool = tools.Tool(self.program)
+        self.process = machine.start([tool.program, *args], machine.SERVER_CORE, env=tool.env,
+                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     @property
     def pid(self):
@@ -87,10 +97,10 @@ class Rollcalld(Server):
 
 class Echo(Server):
     """A UDP echo server, used as the baseline. `sizes` maps query sizes to response sizes, in bytes."""
-    name = "echo"
+    name, mode = "echo", "blocking"
 
     def __init__(self, build, sizes, seconds):
-        self.process = machine.start([os.path.join(build, "tests/bench/echo"), str(int(seconds)),
+        self.process = machine.start([os.path.join(build, "tests/bench/echo"), self.mode, str(int(seconds)),
                                       *(f"{length}:{size}" for length, size in sizes.items())],
                                      machine.SERVER_CORE, stdout=subprocess.PIPE)
         self.port = int(self.process.stdout.readline())
@@ -100,15 +110,18 @@ class Echo(Server):
         self.process.stdout.close()
 
 
+class LibevEcho(Echo):
+    """The baseline for a server that waits in epoll."""
+    name, mode = "libev echo", "libev"
+
+
 class Gdnsd(Server):
-    name = "gdnsd"
+    name, program, source = "gdnsd", "gdnsd", "Debian package gdnsd"
     note = "sends no additional records"
 
-    @staticmethod
-    def missing():
-        if shutil.which("gdnsd") is None:
-            return "not installed (Debian package gdnsd)"
-        return None if os.geteuid() == 0 else "requires root"
+    @classmethod
+    def missing(cls):
+        return super().missing() or (None if os.geteuid() == 0 else "requires root")
 
     def __init__(self, folder, zone):
         folder = os.path.join(folder, "gdnsd")
@@ -119,15 +132,11 @@ class Gdnsd(Server):
         with open(os.path.join(folder, "config"), "w", encoding="ascii") as f:
             f.write(f"options => {{ listen => [ 127.0.0.1:{self.port} ], udp_threads => 1, tcp_threads => 1,\n"
                     f"  run_dir => {folder}/run, state_dir => {folder}/state }}\n")
-        self.process = machine.start(["gdnsd", "-c", folder, "start"], machine.SERVER_CORE, stderr=subprocess.DEVNULL)
+        self.launch("-c", folder, "start")
 
 
 class Knot(Server):
-    name = "knot"
-
-    @staticmethod
-    def missing():
-        return None if shutil.which("knotd") else "not installed (Debian package knot)"
+    name, program, source = "knot", "knotd", "Debian package knot"
 
     def __init__(self, folder, zone):
         folder = os.path.join(folder, "knot")
@@ -140,17 +149,49 @@ class Knot(Server):
                     f"database:\n  storage: {folder}\nlog:\n  - target: stderr\n    any: error\n"
                     f"zone:\n  - domain: {names.DOMAIN}\n    file: {zone}\n    journal-content: none\n"
                     "    zonefile-load: whole\n    zonefile-sync: -1\n")
-        self.process = machine.start(["knotd", "-c", path], machine.SERVER_CORE, stderr=subprocess.DEVNULL)
+        self.launch("-c", path)
+
+
+class Consul(Server):
+    name, program, source = "consul", "consul", "conda-forge package consul"
+    note = ("Consul is a single in-memory server (`-dev`) without Connect. It allows stale reads and uses its agent "
+            "cache for DNS (`use_cache`).")
+
+    def __init__(self, folder, services):
+        self.port = free_port()
+        path = os.path.join(folder, "consul.json")
+        config = {
+            "node_name": "bench", "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "log_level": "err",
+            "disable_update_check": True, "connect": {"enabled": False},
+            "domain": names.DOMAIN.removeprefix("service."),
+            "ports": {"dns": self.port, "server": free_port(), "serf_lan": free_port(), "serf_wan": -1, "http": -1,
+                      "grpc": -1},
+            "dns_config": {"allow_stale": True, "use_cache": True, "service_ttl": {"*": "5s"}},
+            "services": [{"name": names.service(i // names.PER_SERVICE), "id": names.instance_id(i),
+                          "address": names.address(i), "port": names.PORT}
+                         for i in range(services * names.PER_SERVICE)],
+        }
+        with open(path, "w", encoding="ascii") as f:
+            json.dump(config, f)
+        self.launch("agent", "-dev", "-config-file", path)
+
+
+class CoreDNS(Server):
+    name, program, source = "coredns", "coredns", "conda-forge package coredns"
+    note = "CoreDNS serves a static zone (`file`, `cache`, `loadbalance`), so it does not query a registry."
+
+    def __init__(self, folder, zone):
+        self.port = free_port()
+        path = os.path.join(folder, "Corefile")
+        with open(path, "w", encoding="ascii") as f:
+            f.write(f"{names.DOMAIN}:{self.port} {{\n  bind 127.0.0.1\n  loadbalance\n  cache\n  file {zone}\n}}\n")
+        self.launch("-quiet", "-conf", path)
 
 
 class Dnsmasq(Server):
     """Forwards to the port `upstream`. Keeps the default cache size of 150 names, because dnsmasq scans a full cache on
     every insertion."""
-    name = "dnsmasq"
-
-    @staticmethod
-    def missing():
-        return None if tools.find("dnsmasq") else "not installed (Debian package dnsmasq-base)"
+    name, program, source = "dnsmasq", "dnsmasq", "Debian package dnsmasq-base"
 
     def __init__(self, folder, upstream):
         self.port = free_port()
@@ -159,18 +200,12 @@ class Dnsmasq(Server):
             f.write(f"port={self.port}\nlisten-address=127.0.0.1\nbind-interfaces\nno-resolv\nno-hosts\nno-daemon\n"
                     "user=\n"
                     f"pid-file=\nserver=127.0.0.1#{upstream}\ndns-forward-max=10000\nedns-packet-max=1232\n")
-        tool = tools.Tool("dnsmasq")
-        self.process = machine.start([tool.program, "-C", path], machine.SERVER_CORE, env=tool.env,
-                                     stderr=subprocess.DEVNULL)
+        self.launch("-C", path)
 
 
 class Unbound(Server):
     """Forwards to the port `upstream`, without DNSSEC validation."""
-    name = "unbound"
-
-    @staticmethod
-    def missing():
-        return None if tools.find("unbound") else "not installed (Debian package unbound)"
+    name, program, source = "unbound", "unbound", "Debian package unbound"
 
     def __init__(self, folder, upstream):
         self.port = free_port()
@@ -182,23 +217,16 @@ class Unbound(Server):
                     "  num-queries-per-thread: 4096\n"
                     f"  outgoing-range: 8192\nforward-zone:\n  name: .\n  forward-addr: 127.0.0.1@{upstream}\n"
                     "remote-control:\n  control-enable: no\n")
-        tool = tools.Tool("unbound")
-        self.process = machine.start([tool.program, "-d", "-c", path], machine.SERVER_CORE, env=tool.env,
-                                     stderr=subprocess.DEVNULL)
+        self.launch("-d", "-c", path)
 
 
 class Redis(Server):
-    name = "redis"
-
-    @staticmethod
-    def missing():
-        return None if shutil.which("redis-server") else "not installed (Debian package redis-server)"
+    name, program, source = "redis", "redis-server", "Debian package redis-server"
 
     def __init__(self, folder):
         self.port = free_port()
-        self.process = machine.start(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
-                                      "--appendonly", "no", "--dir", folder, "--daemonize", "no"],
-                                     machine.SERVER_CORE, stdout=subprocess.DEVNULL)
+        self.launch("--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
+                    "--dir", folder, "--daemonize", "no")
 
     def wait(self):
         def answers():
