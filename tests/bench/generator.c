@@ -318,7 +318,8 @@ static void saturate(uint16_t port, double seconds, unsigned window)
     per_socket = per_socket < SLOTS_SMALL / 2 ? per_socket : SLOTS_SMALL / 2;
     senders_open(port, SLOTS_SMALL, SOCKETS);
     uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), now = start, last_response = start;
-    for (; now < end && names_left() > 0; now = now_ns()) {
+    /* On a loaded machine, the server may not be scheduled in time, so the period lasts until it has responded. */
+    for (; now < end + (main_stats.responses > 0 ? 0 : LONG_DRAIN_NS) && names_left() > 0; now = now_ns()) {
         for (int i = 0; i < SOCKETS; i++) {
             struct sender *l = &senders[i];
             if (receive(l) > 0)
