@@ -108,6 +108,14 @@ def owned_by(owner, node, history):
     return {row["id"] for row in rows if row.get("owner") == owner.name}
 
 
+def verify_listed(backends, nodes, history):
+    """Reports lost registrations separately from late answers. Only leased and host-bound instances may be removed."""
+    for service in sorted({b.service for b in backends if not b.is_leased and not b.is_bound}):
+        listed = instances(call(nodes[0], history, "LIST", service, "CONSISTENT"))
+        if lost := [b.id for b in backends if b.service == service and b.id not in listed]:
+            history.violated("acknowledged write lost", f"{service}: {lost}")
+
+
 class Heartbeat(Client):
     """Renews the lease of a backend while it is alive, and fails over like the rollcall client."""
 

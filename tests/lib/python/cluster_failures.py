@@ -143,6 +143,7 @@ class Run(cluster_faults.Cluster):
         cluster_faults.stop_clients(self, self.history, self.clients)
         for registrar in self.registrars:
             registrar.verify(self.nodes)
+        cluster_backends.verify_listed(self.backends, self.nodes, self.history)
         cluster_faults.end(self, self.history)
 
     def faults(self):
