@@ -1,4 +1,5 @@
-"""A pytest plugin that decides which failures tests/twice may retry, and whether a skipped test is a failure.
+"""A pytest plugin that decides which failures tests/twice may retry, and whether a skipped test is a failure. It also
+lists the measurements that waiting.sometimes() repeated.
 
 See docs/design/testing.md."""
 
@@ -9,11 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from waiting import FailedAttempt
+
 # All tests in these directories and files count as marked `invariant`.
 INVARIANT_PATHS = {"access", "cluster", "publish", "store", "sys", "test_backup.py", "test_http_cluster.py",
                    "test_upgrade.py", "test_upgrade_failures.py"}
 
 failures = []
+failed_attempts = []
 
 
 def without_group(nodeid):
@@ -25,6 +29,13 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "invariant: tests lost writes, linearizability or access; it is never retried")
     os.environ.setdefault("ROLLCALL_SEED", str(random.SystemRandom().randrange(1 << 32)))  # workers inherit it
     random.seed(os.environ["ROLLCALL_SEED"])
+
+
+def pytest_itemcollected(item):
+    if INVARIANT_PATHS.intersection(item.path.parts[-2:]):
+        item.add_marker("invariant")
+    action = "error" if item.get_closest_marker("invariant") else "always"
+    item.add_marker(pytest.mark.filterwarnings(f"{action}::waiting.FailedAttempt"))
 
 
 def pytest_collection_modifyitems(items):
@@ -55,8 +66,7 @@ def pytest_make_collect_report():
 def pytest_runtest_makereport(item):
     """Fixtures detect a crashed server during teardown, so a failure there is also final."""
     report = (yield).get_result()
-    is_invariant = item.get_closest_marker("invariant") or INVARIANT_PATHS.intersection(item.path.parts[-2:])
-    report.may_retry = report.failed and report.when != "teardown" and not is_invariant
+    report.may_retry = report.failed and report.when != "teardown" and not item.get_closest_marker("invariant")
     reject_skip(report)
 
 
@@ -68,7 +78,14 @@ def pytest_runtest_logreport(report):
 pytest_collectreport = pytest_runtest_logreport
 
 
+def pytest_warning_recorded(warning_message, nodeid):
+    if warning_message.category is FailedAttempt:
+        failed_attempts.append(f"{without_group(nodeid)}: {warning_message.message}")
+
+
 def pytest_terminal_summary(terminalreporter):
+    for attempt in failed_attempts:
+        terminalreporter.write_line(f"repeated measurement: {attempt}")
     terminalreporter.write_line(f"ROLLCALL_SEED={os.environ['ROLLCALL_SEED']}")
 
 

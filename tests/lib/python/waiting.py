@@ -3,6 +3,7 @@
 import os
 import signal
 import time
+import warnings
 
 TIMEOUT_S = 100.0  # A generous timeout tolerates a loaded machine and does not slow down passing tests.
 
@@ -23,13 +24,19 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
         pause = min(pause * 1.1, 0.05)  # Long waits would otherwise use much CPU time.
 
 
+class FailedAttempt(Warning):
+    """outcomes.py lists these warnings, and turns them into errors in a test of an invariant."""
+
+
 def sometimes(attempt, attempts=10, what=None):
-    """Retries `attempt` and returns its first true result. Use it for timing assertions: machine load can fail one
-    attempt, but a real defect fails all of them."""
-    for _ in range(attempts):
+    """Repeats `attempt` and returns its first true result. Use it for timing assertions: machine load can fail one
+    attempt, but a real defect fails all of them. A test of an invariant gets only one attempt."""
+    what = what or attempt.__doc__ or attempt.__name__
+    for n in range(attempts):
         if value := attempt():
             return value
-    raise AssertionError(f"all {attempts} attempts failed: {what or attempt.__doc__ or attempt.__name__}")
+        warnings.warn(FailedAttempt(f"attempt {n + 1} of {attempts} failed: {what}"), stacklevel=2)
+    raise AssertionError(f"all {attempts} attempts failed: {what}")
 
 
 def lasts(condition, seconds):

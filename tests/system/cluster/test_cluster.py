@@ -16,7 +16,7 @@ from listing import listed
 from ports import free_ports
 from resp_client import RespClient, encode
 from rollcall_server import LEASE_S, Server
-from waiting import TIMEOUT_S, lasts, sometimes, stays, wait_until
+from waiting import TIMEOUT_S, stays, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -37,26 +37,34 @@ def info(node):
 def test_lease_is_renewed_at_any_node(cluster):
     """Other nodes proxy a renewal to the lease owner, without writing to etcd."""
     c = cluster(nodes=3)
-    rotation = itertools.cycle(c)
 
-    def renews():
-        node = next(rotation)
-        time.sleep(0.2)
+    def renews(node):
         return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 \
             and node.ask("web.service.local", "A") == ["10.0.0.1"]
 
     def counters():
         return [(info(n)["cluster_writes"], info(n)["peer_requests_failed"]) for n in c]
 
-    def lease_survives():
-        """a renewed 3 s lease lasts for 7 s"""
-        c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
-        c.wait_answer("web", ["10.0.0.1"])
-        c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
+    def renews_without_writes():
         before = counters()
-        return lasts(renews, 7) and counters() == before
+        return all(renews(node) for node in c) and counters() == before
 
-    sometimes(lease_survives)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
+    c.wait_answer("web", ["10.0.0.1"])
+    wait_until(renews_without_writes)
+    begin = renewed = time.monotonic()
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
+    rotation = itertools.cycle(c)
+    while renewed < begin + 7:
+        time.sleep(0.2)
+        sent = time.monotonic()
+        node = next(rotation)
+        done = node.cli("renew", "web", "10-0-0-1-80", check=False)
+        renewed = sent if done.returncode == 0 else renewed
+        if node.ask("web.service.local", "A") != ["10.0.0.1"] or sent - renewed > 3:
+            # On a loaded machine, the renewals can be too late for the lease.
+            assert time.monotonic() - renewed > 2.5, f"the lease expired early: {done}"
+            break
     assert info(c[1])["peer_requests"] > 0
     c.wait_answer("web", [])
 

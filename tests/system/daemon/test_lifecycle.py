@@ -1,8 +1,10 @@
 """The rollcalld process: arguments, startup, shutdown and suspension."""
 
+import contextlib
 import os
 import signal
 import socket
+import sqlite3
 import subprocess
 import time
 
@@ -173,6 +175,30 @@ def test_registrations_and_state_changes_are_logged(server):
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1h", "CHECK", "ttl 2h")
     s.call("DEREGISTER", "web", "one")
     s.wait_log("event=deregistered service=web id=one")
+
+
+def test_connections_are_refused_while_the_store_closes(server):
+    """The final commits can be slow, so new clients should fail over instead of waiting."""
+    s = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
+
+    def is_refused():
+        try:
+            with socket.create_connection((s.registry_host, s.registry_port), 1):
+                return False
+        except ConnectionRefusedError:
+            return True
+
+    def is_refused_before_the_end():
+        with contextlib.closing(sqlite3.connect(s.path("registry.db"), isolation_level=None)) as db:
+            db.execute("BEGIN IMMEDIATE")  # blocks the final commit for two seconds
+            s.signal(signal.SIGTERM)
+            wait_until(is_refused)
+            has_waited = "store_failing" not in s.log()
+            db.execute("COMMIT")
+        s.stop()
+        return has_waited or not s.start()
+
+    sometimes(is_refused_before_the_end)
 
 
 def test_suspension_expires_no_lease(server):

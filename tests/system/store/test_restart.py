@@ -2,8 +2,6 @@
 
 import contextlib
 import json
-import signal
-import socket
 import sqlite3
 
 import pytest
@@ -11,7 +9,7 @@ import pytest
 from http_target import HttpTarget
 from listing import check, instance, state
 from store_kills import new_server
-from waiting import sometimes, wait_until
+from waiting import wait_until
 
 NAME = "all.web.service.local"
 LEASE_S = 300
@@ -266,27 +264,3 @@ def test_static_instance_state_is_deleted_without_a_restart(static_instances):
     s.expected_status = 0
     s.start()
     assert [r["state"] for r in rows(s)] == ["starting"] * 3
-
-
-def test_connections_are_refused_while_the_store_closes(store_server):
-    """The final commits can be slow, so new clients should fail over instead of waiting."""
-    s = store_server
-
-    def is_refused():
-        try:
-            with socket.create_connection((s.registry_host, s.registry_port), 1):
-                return False
-        except ConnectionRefusedError:
-            return True
-
-    def is_refused_before_the_end():
-        with contextlib.closing(sqlite3.connect(s.path("registry.db"), isolation_level=None)) as db:
-            db.execute("BEGIN IMMEDIATE")  # blocks the final commit for two seconds
-            s.signal(signal.SIGTERM)
-            wait_until(is_refused)
-            has_waited = "store_failing" not in s.log()
-            db.execute("COMMIT")
-        s.stop()
-        return has_waited or not s.start()
-
-    sometimes(is_refused_before_the_end)

@@ -46,6 +46,18 @@ def test_invariant_is_not_retried(tmp_path, directory, marker):
     assert run_twice(tmp_path / directory, FAILS_ONCE.format("a") + marker + FAILS_ONCE.format("b")) == 1
 
 
+@pytest.mark.parametrize("directory, marker, status", [
+    ("http", "", 0), ("http", "@pytest.mark.invariant", 1), ("store", "", 1)])
+def test_failed_attempt_is_reported_or_final(tmp_path, capfd, directory, marker, status):
+    (tmp_path / directory).mkdir()
+    source = f"import waiting\n{marker}\ndef test_a(): waiting.sometimes([True, False].pop, what='prompt')"
+    assert run_twice(tmp_path / directory, source, "-n1") == status
+    (tmp_path / "a.trs").write_text(":test-result: PASS\n")
+    (tmp_path / "a.log").write_text(capfd.readouterr().out)
+    lines = subprocess.check_output(["sh", TESTS / "count", tmp_path], text=True).splitlines()
+    assert ("repeated measurement: test_sample.py::test_a: attempt 1 of 10 failed: prompt" in lines) == (status == 0)
+
+
 @pytest.mark.parametrize("source, required, status", [
     ("pytest.importorskip('no_such_module')", "1", 2),
     ("@pytest.mark.skip\ndef test_a(): pass", "1", 1),
