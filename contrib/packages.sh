@@ -59,6 +59,8 @@ programs_need() {
     done
     [ -n "$missing" ] || return 0
     echo "missing programs:$missing; install them with the system's package manager" >&2
+    echo "configure will then check for these libraries (Debian names):" \
+        "$(echo "$packages_build" | grep -o 'lib[^ ]*-dev' | xargs)" >&2
     return 1
 }
 
@@ -84,11 +86,9 @@ packages_need() {
     fi
     log=$(mktemp)
     # If the first attempt fails, the package lists may be missing or outdated. Update them and retry.
+    apt="$as_root env DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=600 --no-install-recommends"
     # shellcheck disable=SC2086 # $missing is a list.
-    if ! $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends $missing >"$log" 2>&1 &&
-        ! { $as_root apt-get update -q >"$log" 2>&1 &&
-            $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends $missing >"$log" 2>&1; }
-    then
+    if ! { $apt install $missing >"$log" 2>&1 || { $apt update && $apt install $missing; } >"$log" 2>&1; }; then
         cat "$log" >&2
         rm -f "$log"
         return 1
