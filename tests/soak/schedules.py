@@ -21,7 +21,7 @@ FAILED_MAX = 5    # The run stops after this many failed schedules.
 
 
 def skip_reason():
-    return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason()
+    return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason(uses_prefix=True)
 
 
 def schedule(part, seed, folder, delay_s):

@@ -30,8 +30,11 @@ TRY = ["unshare", "--net", "--", "sh", "-c", "ip link add one type veth peer nam
 libc = ctypes.CDLL(None, use_errno=True)
 
 
-def skip_reason():
-    """Returns None if network namespaces can be created, otherwise the reason."""
+def skip_reason(uses_prefix=False):
+    """Returns None if this process can create hosts, otherwise the reason. With `uses_prefix`, a program that runs
+    under PREFIX creates them, which works without root."""
+    if os.geteuid() != 0 and not uses_prefix:
+        return "network namespaces require root"
     if shutil.which("ip") is None:
         return "apt-get install iproute2"
     done = subprocess.run([*PREFIX, *TRY], capture_output=True, text=True, check=False)

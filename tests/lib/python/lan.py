@@ -9,7 +9,6 @@ The remote host is the client's router and owns every address except the client'
 IPv6 must be enabled, because glibc otherwise does not sort IPv4 addresses either. Requires root."""
 
 import ipaddress
-import os
 import re
 import signal
 import socket
@@ -70,7 +69,7 @@ class LanHost(LoneHost):
 
 class Lan:
     def __init__(self, folder, interfaces=INTERFACES):
-        if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+        if reason := hosts.skip_reason():
             pytest.skip(reason)
         self.client, self.remote = LanHost(folder / "client"), LanHost(folder / "remote")
         self.interfaces = [ipaddress.ip_interface(text) for text in interfaces]

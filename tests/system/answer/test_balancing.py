@@ -1,7 +1,6 @@
 """Load balancing, observed through DNS queries. With a single worker the distribution is exact."""
 
 import contextlib
-import os
 import random
 import socket
 from collections import Counter
@@ -112,7 +111,7 @@ def test_copies_of_a_query_receive_the_same_address(server, listen):
 
 def test_local_clients_stay_balanced_when_the_host_joins_a_subnet(server, tmp_path):
     addresses = [f"172.16.0.{i}" for i in (21, 22, 23, 24)]
-    if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+    if reason := hosts.skip_reason():
         pytest.skip(reason)
     with contextlib.closing(LoneHost(str(tmp_path))) as host:
         (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")

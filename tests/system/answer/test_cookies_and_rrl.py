@@ -1,7 +1,6 @@
 """DNS cookies, response rate limiting (RRL), and access control for remote clients."""
 
 import contextlib
-import os
 import re
 import signal
 import subprocess
@@ -209,7 +208,7 @@ def test_local_clients_are_not_rate_limited(server):
 
 # ── remote clients ──
 
-@pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
+@pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 def test_server_is_not_an_open_resolver(server):
     """By default, a client outside the server's networks is refused for out-of-zone names. With [dns] allow it is
     refused for all names."""

@@ -1,7 +1,6 @@
 """Reverse lookups of registered and unregistered addresses, with dig -x and the C library."""
 
 import json
-import os
 import sys
 import urllib.parse
 import urllib.request
@@ -55,8 +54,8 @@ def test_http_query_matches_dig(server):
 
 
 def test_c_library_finds_the_name(server, tmp_path):
-    if os.geteuid() != 0 or hosts.skip_reason() is not None:
-        pytest.skip(hosts.skip_reason() or "binding port 53 requires root")
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
     mounts = []
     for name, text in {"resolv.conf": "nameserver 127.0.0.1\n", "nsswitch.conf": "hosts: files dns\n"}.items():
         (tmp_path / name).write_text(text)

@@ -1,7 +1,6 @@
 """`rollcall doctor` with one misconfiguration per test, either under --root or on the host itself."""
 
 import json
-import os
 import pathlib
 import shutil
 import signal
@@ -15,8 +14,7 @@ from resolver_host import SERVICE, SERVICE_ADDRESS, UPSTREAM, ResolverHost, publ
 from upstream import Upstream, failed
 from waiting import wait_until
 
-pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
-                                reason=f"needs root: {hosts.skip_reason()}")
+pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 
 RESOLV, HOSTS = "nameserver 127.0.0.1\nsearch service.local\n", \
     "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"

@@ -15,8 +15,7 @@ from upstream import ADDRESS
 from waiting import wait_until
 
 SNIPPETS = source_path("contrib/resolver")
-pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
-                                reason=f"needs root: {hosts.skip_reason()}")
+pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 
 
 def snippet(name):

@@ -26,8 +26,7 @@ from upstream import ADDRESS, Upstream, found, silent
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 pytestmark = [pytest.mark.third_party,
-              pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
-                                 reason=f"needs root: {hosts.skip_reason()}")]
+              pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))]
 
 ROOT = f"""$TTL 3600
 @ SOA ns.example.org. admin 1 1h 1h 1w 1h

@@ -77,7 +77,7 @@ class Terminal:
 
 @pytest.fixture
 def terminal(tmp_path):
-    if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+    if reason := hosts.skip_reason():
         pytest.skip(reason)
     host = LoneHost(str(tmp_path))
     # The C library must not reach rollcalld until a document changes this file.

@@ -72,8 +72,8 @@ LOADS = {  # (request count, command) to run while backends are replaced
 
 @pytest.fixture(scope="module")
 def site(module_server, tmp_path_factory):
-    if hosts.skip_reason() is not None or os.geteuid() != 0:
-        pytest.skip(hosts.skip_reason() or "needs root")
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
     Tool("unbound")
     site = Environment(tmp_path_factory.mktemp("legacy"), module_server)
     site.write("Fetch.java", JAVA)

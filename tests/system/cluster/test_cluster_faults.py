@@ -25,7 +25,7 @@ FAILURE_KINDS = (("backends",), ("outage",), ("node", "host", "isolated", "pair"
 def skip_reason():
     if tools.find("etcd") is None:
         return "etcd is not installed, nor unpacked below ROLLCALL_TEST_TOOLS"
-    return hosts.skip_reason()
+    return hosts.skip_reason(uses_prefix=True)
 
 
 @pytest.fixture(scope="module")
@@ -71,8 +71,8 @@ def test_dns_matches_the_backends_under_single_failures():
 
 def test_checker_detects_data_loss():
     """A standalone server with the memory store loses its registry when it is killed."""
-    if hosts.skip_reason() is not None:
-        pytest.skip(hosts.skip_reason())
+    if reason := hosts.skip_reason(uses_prefix=True):
+        pytest.skip(reason)
     seen = cluster_faults.run(1, 3, "--store", "memory", "--calm", "2")
     for wrong in ("an empty answer", "cannot linearize"):
         assert any(wrong in violation for violation in seen["violations"]), seen

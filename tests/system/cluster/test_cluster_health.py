@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import socket
 
 import pytest
@@ -25,7 +24,7 @@ def listen():
 
 @pytest.fixture
 def network():
-    if reason := hosts.skip_reason() or (os.geteuid() != 0 and "network namespaces require root"):
+    if reason := hosts.skip_reason():
         pytest.skip(reason)
     with contextlib.closing(hosts.Hosts(3)) as network, network[0]:
         yield network

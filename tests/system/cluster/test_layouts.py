@@ -43,7 +43,7 @@ def resolve(name, server, folder):
 
 
 def test_application_hosts_register_and_resolve(tmp_path):
-    if reason := hosts.skip_reason() or (os.geteuid() != 0 and "a private resolv.conf requires root"):
+    if reason := hosts.skip_reason():
         pytest.skip(reason)
     with contextlib.ExitStack() as stack:
         central, with_node, without_node = stack.enter_context(contextlib.closing(hosts.Hosts(3)))

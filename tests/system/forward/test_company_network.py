@@ -1,7 +1,6 @@
 """A host in a company network, whose name server is BIND, before and after its resolv.conf points to rollcalld."""
 
 import ipaddress
-import os
 import random
 import re
 import signal
@@ -37,7 +36,7 @@ APEX = f"$TTL 300\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A {COMPANY}\n"
 
 @pytest.fixture
 def host(tmp_path):
-    if reason := "needs root" if os.geteuid() != 0 else hosts.skip_reason():
+    if reason := hosts.skip_reason():
         pytest.skip(reason)
     lone = LoneHost(str(tmp_path))
     for address in (COMPANY, PUBLIC, "fd77::53"):

@@ -1,7 +1,6 @@
 """DNS over TCP: pipelining, framing, idle connections and their limits."""
 
 import contextlib
-import os
 import resource
 import socket
 import struct
@@ -114,7 +113,7 @@ def test_connection_limit_per_address(server):
         tcp.socket.close()
 
 
-@pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
+@pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 def test_ipv6_64_prefix_counts_as_one_client(server):
     """A single host can use any address in its /64."""
     with contextlib.closing(hosts.Namespace()) as host, host:
