@@ -331,8 +331,8 @@ static void signals_are_default(void **state)
     sigaddset(&block, SIGTERM);
     sigprocmask(SIG_BLOCK, &block, &old);
     /* Check only the first 28 signals: libc reserves 32 and 33, and make(1) starts its children with those two
-     * ignored. */
-    expect(f, "grep -E '^Sig(Blk|Ign)' /proc/$$/status | grep -o '.......$' | tr -d '\\n'", CHECK_PASSING,
+     * ignored. The shell must not fork, because it blocks all signals meanwhile. */
+    expect(f, "exec awk '/^Sig(Blk|Ign)/ { printf \"%s\", substr($2, 10) }' /proc/self/status", CHECK_PASSING,
            "exit 0: 00000000000000");
     sigprocmask(SIG_SETMASK, &old, NULL);
     signal(SIGPIPE, SIG_DFL);
