@@ -22,6 +22,7 @@ import re
 import resource
 import shutil
 import signal
+import socket
 import sys
 import tempfile
 
@@ -61,11 +62,20 @@ def pytest_configure(config):
                             "other tests cover the same server code, so sanitizer runs omit it")
     config.addinivalue_line("markers", "extended: is slow or needs further programs, so it is not a core test")
     config.addinivalue_line("markers", "no_sanitizer: does not apply to a sanitizer build")
+    config.addinivalue_line("markers", "ipv6: needs the address ::1, which many containers lack")
     config.pluginmanager.register(outcomes)
     for name, description in OPT_IN_MARKERS.items():
         config.addinivalue_line("markers", f"{name}: {description}")
     if not os.access(os.environ.get("ROLLCALLD", ""), os.X_OK):
         raise pytest.UsageError("ROLLCALLD must name the built server; run tests/system/run, or make check")
+
+
+def pytest_runtest_setup(item):
+    if item.get_closest_marker("ipv6"):
+        try:
+            socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        except OSError:
+            pytest.skip("the loopback interface has no IPv6 address")
 
 
 def pytest_internalerror(excrepr):

@@ -38,7 +38,7 @@ def skip_reason(uses_prefix=False):
     if shutil.which("ip") is None:
         return "apt-get install iproute2"
     done = subprocess.run([*PREFIX, *TRY], capture_output=True, text=True, check=False)
-    return None if done.returncode == 0 else f"no network namespaces for this user: {done.stderr.strip()}"
+    return None if done.returncode == 0 else f"cannot create network namespaces: {done.stderr.strip()}"
 
 
 def _check(result, what):

@@ -108,6 +108,7 @@ def test_missing_config_file_is_reported():
     assert done.returncode == 1 and "/nonexistent/rollcalld.conf" in done.stderr
 
 
+@pytest.mark.ipv6
 def test_http_listens_on_the_configured_addresses(server):
     s = server(http="127.0.0.1:0,[::1]:0")
     assert len(s.ready["http"]) == 2 and f"http={','.join(s.ready['http'])}" in s.log()
@@ -122,6 +123,7 @@ def test_non_loopback_registry_requires_a_password():
 
 # ── startup and shutdown ──
 
+@pytest.mark.ipv6
 def test_ready_line_has_the_real_addresses(server):
     s = server(dns="127.0.0.1:0,[::1]:0")
     line, = s.wait_log("event=ready")

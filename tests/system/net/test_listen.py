@@ -26,6 +26,7 @@ def run_rollcalld(*args):
                           capture_output=True, text=True, timeout=TIMEOUT_S)
 
 
+@pytest.mark.ipv6
 def test_both_families_both_transports_two_workers(server):
     s = server(dns="127.0.0.1:0,[::1]:0", options={"server.workers": 2})
     s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -111,8 +112,8 @@ def test_thirty_addresses(server):
         ask_all(address, "web.service.local", times=2)
 
 
-@pytest.mark.parametrize("wildcard, asked, family", [("0.0.0.0", "127.0.0.77", socket.AF_INET),
-                                                     ("[::]", "::1", socket.AF_INET6)])
+@pytest.mark.parametrize("wildcard, asked, family", [
+    ("0.0.0.0", "127.0.0.77", socket.AF_INET), pytest.param("[::]", "::1", socket.AF_INET6, marks=pytest.mark.ipv6)])
 def test_wildcard_responds_from_the_queried_address(server, wildcard, asked, family):
     s = server(dns=f"{wildcard}:0")
     s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -133,6 +134,7 @@ def test_wildcard_is_not_used_as_an_ns_address(server):
     assert "ns_without_address" not in s.log()
 
 
+@pytest.mark.ipv6
 def test_ipv6_wildcard_does_not_bind_ipv4(server):
     s = server(dns="[::]:0")
     port = split_address(s.ready["dns"][0])[1]
@@ -240,6 +242,9 @@ def test_root_is_dropped_permanently(server):
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
 def test_privileged_port_error_names_the_capability(server):
+    with open("/proc/sys/net/ipv4/ip_unprivileged_port_start", encoding="ascii") as f:
+        if int(f.read()) <= 53:
+            pytest.skip("port 53 is not privileged here")
     done = subprocess.run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-caps=-all",
                            os.environ["ROLLCALLD"], "--dev", "--dns", "127.0.0.1:53", "--registry", "127.0.0.1:0",
                            "-o", "http.listen="],

@@ -388,6 +388,7 @@ def test_loss_of_the_spare_descriptor(server):
         c.close()
 
 
+@pytest.mark.ipv6
 def test_every_listener(server):
     s = server(registry="127.0.0.1:0,[::1]:0")
     addresses = s.ready["registry"]
