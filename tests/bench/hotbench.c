@@ -280,7 +280,6 @@ static void clear_cache(void)
     struct template_cache *cache = &answer_db_reader(fixture.answer_db, 0)->cache;
     size_t budget = cache->budget;
     cache_fini(cache);
-    *cache = (struct template_cache){0};
     must(cache_init(cache, budget) == 0);
 }
 

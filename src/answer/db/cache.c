@@ -3,21 +3,55 @@
 #include "answer/db/cache.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/counter.h"
 
 #define BUCKET_SIZE (CACHE_WAYS * sizeof(struct template_entry))
+#define BUCKETS_MIN 1024
 #define IDLE_CHECKS 4  /* Templates examined per store. More than one, so that the cache can shrink. */
 #define CHANCES_MAX 64 /* Second chances per store while over budget, which bounds the time. */
 
+/* Returns a free entry of the bucket, or NULL. */
+static struct template_entry *free_way(struct template_entry *bucket)
+{
+    for (unsigned i = 0; i < CACHE_WAYS; i++)
+        if (bucket[i].tag == 0)
+            return &bucket[i];
+    return NULL;
+}
+
+/* Moves the entries to a table of n buckets. Returns false if out of memory. */
+static bool resize(struct template_cache *c, uint32_t n)
+{
+    const struct template_cache old = {.entries = c->entries, .mask = c->mask, .memory = c->memory};
+    struct retired *memory = malloc((n + 2) * BUCKET_SIZE);
+    if (memory == NULL)
+        return false;
+    c->memory = memory;
+    c->entries = (void *)(((uintptr_t)(memory + 1) + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
+    c->mask = n - 1;
+    memset(c->entries, 0, n * BUCKET_SIZE);
+    if (old.memory == NULL)
+        return true;
+    for (size_t i = 0; i < (old.mask + (size_t)1) * CACHE_WAYS; i++) {
+        if (old.entries[i].tag == 0)
+            continue;
+        struct template_entry *e = free_way(cache_bucket(c, (uint64_t)old.entries[i].tag << 32));
+        *e = old.entries[i];
+        if (e->cached != NULL)
+            e->cached->entry = e;
+    }
+    retire(&c->old_tables, old.memory);
+    return true;
+}
+
 int cache_init(struct template_cache *c, size_t budget)
 {
-    c->memory = calloc(CACHE_BUCKETS + 1, BUCKET_SIZE); /* Unlike memset, calloc leaves the pages untouched. */
-    c->entries = (void *)(((uintptr_t)c->memory + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
-    c->budget = budget;
+    *c = (struct template_cache){.budget = budget};
     list_init(&c->templates);
     list_init(&c->unused);
-    return c->memory != NULL ? 0 : ERR_NOMEM;
+    return resize(c, BUCKETS_MIN) ? 0 : ERR_NOMEM;
 }
 
 void cache_fini(struct template_cache *c)
@@ -40,12 +74,13 @@ static void evict(struct template_cache *c, struct cached_template *t)
 
 struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct rng *rng)
 {
-    struct template_entry *bucket = cache_bucket(c, key);
+    struct template_entry *e;
+    while ((e = free_way(cache_bucket(c, key))) == NULL && c->mask + 1 < CACHE_BUCKETS_MAX)
+        if (!resize(c, 2 * (c->mask + 1)))
+            break;
     uint64_t random = rng_u64(rng);
-    size_t way = 0;
-    while (way < CACHE_WAYS && bucket[way].tag != 0)
-        way++;
-    struct template_entry *e = &bucket[way < CACHE_WAYS ? way : random % CACHE_WAYS];
+    if (e == NULL)
+        e = cache_bucket(c, key) + random % CACHE_WAYS;
     evict(c, e->cached);
     *e = (struct template_entry){.tag = cache_tag(key), .position = (uint32_t)(random >> 32)};
     return e;
@@ -89,4 +124,5 @@ void cache_collect(struct template_cache *c)
     LIST_FOR_EACH_SAFE (struct cached_template, t, &c->unused, link)
         free(t);
     list_init(&c->unused);
+    retire_free_all(&c->old_tables);
 }

@@ -12,9 +12,9 @@
 #include "base/list.h"
 #include "base/rng.h"
 
-#define CACHE_BUCKETS 65536 /* A power of two. The table takes 4 MiB, of which only the pages in use are resident. */
-#define CACHE_WAYS    4
-#define CACHE_IDLE_MS 60000 /* A template is freed once it has been unused for one to two such periods. */
+#define CACHE_BUCKETS_MAX 65536 /* The table doubles whenever a bucket overflows, up to 4 MiB. */
+#define CACHE_WAYS        4
+#define CACHE_IDLE_MS     60000 /* A template is freed once it has been unused for one to two such periods. */
 
 /* The part of a long member list that a template covers; see answer/window.c. */
 struct member_window {
@@ -44,29 +44,32 @@ struct template_entry {
 };
 
 struct template_cache {
-    struct template_entry *entries; /* CACHE_BUCKETS * CACHE_WAYS, aligned within `memory`. */
-    void *memory;
-    struct list templates;     /* In the order of checked_ms. */
-    struct list unused;        /* Templates to free at the end of the batch, which may still refer to them. */
-    size_t budget;             /* Limit on `bytes`. */
-    _Atomic uint64_t n, bytes; /* Totals of `templates`. Other threads may read them. */
+    struct template_entry *entries; /* (mask + 1) * CACHE_WAYS of them, aligned within `memory`. */
+    uint32_t mask;
+    struct retired *memory;
+    struct retire_batch old_tables; /* Kept until the end of the batch, like `unused`. */
+    struct list templates;          /* In the order of checked_ms. */
+    struct list unused;             /* Templates to free at the end of the batch, which may still refer to them. */
+    size_t budget;                  /* Limit on `bytes`. */
+    _Atomic uint64_t n, bytes;      /* Totals of `templates`. Other threads may read them. */
 };
 
 /* Initialises an empty cache, or returns ERR_NOMEM. cache_fini must be called in either case. */
 int cache_init(struct template_cache *c, size_t budget) MUST_CHECK;
 void cache_fini(struct template_cache *c);
 
-static inline struct template_entry *cache_bucket(const struct template_cache *c, uint64_t key)
-{
-    return &c->entries[key % CACHE_BUCKETS * CACHE_WAYS];
-}
-
 static inline uint32_t cache_tag(uint64_t key)
 {
     return (uint32_t)(key >> 32) | 1;
 }
 
-/* Returns the entry for a key, which must be a hash, or NULL. Entries never move, but other keys may take them over. */
+static inline struct template_entry *cache_bucket(const struct template_cache *c, uint64_t key)
+{
+    return &c->entries[(key >> 33 & c->mask) * CACHE_WAYS];
+}
+
+/* Returns the entry for a key, which must be a hash, or NULL. It stays readable until cache_collect, although cache_add
+ * may give it to another key or leave it behind in an old table. */
 static inline struct template_entry *cache_find(const struct template_cache *c, uint64_t key)
 {
     struct template_entry *e = cache_bucket(c, key);
@@ -81,7 +84,7 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
 /* Takes ownership of `t` and makes it the template of `e`. If `e` is NULL, `t` lasts only until cache_collect. Evicts
  * templates that are idle or exceed the budget. */
 void cache_store(struct template_cache *c, struct template_entry *e, struct cached_template *t, uint64_t now_ms);
-/* Frees the templates that have left the cache. No pointer to one may remain. */
+/* Frees the templates and tables that have left the cache. No pointer to one may remain. */
 void cache_collect(struct template_cache *c);
 
 #endif

@@ -242,6 +242,19 @@ static void test_cache_stays_within_budget(void **state)
     dns_fixture_fini(&f);
 }
 
+/* The table grows instead of evicting, so the cached templates and their rotation positions stay. */
+static void test_entries_survive_table_growth(void **state)
+{
+    setup();
+    add_services(6000);
+    uint32_t mask = cache(0)->mask;
+    query_services(0, 6000);
+    assert_true(cache(0)->mask > mask);
+    query_services(0, 6000);
+    assert_in_range(answer_db_reader(f.answer_db, 0)->counters.cache_misses, 12000, 12010);
+    dns_fixture_fini(&f);
+}
+
 /* New names displace idle ones, so the cache does not grow with the names that were ever queried. */
 static void test_idle_templates_are_evicted(void **state)
 {
@@ -359,6 +372,7 @@ int main(void)
         cmocka_unit_test(test_random_names_build_nothing),
         cmocka_unit_test(test_id_hidden_by_static_name),
         cmocka_unit_test(test_cache_stays_within_budget),
+        cmocka_unit_test(test_entries_survive_table_growth),
         cmocka_unit_test(test_idle_templates_are_evicted),
         cmocka_unit_test(test_pick_by_id),
         cmocka_unit_test(test_build_survives_allocation_failure),
