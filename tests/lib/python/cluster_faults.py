@@ -53,10 +53,16 @@ class Node:
         self.lock, self.is_ready, self.is_down = threading.Lock(), False, False  # down: killed or paused by the test
 
     def start(self):
-        """Starts the node in the background, because startup blocks while etcd is unavailable."""
+        """Starts the node in the background, because startup blocks while etcd is unavailable. Returns once the process
+        runs, so that the time which a busy machine takes to start it counts as part of the fault."""
         self.is_ready = self.is_down = False
+        before = self._starts()
         self.starting = threading.Thread(target=self._start, daemon=True)
         self.starting.start()
+        wait_until(lambda: self._starts() > before or not self.starting.is_alive(), what=f"{self.name} runs")
+
+    def _starts(self):
+        return self.server.log().count("event=joining ")
 
     def _start(self):
         try:
