@@ -67,6 +67,18 @@ bench-http: rollcalld $(bench_tools)
 bench-paths: rollcalld $(bench_tools)
 	$(bench_run) paths
 
+if FULL_BUILD
+check_PROGRAMS += tests/bench/iterations.so
+endif
+tests_bench_iterations_so_SOURCES = tests/bench/iterations.c
+tests_bench_iterations_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
+tests_bench_iterations_so_LDFLAGS = -shared
+tests_bench_iterations_so_LDADD =
+
+.PHONY: bench-control
+bench-control: rollcalld rollcall tests/bench/iterations.so
+	$(bench_run) control
+
 bench-notify: tests/bench/notify
 	tests/bench/notify
 
