@@ -28,8 +28,8 @@
 #define QUEUE_MIN        64   /* Initial and minimum capacity of the effects queue. */
 #define QUEUE_IDLE_MAX   4096 /* An empty queue shrinks to this capacity after a burst. */
 #define UPDATE_BATCH     256  /* Updates fetched per poll of the store. */
-#define WRITES_PER_TICK  1024 /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
-#define UPDATES_PER_TICK 2048 /* Higher than the write limit, so that the backlog of a slow store drains. */
+#define WRITES_PER_TICK  256  /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
+#define UPDATES_PER_TICK 512  /* Higher than the write limit, so that the backlog of a slow store drains. */
 #define PROBE_BATCH      32
 #define HOSTS_PER_TICK   512 /* Host address changes per iteration. Each updates an instance's DNS names. */
 #define RETRY_MS         20  /* Delay after an allocation failure. */

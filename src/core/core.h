@@ -66,7 +66,7 @@ void core_begin(struct core *c, const struct loop_time *t);
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t);
 /* Submits a batch of renewals. This is faster than calling core_event for each. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t);
-/* Returns true once this event loop iteration has about 10 ms worth of writes. Further requests should then wait for
+/* Returns true once this event loop iteration has about 3 ms worth of writes. Further requests should then wait for
  * the next iteration. Always false right after core_tick. */
 bool core_is_full(const struct core *c);
 /* Calls registry_restore before the first iteration and returns its result. The instance is published and probed, but

@@ -98,6 +98,11 @@ static uint64_t on_next_ms(void *arg)
     return clock_earlier(core_next_ms(s->env.core), clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms));
 }
 
+static bool is_full(void *arg)
+{
+    return core_is_full(((struct server *)arg)->env.core);
+}
+
 static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
     struct server *s = w->data;
@@ -227,7 +232,7 @@ static void watch_signals(struct server *s)
 static int make_loop(struct server *s)
 {
     struct main_loop_callbacks callbacks = {
-        .arg = s, .begin = on_iteration_begin, .end = on_iteration_end, .next_ms = on_next_ms};
+        .arg = s, .begin = on_iteration_begin, .end = on_iteration_end, .next_ms = on_next_ms, .is_full = is_full};
     s->env.loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (s->env.loop == NULL || main_loop_new(s->env.loop, &callbacks, &s->env.main_loop) != 0 ||
         host_cache_new(random_u64(), clock_mono_ms(), &s->env.host_cache) != 0 ||

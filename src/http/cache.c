@@ -11,7 +11,7 @@
 
 #define SLOTS         256
 #define CACHE_KEY_MAX 256
-#define BYTES_MAX     (64 * 1024 * 1024) /* total size of cached bodies; entries are evicted to stay within it */
+#define BYTES_MAX     (64 * 1024 * 1024) /* total size of the bodies, including evicted ones that are being sent */
 
 struct http_cache_slot {
     struct http_response *response; /* NULL if the slot is unused */
@@ -40,10 +40,8 @@ struct http_cache *http_cache_new(uint64_t key)
     return c;
 }
 
-static void evict(struct http_cache *c, struct http_cache_slot *s)
+static void evict(struct http_cache_slot *s)
 {
-    if (s->response != NULL)
-        c->bytes -= s->response->body.len;
     http_response_unref(s->response);
     s->response = NULL;
 }
@@ -51,26 +49,22 @@ static void evict(struct http_cache *c, struct http_cache_slot *s)
 void http_cache_free(struct http_cache *c)
 {
     for (size_t i = 0; c != NULL && i < SLOTS; i++)
-        evict(c, &c->slots[i]);
+        evict(&c->slots[i]);
     free(c);
 }
 
 uint64_t http_cache_version(const struct service *s, uint64_t index)
 {
     uint64_t version = hash_mix(index, HASH_C1);
-    if (s == NULL)
-        return version;
-    version = hash_mix(version ^ s->is_protected, HASH_C2);
-    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
-        const struct instance_checks *checks = instance->checks;
-        for (uint16_t k = 0; checks != NULL && k < checks->n; k++) {
-            const char *output = checks->states[k].output;
-            version = hash_mix(version ^ checks->states[k].status, HASH_C1);
-            if (output != NULL)
-                version = hash_bytes(output, strlen(output), version);
-        }
-    }
-    return version;
+    return s == NULL ? version : hash_mix(version ^ ((uint64_t)s->check_changes << 1 | s->is_protected), HASH_C2);
+}
+
+bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
+{
+    for (size_t i = 0; c->bytes > BYTES_MAX && i < SLOTS; i++)
+        if (c->slots[i].response != NULL && c->slots[i].response->refs == 1)
+            evict(&c->slots[i]);
+    return r->total_bytes == &c->bytes && !r->body.failed && r->body.len < BYTES_MAX / 2 && c->bytes <= BYTES_MAX;
 }
 
 /* ── cache keys ── */
@@ -118,7 +112,7 @@ bool http_cache_find(struct http_call *call, uint64_t version)
     struct http_cache_key q;
     struct http_cache_slot *s = slot_of(call, &q);
     if (s == NULL || s->response == NULL || s->version != version || s->route != call->route || s->len != q.len ||
-        memcmp(s->key, q.text, q.len) != 0)
+        memcmp(s->key, q.text, q.len) != 0 || s->response->body.failed)
         return false;
     http_response_unref(call->response);
     call->response = http_response_ref(s->response);
@@ -130,15 +124,14 @@ void http_cache_put(struct http_call *call, uint64_t version)
     struct http_cache *c = call->server->cache;
     struct http_cache_key q;
     struct http_cache_slot *s = slot_of(call, &q);
-    if (s == NULL || call->response->body.failed || call->response->body.len > BYTES_MAX / 2)
+    if (s == NULL || call->response->body.failed)
         return;
-    evict(c, s);
-    for (size_t i = 0; c->bytes + call->response->body.len > BYTES_MAX && i < SLOTS; i++)
-        evict(c, &c->slots[i]);
+    evict(s);
     s->response = http_response_ref(call->response);
     s->route = call->route;
     s->version = version;
     s->len = q.len;
     memcpy(s->key, q.text, q.len);
     c->bytes += s->response->body.len;
+    s->response->total_bytes = &c->bytes;
 }

@@ -84,7 +84,8 @@ struct http_response {
     size_t static_len;
     void *io_response; /* the I/O layer's response object, created once and shared */
     void (*free_io_response)(void *io_response);
-    size_t *total_bytes; /* the I/O layer's total of buffered body bytes, reduced on free; may be NULL */
+    size_t *total_bytes;        /* the cache's or the I/O layer's total of body bytes, reduced on free; may be NULL */
+    struct list_writer *writer; /* owned; continues a list that exceeds its first slice (list.c), otherwise NULL */
 };
 
 /* Add and drop a reference. Dropping the last one frees the response. */
@@ -124,6 +125,7 @@ struct http_stream {
                            size_t budget);
     void (*free)(struct http_stream *s);
     struct http_wait wait; /* the condition to wait for after HTTP_PUMP_IDLE; pump may update it */
+    bool is_endless;       /* pump never returns HTTP_PUMP_END */
 };
 
 /* ── server, call, route ── */
@@ -201,6 +203,7 @@ struct http_call {
     bool is_timed_out;                  /* the wait expired without a change */
     bool is_synced;                     /* for ?consistent: this node has caught up with earlier cluster writes */
     size_t filter_cost; /* time spent on ?filter, as the number of bytes that could be written instead */
+    unsigned list_pass; /* for the callbacks of a list: the number of services that it has left behind */
     void *state;        /* handler data that persists between runs */
     void (*free_state)(void *state);
 };

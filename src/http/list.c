@@ -1,83 +1,189 @@
-/* A list stream uses a registry cursor, which stays valid while services and instances are added and removed. */
+/* A writer follows a registry cursor, which stays valid while services and instances are added and removed.
+ *
+ * A stream first sends the body of its `head`, a response that holds the start of the list. A shared head is in the
+ * cache and owns the writer, and whichever stream reaches its end appends the next slice. If the cache has no room for
+ * that, the stream continues alone with a copy of the writer. Slow clients therefore cost other clients only time. */
 #include "http/list.h"
 
 #include <stdlib.h>
 
-struct list_stream {
-    struct http_stream stream;
-    struct http_call *call;
+#include "http/cache.h"
+
+#define FIRST_BYTES 49152        /* size of the first slice */
+#define STEPS_MAX   1024         /* services and instances per slice, including those without output */
+#define COST_MAX    (192 * 1024) /* http_call.filter_cost per slice */
+
+struct list_writer {
     const struct http_list_kind *kind;
     struct registry_cursor walk;
     struct json json;
-    bool has_begun, is_done, is_one_service;
+    uint64_t last_order; /* Instances that were registered after this one are omitted. */
+    unsigned pass;       /* becomes http_call.list_pass */
+    bool is_done, is_one_service;
 };
 
-static void free_list(struct http_stream *s)
+struct list_stream {
+    struct http_stream stream;
+    struct http_call *call;
+    struct http_response *head; /* NULL once it has been sent and `own` continues the list */
+    size_t sent;                /* bytes of the head */
+    struct list_writer own;
+};
+
+/* ── writing ── */
+
+static void visit(struct list_writer *w, struct registry *r, struct service *s)
 {
-    struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
-    registry_walk_end(&l->walk);
-    free(l);
+    registry_walk(r, s, &w->walk);
+    w->last_order = s != NULL && s->n_registered > 0 ? CONTAINER_OF(s->ordered.prev, struct instance, link)->order : 0;
+}
+
+static void writer_copy(struct list_writer *to, const struct list_writer *from)
+{
+    *to = *from;
+    registry_walk_copy(&to->walk, &from->walk);
 }
 
 /* Writes the next instance of the current service, or advances to the next service. */
-static void write_next(struct list_stream *l)
+static void write_next(struct list_writer *w, struct http_call *call)
 {
-    struct instance *i = l->kind->instance != NULL ? registry_walk_instance(&l->walk) : NULL;
-    if (i != NULL) {
-        l->kind->instance(l->call, &l->json, i);
+    struct instance *i = w->kind->instance != NULL ? registry_walk_instance(&w->walk) : NULL;
+    if (i != NULL && (!w->is_one_service || i->order <= w->last_order)) {
+        w->kind->instance(call, &w->json, i);
         return;
     }
-    struct service *s = l->is_one_service ? NULL : registry_walk_service(&l->walk);
-    l->is_done = s == NULL;
+    struct service *s = !w->is_one_service      ? registry_walk_service(&w->walk)
+                        : w->kind->next != NULL ? w->kind->next(call, &w->json)
+                                                : NULL;
+    call->list_pass++;
+    w->is_done = s == NULL;
     if (s == NULL)
         return;
-    if ((s->n_registered == 0 && !l->kind->has_empty) || !http_is_allowed(l->call, RIGHT_READ, s->name))
-        registry_walk_skip(&l->walk);
-    else if (l->kind->service != NULL)
-        l->kind->service(l->call, &l->json, s);
+    if (w->is_one_service) {
+        registry_walk_end(&w->walk);
+        visit(w, call->server->deps->registry, s);
+    } else if ((s->n_registered == 0 && !w->kind->has_empty) || !http_is_allowed(call, RIGHT_READ, s->name)) {
+        registry_walk_skip(&w->walk);
+    } else if (w->kind->service != NULL) {
+        w->kind->service(call, &w->json, s);
+    }
 }
 
-#define STEPS_MAX 1024         /* services and instances per pump call, including those without output */
-#define COST_MAX  (512 * 1024) /* http_call.filter_cost per pump call */
+/* Appends about `budget` bytes. */
+static void write_slice(struct list_writer *w, struct http_call *call, struct buf *out, size_t budget)
+{
+    size_t end = out->len + budget;
+    w->json.out = out;
+    call->filter_cost = 0;
+    call->list_pass = w->pass;
+    for (int n = 0; !w->is_done && !out->failed && out->len < end && n < STEPS_MAX && call->filter_cost < COST_MAX; n++)
+        write_next(w, call);
+    w->pass = call->list_pass;
+    if (!w->is_done)
+        return;
+    registry_walk_end(&w->walk);
+    if (w->kind->last != NULL)
+        w->kind->last(call, &w->json);
+    json_close(&w->json, w->kind->bracket == '[' ? ']' : '}');
+}
+
+/* Writes the first slice to call->response. If the list is longer, the response keeps the writer. */
+static void write_first(struct http_call *call, struct list_writer *w)
+{
+    struct http_response *r = call->response;
+    w->json = json_begin(&r->body, http_param(call, "pretty") != NULL);
+    json_open(&w->json, NULL, w->kind->bracket);
+    if (w->kind->first != NULL)
+        w->kind->first(call, &w->json);
+    write_slice(w, call, &r->body, FIRST_BYTES);
+    if (!w->is_done && (r->writer = malloc(sizeof(*w))) != NULL)
+        writer_copy(r->writer, w);
+    r->body.failed |= !w->is_done && r->writer == NULL;
+    registry_walk_end(&w->walk);
+}
+
+void http_list_writer_free(struct list_writer *w)
+{
+    if (w != NULL)
+        registry_walk_end(&w->walk);
+    free(w);
+}
+
+/* ── streaming ── */
+
+static void free_stream(struct http_stream *s)
+{
+    struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
+    if (l->head == NULL)
+        registry_walk_end(&l->own.walk);
+    http_response_unref(l->head);
+    free(l);
+}
 
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_timed_out, struct buf *out,
                            size_t budget)
 {
     struct list_stream *l = CONTAINER_OF(s, struct list_stream, stream);
-    size_t end = out->len + budget;
-    l->json.out = out;
-    if (!l->has_begun) {
-        l->has_begun = true;
-        json_open(&l->json, NULL, l->kind->bracket);
-        if (l->kind->first != NULL)
-            l->kind->first(l->call, &l->json);
+    struct http_response *head = l->head;
+    if (head != NULL && l->sent == head->body.len && !head->writer->is_done) {
+        if (http_cache_has_room(server->cache, head)) {
+            write_slice(head->writer, l->call, &head->body, budget);
+            *head->total_bytes += head->body.len - l->sent;
+        } else {
+            writer_copy(&l->own, head->writer);
+            out->failed |= head->body.failed;
+            http_response_unref(head);
+            head = l->head = NULL;
+        }
     }
-    l->call->filter_cost = 0;
-    for (size_t n = 0;
-         !l->is_done && !out->failed && out->len < end && n < STEPS_MAX && l->call->filter_cost < COST_MAX; n++)
-        write_next(l);
-    if (!l->is_done)
-        return HTTP_PUMP_MORE;
-    if (l->kind->last != NULL)
-        l->kind->last(l->call, &l->json);
-    json_close(&l->json, l->kind->bracket == '[' ? ']' : '}');
-    return HTTP_PUMP_END;
+    if (head == NULL) {
+        write_slice(&l->own, l->call, out, budget);
+        return l->own.is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
+    }
+    size_t n = head->body.len - l->sent < budget ? head->body.len - l->sent : budget;
+    buf_append(out, head->body.data + l->sent, n);
+    out->failed |= head->body.failed;
+    l->sent += n;
+    return l->sent == head->body.len && head->writer->is_done ? HTTP_PUMP_END : HTTP_PUMP_MORE;
 }
 
-enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind, struct service *only)
+/* Replaces an incomplete or long response with one that has the same headers and streams the body. */
+enum http_outcome http_list_respond(struct http_call *call)
 {
-    struct list_stream *l = calloc(1, sizeof(*l));
-    if (l == NULL) {
-        http_response_unref(call->response);
-        call->response = NULL;
+    struct http_response *head = call->response;
+    if (head->body.failed || head->writer == NULL || (head->writer->is_done && head->body.len <= FIRST_BYTES))
+        return HTTP_RESPONDED;
+    struct list_stream *l = malloc(sizeof(*l));
+    call->response = NULL;
+    if (l == NULL || !http_response_begin(call, head->status, head->type)) {
+        http_response_unref(head);
+        free(l);
         return HTTP_RESPONDED;
     }
-    l->stream = (struct http_stream){.pump = pump, .free = free_list};
-    l->call = call;
-    l->kind = kind;
-    l->json = json_begin(NULL, http_param(call, "pretty") != NULL);
-    l->is_one_service = only != NULL;
-    registry_walk(call->server->deps->registry, only, &l->walk);
+    memcpy(call->response->headers, head->headers, sizeof(head->headers));
+    call->response->n_headers = head->n_headers;
+    *l = (struct list_stream){.stream = {.pump = pump, .free = free_stream}, .call = call, .head = head};
     call->stream = &l->stream;
     return HTTP_STREAM;
+}
+
+enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind)
+{
+    struct list_writer w = {.kind = kind};
+    registry_walk(call->server->deps->registry, NULL, &w.walk);
+    write_first(call, &w);
+    return http_list_respond(call);
+}
+
+void http_list_begin(struct http_call *call, const struct http_list_kind *kind, struct service *s)
+{
+    struct list_writer w = {.kind = kind, .is_one_service = true};
+    visit(&w, call->server->deps->registry, s);
+    write_first(call, &w);
+}
+
+enum http_outcome http_list_service(struct http_call *call, const struct http_list_kind *kind, struct service *s)
+{
+    http_list_begin(call, kind, s);
+    return http_list_respond(call);
 }

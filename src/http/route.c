@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "http/consul/consul.h"
 #include "http/http.h"
+#include "http/list.h"
 #include "http/origin.h"
 #include "http/routes.h"
 
@@ -49,6 +50,7 @@ void http_response_unref(struct http_response *r)
         r->free_io_response(r->io_response);
     if (r->total_bytes != NULL)
         *r->total_bytes -= r->body.len;
+    http_list_writer_free(r->writer);
     buf_fini(&r->body);
     free(r);
 }

@@ -69,17 +69,24 @@ static void write_instances(struct explanation *x)
 {
     const struct instance *i;
     const struct alert_event *gone;
+    unsigned n_by_health[2] = {0}, n_rows = 0;
     for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL; x->n++) {
         x->n_served += instance_is_served(i);
+        n_by_health[instance_is_healthy(i)]++;
         if (instance_is_served(i) && instance_priority(i) < x->priority)
             x->priority = instance_priority(i);
     }
     x->serves_all = x->match.is_id || (x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL);
     json_open(x->j, "instances", '[');
-    for (int is_healthy = 0, n = 0; is_healthy < 2; is_healthy++)
-        for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL;)
-            if (instance_is_healthy(i) == is_healthy && n++ < ROWS_MAX)
+    for (int is_healthy = 0; is_healthy < 2; is_healthy++) {
+        unsigned end = n_rows + n_by_health[is_healthy] < ROWS_MAX ? n_rows + n_by_health[is_healthy] : ROWS_MAX;
+        for (struct publish_lookup at = x->match; n_rows < end && (i = publish_lookup_next(&at)) != NULL;) {
+            if (instance_is_healthy(i) == is_healthy) {
                 write_instance(x, i);
+                n_rows++;
+            }
+        }
+    }
     for (struct alert *at = NULL; (gone = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at));)
         if (x->match.owner[0] != '\0' && x->n_expired++ < ROWS_MAX)
             write_row(x, gone->subject, alert_kind_name(gone->kind), false, gone->wall_us, true,
@@ -95,9 +102,12 @@ static void suggest(struct explanation *x)
     struct nearest near;
     size_t n = 0;
     nearest_init(&near, x->match.owner);
-    for (const struct service *s = NULL; (s = registry_each(x->rq->registry, s)) != NULL;)
-        if (access_allows(x->rq->client, RIGHT_READ, s->name) && n++ < CANDIDATES_MAX)
+    for (const struct service *s = NULL; n < CANDIDATES_MAX && (s = registry_each(x->rq->registry, s)) != NULL;) {
+        if (access_allows(x->rq->client, RIGHT_READ, s->name)) {
             nearest_offer(&near, s->name);
+            n++;
+        }
+    }
     for (struct alert *at = NULL; (down = alert_next_vanished(x->rq->alerts, x->rq->client, NULL, &at)) != NULL;)
         nearest_offer(&near, down->service);
     if (nearest_best(&near) != NULL)

@@ -25,9 +25,9 @@
 /* The table is searched linearly, so RENEW, the most frequent command, comes first. Commands that change the client's
  * identity have COMMAND_READS, so that batched renewals keep their actor. */
 static const struct command table[] = {
-    {"RENEW", 3, 3, RIGHT_WRITE, 0, "<service> <id>",
+    {"RENEW", 3, 3, RIGHT_WRITE, COMMAND_URGENT, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 11, RIGHT_NONE, COMMAND_HIDDEN, "<number> [BY actor] RENEW|REPORT ...",
+    {"PASS", 5, 11, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT, "<number> [BY actor] RENEW|REPORT ...",
      "runs a request proxied by another cluster node (internal)", command_pass},
     {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
@@ -40,7 +40,7 @@ static const struct command table[] = {
      "overrides an instance's weight or priority; without arguments, lists all overrides", command_override},
     {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_SYNC, "<address> [DRAIN [reason]|OFF]",
      "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
-    {"REPORT", 4, 7, RIGHT_WRITE, 0, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
+    {"REPORT", 4, 7, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> PASSING|WARNING|CRITICAL [note] [CHECK check]",
      "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_SYNC, "<service> [TAG t] [PORT name]",
      "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},

@@ -89,6 +89,7 @@ enum command_flag {
     COMMAND_HIDDEN = 1 << 1,     /* omitted from HELP's list: for Redis compatibility or internal use */
     COMMAND_BINARY = 1 << 2,     /* arguments may contain NUL bytes */
     COMMAND_NEEDS_SYNC = 1 << 3, /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
+    COMMAND_URGENT = 1 << 4,     /* keeps an instance alive, so it does not wait behind the requests of other clients */
 };
 
 struct command_call {

@@ -5,6 +5,7 @@
 #include "notify/alert_event.h"
 #include "notify/notify.h"
 #include "protocol/command_private.h"
+#include "protocol/listing.h"
 #include "querylog/querylog.h"
 #include "registry/override/override.h"
 
@@ -100,9 +101,10 @@ enum command_outcome command_events(struct command_call *call)
     const char *service = call->argc == 2 || call->argc == 4 ? call->argv[1].text : NULL;
     char folded[SERVICE_NAME_MAX + 1] = "";
     uint64_t count = DEFAULT_COUNT, n = 0;
-    const struct event_cursor start = {.revision = command_is(&call->argv[0], "AUDIT")
-                                                       ? changelog_before(s->changelog, AUDIT_CHANGES_MAX)
-                                                       : UINT64_MAX};
+    struct listing *listing;
+    struct event_cursor start = {.revision = command_is(&call->argv[0], "AUDIT")
+                                                 ? changelog_before(s->changelog, AUDIT_CHANGES_MAX)
+                                                 : UINT64_MAX};
     struct err e;
 
     if (count_at != 0 && !command_is(&call->argv[count_at], "COUNT"))
@@ -117,11 +119,12 @@ enum command_outcome command_events(struct command_call *call)
         (void)label_fold(service, folded);
     for (struct event_cursor c = start; event_cursor_next(&c, s, &call->client->access, folded);)
         n++;
-    resp_array(&call->reply, n < count ? n : count);
-    for (struct event_cursor c = start; event_cursor_next(&c, s, &call->client->access, folded);)
-        if (n-- <= count)
-            event_cursor_write(&c, &call->reply);
-    return COMMAND_REPLIED;
+    for (; n > count; n--)
+        (void)event_cursor_next(&start, s, &call->client->access, folded);
+    if (listing_new(s, &call->client->access, "", &listing) != 0)
+        return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    listing_select_events(listing, &start, folded, n);
+    return command_start_listing(call, listing);
 }
 
 /* ── QUERIES ── */

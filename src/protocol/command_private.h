@@ -11,6 +11,8 @@ command_handler command_register, command_renew, command_deregister, command_dra
     command_host;
 /* command_read.c */
 command_handler command_pick, command_list, command_regions, command_explain;
+/* Takes ownership of the listing and writes its first part. The connection sends the rest. */
+enum command_outcome command_start_listing(struct command_call *call, struct listing *listing);
 /* Lists the instances of a host, or the overrides if `host` is NULL. */
 enum command_outcome command_list_matches(struct command_call *call, const char *host);
 /* command_watch.c */

@@ -64,7 +64,7 @@ bool command_is_consistent(const struct command *cmd, const struct command_call 
            !call->client->is_node && access_allows(&call->client->access, RIGHT_ANY, NULL);
 }
 
-static enum command_outcome start_listing(struct command_call *call, struct listing *listing)
+enum command_outcome command_start_listing(struct command_call *call, struct listing *listing)
 {
     if (listing_pump(listing, call->server, &call->reply, LISTING_FIRST_CHUNK))
         listing_free(listing);
@@ -84,7 +84,7 @@ enum command_outcome command_list_matches(struct command_call *call, const char 
     if (listing_new(call->server, &call->client->access, host != NULL ? NULL : OVERRIDE_SERVICE, &listing) != 0)
         return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     listing_select(listing, &parsed);
-    return start_listing(call, listing);
+    return command_start_listing(call, listing);
 }
 
 /* LIST [<service> [SECRETS]] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
@@ -110,7 +110,7 @@ enum command_outcome command_list(struct command_call *call)
         return command_fail(call, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     if (has_secrets)
         listing_show_secrets(listing);
-    return start_listing(call, listing);
+    return command_start_listing(call, listing);
 }
 
 /* ── REGIONS ── */

@@ -5,17 +5,22 @@
 #include "protocol/listing.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "resolver/instances.h"
 
-#define MS_PER_S 1000
+#define MS_PER_S  1000
+#define SKIPS_MAX 4096 /* instances of other hosts per call of listing_pump */
 
 struct listing {
     const struct access_client *client;
     struct registry_cursor cursor;
     uint64_t remaining; /* array items still to be written */
-    bool has_begun, lists_services, shows_secrets, lists_host, lists_overrides;
+    uint64_t skips_left;
+    bool has_begun, lists_services, shows_secrets, lists_host, lists_overrides, lists_events;
     struct override_host host;
+    struct event_cursor events;
+    char service[SERVICE_NAME_MAX + 1]; /* selects the events */
 };
 
 /* Returns the seconds until `then_ms`, rounded up, or 0 if that time has passed or is UINT64_MAX (never). */
@@ -223,14 +228,15 @@ static const struct service *next_service(struct listing *l)
     return s;
 }
 
+/* Returns NULL at the end, or when no skips are left. */
 static const struct instance *next_instance(struct listing *l)
 {
     do {
-        for (const struct instance *i; (i = registry_walk_instance(&l->cursor)) != NULL;)
+        for (const struct instance *i; l->skips_left > 0 && (i = registry_walk_instance(&l->cursor)); l->skips_left--)
             if (l->lists_overrides ? access_allows(l->client, RIGHT_READ, spec_meta(i->desc, "service"))
                                    : !l->lists_host || override_host_has(&l->host, i))
                 return i;
-    } while (l->lists_host && next_service(l) != NULL);
+    } while (l->skips_left > 0 && l->lists_host && next_service(l) != NULL);
     return NULL;
 }
 
@@ -241,9 +247,18 @@ void listing_select(struct listing *l, const struct override_host *host)
     l->lists_host = l->lists_services;
     l->lists_overrides = !l->lists_services;
     l->lists_services = false;
+    l->skips_left = UINT64_MAX;
     for (l->remaining = 0; next_instance(l) != NULL;)
         l->remaining++;
     l->cursor = start;
+}
+
+void listing_select_events(struct listing *l, const struct event_cursor *from, const char *service, uint64_t n)
+{
+    l->lists_events = true;
+    l->events = *from;
+    l->remaining = n;
+    strcpy(l->service, service);
 }
 
 int listing_new(const struct command_server *s, const struct access_client *client, const char *service,
@@ -288,14 +303,17 @@ static void write_next(struct listing *l, const struct command_server *s, struct
     const struct service *service = l->lists_services ? next_service(l) : NULL;
     const struct instance *i = l->lists_services ? NULL : next_instance(l);
 
-    if (service != NULL)
+    if (l->lists_events && event_cursor_next(&l->events, s, l->client, l->service))
+        event_cursor_write(&l->events, out);
+    else if (service != NULL)
         write_service(out, s->publisher, service, s->time->now_ms);
     else if (i != NULL && l->lists_overrides)
         write_override(out, i->desc);
     else if (i != NULL)
         write_instance(out, l, s, i);
-    else
+    else if (l->skips_left > 0)
         resp_null(out);
+    l->remaining -= l->skips_left > 0;
 }
 
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget)
@@ -306,7 +324,7 @@ bool listing_pump(struct listing *l, const struct command_server *s, struct resp
         resp_array(out, l->remaining);
     l->has_begun = true;
     end = out->out->len + budget;
-    for (; l->remaining > 0 && out->out->len < end && !out->out->failed; l->remaining--)
+    for (l->skips_left = SKIPS_MAX; l->remaining > 0 && l->skips_left > 0 && out->out->len < end && !out->out->failed;)
         write_next(l, s, out);
     return l->remaining == 0 || out->out->failed;
 }

@@ -22,6 +22,8 @@ int listing_new(const struct command_server *s, const struct access_client *clie
 void listing_show_secrets(struct listing *l); /* lists checks without redaction while the client is an admin */
 /* Turns a new list of services into the instances of `host`, or one of OVERRIDE_SERVICE into the overrides. */
 void listing_select(struct listing *l, const struct override_host *host);
+/* Turns a new list of the unknown service "" into the `n` events after `from` that concern `service` (folded). */
+void listing_select_events(struct listing *l, const struct event_cursor *from, const char *service, uint64_t n);
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
 /* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);

@@ -13,7 +13,7 @@
 #include "base/json.h"
 #include "notify/alert_event.h"
 
-#define SCAN_MAX     4096 /* maximum changes examined per call, since most may concern other services */
+#define SCAN_MAX     4096 /* changes and subscriptions examined per call, since most may concern other services */
 #define FRAME_FIELDS 10
 
 struct subscription {
@@ -309,7 +309,6 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, co
 {
     size_t end = out->out->len + budget;
     const struct change *c;
-    unsigned scanned = 0;
 
     if (w->is_alert_stream)
         return pump_events(w, s, client, out, end);
@@ -317,8 +316,8 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, co
         return WATCH_LOST;
     if (!write_snapshot(w, s, client, out, end))
         return WATCH_MORE;
-    while ((c = changelog_after(s->changelog, w->revision)) != NULL) {
-        if (out->out->len >= end || out->out->failed || scanned++ == SCAN_MAX)
+    for (size_t scanned = 0; (c = changelog_after(s->changelog, w->revision)) != NULL; scanned += 1 + w->n_channels) {
+        if (out->out->len >= end || out->out->failed || scanned >= SCAN_MAX)
             return WATCH_MORE;
         if (access_allows(client, RIGHT_READ, c->service) && !service_name_is_internal(c->service))
             write_change(w, out, c);

@@ -66,6 +66,7 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
     }
     checks_free(e->pub.checks);
     e->pub.checks = checks;
+    e->pub.service->check_changes++;
 }
 
 void checks_restore(struct instance_checks *checks, enum instance_state state)
@@ -160,8 +161,9 @@ static void apply_result(struct entry *e, size_t i, enum check_status status, bo
                          uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
-    /* The caller detects changes by comparing the instance's state. */
-    (void)check_step(c, &e->pub.checks->specs[i], status, is_immediate, now_ms);
+    if (check_step(c, &e->pub.checks->specs[i], status, is_immediate, now_ms) ||
+        strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0)
+        e->pub.service->check_changes++;
     free(c->output);
     c->output = output;
 }

@@ -23,6 +23,13 @@ void registry_walk(struct registry *r, struct service *s, struct registry_cursor
     list_push(&r->cursors, &c->link);
 }
 
+void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from)
+{
+    *to = *from;
+    list_init(&to->link);
+    list_push(&to->registry->cursors, &to->link);
+}
+
 void registry_walk_end(struct registry_cursor *c)
 {
     list_remove(&c->link);

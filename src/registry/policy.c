@@ -127,9 +127,12 @@ static int plan_states(struct policy_plan *p)
 static int plan_service(struct reload *plan, struct service_entry *s, const struct service_policy *policy,
                         bool is_configured, bool is_new)
 {
+    bool is_check_new = !s->pub.is_internal && !is_same_check(s->check_owner, policy->check);
+    if (!is_new && !is_check_new && is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy))
+        return 0;
     struct policy_plan *p = &plan->plans[plan->n++];
     *p = (struct policy_plan){.service = s, .policy = *policy, .is_configured = is_configured, .is_new = is_new};
-    p->is_check_new = !s->pub.is_internal && !is_same_check(s->check_owner, policy->check);
+    p->is_check_new = is_check_new;
     if (policy->protect_threshold > 0 && s->protection == NULL && protection_new(s, &p->protection) != 0)
         return ERR_NOMEM;
     if (p->is_check_new && policy->check != NULL) {
@@ -216,6 +219,7 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     }
     must(n == p->n_states);
     p->n_states = 0;
+    s->pub.check_changes++;
     spec_unref(s->check_owner);
     s->check_owner = p->check;
     p->check = NULL;
@@ -251,10 +255,6 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
 {
     struct service_entry *s = p->service;
     bool did_exist = service_exists(&s->pub) && !p->is_new;
-    bool is_changed = p->is_new || p->is_check_new || p->is_configured != s->pub.is_configured ||
-                      !is_same_policy(&p->policy, &s->pub.policy);
-    if (!is_changed)
-        return;
     if (p->policy.ttl_s < s->pub.policy.ttl_s && did_exist) {
         uint64_t until = now_ms + (uint64_t)s->pub.policy.ttl_s * 1000;
         s->old_ttl_until_ms = until > s->old_ttl_until_ms ? until : s->old_ttl_until_ms;
@@ -339,6 +339,11 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
     struct map reserved = {0};
     (void)now_ms;
     registry_free_dead(r);
+    uint64_t digest = 0;
+    for (size_t i = 0; i < n; i++)
+        digest += name_hash(r, names[i], strlen(names[i]));
+    if (digest == r->reserved_digest)
+        return 0;
     int rc = effects_reserve(out, r->services.len, 0);
     if (rc == 0)
         rc = reserved_make(r, names, n, &reserved);
@@ -346,6 +351,7 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
         return rc;
     reserved_free(&r->reserved);
     r->reserved = reserved;
+    r->reserved_digest = digest;
     LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
         bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
         if (is_hidden == s->pub.is_hidden)

@@ -150,6 +150,7 @@ struct registry {
     uint64_t key, revision, next_ticket, last_order;
     uint32_t next_epoch;
     struct map services, instances, ops, sessions, reserved;
+    uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
     struct map static_defs, resolved; /* Initialized on first use. */
     struct list order;                /* All services, in order of creation. */
     struct list closing;              /* Closed sessions whose leases have yet to be shortened. */

@@ -182,12 +182,13 @@ struct service {
     uint32_t by_state[STATE_LOST + 1]; /* Number of registered instances in each state. */
     uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
     struct service_policy policy;
-    bool is_configured; /* Has a [service NAME] section, so it exists even without instances. */
-    bool is_hidden;     /* Not in DNS, because the name contains a dot or a zone file defines it. */
-    bool is_internal;   /* OVERRIDE_SERVICE, which iterators and registry_counts omit. */
-    bool is_protected;  /* In protection mode, which also serves failed instances. */
-    uint64_t revision;  /* Revision of the latest change to any of its instances. */
-    void *publish;      /* Private to the publisher. */
+    bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
+    bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
+    bool is_internal;       /* OVERRIDE_SERVICE, which iterators and registry_counts omit. */
+    bool is_protected;      /* In protection mode, which also serves failed instances. */
+    uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
+    uint64_t revision;      /* Revision of the latest change to any of its instances. */
+    void *publish;          /* Private to the publisher. */
 };
 
 /* Returns whether the instance is passing or warning and has an address. */
@@ -489,6 +490,7 @@ struct service *registry_walk_service(struct registry_cursor *c); /* Returns the
 struct instance *registry_walk_instance(struct registry_cursor *c);
 void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining instances of the current service. */
 /* Closes the cursor. */
+void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from); /* End both cursors. */
 void registry_walk_end(struct registry_cursor *c);
 
 struct registry_counts {

@@ -23,6 +23,7 @@ void entry_set_owner(struct entry *e, struct owner *owner)
     if (owner != NULL)
         owner->n_instances++;
     e->pub.owner = owner;
+    e->pub.service->check_changes++; /* The callers drop or restore the results. */
 }
 
 void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)

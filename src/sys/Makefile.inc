@@ -25,4 +25,6 @@ libsys_a_SOURCES = \
 	src/sys/sd_notify.h \
 	src/sys/secret.c \
 	src/sys/secret.h \
+	src/sys/slices.c \
+	src/sys/slices.h \
 	src/sys/thread.h

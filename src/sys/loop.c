@@ -26,6 +26,7 @@ struct main_loop {
     struct ev_check check;
     struct ev_timer timer;
     struct ev_async wake;
+    struct slices slices[N_SLICES_KINDS];
     struct lease_clock clock;
     bool is_paused;
     struct loop_time time;
@@ -94,8 +95,13 @@ void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out)
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct main_loop *t = CONTAINER_OF(prepare, struct main_loop, prepare);
+    slices_run(&t->slices[SLICES_HANDSHAKE]);
+    slices_run(&t->slices[SLICES_REQUEST]);
     t->callbacks.end(t->callbacks.arg);
+    slices_run(&t->slices[SLICES_OUTPUT]);
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
+    for (int kind = 0; kind < N_SLICES_KINDS; kind++)
+        next_ms = t->slices[kind].n_waiting > 0 ? 0 : next_ms;
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* Deadlines are relative to the iteration's start. */
     record_duration(t, spent_ms);
     uint64_t sleep_ms = next_ms > t->time.now_ms ? next_ms - t->time.now_ms : 0;
@@ -125,6 +131,10 @@ int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callba
         return ERR_NOMEM;
     t->loop = loop;
     t->callbacks = *callbacks;
+    for (int kind = 0; kind < N_SLICES_KINDS; kind++)
+        slices_init(&t->slices[kind]);
+    t->slices[SLICES_REQUEST].is_full = callbacks->is_full;
+    t->slices[SLICES_REQUEST].arg = callbacks->arg;
     lease_clock_init(&t->clock, clock_mono_ms());
     read_clocks(t);
     t->minute_ms = t->time.mono_ms;
@@ -149,6 +159,11 @@ void main_loop_free(struct main_loop *t)
     ev_timer_stop(t->loop, &t->timer);
     ev_async_stop(t->loop, &t->wake);
     free(t);
+}
+
+struct slices *main_loop_slices(struct main_loop *t, enum slices_kind kind)
+{
+    return &t->slices[kind];
 }
 
 void main_loop_pause_clock(struct main_loop *t, bool is_paused)

@@ -1,6 +1,8 @@
 /* Drives the iterations of the control thread's event loop.
  *
- *     poll ──► read the clocks ──► begin() ──► socket and probe events ──► end() ──► poll until next_ms()
+ *     poll ──► read the clocks ──► begin() ──► socket and probe events ──► SLICES_HANDSHAKE, SLICES_REQUEST
+ *       ▲                                                                           │
+ *       └────── until next_ms(), unless slices wait ◄── SLICES_OUTPUT ◄── end() ◄───┘
  *
  * The clocks are read once per iteration, so all work in an iteration sees the same time. */
 #ifndef SYS_LOOP_H
@@ -12,6 +14,7 @@
 
 #include "base/clock.h"
 #include "base/err.h"
+#include "sys/slices.h"
 
 struct main_loop;
 
@@ -22,13 +25,18 @@ struct main_loop_callbacks {
     void (*end)(void *arg);
     /* Returns the next deadline on the lease clock. If it is already due, the loop polls without blocking. */
     uint64_t (*next_ms)(void *arg);
+    bool (*is_full)(void *arg); /* Returns true if end() has enough work, so that requests must wait. May be NULL. */
 };
+
+/* Each kind has its own budget, so that a flood of one kind does not starve the others. */
+enum slices_kind { SLICES_HANDSHAKE, SLICES_REQUEST, SLICES_OUTPUT, N_SLICES_KINDS };
 
 /* Attaches the callbacks, which are copied, to `loop`. Returns 0 or ERR_NOMEM. */
 int main_loop_new(struct ev_loop *loop, const struct main_loop_callbacks *callbacks, struct main_loop **out) MUST_CHECK;
 void main_loop_free(struct main_loop *t); /* accepts NULL */
 /* Reads the clocks and starts an iteration. Call before ev_run, so that the first iteration has the current time. */
 void main_loop_begin(struct main_loop *t);
+struct slices *main_loop_slices(struct main_loop *t, enum slices_kind kind); /* lives as long as `t` */
 /* Pauses or resumes the lease clock. No lease expires while it is paused. */
 void main_loop_pause_clock(struct main_loop *t, bool is_paused);
 /* Returns the time of the current iteration. The struct is updated in place and lives as long as `t`. */

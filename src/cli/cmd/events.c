@@ -90,9 +90,12 @@ int cli_cmd_events(struct cli *cli, struct args *a)
         return status;
     struct stream s = {
         .cli = cli, .argv = {"WATCH", service != NULL ? service : "*", command}, .argc = 3, .on_frame = print_frame};
-    if (r.n > 0)
-        snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[r.n - 1], "number", 0));
-    status = print(cli, r.items, r.n);
+    size_t n = r.n;
+    while (n > 0 && r.items[n - 1].type == REPLY_NULL) /* Events left the history while the server sent the list. */
+        n--;
+    if (n > 0)
+        snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[n - 1], "number", 0));
+    status = print(cli, r.items, n);
     reply_fini(&r);
     return status == CLI_OK && should_follow ? stream_run(&s) : status;
 }

@@ -95,18 +95,29 @@ enum http_outcome api_targets(struct http_call *call)
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
-    struct service *s = call->args[0] != NULL ? registry_service(call->server->deps->registry, call->args[0]) : NULL;
-    if (call->args[0] == NULL || s != NULL)
-        return http_list(call, &kind, s);
-    json_open(&j, NULL, '[');
-    json_close(&j, ']');
-    return HTTP_RESPONDED;
+    if (call->args[0] == NULL)
+        return http_list(call, &kind);
+    return http_list_service(call, &kind, registry_service(call->server->deps->registry, call->args[0]));
 }
 
 /* ── Envoy ── */
 
 #define CLUSTERS_MAX  1024 /* cluster names per request */
+#define RANK_MAX      128  /* the highest priority value that Envoy accepts */
+#define NO_PRIORITY   UINT32_MAX
 #define ENDPOINT_TYPE "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"
+
+/* Each priority of a service takes one pass over its instances. Envoy requires consecutive priorities, so SRV
+ * priorities 0, 10 and 500 become the ranks 0, 1 and 2. */
+struct discovery {
+    json_t *request;
+    const json_t *names;
+    char version[24];
+    size_t next_name;
+    const char *cluster; /* name of the open assignment, or NULL */
+    uint32_t priority, next_priority, rank;
+    bool is_group_open;
+};
 
 static const char *envoy_health(const struct instance *i)
 {
@@ -133,64 +144,68 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_close(j, '}');
 }
 
-static int by_priority(const void *a, const void *b)
-{
-    const struct instance *x = *(const struct instance *const *)a, *y = *(const struct instance *const *)b;
-    if (instance_priority(x) != instance_priority(y))
-        return instance_priority(x) < instance_priority(y) ? -1 : 1;
-    return x->order < y->order ? -1 : 1;
-}
-
-/* Returns the instances that have a port and an IP address, sorted by priority, or NULL if out of memory. The caller
- * frees the array. */
-static const struct instance **endpoints_of(const struct service *s, size_t *n)
-{
-    const struct instance **all = malloc(s->n_registered * sizeof(struct instance *));
-    *n = 0;
-    for (struct list *at = s->ordered.next; all != NULL && at != &s->ordered; at = at->next) {
-        const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (i->desc->port != 0 && !i->is_unresolved)
-            all[(*n)++] = i;
-    }
-    if (*n > 0)
-        qsort(all, *n, sizeof(struct instance *), by_priority);
-    return all;
-}
-
 /* Returns NULL both for an unknown service and for one that the token may not read, to hide its existence. */
-static const struct service *find_readable(const struct http_call *call, const char *name)
+static struct service *find_readable(const struct http_call *call, const char *name)
 {
-    const struct service *s = name != NULL ? registry_service(call->server->deps->registry, name) : NULL;
+    struct service *s = name != NULL ? registry_service(call->server->deps->registry, name) : NULL;
     return s != NULL && http_is_allowed(call, RIGHT_READ, s->name) ? s : NULL;
 }
 
-/* Envoy requires consecutive priorities, so SRV priorities 0, 10 and 500 become 0, 1 and 2. */
-static void write_assignment(struct http_call *call, struct json *j, const char *cluster)
+/* Writes an instance with a port and an IP address in the pass of its priority. The last rank takes all that remain. */
+static void list_endpoint(struct http_call *call, struct json *j, struct instance *i)
 {
-    const struct service *s = find_readable(call, cluster);
-    size_t n = 0;
-    const struct instance **all = s != NULL ? endpoints_of(s, &n) : NULL;
-    j->out->failed |= s != NULL && all == NULL;
-    json_open(j, NULL, '{');
-    json_text(j, "@type", ENDPOINT_TYPE);
-    json_text(j, "cluster_name", cluster);
-    json_open(j, "endpoints", '[');
-    for (size_t i = 0, rank = 0; i < n; rank++) {
-        uint16_t priority = instance_priority(all[i]);
-        json_open(j, NULL, '{');
-        json_uint(j, "priority", rank);
-        json_open(j, "lb_endpoints", '[');
-        for (; i < n && instance_priority(all[i]) == priority; i++)
-            write_endpoint(j, call->server->deps->registry, all[i]);
-        json_close(j, ']');
-        json_close(j, '}');
+    struct discovery *d = call->state;
+    uint32_t priority = instance_priority(i);
+    if (i->desc->port == 0 || i->is_unresolved || priority < d->priority)
+        return;
+    if (priority > d->priority && d->rank < RANK_MAX) {
+        d->next_priority = priority < d->next_priority ? priority : d->next_priority;
+        return;
     }
-    json_close(j, ']');
-    json_close(j, '}');
-    free(all);
+    if (!d->is_group_open) {
+        json_open(j, NULL, '{');
+        json_uint(j, "priority", d->rank);
+        json_open(j, "lb_endpoints", '[');
+    }
+    d->is_group_open = true;
+    write_endpoint(j, call->server->deps->registry, i);
 }
 
-/* Duplicates are rejected because repeating a large service a thousand times in a response would exhaust memory. */
+static void close_list(struct json *j)
+{
+    json_close(j, ']');
+    json_close(j, '}');
+}
+
+/* Starts the pass for the next priority, or else the assignment of the next cluster. */
+static struct service *next_pass(struct http_call *call, struct json *j)
+{
+    struct discovery *d = call->state;
+    struct service *s = d->next_priority != NO_PRIORITY ? find_readable(call, d->cluster) : NULL;
+    if (d->is_group_open)
+        close_list(j);
+    d->rank += d->is_group_open;
+    d->is_group_open = false;
+    d->priority = d->next_priority;
+    d->next_priority = NO_PRIORITY;
+    while (s == NULL) {
+        if (d->cluster != NULL)
+            close_list(j);
+        if (d->next_name == json_array_size(d->names))
+            return NULL;
+        if ((d->cluster = json_string_value(json_array_get(d->names, d->next_name++))) == NULL)
+            continue;
+        json_open(j, NULL, '{');
+        json_text(j, "@type", ENDPOINT_TYPE);
+        json_text(j, "cluster_name", d->cluster);
+        json_open(j, "endpoints", '[');
+        d->priority = d->rank = 0;
+        s = find_readable(call, d->cluster);
+    }
+    return s;
+}
+
+/* Duplicates are rejected because repeating a large service a thousand times in a response would waste time. */
 static bool has_duplicates(const struct http_call *call, const json_t *names)
 {
     const struct service *seen[CLUSTERS_MAX];
@@ -221,42 +236,47 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
     return version;
 }
 
-static enum http_outcome discover(struct http_call *call, const json_t *request)
+static void open_resources(struct http_call *call, struct json *j)
 {
-    const json_t *names = json_object_get(request, "resource_names");
-    const char *client_version = json_string_value(json_object_get(request, "version_info"));
-    char version[24];
-    struct json j;
-    if (!json_is_array(names) || json_array_size(names) == 0 || json_array_size(names) > CLUSTERS_MAX)
-        return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
-    if (has_duplicates(call, names))
-        return http_fail(call, 400, "resource_names lists a service twice");
-    snprintf(version, sizeof(version), "%016" PRIx64, version_of(call, names));
-    if (client_version != NULL && strcmp(client_version, version) == 0) {
-        (void)!http_response_begin(call, 304, NULL);
-        return HTTP_RESPONDED;
-    }
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
-    json_open(&j, NULL, '{');
-    json_text(&j, "version_info", version);
-    json_text(&j, "type_url", ENDPOINT_TYPE);
-    json_open(&j, "resources", '[');
-    for (size_t i = 0; i < json_array_size(names); i++)
-        if (json_is_string(json_array_get(names, i)))
-            write_assignment(call, &j, json_string_value(json_array_get(names, i)));
-    json_close(&j, ']');
-    json_close(&j, '}');
-    return HTTP_RESPONDED;
+    json_text(j, "version_info", ((struct discovery *)call->state)->version);
+    json_text(j, "type_url", ENDPOINT_TYPE);
+    json_open(j, "resources", '[');
+}
+
+static void close_resources(struct http_call *call, struct json *j)
+{
+    json_close(j, ']');
+}
+
+static void free_discovery(void *discovery)
+{
+    json_decref(((struct discovery *)discovery)->request);
+    free(discovery);
 }
 
 enum http_outcome api_endpoints(struct http_call *call)
 {
+    static const struct http_list_kind kind = {
+        .bracket = '{', .first = open_resources, .next = next_pass, .instance = list_endpoint, .last = close_resources};
+    struct discovery *d = call->state = calloc(1, sizeof(*d));
     json_error_t e;
-    json_t *request = json_loadb(call->request->body, call->request->body_len, 0, &e);
-    if (request == NULL)
+    struct json j;
+    call->free_state = free_discovery;
+    if (d == NULL)
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    if ((d->request = json_loadb(call->request->body, call->request->body_len, 0, &e)) == NULL)
         return http_fail(call, 400, "line %d: %s", e.line, e.text);
-    enum http_outcome outcome = discover(call, request);
-    json_decref(request);
-    return outcome;
+    d->names = json_object_get(d->request, "resource_names");
+    d->next_priority = NO_PRIORITY;
+    if (json_array_size(d->names) == 0 || json_array_size(d->names) > CLUSTERS_MAX)
+        return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
+    if (has_duplicates(call, d->names))
+        return http_fail(call, 400, "resource_names lists a service twice");
+    snprintf(d->version, sizeof(d->version), "%016" PRIx64, version_of(call, d->names));
+    const char *client_version = json_string_value(json_object_get(d->request, "version_info"));
+    if (client_version != NULL && strcmp(client_version, d->version) == 0) {
+        (void)!http_response_begin(call, 304, NULL);
+        return HTTP_RESPONDED;
+    }
+    return api_begin(call, &j) ? http_list_service(call, &kind, NULL) : HTTP_RESPONDED;
 }

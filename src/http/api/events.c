@@ -222,7 +222,7 @@ enum http_outcome api_events(struct http_call *call)
     struct sse_stream *v = calloc(1, sizeof(*v));
     if (v == NULL)
         return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    v->stream = (struct http_stream){.pump = pump, .free = free_events};
+    v->stream = (struct http_stream){.pump = pump, .free = free_events, .is_endless = true};
     v->call = call;
     v->keepalive_ms =
         KEEPALIVE_MS - rng_below(&call->server->rng, KEEPALIVE_MS / 8); /* jitter spreads out the streams */

@@ -1,6 +1,7 @@
 /* Native API handlers that list services and instances, and drain or deregister an instance. The JSON fields match
  * those of LIST in rollcall-protocol(7), with lease times in milliseconds. */
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "http/api/api.h"
 #include "http/consul/consul.h"
@@ -69,7 +70,7 @@ enum http_outcome api_services(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '[', .service = list_service, .last = list_down, .has_empty = true};
     struct json j;
-    return api_begin(call, &j) ? http_list(call, &kind, NULL) : HTTP_RESPONDED;
+    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
 }
 
 /* The checks that another node runs are listed without results. */
@@ -129,8 +130,9 @@ static void write_host(struct json *j, const struct core_deps *deps, const struc
     json_text(j, "unresolved", host_instances_error(deps->host_instances, i));
 }
 
-static void write_instance(struct json *j, const struct http_call *call, const struct instance *i, uint64_t now_ms)
+static void write_instance(struct http_call *call, struct json *j, struct instance *i)
 {
+    uint64_t now_ms = call->server->time->now_ms;
     const struct core_deps *deps = call->server->deps;
     char address[ADDRESS_TEXT_MAX];
     json_open(j, NULL, '{');
@@ -192,48 +194,58 @@ static void write_regions(struct json *j, struct publisher *p, const struct serv
     json_close(j, ']');
 }
 
+static void open_service(struct http_call *call, struct json *j)
+{
+    const struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    service_members(j, s != NULL ? s->name : call->args[0], s, call->server->time->now_ms);
+    json_open(j, "instances", '[');
+}
+
+static void close_service(struct http_call *call, struct json *j)
+{
+    json_close(j, ']');
+    write_regions(j, call->server->deps->publisher, registry_service(call->server->deps->registry, call->args[0]));
+}
+
 enum http_outcome api_service(struct http_call *call)
 {
-    const struct registry *r = call->server->deps->registry;
-    const struct service *s = registry_service(r, call->args[0]);
-    uint64_t now_ms = call->server->time->now_ms, index = consul_index(call->server, s);
+    static const struct http_list_kind kind = {
+        .bracket = '{', .first = open_service, .instance = write_instance, .last = close_service};
+    struct service *s = registry_service(call->server->deps->registry, call->args[0]);
+    uint64_t index = consul_index(call->server, s);
     struct json j;
     if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     http_response_header(call->response, "X-Consul-Index", "%" PRIu64, index);
-    json_open(&j, NULL, '{');
-    service_members(&j, s != NULL ? s->name : call->args[0], s, now_ms);
-    json_open(&j, "instances", '[');
-    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
-        write_instance(&j, call, CONTAINER_OF(at, struct instance, link), now_ms);
-    json_close(&j, ']');
-    write_regions(&j, call->server->deps->publisher, s);
-    json_close(&j, '}');
-    return HTTP_RESPONDED;
+    return http_list_service(call, &kind, s);
+}
+
+static void write_if_on_host(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (override_host_has(call->state, i))
+        write_instance(call, j, i);
 }
 
 enum http_outcome api_host(struct http_call *call)
 {
-    struct override_host host;
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_if_on_host};
     struct json j;
     struct err e;
-    if (override_host_parse(call->args[0], &host, &e) != 0)
+    call->free_state = free;
+    if ((call->state = malloc(sizeof(struct override_host))) == NULL)
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    if (override_host_parse(call->args[0], call->state, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
-    json_open(&j, NULL, '[');
-    for (const struct service *s = NULL; (s = registry_each(call->server->deps->registry, s)) != NULL;)
-        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-            if (override_host_has(&host, i) && http_is_allowed(call, RIGHT_READ, s->name))
-                write_instance(&j, call, i, call->server->time->now_ms);
-    json_close(&j, ']');
-    return HTTP_RESPONDED;
+    return api_begin(call, &j) ? http_list(call, &kind) : HTTP_RESPONDED;
 }
 
-static void write_override(struct json *j, const struct instance_spec *d)
+static void write_override(struct http_call *call, struct json *j, struct instance *i)
 {
+    const struct instance_spec *d = i->desc;
+    if (!http_is_allowed(call, RIGHT_READ, spec_meta(d, "service")))
+        return;
     json_open(j, NULL, '{');
     for (size_t k = 0; k < d->n_meta; k++)
         if (override_number(&d->more->meta[k]) >= 0)
@@ -245,17 +257,10 @@ static void write_override(struct json *j, const struct instance_spec *d)
 
 enum http_outcome api_overrides(struct http_call *call)
 {
-    const struct service *s = registry_service(call->server->deps->registry, OVERRIDE_SERVICE);
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_override};
+    struct service *s = registry_service(call->server->deps->registry, OVERRIDE_SERVICE);
     struct json j;
-    if (!api_begin(call, &j))
-        return HTTP_RESPONDED;
-    json_open(&j, NULL, '[');
-    if (s != NULL)
-        LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-            if (http_is_allowed(call, RIGHT_READ, spec_meta(i->desc, "service")))
-                write_override(&j, i->desc);
-    json_close(&j, ']');
-    return HTTP_RESPONDED;
+    return api_begin(call, &j) ? http_list_service(call, &kind, s) : HTTP_RESPONDED;
 }
 
 /* ── drain, override and deregister ── */

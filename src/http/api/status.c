@@ -32,29 +32,30 @@ static const struct metric rows[] = {
 };
 const struct metric_table service_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
 
-static void add_service(const struct http_call *call, struct service_values *v, const char *name)
+static void add_service(struct service_values *v, const char *name)
 {
-    if (v->n < LABELLED_MAX && http_is_host_trusted(call))
+    if (v->n < LABELLED_MAX)
         v->names[v->n++] = name;
-    else
-        v->omitted++;
 }
 
 /* Services that are down come first and degraded ones next, so that alert rules still work above the limit. */
 static void collect_services(const struct http_call *call)
 {
-    struct service_values v = {.registry = call->server->deps->registry};
-    struct alert *at = NULL;
-    for (int rank = 0; rank < 3; rank++) {
-        for (const struct service *s = NULL; (s = registry_each(v.registry, s)) != NULL;)
-            if (rank == (s->n_served == 0                ? 0
-                         : s->n_served < s->n_registered ? 1
-                                                         : 2) &&
-                http_is_allowed(call, RIGHT_READ, s->name))
-                add_service(call, &v, s->name);
-        while (rank == 0 && alert_next_vanished(call->server->alert_events, &call->access, NULL, &at) != NULL)
-            add_service(call, &v, at->newest->event.service);
+    struct service_values v = {.registry = call->server->deps->registry}, others[2] = {{.n = 0}, {.n = 0}};
+    uint64_t total = 0;
+    for (const struct service *s = NULL; (s = registry_each(v.registry, s)) != NULL;) {
+        if (http_is_allowed(call, RIGHT_READ, s->name)) {
+            add_service(s->n_served == 0 ? &v : &others[s->n_served >= s->n_registered], s->name);
+            total++;
+        }
     }
+    for (struct alert *at = NULL; alert_next_vanished(call->server->alert_events, &call->access, NULL, &at); total++)
+        add_service(&v, at->newest->event.service);
+    for (int k = 0; k < 2; k++)
+        for (size_t i = 0; i < others[k].n; i++)
+            add_service(&v, others[k].names[i]);
+    v.n = http_is_host_trusted(call) ? v.n : 0;
+    v.omitted = total - v.n;
     metrics_emit(&(struct metric_sink){.prometheus = &call->response->body}, &service_metrics, &v);
 }
 

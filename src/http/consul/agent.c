@@ -164,12 +164,12 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     struct json j;
     for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (http_is_on_agent(call->server, i) && consul_instance_status(i) > worst)
+        if (consul_instance_status(i) > worst && http_is_on_agent(call->server, i))
             worst = consul_instance_status(i);
     }
     if (worst == CHECK_NONE)
         return no_service(call, "ServiceName");
-    return health_begin(call, worst, &j) ? http_list(call, &kind, s) : HTTP_RESPONDED;
+    return health_begin(call, worst, &j) ? http_list_service(call, &kind, s) : HTTP_RESPONDED;
 }
 
 enum http_outcome consul_agent_health_id(struct http_call *call)

@@ -32,13 +32,13 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
 
 static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (consul_has_tags(call, i) && consul_has_node_meta(call, i))
+    if (consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
         write_entry(call, j, i);
 }
 
 enum http_outcome consul_catalog_service(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = catalog_service};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = catalog_service, .next = consul_next_pass};
     return consul_instances(call, &kind);
 }
 

@@ -19,8 +19,11 @@ bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_C
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
 /* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
- * queries and caches the response, unless it is so expensive that it must be streamed. */
+ * queries and caches the response. */
 enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind);
+/* With ?near, such a list has two passes. These are its `next` callback and the test for its `instance` callback. */
+struct service *consul_next_pass(struct http_call *call, struct json *j);
+bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
 /* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
  * mode ends, because that reduces the served instances without a new revision. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);

@@ -15,7 +15,8 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     bool must_pass = passing != NULL && http_parse_bool(passing) != 0;
     struct http_mark mark = http_filter_mark(j);
     struct consul_check check;
-    if ((must_pass && !is_passing(i)) || !consul_has_tags(call, i) || !consul_has_node_meta(call, i))
+    if ((must_pass && !is_passing(i)) || !consul_has_tags(call, i) || !consul_has_node_meta(call, i) ||
+        !consul_is_in_pass(call, i))
         return;
     json_open(j, NULL, '{');
     consul_node(j, "Node", call->server, i, NULL);
@@ -36,7 +37,7 @@ enum http_outcome consul_health_service(struct http_call *call)
     const char *passing = http_param(call, "passing");
     if (passing != NULL && passing[0] != '\0' && http_parse_bool(passing) < 0)
         return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = consul_next_pass};
     return consul_instances(call, &kind);
 }
 
@@ -56,13 +57,13 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
 
 static void write_all_checks(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (consul_has_node_meta(call, i))
+    if (consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
         write_checks(call, j, i, NULL);
 }
 
 enum http_outcome consul_health_checks(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_all_checks};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_all_checks, .next = consul_next_pass};
     return consul_instances(call, &kind);
 }
 

@@ -9,8 +9,6 @@
 #include "base/hash.h"
 #include "http/cache.h"
 
-#define SNAPSHOT_COST_MAX (24 * 1024 * 1024) /* bytes plus filter cost; a more expensive list is streamed, not cached */
-
 /* ── response headers and indexes ── */
 
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
@@ -38,7 +36,7 @@ bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;
-    return consul_begin(call, index, &ignored) ? http_list(call, kind, NULL) : HTTP_RESPONDED;
+    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_RESPONDED;
 }
 
 /* Protection mode starts with a new revision but can end without one, so it lowers the index by one while it lasts. */
@@ -50,34 +48,34 @@ uint64_t consul_index(const struct http_server *s, const struct service *service
 }
 
 /* There are no network coordinates, so ?near distinguishes only the named node from all others. */
-static bool is_near(const struct http_call *call, const struct instance *i)
+bool consul_is_in_pass(const struct http_call *call, const struct instance *i)
 {
     const char *near = http_param(call, "near");
-    return near != NULL && consul_is_on_node(call->server, i, strcmp(near, "_agent") == 0 ? call->server->node : near);
+    return near == NULL ||
+           consul_is_on_node(call->server, i, strcmp(near, "_agent") == 0 ? call->server->node : near) ==
+               (call->list_pass == 0);
+}
+
+struct service *consul_next_pass(struct http_call *call, struct json *j)
+{
+    bool has_next = call->list_pass == 0 && http_param(call, "near") != NULL;
+    return has_next ? registry_service(call->server->deps->registry, call->args[0]) : NULL;
 }
 
 enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind)
 {
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    uint64_t index = consul_index(call->server, s), version;
-    struct json j;
+    uint64_t index = consul_index(call->server, s), version = http_cache_version(s, index);
+    struct json ignored;
     if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
-    version = http_cache_version(s, index);
-    if (http_cache_find(call, version) || !consul_begin(call, index, &j))
+    if (http_cache_find(call, version))
+        return http_list_respond(call);
+    if (!consul_begin(call, index, &ignored))
         return HTTP_RESPONDED;
-    json_open(&j, NULL, '[');
-    for (int pass = 0; s != NULL && pass < 2; pass++) {
-        LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
-            if (j.out->len + call->filter_cost > SNAPSHOT_COST_MAX)
-                return consul_begin(call, index, &j) ? http_list(call, kind, s) : HTTP_RESPONDED;
-            if (is_near(call, i) == (pass == 0))
-                kind->instance(call, &j, i);
-        }
-    }
-    json_close(&j, ']');
+    http_list_begin(call, kind, s);
     http_cache_put(call, version);
-    return HTTP_RESPONDED;
+    return http_list_respond(call);
 }
 
 /* ── states ── */

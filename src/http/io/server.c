@@ -2,8 +2,7 @@
  * when it is readable.
  *
  * In each iteration, requests run as they arrive, core_tick processes their events, and httpd_flush wakes the requests
- * that wait for a change and sends the responses. The work is limited to RUN_MS to avoid starving other modules. If any
- * remains, httpd_next_ms schedules another iteration immediately.
+ * that wait for a change and sends the responses. Handlers and streams take turns with other work (sys/slices.h).
  *
  * The server accepts connections itself (server_peer.c). This allows several listeners for Unix sockets, TCP and TLS,
  * and an error response when a connection limit is reached. */
@@ -13,7 +12,6 @@
 
 #include <stdlib.h>
 
-#include "base/io/clock.h"
 #include "http/cache.h"
 #include "http/consul/ids.h"
 #include "http/io/server_private.h"
@@ -21,19 +19,7 @@
 #include "notify/io/module.h"
 #include "sys/random.h"
 
-#define RUN_MS       10    /* time budget for new and woken requests per event loop iteration */
 #define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
-
-bool httpd_is_busy(struct httpd *h)
-{
-    if (h->is_paused)
-        return true;
-    if (h->busy_since_ms == 0) {
-        h->busy_since_ms = clock_mono_ms();
-        return false;
-    }
-    return core_is_full(h->core) || clock_mono_ms() - h->busy_since_ms >= RUN_MS;
-}
 
 /* ── libmicrohttpd ── */
 
@@ -121,33 +107,18 @@ void httpd_change(struct httpd *h, const struct effect *x)
 
 /* ── event loop iteration ── */
 
-/* Runs queued requests, then woken waiters, until the time budget is exhausted. */
-static void run_pending(struct httpd *h)
-{
-    struct http_waiter *w;
-    while (!list_is_empty(&h->run_queue) && !httpd_is_busy(h)) {
-        struct exchange *x = CONTAINER_OF(h->run_queue.next, struct exchange, queue_link);
-        list_remove(&x->queue_link);
-        exchange_begin(x);
-    }
-    while (!httpd_is_busy(h) && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL)
-        exchange_run(CONTAINER_OF(w, struct exchange, waiter), NULL, w->is_timed_out);
-}
-
 void httpd_flush(struct httpd *h)
 {
-    h->busy_since_ms = 0;
     peers_expire(h);
-    run_pending(h);
+    for (struct http_waiter *w; !h->is_paused && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL;)
+        exchange_defer(CONTAINER_OF(w, struct exchange, waiter), w->is_timed_out);
     if (h->must_run || has_daemon_work(h))
         run_daemons(h);
-    h->busy_since_ms = 0;
 }
 
 uint64_t httpd_next_ms(const struct httpd *h)
 {
-    if ((!list_is_empty(&h->run_queue) && !h->is_paused) || (h->is_finishing && h->deadlines.n > 0) || h->must_run ||
-        has_daemon_work(h))
+    if ((h->is_finishing && h->deadlines.n > 0) || h->must_run || has_daemon_work(h))
         return 0;
     uint64_t a = h->is_paused ? UINT64_MAX : http_waiters_next_ms(&h->waiters), b = wheel_next_ms(&h->deadlines);
     return a < b ? a : b;
@@ -159,6 +130,10 @@ void httpd_pause(struct httpd *h, bool is_paused)
 {
     h->is_paused = is_paused;
     listeners_pause(&h->listeners, is_paused);
+    while (!is_paused && !list_is_empty(&h->held)) {
+        struct exchange *x = CONTAINER_OF(h->held.next, struct exchange, queue_link);
+        exchange_defer(x, x->call.is_timed_out);
+    }
 }
 
 bool httpd_is_settled(const struct httpd *h)
@@ -183,6 +158,9 @@ int httpd_new(struct module_env *env, const char *address, struct httpd **out, s
     const struct core_deps *deps = core_deps(env->core);
     uint64_t revision = registry_revision(deps->registry);
     h->loop = env->loop;
+    h->requests = main_loop_slices(env->main_loop, SLICES_REQUEST);
+    h->output = main_loop_slices(env->main_loop, SLICES_OUTPUT);
+    h->handshakes = (struct handshakes){h->loop, main_loop_slices(env->main_loop, SLICES_HANDSHAKE), peer_handshake};
     h->core = env->core;
     h->key = random_u64();
     h->server = (struct http_server){
@@ -207,7 +185,7 @@ int httpd_new(struct module_env *env, const char *address, struct httpd **out, s
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->exchanges);
-    list_init(&h->run_queue);
+    list_init(&h->held);
     int rc = peers_init(h);
     if (rc == 0)
         rc = http_waiters_init(&h->waiters, random_u64(), env->time->now_ms);

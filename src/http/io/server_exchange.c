@@ -14,6 +14,7 @@
 
 #include "http/io/server_private.h"
 
+#define CHECK_PATH        "/v1/agent/check/"
 #define STREAM_BLOCK      2048  /* libmicrohttpd's buffer size per stream */
 #define STREAM_BUDGET     16384 /* bytes that a stream generates per pump call */
 #define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; most registrations fit */
@@ -70,11 +71,6 @@ static void wait_for(struct exchange *x, const struct http_wait *wait)
 
 void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out)
 {
-    if (x->call.stream != NULL) { /* read_stream generates the output once the connection resumes */
-        x->call.is_timed_out = is_timed_out;
-        resume(x);
-        return;
-    }
     switch (http_call_run(&x->call, result, is_timed_out)) {
     case HTTP_RESPONDED:
     case HTTP_STREAM:
@@ -94,34 +90,39 @@ void exchange_run(struct exchange *x, const struct effect *result, bool is_timed
 
 /* ── sending ── */
 
-/* Suspends a stream until its wait ends or, after HTTP_PUMP_MORE, until the next event loop iteration. */
-static ssize_t suspend_stream(struct exchange *x, enum http_pump pumped)
+/* Generates a slice of the stream. Returns false if it has no output, and the exchange now waits for more. */
+static bool pump_stream(struct exchange *x)
 {
-    const struct http_wait next_iteration = {.topic = TOPIC_ALL, .until_ms = x->httpd->server.time->now_ms};
+    struct http_stream *s = x->call.stream;
+    enum http_pump pumped = s->pump(s, &x->httpd->server, x->call.is_timed_out, &x->body, STREAM_BUDGET);
+    x->call.is_timed_out = false;
+    x->has_stream_ended = pumped == HTTP_PUMP_END;
+    if (x->body.len > 0 || x->body.failed || x->has_stream_ended)
+        return true;
     buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */
-    if (http_waiters_add(&x->httpd->waiters, &x->waiter,
-                         pumped == HTTP_PUMP_MORE ? &next_iteration : &x->call.stream->wait) != 0)
-        return MHD_CONTENT_READER_END_WITH_ERROR;
-    x->is_suspended = true;
-    MHD_suspend_connection(x->connection);
-    return 0;
+    if (pumped == HTTP_PUMP_MORE)
+        exchange_defer(x, false);
+    else
+        x->body.failed = http_waiters_add(&x->httpd->waiters, &x->waiter, &s->wait) != 0;
+    return x->body.failed;
 }
 
 /* libmicrohttpd callback that supplies the next chunk of a streamed body. */
 static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
-    if (x->body.len == 0 && !x->has_stream_ended) {
-        struct http_stream *s = x->call.stream;
-        bool is_timed_out = x->call.is_timed_out;
-        x->call.is_timed_out = false;
-        enum http_pump pumped = s->pump(s, &x->httpd->server, is_timed_out, &x->body, STREAM_BUDGET);
-        x->has_stream_ended = pumped == HTTP_PUMP_END;
-        if (x->body.failed)
-            return MHD_CONTENT_READER_END_WITH_ERROR;
-        if (x->body.len == 0 && !x->has_stream_ended)
-            return suspend_stream(x, pumped);
+    if (x->body.len == 0 && !x->body.failed && !x->has_stream_ended) {
+        bool is_admitted = slices_admit(x->httpd->output);
+        if (!is_admitted)
+            exchange_defer(x, false);
+        if (!is_admitted || !pump_stream(x)) {
+            x->is_suspended = true;
+            MHD_suspend_connection(x->connection);
+            return 0;
+        }
     }
+    if (x->body.failed)
+        return MHD_CONTENT_READER_END_WITH_ERROR;
     if (x->body.len == 0)
         return MHD_CONTENT_READER_END_OF_STREAM;
     size_t n = x->body.len < max ? x->body.len : max;
@@ -155,8 +156,10 @@ static struct MHD_Response *make_response(struct exchange *x)
     }
     r->io_response = out;
     r->free_io_response = free_io_response;
-    r->total_bytes = &x->httpd->response_bytes;
-    *r->total_bytes += r->body.len;
+    if (r->total_bytes == NULL) { /* The cache counts its own responses. */
+        r->total_bytes = &x->httpd->response_bytes;
+        *r->total_bytes += r->body.len;
+    }
     return out;
 }
 
@@ -165,7 +168,7 @@ static enum MHD_Result send_response(struct exchange *x)
     struct http_response *r = x->call.response;
     if (x->was_suspended)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    if (r != NULL && r->io_response == NULL && r->body.len > RESPONSE_SMALL &&
+    if (r != NULL && r->total_bytes == NULL && r->body.len > RESPONSE_SMALL &&
         x->httpd->response_bytes > RESPONSES_MAX) {
         (void)http_fail(&x->call, 503, "too many large responses are waiting for slow clients; try again later");
         r = x->call.response;
@@ -277,9 +280,11 @@ static void append_body(struct exchange *x, const char *data, size_t len)
     h->request_bytes += len;
 }
 
-void exchange_begin(struct exchange *x)
+/* Parses and authorizes a complete request, then runs its handler for the first time. */
+static void exchange_begin(struct exchange *x)
 {
     struct http_call *call = &x->call;
+    x->has_begun = true;
     x->request.body = buf_cstr(&x->body);
     x->request.body_len = x->body.len;
     int rc = http_target_parse(x->target, &x->request.target);
@@ -296,6 +301,46 @@ void exchange_begin(struct exchange *x)
         return;
     }
     finish(x);
+}
+
+/* Removes the exchange from the waiters, the queues and the pending events. */
+static void cancel_waits(struct exchange *x)
+{
+    http_waiters_remove(&x->httpd->waiters, &x->waiter);
+    list_remove(&x->queue_link);
+    slice_cancel(&x->turn);
+    if (x->id != 0)
+        map_remove(&x->httpd->pending, &x->node);
+    x->id = 0;
+}
+
+static void on_turn(struct slice *slice)
+{
+    struct exchange *x = CONTAINER_OF(slice, struct exchange, turn);
+    if (x->call.stream != NULL) {
+        if (pump_stream(x))
+            resume(x);
+    } else if (x->httpd->is_paused) {
+        list_push(&x->httpd->held, &x->queue_link);
+    } else if (x->has_begun) {
+        exchange_run(x, NULL, x->call.is_timed_out);
+    } else {
+        exchange_begin(x);
+    }
+}
+
+void exchange_defer(struct exchange *x, bool is_timed_out)
+{
+    cancel_waits(x);
+    x->call.is_timed_out = is_timed_out;
+    slices_defer(x->has_begun ? x->httpd->output : x->httpd->requests, &x->turn, on_turn, x->peer->admission.source);
+}
+
+/* Heartbeats keep instances alive, so they do not wait behind other requests. */
+static bool may_begin(struct exchange *x)
+{
+    bool is_urgent = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= BODY_SMALL;
+    return !x->httpd->is_paused && (is_urgent || slices_admit(x->httpd->requests));
 }
 
 /* Sets an error response and returns true if the headers or the body size are unacceptable. Duplicate length or Host
@@ -343,25 +388,15 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
         wheel_disarm(&h->deadlines, &x->peer->deadline);
         if (reject_early(x))
             x->is_done = true;
-        else if (httpd_is_busy(h))
-            list_push(&h->run_queue, &x->queue_link);
-        else
+        else if (may_begin(x))
             exchange_begin(x);
+        else
+            exchange_defer(x, false);
     }
     if (x->is_done)
         return send_response(x);
     suspend_until_done(x);
     return MHD_YES;
-}
-
-/* Removes the exchange from the waiters, the run queue and the pending events. */
-static void cancel_waits(struct exchange *x)
-{
-    http_waiters_remove(&x->httpd->waiters, &x->waiter);
-    list_remove(&x->queue_link);
-    if (x->id != 0)
-        map_remove(&x->httpd->pending, &x->node);
-    x->id = 0;
 }
 
 void exchange_reauthorize(struct exchange *x)
@@ -392,14 +427,11 @@ void exchange_drop(struct exchange *x)
 
 void exchange_finish(struct exchange *x)
 {
-    if (!list_is_empty(&x->queue_link)) {
+    bool is_waiting = !list_is_empty(&x->waiter.link) || !list_is_empty(&x->queue_link) || x->turn.slices != NULL;
+    if (x->call.stream != NULL ? x->call.stream->is_endless : is_waiting && !x->has_begun) {
         exchange_drop(x);
-    } else if (x->call.stream != NULL) {
-        x->has_stream_ended = true;
-        http_waiters_remove(&x->httpd->waiters, &x->waiter);
-        resume(x);
-    } else if (!list_is_empty(&x->waiter.link)) {
-        http_waiters_remove(&x->httpd->waiters, &x->waiter);
+    } else if (x->call.stream == NULL && is_waiting) {
+        cancel_waits(x);
         exchange_run(x, NULL, true);
     }
 }

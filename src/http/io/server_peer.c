@@ -149,10 +149,8 @@ static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
         p->is_hung_up = true;
         if (p->exchange == NULL || !p->exchange->is_received)
             peer_arm_timeout(p);
-        if (p->exchange != NULL && !list_is_empty(&p->exchange->waiter.link)) {
-            http_waiters_remove(&h->waiters, &p->exchange->waiter);
-            exchange_run(p->exchange, NULL, true);
-        }
+        if (p->exchange != NULL && !list_is_empty(&p->exchange->waiter.link))
+            exchange_defer(p->exchange, true);
     }
 }
 
@@ -160,7 +158,6 @@ int peers_init(struct httpd *h)
 {
     wheel_init(&h->deadlines, h->server.time->now_ms);
     list_init(&h->handshaking);
-    handshakes_init(&h->handshakes, h->loop, peer_handshake);
     h->hangups = epoll_create1(EPOLL_CLOEXEC);
     if (h->hangups < 0 || admission_init(&h->admission, on_evicted) != 0)
         return ERR_NOMEM;
@@ -176,5 +173,4 @@ void peers_fini(struct httpd *h)
         close(h->hangups);
     }
     admission_fini(&h->admission);
-    handshakes_fini(&h->handshakes);
 }

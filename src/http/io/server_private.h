@@ -54,11 +54,13 @@ struct exchange {
     struct http_waiter waiter;
     struct map_node node;   /* in httpd->pending while the core processes the event */
     struct list link;       /* in httpd->exchanges */
-    struct list queue_link; /* in httpd->run_queue if the server was busy or paused */
+    struct list queue_link; /* in httpd->held if its turn came while the server was paused */
+    struct slice turn;      /* waits to begin, to run the handler again, or to continue the stream */
     uint64_t id;            /* request ID of the pending core event, or 0 */
     struct buf body;        /* the request body; later a stream's unsent output */
     char *target;
     bool is_received;   /* the complete request has been received */
+    bool has_begun;     /* `call` is initialized */
     bool is_done;       /* call.response is ready to send, or is NULL if out of memory */
     bool is_suspended;  /* suspended with MHD_suspend_connection */
     bool was_suspended; /* suspend_until_done has set a connection timeout */
@@ -69,6 +71,7 @@ struct exchange {
 
 struct httpd {
     struct ev_loop *loop;
+    struct slices *requests, *output;
     struct core *core;
     struct http_server server;
     const struct config_http *config;
@@ -84,20 +87,14 @@ struct httpd {
     struct http_connection *stepping; /* the connection whose handshake may read now */
     unsigned reads_left;              /* for `stepping` */
     struct map pending;
-    struct list exchanges, run_queue, handshaking;
+    struct list exchanges, held, handshaking;
     uint64_t last_id, key;
     size_t request_bytes, response_bytes; /* total sizes of the buffered bodies */
-    uint64_t busy_since_ms;               /* clock_mono_ms at the first request of this loop iteration, or 0 */
     int hangups;                          /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
     bool must_run; /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;
 };
-
-/* server.c */
-/* Returns true if requests must be queued: the server is paused, the core is full or the time budget is exhausted.
- * Unless paused, each event loop iteration runs at least one request. */
-bool httpd_is_busy(struct httpd *h);
 
 /* server_peer.c: connection limits and timeouts. peers_init returns 0 or ERR_NOMEM. */
 int peers_init(struct httpd *h) MUST_CHECK;
@@ -113,7 +110,7 @@ void peers_expire(struct httpd *h);               /* shuts down connections whos
 
 /* server_tls.c */
 void peer_start_tls(struct http_connection *p);
-void peer_handshake(struct handshake *handshake); /* the callback of httpd->handshakes */
+void peer_handshake(struct slice *slice); /* the callback of httpd->handshakes */
 bool peer_is_tls(struct MHD_Connection *connection);
 /* Returns false if the connection requires a client certificate and has no valid one. */
 bool peer_verify(struct http_connection *p);
@@ -124,15 +121,16 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
                                  const char *version, const char *data, size_t *len, void **exchange);
 void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
                         enum MHD_RequestTerminationCode reason);
-/* Parses and authorizes a complete request, then runs its handler for the first time. */
-void exchange_begin(struct exchange *x);
+/* Queues the next slice of the exchange. `is_timed_out` tells the handler that its wait has expired. */
+void exchange_defer(struct exchange *x, bool is_timed_out);
 /* Runs the handler once. `result` is the core's reply to the previous event, or NULL. */
 void exchange_run(struct exchange *x, const struct effect *result, bool is_timed_out);
 /* Call after the tokens change. Ends a waiting request or a stream that is no longer authorized. */
 void exchange_reauthorize(struct exchange *x);
 /* Resumes the connection without a response, so that it can be closed at shutdown. */
 void exchange_drop(struct exchange *x);
-/* For graceful shutdown: answers a blocking query with the current data, ends a stream, or drops a queued request. */
+/* For graceful shutdown: answers a blocking query with the current data, ends an event stream, or drops a request that
+ * has not begun. */
 void exchange_finish(struct exchange *x);
 
 #endif

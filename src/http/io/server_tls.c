@@ -80,7 +80,7 @@ static ssize_t pull(void *arg, void *to, size_t cap)
             return n;
         h->reads_left = 0;
     }
-    if (p->handshake.scheduler == NULL) {
+    if (!handshake_is_waiting(&p->handshake)) {
         MHD_suspend_connection(p->connection);
         handshake_wait(&h->handshakes, &p->handshake, p->fd, EV_READ, p->admission.source);
     }
@@ -88,9 +88,9 @@ static ssize_t pull(void *arg, void *to, size_t cap)
     return -1;
 }
 
-void peer_handshake(struct handshake *handshake)
+void peer_handshake(struct slice *slice)
 {
-    struct http_connection *p = CONTAINER_OF(handshake, struct http_connection, handshake);
+    struct http_connection *p = CONTAINER_OF(slice, struct http_connection, handshake.slice);
     struct httpd *h = p->httpd;
     h->stepping = p;
     h->reads_left = READS_PER_STEP;

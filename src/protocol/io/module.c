@@ -9,6 +9,7 @@
 #include "net/tls.h"
 #include "notify/io/module.h"
 #include "protocol/io/server.h"
+#include "store/options.h"
 #include "sys/secret.h"
 
 struct protocol_state {
@@ -70,8 +71,10 @@ static void start_test(void *self, const char *name, uint64_t request)
 
 static int load(struct config *c, void **files, struct err *e)
 {
+    /* A standalone server verifies no peers, and any CA file avoids parsing the system trust store. */
+    const char *ca = c->registry.tls_ca != NULL || config_is_cluster(c) ? c->registry.tls_ca : c->registry.tls_cert;
     const struct tls_files paths = {
-        .ca = c->registry.tls_ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
+        .ca = ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
     if (paths.cert == NULL)
         return 0;
     int rc = secret_check(paths.key, "tls_key", e);

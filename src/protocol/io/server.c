@@ -6,11 +6,8 @@
  *     63    62 61      42 41            24 23           0
  *     [tag: 2] [slot: 20] [generation: 18] [sequence: 24]    never 0, because generations start at 1
  *
- * Each active connection is flushed once per iteration, after the core has run. Work that a flush unblocks (waiting
- * requests, more of a snapshot) therefore runs in the next iteration, which a zero-delay timer triggers.
- *
- * For fairness, requests get RUN_MS per iteration. The core also limits the number of writes, because most of their
- * cost comes later. Connections with requests left over queue in `resuming`, which is served in order before new input.
+ * Each active connection is flushed once per iteration, after the core has run. Requests that a flush unblocks
+ * therefore run in the next iteration. Requests and long replies take turns with those of other clients (sys/slices.h).
  *
  * When file descriptors run out, a spare one is used to send a new client an error. At the client limit,
  * net/admission.h chooses a connection to evict. */
@@ -23,7 +20,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/io/clock.h"
 #include "net/sockopt.h"
 #include "notify/io/module.h"
 #include "protocol/io/server_private.h"
@@ -31,7 +27,6 @@
 #define SLOTS_MIN       16
 #define CLIENTS_MAX     ((7U << CONN_SLOT_BITS) / 8) /* leaves slots for ADMISSION_RESERVE */
 #define NO_SLOT         UINT32_MAX
-#define RUN_MS          10 /* request time budget per loop iteration; bounds the delay of lease expiry and other work */
 #define SEQ_MASK        ((1ULL << REPLY_SEQ_BITS) - 1)
 #define GENERATION_MASK ((1ULL << GENERATION_BITS) - 1)
 
@@ -98,7 +93,6 @@ static void release_slot(struct conn *conn)
     c->n_conns--;
     c->counts.cleartext -= conn->is_cleartext && !conn->is_unix;
     c->n_watching -= !list_is_empty(&conn->watching);
-    c->n_streaming -= conn->is_streaming;
     conn_free(conn);
 }
 
@@ -109,10 +103,8 @@ void conn_release(struct conn *conn)
     bool has_session = conn->client.has_session;
 
     release_slot(conn);
-    if (has_session) {
+    if (has_session)
         core_event(c->core, &ev, c->shared.time);
-        protocol_wake(c);
-    }
 }
 
 /* ── accepting ── */
@@ -139,8 +131,8 @@ static void on_evicted(struct admission_entry *entry)
     struct conn *conn = CONTAINER_OF(entry, struct conn, admission);
 
     /* The client must not mistake the error for the reply to a request that has run. */
-    if (conn->handshake.scheduler == NULL && conn->out.len == 0 && reply_fifo_is_empty(&conn->pending) &&
-        !conn->is_streaming)
+    if (!handshake_is_waiting(&conn->handshake) && conn->out.len == 0 && reply_fifo_is_empty(&conn->pending) &&
+        !conn_is_streaming(conn))
         (void)!transport_write(conn->io.fd, conn->tls, reply, sizeof(reply) - 1, NULL);
     conn->server->counts.refused++;
     conn_release(conn);
@@ -161,34 +153,6 @@ int protocol_server_listen(struct protocol_server *c, int fd)
 }
 
 /* ── event loop iterations ── */
-
-bool protocol_is_over_budget(struct protocol_server *c)
-{
-    if (c->has_run && !c->is_over_budget)
-        c->is_over_budget = core_is_full(c->core) || clock_mono_ms() - c->shared.time->mono_ms >= RUN_MS;
-    return c->is_over_budget;
-}
-
-void protocol_wake(struct protocol_server *c)
-{
-    if (ev_is_active(&c->wake))
-        return;
-    ev_timer_set(&c->wake, 0., 0.);
-    ev_timer_start(c->loop, &c->wake);
-}
-
-static void on_wake(struct ev_loop *loop, ev_timer *timer, int events)
-{
-    struct protocol_server *c = CONTAINER_OF(timer, struct protocol_server, wake);
-
-    while (!list_is_empty(&c->resuming) && !protocol_is_over_budget(c)) {
-        struct list *first = c->resuming.next;
-        list_remove(first);
-        conn_resume(CONTAINER_OF(first, struct conn, resuming));
-    }
-    if (!list_is_empty(&c->resuming))
-        protocol_wake(c); /* the remaining connections keep their order and run first next time */
-}
 
 void protocol_arm_linger(struct protocol_server *c)
 {
@@ -252,19 +216,10 @@ void protocol_server_changed(void *server)
 
 void protocol_server_flush(struct protocol_server *c)
 {
-    struct list batch;
-
-    c->has_run = c->is_over_budget = false;
-    if (list_is_empty(&c->dirty))
-        return;
-    /* Detach the list, so that connections queued again during the flush wait for the next iteration. */
-    batch = c->dirty;
-    batch.next->prev = batch.prev->next = &batch;
-    list_init(&c->dirty);
-    while (!list_is_empty(&batch)) {
-        struct conn *conn = CONTAINER_OF(batch.next, struct conn, dirty);
+    while (!list_is_empty(&c->dirty)) {
+        struct conn *conn = CONTAINER_OF(c->dirty.next, struct conn, dirty);
         list_remove(&conn->dirty);
-        conn_flush(conn);
+        conn_flush(conn, false);
     }
 }
 
@@ -280,6 +235,9 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
         return ERR_NOMEM;
     }
     c->loop = env->loop;
+    c->main_loop = env->main_loop;
+    c->requests = main_loop_slices(env->main_loop, SLICES_REQUEST);
+    c->output = main_loop_slices(env->main_loop, SLICES_OUTPUT);
     c->core = env->core;
     c->request_tag = core_add_reply_handler(env->core, on_reply, c);
     c->shared = (struct command_server){
@@ -300,13 +258,11 @@ int protocol_server_new(struct module_env *env, const struct command_notifiers *
     };
     c->free_slot = NO_SLOT;
     list_init(&c->dirty);
-    list_init(&c->resuming);
     list_init(&c->watching);
     list_init(&c->lingering);
-    handshakes_init(&c->handshakes, c->loop, conn_handshake);
+    c->handshakes = (struct handshakes){c->loop, main_loop_slices(env->main_loop, SLICES_HANDSHAKE), conn_handshake};
     listeners_init(&c->listeners, c->loop,
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
-    ev_timer_init(&c->wake, on_wake, 0., 0.);
     ev_timer_init(&c->linger, on_linger, 0., 0.);
     resp_request_init(&c->request);
     buf_init(&c->scratch, 0);
@@ -321,9 +277,7 @@ void protocol_server_free(struct protocol_server *c)
     for (uint32_t i = 0; i < c->n_slots; i++)
         if (c->slots[i].conn != NULL)
             release_slot(c->slots[i].conn);
-    ev_timer_stop(c->loop, &c->wake);
     ev_timer_stop(c->loop, &c->linger);
-    handshakes_fini(&c->handshakes);
     admission_fini(&c->admission);
     listeners_fini(&c->listeners);
     resp_request_fini(&c->request);
@@ -351,7 +305,7 @@ void protocol_server_pause(struct protocol_server *c, bool is_paused)
     for (uint32_t i = 0; !is_paused && i < c->n_slots; i++)
         if (c->slots[i].conn != NULL)
             conn_mark_dirty(c->slots[i].conn); /* the flush resumes requests received during the pause */
-    protocol_wake(c);
+    main_loop_wake(c->main_loop);
 }
 
 void protocol_server_finish(struct protocol_server *c)
@@ -359,7 +313,7 @@ void protocol_server_finish(struct protocol_server *c)
     for (uint32_t i = 0; i < c->n_slots; i++)
         if (c->slots[i].conn != NULL)
             conn_finish(c->slots[i].conn);
-    protocol_wake(c);
+    main_loop_wake(c->main_loop);
 }
 
 void protocol_server_set_starting(struct protocol_server *c, bool is_starting)

@@ -7,9 +7,9 @@
  * - a read command waits for the connection's earlier writes, which it must observe;
  * - a CONSISTENT read waits for this node to catch up with the cluster;
  * - REPLY_FIFO_MAX requests are outstanding, or CONN_OUTPUT_SOFT bytes are unsent;
- * - the iteration's time budget for requests is used up.
+ * - its next requests wait for their turn (sys/slices.h).
  *
- * Processing resumes in a later iteration (conn_resume), never within the flush that unblocked it.
+ * Processing resumes in a later iteration, never within the flush that unblocked it.
  *
  * After a framing error, the server sends an error and closes the connection. It lingers until the client stops
  * sending, because closing with unread data would reset the connection and lose the error. A connection is also dropped
@@ -26,13 +26,14 @@
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 
-#define AUTH_LOG_MS       1000 /* minimum interval between log lines about failed authentication */
-#define PRE_AUTH_MAX      4096 /* request size limit before authentication; enough for AUTH or HELLO */
-#define CLOCK_CHECK_EVERY 32   /* check the time budget after this many requests, and after each read command */
-#define ERROR_ROOM        1024 /* extra output bytes for the error that replaces an oversized reply */
-#define WRITE_REPLY_MAX   320  /* maximum size of the reply to a write command, in bytes */
+#define AUTH_LOG_MS     1000 /* minimum interval between log lines about failed authentication */
+#define PRE_AUTH_MAX    4096 /* request size limit before authentication; enough for AUTH or HELLO */
+#define SLICE_REQUESTS  32   /* requests per slice; a read command ends the slice */
+#define ERROR_ROOM      1024 /* extra output bytes for the error that replaces an oversized reply */
+#define WRITE_REPLY_MAX 320  /* maximum size of the reply to a write command, in bytes */
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events);
+static void on_resume(struct slice *slice);
 
 /* Records the client's IP address, from which PICK determines its region. */
 static void record_address(struct command_client *client, int fd)
@@ -57,7 +58,6 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     c->server = server;
     c->slot = slot;
     list_init(&c->dirty);
-    list_init(&c->resuming);
     list_init(&c->watching);
     list_init(&c->closing);
     buf_init(&c->in, 0);
@@ -75,7 +75,8 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
 void conn_free(struct conn *c)
 {
     list_remove(&c->dirty);
-    list_remove(&c->resuming);
+    slice_cancel(&c->resuming);
+    slice_cancel(&c->writing);
     list_remove(&c->watching);
     list_remove(&c->closing);
     admission_remove(&c->server->admission, &c->admission);
@@ -130,7 +131,7 @@ void conn_reauthorize(struct conn *c)
         return;
     c->has_written = false;
     admission_demote(&c->server->admission, &c->admission);
-    if (c->is_streaming)
+    if (conn_is_streaming(c))
         conn_abort(c);
 }
 
@@ -306,7 +307,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     if (c->client.watch != watch)
         update_watchers(c);
     if (c->client.watch != watch || c->client.listing != NULL)
-        conn_update_streaming(c);
+        c->has_frames = conn_is_streaming(c);
 }
 
 /* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
@@ -359,32 +360,43 @@ static size_t request_max(const struct conn *c)
     return c->client.access.token != NULL || c->client.is_node || max < PRE_AUTH_MAX ? max : PRE_AUTH_MAX;
 }
 
+/* Counts request number `n` of this run against the `*credit` of the current slice, or of a new one. Returns false if
+ * the connection must wait for its turn. The first renewals and check results never wait. */
+static bool admit(struct conn *c, const struct command *cmd, size_t n, unsigned *credit)
+{
+    unsigned flags = cmd != NULL ? cmd->flags : 0;
+
+    if ((flags & COMMAND_URGENT) != 0 && n < SLICE_REQUESTS)
+        return true;
+    if (*credit == 0 && !slices_admit(c->server->requests)) {
+        slices_defer(c->server->requests, &c->resuming, on_resume, c->admission.source);
+        return false;
+    }
+    *credit = (flags & COMMAND_READS) != 0 ? 0 : (*credit > 0 ? *credit : SLICE_REQUESTS) - 1;
+    return true;
+}
+
 /* Parses and runs requests, and returns the bytes consumed. The caller must submit the remaining batched renewals. */
-static size_t process_requests(struct conn *c, char *data, size_t len)
+static size_t process_requests(struct conn *c, char *data, size_t len, bool has_turn)
 {
     struct resp_request *rq = &c->server->request;
-    size_t at = 0, n = 0;
-    bool checks_budget = false; /* the first request always runs, regardless of the time budget */
+    unsigned credit = has_turn ? SLICE_REQUESTS : 0;
+    size_t at = 0;
 
     c->is_waiting = c->waits_for_replies = false;
-    while (at < len && !c->is_ending) {
-        const struct command *cmd = NULL;
+    for (size_t n = 0; at < len && !c->is_ending; n++) {
         struct err e;
-        int r;
 
-        if (must_wait(c) || (checks_budget && protocol_is_over_budget(c->server))) {
-            c->is_waiting = true;
+        if ((c->is_waiting = must_wait(c)))
             return at;
-        }
-        r = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
+        int r = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
         if (r == ERR_MORE)
             return at;
         if (r == 0 && rq->n > 0) {
-            cmd = command_find(&rq->args[0]);
-            if (must_wait_for_replies(c, cmd, rq)) {
-                c->is_waiting = c->waits_for_replies = true;
+            const struct command *cmd = command_find(&rq->args[0]);
+            c->waits_for_replies = must_wait_for_replies(c, cmd, rq);
+            if ((c->is_waiting = c->waits_for_replies || !admit(c, cmd, n, &credit)))
                 return at;
-            }
             r = resp_terminate(rq, command_takes_text(cmd), &e);
             if (r == 0 && has_synced(c))
                 run_request(c, cmd, rq);
@@ -396,8 +408,6 @@ static size_t process_requests(struct conn *c, char *data, size_t len)
         if (r != 0 && rq->consumed == 0)
             framing_error(c);
         at += rq->consumed;
-        c->server->has_run = true;
-        checks_budget = ++n % CLOCK_CHECK_EVERY == 0 || (cmd != NULL && (cmd->flags & COMMAND_READS) != 0);
     }
     return c->is_ending ? len : at;
 }
@@ -415,9 +425,9 @@ static void update_rank(struct conn *c)
 }
 
 /* Runs the requests in data[0..len). Returns the number of bytes consumed. */
-static size_t run_requests(struct conn *c, char *data, size_t len)
+static size_t run_requests(struct conn *c, char *data, size_t len, bool has_turn)
 {
-    size_t done = process_requests(c, data, len);
+    size_t done = process_requests(c, data, len, has_turn);
 
     run_renewals(c->server);
     if (done > 0)
@@ -428,9 +438,9 @@ static size_t run_requests(struct conn *c, char *data, size_t len)
 /* ── reading ── */
 
 /* Runs the requests in the connection's input buffer, and frees the buffer once it is empty. */
-static void run_buffered(struct conn *c)
+static void run_buffered(struct conn *c, bool has_turn)
 {
-    size_t done = run_requests(c, (char *)c->in.data, c->in.len);
+    size_t done = run_requests(c, (char *)c->in.data, c->in.len, has_turn);
 
     if (done == c->in.len)
         buf_fini(&c->in);
@@ -440,18 +450,16 @@ static void run_buffered(struct conn *c)
 
 static void handle_input(struct conn *c, char *data, size_t len)
 {
-    bool has_buffered = c->in.len > 0, is_over_budget = protocol_is_over_budget(c->server);
-    size_t done = has_buffered || is_over_budget ? 0 : run_requests(c, data, len);
+    bool has_buffered = c->in.len > 0;
+    size_t done = has_buffered ? 0 : run_requests(c, data, len, false);
 
     if (done == len)
         return;
     buf_append(&c->in, data + done, len - done);
     if (c->in.failed)
         conn_abort(c);
-    else if (is_over_budget)
-        c->is_waiting = true;
     else if (has_buffered)
-        run_buffered(c);
+        run_buffered(c, false);
 }
 
 void conn_finish(struct conn *c)
@@ -468,9 +476,11 @@ void conn_refuse(struct conn *c, const char *reply)
     conn_finish(c);
 }
 
-void conn_resume(struct conn *c)
+static void on_resume(struct slice *slice)
 {
-    run_buffered(c);
+    struct conn *c = CONTAINER_OF(slice, struct conn, resuming);
+
+    run_buffered(c, true);
     conn_mark_dirty(c);
 }
 
@@ -533,7 +543,8 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
 static void update_io_events(struct conn *c)
 {
     bool is_lingering = !list_is_empty(&c->closing);
-    bool reads = c->handshake.scheduler == NULL && !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
+    bool reads =
+        !handshake_is_waiting(&c->handshake) && !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
     int events = (reads ? EV_READ : 0) | (conn_unsent(c) > 0 ? EV_WRITE : 0);
 
     if (events == (c->io.events & (EV_READ | EV_WRITE)) && (events == 0) == !ev_is_active(&c->io))
@@ -565,25 +576,25 @@ static void close_or_linger(struct conn *c)
     update_io_events(c);
 }
 
-void conn_flush(struct conn *c)
+static void on_write_turn(struct slice *slice)
 {
-    if (!conn_write(c)) {
+    conn_flush(CONTAINER_OF(slice, struct conn, writing), true);
+}
+
+void conn_flush(struct conn *c, bool has_turn)
+{
+    if (!conn_write(c, has_turn)) {
         conn_release(c);
         return;
     }
-    if (c->is_waiting && !must_wait(c) && list_is_empty(&c->resuming) &&
-        (reply_fifo_is_empty(&c->pending) || !c->waits_for_replies)) {
-        list_push(&c->server->resuming, &c->resuming);
-        protocol_wake(c->server);
-    }
+    if (c->is_waiting && !must_wait(c) && (reply_fifo_is_empty(&c->pending) || !c->waits_for_replies))
+        slices_defer(c->server->requests, &c->resuming, on_resume, c->admission.source);
     if (conn_unsent(c) == 0 && reply_fifo_is_empty(&c->pending) && c->n_proxied == 0 && c->client.listing == NULL &&
-        (c->is_ending || (c->is_eof && !c->is_waiting))) {
+        (c->is_ending || (c->is_eof && !c->is_waiting && !c->has_frames))) {
         close_or_linger(c);
         return;
     }
-    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
-        conn_mark_dirty(c);
-        protocol_wake(c->server);
-    }
+    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT)
+        slices_defer(c->server->output, &c->writing, on_write_turn, c->admission.source);
     update_io_events(c);
 }

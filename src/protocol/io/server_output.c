@@ -1,27 +1,19 @@
 /* Sends a connection's output: replies, the rest of a long LIST, and watch frames.
  *
- * The replies of one event loop iteration normally take a single send. Lists and frames are generated incrementally
- * within a shared budget, so that a client reading millions of entries does not delay the others.
+ * The replies of one event loop iteration normally take a single send. Lists and frames are generated in slices,
+ * so that a client reading millions of entries does not delay the others.
  *
  * If a client does not read, its replies and further requests wait. A watcher that falls behind the change log is
  * disconnected. */
+#include <sys/param.h>
+
 #include "base/log.h"
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-/* Bytes of watch and LIST output per event loop iteration, shared by all connections. Keeps delays to milliseconds. */
-#define STREAM_BUDGET     (1024 * 1024)
-#define STREAM_BUDGET_MIN 1024  /* minimum byte budget per connection, and minimum charge per chunk written */
-#define IDLE_CAP_MAX      16384 /* an empty output buffer larger than this is freed */
-
-void conn_update_streaming(struct conn *c)
-{
-    bool is_streaming = c->client.watch != NULL || c->client.listing != NULL;
-
-    c->server->n_streaming += (uint32_t)is_streaming - (uint32_t)c->is_streaming;
-    c->is_streaming = c->has_frames = is_streaming;
-}
+#define SLICE_BYTES  32768 /* output of a LIST or watch per slice */
+#define IDLE_CAP_MAX 16384 /* an empty output buffer larger than this is freed */
 
 /* Sends as much output as the socket accepts. Returns false on a socket error. */
 static bool send_output(struct conn *c)
@@ -48,7 +40,7 @@ static bool write_list(struct conn *c, size_t budget)
         return true;
     listing_free(c->client.listing);
     c->client.listing = NULL;
-    conn_update_streaming(c);
+    c->has_frames = conn_is_streaming(c);
     return !c->out.failed;
 }
 
@@ -80,32 +72,15 @@ static bool drop_watcher(struct conn *c)
     return false;
 }
 
-/* Returns each streaming connection's byte budget for one event loop iteration. */
-static size_t stream_quota(const struct protocol_server *server)
+bool conn_write(struct conn *c, bool has_turn)
 {
-    size_t quota = STREAM_BUDGET / (server->n_streaming > 0 ? server->n_streaming : 1);
-    return quota > STREAM_BUDGET_MIN ? quota : STREAM_BUDGET_MIN;
-}
-
-bool conn_write(struct conn *c)
-{
-    size_t quota = stream_quota(c->server);
-
     if (has_fallen_behind(c))
         return drop_watcher(c);
-    for (;;) {
-        if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT) {
-            size_t before = c->out.len, room = CONN_OUTPUT_SOFT - conn_unsent(c), used;
-            size_t budget = room < quota ? room : quota;
-            bool is_list = c->client.listing != NULL;
-            if (!(is_list ? write_list(c, budget) : write_frames(c, budget)))
-                return is_list ? false : drop_watcher(c);
-            used = c->out.len - before > STREAM_BUDGET_MIN ? c->out.len - before : STREAM_BUDGET_MIN;
-            quota = quota > used ? quota - used : 0;
-        }
-        if (!send_output(c))
-            return false;
-        if (conn_unsent(c) > 0 || !c->has_frames || quota == 0)
-            return true;
+    if (c->has_frames && conn_unsent(c) < CONN_OUTPUT_SOFT && (has_turn || slices_admit(c->server->output))) {
+        size_t budget = MIN(CONN_OUTPUT_SOFT - conn_unsent(c), SLICE_BYTES);
+        bool is_list = c->client.listing != NULL;
+        if (!(is_list ? write_list(c, budget) : write_frames(c, budget)))
+            return is_list ? false : drop_watcher(c);
     }
+    return send_output(c);
 }

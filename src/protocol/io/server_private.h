@@ -30,10 +30,11 @@ struct conn {
     struct protocol_server *server;
     ev_io io; /* holds the socket; stopped while the connection neither reads nor writes */
     uint32_t slot;
-    struct list dirty;    /* in server->dirty if a flush is needed at the end of the loop iteration */
-    struct list resuming; /* in server->resuming if buffered requests can run in the next iteration */
-    struct list watching; /* in server->watching while client.watch is set */
-    struct list closing;  /* in server->lingering while waiting for the client to close */
+    struct list dirty;     /* in server->dirty if a flush is needed at the end of the loop iteration */
+    struct list watching;  /* in server->watching while client.watch is set */
+    struct list closing;   /* in server->lingering while waiting for the client to close */
+    struct slice resuming; /* waits if buffered requests can run */
+    struct slice writing;  /* waits if a LIST or watch has more output, and there is room for it */
     struct admission_entry admission;
     struct handshake handshake; /* watches the socket instead of `io` during the TLS handshake */
     struct tls_conn *tls;
@@ -54,7 +55,6 @@ struct conn {
     bool is_eof;            /* the client has closed its sending side */
     bool is_ending;         /* accept no more requests, and close once all output is sent */
     bool has_frames;        /* the LIST or watch has output ready to generate */
-    bool is_streaming;      /* a LIST or watch is active */
 };
 
 struct conn_slot {
@@ -65,24 +65,23 @@ struct conn_slot {
 
 struct protocol_server {
     struct ev_loop *loop;
+    struct main_loop *main_loop;
+    struct slices *requests, *output;
     struct core *core;
     uint64_t request_tag; /* request ID bits that route replies here; from core_add_reply_handler */
     struct command_server shared;
     struct protocol_limits limits;
     struct protocol_counts counts;
     struct conn_slot *slots; /* owned array of n_slots entries */
-    uint32_t n_slots, free_slot, n_conns, n_watching, n_streaming;
+    uint32_t n_slots, free_slot, n_conns, n_watching;
     uint64_t last_client;      /* ID of the most recently accepted client */
     uint64_t next_auth_log_ms; /* monotonic time before which authentication failures are not logged */
-    struct list dirty, resuming, watching, lingering;
+    struct list dirty, watching, lingering;
     struct admission admission;
     struct handshakes handshakes;
     struct tls *tls; /* NULL if TLS is not configured */
     struct listeners listeners;
-    ev_timer wake; /* zero-delay timer that forces another event loop iteration */
     ev_timer linger;
-    bool has_run;        /* a request has run in this event loop iteration */
-    bool is_over_budget; /* no more requests may run in this event loop iteration */
     bool is_paused, requires_tls;
     struct resp_request request;          /* parser scratch space, shared by all connections */
     struct buf scratch;                   /* scratch buffer for a reply that must queue behind pending ones */
@@ -95,15 +94,12 @@ struct protocol_server {
 #define GENERATION_BITS (CORE_REQUEST_BITS - CONN_SLOT_BITS - REPLY_SEQ_BITS)
 
 /* server.c */
-/* Returns true if this event loop iteration may run no more requests. The first is always allowed. Reads the clock. */
-bool protocol_is_over_budget(struct protocol_server *c);
-void protocol_wake(struct protocol_server *c);       /* schedules another event loop iteration */
 void protocol_arm_linger(struct protocol_server *c); /* starts the timer that closes lingering connections */
 void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
 
 /* server_tls.c. Both functions may free the connection. */
 bool conn_detect_tls(struct conn *c); /* Inspects the first byte. Returns true if requests follow in cleartext. */
-void conn_handshake(struct handshake *h);
+void conn_handshake(struct slice *slice);
 
 /* server_conn.c */
 /* Takes ownership of `fd` on success. Returns NULL if memory runs out. */
@@ -114,16 +110,18 @@ void conn_mark_dirty(struct conn *c);
 /* Applies new tokens. If the client's rights change, a connection with a watch or LIST closes. Any other stays open, so
  * that the client can send AUTH again without losing its session. */
 void conn_reauthorize(struct conn *c);
-/* Runs the buffered requests of a connection that was waiting. */
-void conn_resume(struct conn *c);
 void conn_refuse(struct conn *c, const char *reply); /* like conn_finish, with an encoded error as the only reply */
 void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */
 /* These complete request `seq`, with the core's reply or with the output of `write`. */
 void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);
 void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg),
                      const void *arg);
-/* Sends output and updates the connection's state. May free the connection. */
-void conn_flush(struct conn *c);
+/* Sends output and updates the connection's state. May free the connection. `has_turn` is for conn_write. */
+void conn_flush(struct conn *c, bool has_turn);
+static inline bool conn_is_streaming(const struct conn *c)
+{
+    return c->client.watch != NULL || c->client.listing != NULL;
+}
 static inline size_t conn_unsent(const struct conn *c)
 {
     return c->out.len - c->sent;
@@ -132,11 +130,9 @@ static inline struct resp_writer conn_writer(const struct conn *c, struct buf *o
 {
     return (struct resp_writer){.out = out, .is_resp3 = c->client.is_resp3};
 }
-/* Updates is_streaming and has_frames. Call whenever a watch or LIST may have started or ended. */
-void conn_update_streaming(struct conn *c);
-/* Generates and sends output until none is left, the socket is full or the connection's byte budget is used up. Returns
- * false if the connection failed or its watcher is too slow. */
-bool conn_write(struct conn *c);
+/* Sends output. First generates a slice of a LIST or watch, if the connection has its turn or the budget allows it.
+ * Returns false if the connection failed or its watcher is too slow. */
+bool conn_write(struct conn *c, bool has_turn);
 
 /* conn_peer formats the client's address for logging, as "127.0.0.1:40000" or "unix". */
 #define CONN_PEER_MAX 64

@@ -12,9 +12,9 @@ static void wait_for(struct conn *c, int events)
     handshake_wait(&c->server->handshakes, &c->handshake, c->io.fd, events, c->admission.source);
 }
 
-void conn_handshake(struct handshake *h)
+void conn_handshake(struct slice *slice)
 {
-    struct conn *c = CONTAINER_OF(h, struct conn, handshake);
+    struct conn *c = CONTAINER_OF(slice, struct conn, handshake.slice);
     struct protocol_server *server = c->server;
     bool is_open = c->tls != NULL || (server->tls != NULL && tls_open(server->tls, c->io.fd, NULL, &c->tls) == 0);
     int rc = is_open ? tls_handshake(c->tls, NULL) : ERR_IO;

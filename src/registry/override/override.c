@@ -126,11 +126,12 @@ uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64
     uint32_t max_s = 0;
     if (!e->pub.service->is_internal || override_host_parse(field(e->pub.desc, "host"), &host, NULL) != 0)
         return 0;
-    LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
-        if (!s->pub.is_internal)
-            LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-                if (service_safe_s(s, now_ms) > max_s && override_host_has(&host, i))
-                    max_s = service_safe_s(s, now_ms);
+    LIST_FOR_EACH (const struct service_entry, s, &r->order, link) {
+        uint32_t safe_s = s->pub.is_internal ? 0 : service_safe_s(s, now_ms);
+        for (struct list *at = s->pub.ordered.next; safe_s > max_s && at != &s->pub.ordered; at = at->next)
+            if (override_host_has(&host, CONTAINER_OF(at, struct instance, link)))
+                max_s = safe_s;
+    }
     return max_s;
 }
 

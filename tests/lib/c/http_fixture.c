@@ -14,7 +14,7 @@
 #define STEP_MS        100
 #define START_REVISION 1000
 #define STREAM_BUDGET  100 /* Bytes per chunk; small, so that streamed responses need many chunks. */
-#define RUNS_MAX       10000
+#define RUNS_MAX       100000
 
 /* ── stub publisher ── */
 

@@ -273,25 +273,6 @@ def test_request_body_memory_is_bounded(server):
     assert ask(s, "PUT", "/v1/agent/service/register", 3000000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
 
 
-def test_response_memory_is_bounded(server):
-    s = server()
-    pipe = s.redis().pipeline(transaction=False)
-    for i in range(5000):
-        pipe.execute_command("REGISTER", "web", f"10.0.{i // 250}.{i % 250 + 1}", 80)
-    pipe.execute()
-    held = []
-    for i in range(60):  # each client requests a different URL and reads only the status
-        held.append(connect(s))
-        held[-1].sendall(f"GET /v1/health/service/web?other={i} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
-        if held[-1].recv(12) == b"HTTP/1.1 503":
-            break
-    assert 20 < len(held) < 60
-    assert ask(s, "GET", "/v1/health/service/api")[0] == 200
-    for c in held:
-        c.close()
-    wait_until(lambda: ask(s, "GET", "/v1/health/service/web")[0] == 200)
-
-
 def test_disconnect_during_a_request_frees_the_connection(server):
     s = server()
     for _ in range(100):

@@ -545,7 +545,7 @@ static void writes_per_iteration_are_limited(void **state)
     assert_int_equal(feed_until_full(EVENT_RENEW, 10000), 10000);
     core_tick(w.core, &now);
     for (int iteration = 0; iteration < 3; iteration++) {
-        assert_in_range(feed_until_full(EVENT_REGISTER, 2000), 500, 1999);
+        assert_in_range(feed_until_full(EVENT_REGISTER, 2000), 125, 499);
         w.backlog = w.n_submitted; /* Substitute no-op completions to keep the trace empty. */
         w.n_submitted = 0;
         core_tick(w.core, &now);

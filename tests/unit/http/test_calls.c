@@ -420,6 +420,45 @@ static void filter_without_matches_yields_to_event_loop(void **state)
     http_fixture_fini(&f);
 }
 
+static void long_list_is_sliced_once_and_shared(void **state)
+{
+    struct http_fixture f;
+    http_fixture_init(&f, NULL);
+    for (unsigned i = 1; i <= 2000; i++)
+        register_at(&f, i, 0);
+    http_advance(&f, 1);
+    for (int n = 0; n < 2; n++) {
+        f.n_chunks = 0;
+        assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?filter=Service.Port==1999", ""), 200);
+        assert_contains(&f, "\"Port\":1999");
+        assert_true(n == 0 ? f.n_chunks > 40 : f.n_chunks == 0);
+    }
+    assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":1999}"), 200);
+    assert_int_equal(http_fetch(&f, "GET /v1/health/service/web?filter=Service.Port==1999", ""), 200);
+    assert_contains(&f, "\"ID\":\"w\"");
+    http_fixture_fini(&f);
+}
+
+static void long_list_handles_allocation_failure(void **state)
+{
+    struct http_fixture f;
+    char line[64];
+    http_fixture_init(&f, NULL);
+    for (unsigned i = 1; i <= 150; i++)
+        register_at(&f, i, 0);
+    http_advance(&f, 1);
+    for (unsigned n = 1, has_failed = 1; has_failed; n++) {
+        snprintf(line, sizeof(line), "GET /v1/health/service/web?other=%u", n);
+        heap_fail_at(n);
+        int status = http_fetch(&f, line, "");
+        has_failed = heap_reset();
+        if (status != 200)
+            assert_int_equal(http_fetch(&f, line, ""), 200);
+        assert_contains(&f, "\"Port\":150");
+    }
+    http_fixture_fini(&f);
+}
+
 static void response_is_cached_until_a_change(void **state)
 {
     struct http_fixture f;
@@ -496,6 +535,8 @@ int main(void)
         cmocka_unit_test(empty_key_value_store_blocks),
         cmocka_unit_test(unsupported_features_fail_after_a_delay),
         cmocka_unit_test(filter_without_matches_yields_to_event_loop),
+        cmocka_unit_test(long_list_is_sliced_once_and_shared),
+        cmocka_unit_test(long_list_handles_allocation_failure),
         cmocka_unit_test(response_is_cached_until_a_change),
         cmocka_unit_test(requests_handle_allocation_failure),
     };

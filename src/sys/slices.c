@@ -1,0 +1,65 @@
+#include "sys/slices.h"
+
+#include <time.h>
+
+#define BUDGET_US 2000 /* No further slice starts after this time. */
+
+void slices_init(struct slices *s)
+{
+    *s = (struct slices){.next = 0};
+    for (int i = 0; i < SLICE_QUEUES; i++)
+        list_init(&s->queues[i]);
+}
+
+static bool has_time(struct slices *s)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    uint64_t now_us = (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+    if (s->until_us == 0)
+        s->until_us = now_us + BUDGET_US;
+    return now_us < s->until_us;
+}
+
+static bool is_full(const struct slices *s)
+{
+    return s->is_full != NULL && s->is_full(s->arg);
+}
+
+bool slices_admit(struct slices *s)
+{
+    return s->n_waiting == 0 && !is_full(s) && has_time(s);
+}
+
+void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source)
+{
+    if (slice->slices != NULL)
+        return;
+    *slice = (struct slice){.slices = s, .run = run};
+    list_init(&slice->link);
+    list_push(&s->queues[source % SLICE_QUEUES], &slice->link);
+    s->n_waiting++;
+}
+
+bool slice_cancel(struct slice *slice)
+{
+    if (slice->slices == NULL)
+        return false;
+    list_remove(&slice->link);
+    slice->slices->n_waiting--;
+    slice->slices = NULL;
+    return true;
+}
+
+void slices_run(struct slices *s)
+{
+    for (int n = 0; s->n_waiting > 0 && n < SLICES_MAX && !is_full(s) && has_time(s); n++) {
+        struct list *queue;
+        while (list_is_empty(queue = &s->queues[s->next++ % SLICE_QUEUES]))
+            continue;
+        struct slice *slice = CONTAINER_OF(queue->next, struct slice, link);
+        slice_cancel(slice);
+        slice->run(slice);
+    }
+    s->until_us = 0;
+}
