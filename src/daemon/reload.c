@@ -226,32 +226,51 @@ static int read_and_apply(struct server *s, struct err *e)
 
 int server_reload(struct server *s, struct err *e)
 {
-    char state[ERR_TEXT_MAX + 32] = "READY=1\nSTATUS=";
+    char state[ERR_TEXT_MAX + 32];
     sd_notify_reloading();
     int rc = read_and_apply(s, e);
-    if (rc == 0) {
-        s->reloads++;
-        log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
-    } else {
+    s->pending_reloads += rc == 0;
+    if (rc != 0) {
         s->failed_reloads++;
         log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e->text, "impact",
                   "the previous configuration remains in effect", NULL);
         snprintf(state, sizeof(state), "READY=1\nSTATUS=Reload failed: %.*s", (int)strcspn(e->text, "\n"), e->text);
+        sd_notify_send(state);
     }
-    sd_notify_send(state);
     return rc;
+}
+
+static void reply(struct server *s, const char *text)
+{
+    handover_send_text(s->reload_client, text);
+    close(s->reload_client);
+    s->reload_client = -1;
+    ev_io_start(s->env.loop, &s->on_reload_request);
+}
+
+void server_reload_tick(struct server *s)
+{
+    if (s->pending_reloads == 0 || modules_status(&s->modules).is_reloading)
+        return;
+    for (; s->pending_reloads > 0; s->pending_reloads--) {
+        s->reloads++;
+        log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
+    }
+    sd_notify_send("READY=1\nSTATUS=");
+    if (s->reload_client >= 0)
+        reply(s, "ok");
 }
 
 static void on_request(struct ev_loop *loop, struct ev_io *io, int events)
 {
+    struct server *s = CONTAINER_OF(io, struct server, on_reload_request);
     struct err e;
     pid_t pid;
-    int fd = handover_accept(io->fd, &pid);
-    if (fd >= 0) {
-        handover_send_text(fd,
-                           server_reload(CONTAINER_OF(io, struct server, on_reload_request), &e) == 0 ? "ok" : e.text);
-        close(fd);
-    }
+    if ((s->reload_client = handover_accept(io->fd, &pid)) < 0)
+        return;
+    ev_io_stop(loop, io); /* Other clients wait in the backlog until this one has its reply. */
+    if (server_reload(s, &e) != 0)
+        reply(s, e.text);
 }
 
 /* The name includes the PID namespace, because containers may share a network namespace. */

@@ -87,6 +87,7 @@ static void on_iteration_end(void *arg)
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
     core_tick(s->env.core, s->env.time);
     modules_emit(&s->modules, MODULE_AFTER_CORE);
+    server_reload_tick(s);
     old_process_tick(s);
     modules_emit(&s->modules, MODULE_FLUSH);
 }
@@ -284,7 +285,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
                                  .emit = on_module_event,
                                  .collect = server_collect,
                                  .not_ready = not_ready};
-    s->upgrade_in.fd = -1;
+    s->upgrade_in.fd = s->reload_client = -1;
     list_init(&s->saved_health);
     e->text[0] = '\0';
     s->source = *src;

@@ -25,8 +25,10 @@ struct server {
     struct outgoing_upgrade upgrade_out;
     struct ev_signal on_term, on_int, on_hup;
     struct ev_io on_reload_request;
-    pid_t main_pid; /* the PID that the supervisor knows: 1 after daemonize_under_init */
-    char *id;       /* server name returned for CHAOS queries */
+    int reload_client;        /* the connection of --reload that waits for its reply, or -1 */
+    unsigned pending_reloads; /* accepted reloads that a module has not completed yet */
+    pid_t main_pid;           /* the PID that the supervisor knows: 1 after daemonize_under_init */
+    char *id;                 /* server name returned for CHAOS queries */
 
     struct health *health;
     struct host_instances *host_instances;
@@ -60,6 +62,7 @@ void server_free(struct server *s);  /* frees the memory, after server_stop */
 
 /* Reads and applies all files again. After an error it logs the reason and changes nothing. */
 int server_reload(struct server *s, struct err *e);
+void server_reload_tick(struct server *s); /* Reports successful reloads once all modules have completed them. */
 /* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
 void server_reload_listen(struct server *s);
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;

@@ -492,7 +492,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
 
 struct instance_spec *spec_ref(struct instance_spec *d)
 {
-    d->refs++;
+    __atomic_add_fetch(&d->refs, 1, __ATOMIC_RELAXED);
     return d;
 }
 
@@ -500,8 +500,9 @@ void spec_unref(struct instance_spec *d)
 {
     if (d == NULL)
         return;
-    must(d->refs > 0);
-    if (--d->refs == 0)
+    uint32_t before = __atomic_fetch_sub(&d->refs, 1, __ATOMIC_ACQ_REL);
+    must(before > 0);
+    if (before == 1)
         free(d);
 }
 

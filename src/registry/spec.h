@@ -1,5 +1,5 @@
 /* An instance spec holds the data that an instance registered with. It is one immutable, reference-counted block,
- * shared by the registry, health checks, the publisher and watchers. Only the control thread counts references. */
+ * shared by the registry, health checks, the publisher and watchers. Any thread may read it. */
 #ifndef REGISTRY_SPEC_H
 #define REGISTRY_SPEC_H
 
@@ -86,10 +86,10 @@ struct spec_extra {
 };
 
 struct instance_spec {
-    uint32_t refs;
-    uint32_t lease_ms;                         /* Lease duration, or 0 for a permanent instance. */
-    const struct spec_more *more;              /* Optional attributes in the same block, or NULL if there are none. */
-    uint16_t port, weight, priority;           /* A port of 0 means that the instance has none. */
+    uint32_t refs;                   /* Changed atomically, because service files are read in another thread. */
+    uint32_t lease_ms;               /* Lease duration, or 0 for a permanent instance. */
+    const struct spec_more *more;    /* Optional attributes in the same block, or NULL if there are none. */
+    uint16_t port, weight, priority; /* A port of 0 means that the instance has none. */
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
     uint8_t v4[4];

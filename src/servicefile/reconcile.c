@@ -1,7 +1,8 @@
 /* Reconciles the service files with the static instances in the registry.
  *
- * static_set_apply sorts the instances of all files by service, ID and file, and merges this list with the sorted list
- * of applied instances. It removes the instances that are no longer defined, and adds new or changed ones.
+ * static_set_plan sorts the instances of all files by service, ID and file, and merges this list with the sorted list
+ * of applied instances. static_set_step then removes the instances that are no longer defined, and adds new or changed
+ * ones. If that takes several steps, it starts with the additions, so that a service is not empty in between.
  *
  * The applied list records only what succeeded. An instance that fails, because its name conflicts with a static name
  * or a tag or because memory runs out, is therefore retried by the next call. */
@@ -24,14 +25,25 @@ struct static_file {
 struct static_row {
     struct service_file_item item;
     struct static_file *file;
-    bool is_done; /* during static_set_apply: the row needs no further action */
+    const struct static_row *successor; /* in an applied row: the planned row for the same instance, or NULL */
+    bool is_done;                       /* a planned row is in the registry, or an applied row no longer is */
 };
+
+/* Each pass visits either the planned or the applied rows. PASS_ORPHANS removes the instances that still belong to a
+ * deleted file because another file's replacement was rejected. */
+enum static_pass { PASS_EARLY_ADD, PASS_REMOVE, PASS_ADD, PASS_RETRY, PASS_ORPHANS, PASS_END };
 
 struct static_set {
     struct static_file **files; /* owned, sorted by name */
     size_t n_files;
     struct static_row *rows; /* the applied instances; owned, sorted by service and ID */
     size_t n_rows;
+    /* From static_set_plan to static_set_finish. The planned rows are sorted too, and borrow their specs. */
+    struct static_row *planned, *merged;
+    struct static_row **changed; /* n_changed rows that differ: n_obsolete applied ones, then planned ones */
+    size_t n_planned, n_changed, n_obsolete, at;
+    enum static_pass pass;
+    int rc;
 };
 
 int static_set_new(struct static_set **out)
@@ -54,6 +66,15 @@ static void rows_free(struct static_row *rows, size_t n)
     free(rows);
 }
 
+static void drop_plan(struct static_set *p)
+{
+    free(p->planned);
+    free(p->merged);
+    free(p->changed);
+    p->planned = p->merged = NULL;
+    p->changed = NULL;
+}
+
 void static_set_free(struct static_set *p)
 {
     if (p == NULL)
@@ -62,6 +83,7 @@ void static_set_free(struct static_set *p)
     for (size_t i = 0; i < p->n_files; i++)
         file_free(p->files[i]);
     free(p->files);
+    drop_plan(p);
     free(p);
 }
 
@@ -168,7 +190,7 @@ void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char
     }
 }
 
-/* Frees the entries of deleted files, which no row references after a successful static_set_apply. */
+/* Frees the entries of deleted files, which no row references after a successful plan. */
 static void free_deleted_files(struct static_set *p)
 {
     size_t n = 0;
@@ -240,78 +262,100 @@ static int collect(struct static_set *p, const struct static_sink *sink, struct 
 
 /* ── applying differences ── */
 
-struct apply {
-    const struct static_sink *sink;
-    struct static_row *old, *rows;
-    size_t n_old, n_rows;
-    int rc;
-};
-
-static bool is_same(const struct static_row *a, const struct static_row *b)
+/* Links each applied row to its successor, and lists the rows that differ. Returns the number of changes. */
+static size_t match_rows(struct static_set *p)
 {
-    return a->file == b->file && spec_equal(a->item.desc, b->item.desc);
-}
-
-/* Removes the instances that are no longer defined, and marks unchanged instances as done. */
-static void remove_obsolete(struct apply *a)
-{
-    for (size_t i = 0, k = 0; i < a->n_old; i++) {
-        struct static_row *old = &a->old[i];
-        while (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) < 0)
+    size_t n_removed = 0;
+    p->n_changed = 0;
+    for (size_t i = 0, k = 0; i < p->n_rows; i++) {
+        struct static_row *old = &p->rows[i];
+        int order = 1;
+        while (k < p->n_planned && (order = service_file_compare(&p->planned[k].item, &old->item)) < 0)
             k++;
-        if (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) == 0) {
-            a->rows[k].is_done = is_same(&a->rows[k], old);
-        } else if (a->rc == 0) {
-            a->rc = a->sink->remove(a->sink->arg, old->item.service, old->item.desc->id);
-            old->is_done = a->rc == 0;
-        }
+        old->successor = order == 0 ? &p->planned[k] : NULL;
+        n_removed += order != 0;
+        if (order == 0 && old->file == p->planned[k].file && spec_equal(old->item.desc, p->planned[k].item.desc))
+            p->planned[k].is_done = true;
+        else
+            p->changed[p->n_changed++] = old;
     }
+    p->n_obsolete = p->n_changed;
+    for (size_t k = 0; k < p->n_planned; k++)
+        if (!p->planned[k].is_done)
+            p->changed[p->n_changed++] = &p->planned[k];
+    return n_removed + p->n_changed - p->n_obsolete;
 }
 
-/* Adds new and changed instances to the registry. Errors are reported only in the last pass. */
-static void add_pending(struct apply *a, bool is_last)
+int static_set_plan(struct static_set *p, const struct static_sink *sink)
 {
-    for (size_t i = 0; i < a->n_rows && a->rc == 0; i++) {
-        struct static_row *row = &a->rows[i];
-        struct err cause, e;
-        if (row->is_done)
-            continue;
-        int rc = a->sink->add(a->sink->arg, &row->item, row->file->name, &cause);
-        if (rc == ERR_NOMEM)
-            a->rc = rc;
-        row->is_done = rc == 0;
-        if (rc == 0 || rc == ERR_NOMEM || !is_last)
-            continue;
+    if (collect(p, sink, &p->planned, &p->n_planned) != 0 ||
+        (p->merged = calloc(p->n_planned + p->n_rows + 1, sizeof(*p->merged))) == NULL ||
+        (p->changed = calloc(p->n_planned + p->n_rows + 1, sizeof(struct static_row *))) == NULL) {
+        drop_plan(p);
+        return ERR_NOMEM;
+    }
+    p->pass = match_rows(p) > STATIC_STEP_MAX ? PASS_EARLY_ADD : PASS_REMOVE;
+    p->at = 0;
+    p->rc = 0;
+    return 0;
+}
+
+/* Removes an applied instance if this pass is due to. Returns whether it called the sink. */
+static bool remove_row(struct static_set *p, struct static_row *old, const struct static_sink *sink)
+{
+    if (p->pass == PASS_REMOVE ? old->successor != NULL
+                               : old->successor == NULL || old->successor->is_done || !old->file->is_deleted)
+        return false;
+    p->rc = sink->remove(sink->arg, old->item.service, old->item.desc->id);
+    old->is_done = p->rc == 0;
+    return true;
+}
+
+/* Adds a new or changed instance, and reports an error only in the last attempt. Returns whether it called the sink. */
+static bool add_row(struct static_set *p, struct static_row *row, const struct static_sink *sink)
+{
+    struct err cause, e;
+    if (row->is_done)
+        return false;
+    int rc = sink->add(sink->arg, &row->item, row->file->name, &cause);
+    row->is_done = rc == 0;
+    if (rc == ERR_NOMEM) {
+        p->rc = rc;
+    } else if (rc != 0 && p->pass == PASS_RETRY) {
         row->file->n_rejected++;
         err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, cause.text);
-        a->sink->report(a->sink->arg, e.text);
+        sink->report(sink->arg, e.text);
     }
+    return true;
 }
 
-/* Removes instances that still belong to a deleted file because another file's replacement was rejected. */
-static size_t remove_orphans(struct apply *a, struct static_row *rows, size_t n)
+bool static_set_step(struct static_set *p, const struct static_sink *sink)
 {
-    size_t n_kept = 0;
-    for (size_t i = 0; i < n; i++) {
-        if (a->rc == 0 && rows[i].file->is_deleted)
-            a->rc = a->sink->remove(a->sink->arg, rows[i].item.service, rows[i].item.desc->id);
-        if (a->rc == 0 && rows[i].file->is_deleted)
-            spec_unref(rows[i].item.desc);
-        else
-            rows[n_kept++] = rows[i];
+    for (unsigned n = 0; p->pass != PASS_END && p->rc == 0;) {
+        bool removes = p->pass == PASS_REMOVE || p->pass == PASS_ORPHANS;
+        if (n > STATIC_STEP_MAX)
+            return true;
+        size_t at = p->at++ + (removes ? 0 : p->n_obsolete);
+        if (at < (removes ? p->n_obsolete : p->n_changed)) {
+            n += (removes ? remove_row : add_row)(p, p->changed[at], sink);
+        } else {
+            p->pass++;
+            p->at = 0;
+        }
     }
-    return n_kept;
+    return false;
 }
 
 /* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed. */
-static size_t merge(const struct apply *a, struct static_row *out)
+static size_t merge(const struct static_set *p, struct static_row *out)
 {
+    const struct static_row *old = p->rows, *rows = p->planned;
     size_t n = 0, i = 0;
-    for (size_t k = 0; k < a->n_rows || i < a->n_old;) {
-        int order = k == a->n_rows ? -1 : i == a->n_old ? 1 : service_file_compare(&a->old[i].item, &a->rows[k].item);
-        const struct static_row *applied = order >= 0 && a->rows[k].is_done ? &a->rows[k] : NULL;
-        if (applied == NULL && order <= 0 && !a->old[i].is_done)
-            applied = &a->old[i];
+    for (size_t k = 0; k < p->n_planned || i < p->n_rows;) {
+        int order = k == p->n_planned ? -1 : i == p->n_rows ? 1 : service_file_compare(&old[i].item, &rows[k].item);
+        const struct static_row *applied = order >= 0 && rows[k].is_done ? &rows[k] : NULL;
+        if (applied == NULL && order <= 0 && !old[i].is_done)
+            applied = &old[i];
         if (applied != NULL) {
             out[n] = *applied;
             spec_ref(out[n].item.desc);
@@ -323,24 +367,15 @@ static size_t merge(const struct apply *a, struct static_row *out)
     return n;
 }
 
-int static_set_apply(struct static_set *p, const struct static_sink *sink)
+int static_set_finish(struct static_set *p)
 {
-    struct apply a = {.sink = sink, .old = p->rows, .n_old = p->n_rows};
-    int rc = collect(p, sink, &a.rows, &a.n_rows);
-    struct static_row *merged = rc == 0 ? calloc(a.n_rows + a.n_old + 1, sizeof(*merged)) : NULL;
-    if (merged == NULL) {
-        free(a.rows);
-        return ERR_NOMEM;
-    }
-    remove_obsolete(&a);
-    add_pending(&a, false);
-    add_pending(&a, true);
-    size_t n = remove_orphans(&a, merged, merge(&a, merged));
+    size_t n = merge(p, p->merged);
     rows_free(p->rows, p->n_rows);
-    free(a.rows);
-    p->rows = merged;
+    p->rows = p->merged;
     p->n_rows = n;
-    if (a.rc == 0)
+    p->merged = NULL;
+    drop_plan(p);
+    if (p->rc == 0)
         free_deleted_files(p);
-    return a.rc;
+    return p->rc;
 }

@@ -1,8 +1,8 @@
 /* The set of static instances: the last valid contents of each service file, and which of these instances are in the
- * registry. Performs no I/O.
+ * registry. Performs no I/O. Only static_set_step needs the registry, so another thread may make the other calls.
  *
  *     directory scan   ──► static_set_put, static_set_invalidate, static_set_prune    update the desired state
- *     static_set_apply ──► sink.add, sink.remove                                      apply the differences
+ *     static_set_plan  ──► static_set_step, repeatedly ──► static_set_finish          apply the differences
  *
  * If two files define the same instance, the first in name order wins. The other file counts as in error while the
  * conflict lasts, but its remaining instances apply. */
@@ -15,13 +15,15 @@
 
 #include "servicefile/file.h"
 
+#define STATIC_STEP_MAX 256 /* An update with at most this many changes takes one step. */
+
 struct static_set;
 
-/* Callbacks through which static_set_apply changes the registry. */
+/* Callbacks through which static_set_step changes the registry. */
 struct static_sink {
     void *arg;
-    /* Adds or replaces an instance. After ERR_BADARG or ERR_LIMIT (with a message in `e`), each later static_set_apply
-     * retries the instance. ERR_NOMEM aborts the current static_set_apply. */
+    /* Adds or replaces an instance. After ERR_BADARG or ERR_LIMIT (with a message in `e`), each later plan retries the
+     * instance. ERR_NOMEM aborts the current plan. */
     int (*add)(void *arg, const struct service_file_item *item, const char *file, struct err *e);
     int (*remove)(void *arg, const char *service, const char *id); /* returns 0 or ERR_NOMEM */
     /* Reports an instance that could not be applied, as "web.json:7: ...". */
@@ -50,9 +52,14 @@ size_t static_set_n_defined(const struct static_set *p, const char *name);
 void static_set_prune(struct static_set *p, bool (*exists)(void *arg, const char *name),
                       void (*removed)(void *arg, const char *name), void *arg);
 
-/* Updates the registry to match the files: removals first, then additions and changes. Rejected instances are retried
- * once at the end. After ERR_NOMEM, the completed changes remain and the caller should call again. */
-int static_set_apply(struct static_set *p, const struct static_sink *sink) MUST_CHECK;
+/* Compares the files with the applied instances, and uses only sink->report. Returns 0 or ERR_NOMEM. After 0, the set
+ * accepts only the following two calls and static_set_free. */
+int static_set_plan(struct static_set *p, const struct static_sink *sink) MUST_CHECK;
+/* Applies a part of the plan: removals first, then additions and changes. Rejected instances are retried once at the
+ * end. Returns true if more remains. */
+bool static_set_step(struct static_set *p, const struct static_sink *sink);
+/* Records what the steps have applied. After ERR_NOMEM, these changes remain and the caller should plan again. */
+int static_set_finish(struct static_set *p) MUST_CHECK;
 void static_set_counts(const struct static_set *p, struct static_counts *out);
 
 #endif

@@ -64,6 +64,7 @@ struct module_status {
     bool has_pending;      /* Requests are in progress, so the registry cannot be handed over. */
     bool has_connections;  /* Clients are still connected after the registry was handed over. */
     bool is_leaving;       /* etcd has not confirmed MODULE_FINISH or MODULE_LEAVE yet. */
+    bool is_reloading;     /* `reloaded` has started work that is not complete yet. */
     bool has_stalled;      /* The view of etcd went stale during this iteration. */
 };
 

@@ -15,10 +15,8 @@ static const struct metric rows[] = {
 };
 const struct metric_table servicefile_metrics = METRIC_TABLE(INFO_SERVICES, rows);
 
-void services_collect(const struct static_set *set, const char *dir, struct metric_sink *sink)
+void services_collect(const struct static_counts *counts, const char *dir, struct metric_sink *sink)
 {
-    struct servicefile_values v = {.dir = dir};
-    if (set != NULL)
-        static_set_counts(set, &v.counts);
+    struct servicefile_values v = {.dir = dir, .counts = *counts};
     metrics_emit(sink, &servicefile_metrics, &v);
 }

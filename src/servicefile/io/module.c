@@ -1,12 +1,15 @@
 /* Synchronises the registry with the directory of service files.
  *
  * After any change, all files are read. Those whose contents changed are parsed and compared with the instances already
- * applied.
+ * applied. If the files are large, a thread does that, and the control thread applies the differences in steps:
+ *
+ *     STAGE_IDLE ──► STAGE_PLAN (thread) ──► STAGE_STEP (once per iteration) ──► STAGE_FINISH (thread) ──► STAGE_IDLE
  *
  * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
  * directory cannot be listed, nothing changes. If memory runs out, the scan is retried after a few seconds. */
 #include "servicefile/io/module.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,6 +20,9 @@
 #include "net/netconf.h"
 #include "servicefile/io/watch.h"
 #include "store/options.h"
+#include "sys/thread.h"
+
+enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
 
 struct services {
     const struct module_env *env; /* for `rollcalld -t`, only config, time and registry are set */
@@ -26,12 +32,23 @@ struct services {
     void (*report)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
     unsigned n_errors;                /* number of errors reported */
     bool has_dir;
+    struct static_counts counts; /* as of the last completed scan */
+    bool is_due, is_reload_due;  /* another scan must follow the current one */
+
+    /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
+    enum scan_stage stage;
+    char *dir, address[ADDRESS_TEXT_MAX]; /* `address` is empty for the host's address */
+    struct spec_limits limits;
+    bool is_forced, is_large;
+    int rc;
+    pthread_t thread; /* While has_thread is set, it owns `set`, `rc`, `has_dir` and `n_errors`. */
+    bool has_thread;
+    atomic_bool is_thread_done;
 };
 
 /* State of one scan of the directory. */
 struct dir_scan {
     struct services *v;
-    bool is_forced;
     char **names; /* owned, sorted names of the files found */
     size_t n_names, cap_names;
 };
@@ -77,11 +94,10 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
                  struct buf *warnings, struct err *e)
 {
     char host[ADDRESS_TEXT_MAX];
-    const char *address = v->env->config->registry.services_address;
     const struct service_file_options o = {
         .label = name,
-        .limits = &v->env->config->registry.options.limits,
-        .address = address != NULL ? address : netconf_host_address(host),
+        .limits = &v->limits,
+        .address = v->address[0] != '\0' ? v->address : netconf_host_address(host),
     };
     return service_file_parse(text, len, &o, out, warnings, e);
 }
@@ -93,7 +109,7 @@ static int load_file(struct dir_scan *r, const char *name, const char *text, siz
     struct service_file content;
     struct buf warnings;
     struct err e;
-    if (is_unchanged && !r->is_forced)
+    if (is_unchanged && !r->v->is_forced)
         return 0;
     buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
@@ -130,7 +146,7 @@ static int on_file(void *arg, const char *name, const char *text, size_t len, co
     if (text != NULL)
         return load_file(r, name, text, len, hash_bytes(text, len, 0));
     uint64_t hash = hash_bytes(error->text, strlen(error->text), 1); /* hash the error so that a new one is logged */
-    if (!static_set_is_unchanged(r->v->set, name, hash) || r->is_forced)
+    if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
         report_file_error(r->v, name, error->text);
     return static_set_invalidate(r->v->set, name, hash);
 }
@@ -156,7 +172,7 @@ static void on_file_removed(void *arg, const char *name)
 /* Logs a missing directory, which is treated as empty. The level is warning if the directory existed before. */
 static void log_missing_dir(struct services *v, bool exists, bool is_forced)
 {
-    const char *path = v->env->config->registry.services_dir;
+    const char *path = v->dir;
     if (path != NULL && !exists && (v->has_dir || is_forced)) {
         log_event(v->has_dir ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
                   "the directory does not exist, so no service files are loaded", NULL);
@@ -167,11 +183,11 @@ static void log_missing_dir(struct services *v, bool exists, bool is_forced)
 static int scan_dir(struct dir_scan *r)
 {
     struct services *v = r->v;
-    const char *path = v->env->config->registry.services_dir;
+    const char *path = v->dir;
     struct err e;
     int rc = path != NULL ? services_dir_read(path, on_file, r, &e) : ERR_NOTFOUND;
     if (rc == 0 || rc == ERR_NOTFOUND) {
-        log_missing_dir(v, rc == 0, r->is_forced);
+        log_missing_dir(v, rc == 0, r->v->is_forced);
         static_set_prune(v->set, has_name, on_file_removed, r);
         return 0;
     }
@@ -213,32 +229,118 @@ static void on_error(void *arg, const char *text)
     report_error(arg, text, "the rest of the file is applied");
 }
 
-static int read_and_apply(struct services *v, bool is_forced)
+/* ── stages of a scan ── */
+
+static struct static_sink sink_of(struct services *v)
 {
-    const struct static_sink sink = {.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
-    struct dir_scan r = {.v = v, .is_forced = is_forced};
-    int rc = scan_dir(&r);
-    if (rc == 0)
-        rc = static_set_apply(v->set, &sink);
+    return (struct static_sink){.arg = v, .add = on_add, .remove = on_remove, .report = on_error};
+}
+
+/* Runs STAGE_PLAN or STAGE_FINISH, which do not use the registry. */
+static void run_stage(struct services *v)
+{
+    const struct static_sink sink = sink_of(v);
+    struct dir_scan r = {.v = v};
+    v->rc = v->stage == STAGE_PLAN ? scan_dir(&r) : static_set_finish(v->set);
+    if (v->rc == 0 && v->stage == STAGE_PLAN)
+        v->rc = static_set_plan(v->set, &sink);
     for (size_t i = 0; i < r.n_names; i++)
         free(r.names[i]);
     free(r.names);
-    return rc;
 }
 
-static void rescan(struct services *v, bool is_forced)
+static void *run_thread(void *self)
 {
-    services_watch_set(v->watch, v->env->config->registry.services_dir);
-    if (read_and_apply(v, is_forced) == ERR_NOMEM) {
+    struct services *v = self;
+    run_stage(v);
+    v->is_thread_done = true;
+    main_loop_wake(v->env->main_loop);
+    return NULL;
+}
+
+static void enter_stage(struct services *v, enum scan_stage stage)
+{
+    v->stage = stage;
+    v->is_thread_done = false;
+    v->has_thread = v->is_large && thread_start(&v->thread, NULL, run_thread, v) == 0;
+    if (!v->has_thread)
+        run_stage(v);
+}
+
+static void end_scan(struct services *v)
+{
+    v->stage = STAGE_IDLE;
+    v->is_forced = false;
+    static_set_counts(v->set, &v->counts);
+    if (v->rc == ERR_NOMEM && v->watch != NULL) {
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
                   "loading the service files will be retried shortly", NULL);
         services_watch_retry(v->watch);
     }
 }
 
-static void on_changed(void *arg)
+/* Continues the scan until it ends or must wait. A scan that is not large never waits. */
+static void continue_scan(struct services *v)
 {
-    rescan(arg, false);
+    const struct static_sink sink = sink_of(v);
+    while (v->stage != STAGE_IDLE && (!v->has_thread || v->is_thread_done)) {
+        if (v->has_thread)
+            pthread_join(v->thread, NULL);
+        v->has_thread = false;
+        if (v->stage == STAGE_FINISH || v->rc != 0)
+            end_scan(v);
+        else if (v->stage == STAGE_PLAN)
+            v->stage = STAGE_STEP;
+        else if (!static_set_step(v->set, &sink))
+            enter_stage(v, STAGE_FINISH);
+        else if (v->is_large)
+            return;
+    }
+}
+
+/* A forced scan parses unchanged files too. Without `may_wait`, the scan is complete on return. */
+static void begin_scan(struct services *v, bool is_forced, bool may_wait)
+{
+    const struct config *c = v->env->config;
+    if (v->watch != NULL)
+        services_watch_set(v->watch, c->registry.services_dir);
+    free(v->dir);
+    v->dir = c->registry.services_dir != NULL ? strdup(c->registry.services_dir) : NULL;
+    if (v->dir == NULL && c->registry.services_dir != NULL) {
+        v->rc = ERR_NOMEM;
+        end_scan(v);
+        return;
+    }
+    snprintf(v->address, sizeof(v->address), "%s",
+             c->registry.services_address != NULL ? c->registry.services_address : "");
+    v->limits = c->registry.options.limits;
+    v->is_forced = is_forced;
+    v->is_large =
+        may_wait && (v->counts.instances > STATIC_STEP_MAX || (v->dir != NULL && !services_dir_is_small(v->dir)));
+    enter_stage(v, STAGE_PLAN);
+    continue_scan(v);
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct services *v = self;
+    if (event != MODULE_BEFORE_CORE)
+        return;
+    continue_scan(v);
+    if (v->stage == STAGE_IDLE && (v->is_due || v->is_reload_due)) {
+        begin_scan(v, v->is_reload_due, true);
+        v->is_due = v->is_reload_due = false;
+    }
+}
+
+static uint64_t next_ms(const void *self)
+{
+    return ((const struct services *)self)->stage == STAGE_STEP ? 0 : UINT64_MAX;
+}
+
+static void on_changed(void *self)
+{
+    ((struct services *)self)->is_due = true;
 }
 
 /* ── module ── */
@@ -275,24 +377,33 @@ static int start(void *self, struct module_env *env, const void *files, struct e
         rc = services_watch_new(env->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
                                 &v->watch);
     if (rc == 0)
-        rescan(v, true);
+        begin_scan(v, true, false);
     return rc;
 }
 
 static void reloaded(void *self, const void *files)
 {
-    rescan(self, true);
+    ((struct services *)self)->is_reload_due = true;
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    const struct services *v = self;
+    out->is_reloading |= v->is_reload_due || v->is_forced;
 }
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
     if (env->cluster == NULL)
-        services_collect(((const struct services *)self)->set, env->config->registry.services_dir, sink);
+        services_collect(&((const struct services *)self)->counts, env->config->registry.services_dir, sink);
 }
 
 static void stop(void *self)
 {
     struct services *v = self;
+    if (v->has_thread)
+        pthread_join(v->thread, NULL);
+    free(v->dir);
     services_watch_free(v->watch);
     static_set_free(v->set);
     effects_fini(&v->effects);
@@ -305,6 +416,9 @@ const struct module servicefile_module = {
     .load = load,
     .start = start,
     .reloaded = reloaded,
+    .on_event = on_event,
+    .next_ms = next_ms,
+    .status = status,
     .collect = collect,
     .stop = stop,
 };
@@ -323,8 +437,8 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
         rc = registry_reserve(env.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     if (rc == 0) {
         log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
-        rc = read_and_apply(&v, true);
-        rc = rc == 0 && v.n_errors > 0 ? ERR_BADARG : rc;
+        begin_scan(&v, true, false);
+        rc = v.rc == 0 && v.n_errors > 0 ? ERR_BADARG : v.rc;
     }
     if (rc == ERR_NOMEM)
         report("out of memory");

@@ -1,6 +1,6 @@
 /* Reads and watches the directory of service files.
  *
- * inotify events are debounced into one call of `changed`. The caller then rereads all files, which are few and small,
+ * inotify events are debounced into one call of `changed`. The caller then rereads all files
  * and detects changes by content. Events therefore need no interpretation, a queue overflow loses nothing, and a
  * symlink swap (Kubernetes) is like any other change.
  *
@@ -29,6 +29,9 @@
 #define DEBOUNCE_S  0.1 /* rescan once no inotify event has arrived for this long */
 #define DELAY_MAX_S 1.0 /* maximum delay of a rescan while events keep arriving */
 #define POLL_S      5.0 /* rescan interval if watching is impossible or memory ran out */
+
+#define SMALL_BYTES 16384 /* JSON that takes about 2 ms to apply */
+#define ENTRY_BYTES 256   /* the cost of a directory entry, as bytes of JSON */
 
 #define FILE_EVENTS                                                                                                    \
     (IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
@@ -126,6 +129,18 @@ int services_dir_read(const char *path, services_file_fn *each, void *arg, struc
     free(names);
     close(dir);
     return rc == ERR_NOMEM ? err_set(e, rc, "out of memory") : rc;
+}
+
+bool services_dir_is_small(const char *path)
+{
+    DIR *dir = opendir(path);
+    struct stat st;
+    off_t cost = 0;
+    for (const struct dirent *d; dir != NULL && cost <= SMALL_BYTES && (d = readdir(dir)) != NULL;)
+        cost += ENTRY_BYTES + (is_service_file(d) && fstatat(dirfd(dir), d->d_name, &st, 0) == 0 ? st.st_size : 0);
+    if (dir != NULL)
+        closedir(dir);
+    return cost <= SMALL_BYTES;
 }
 
 /* ── watching ── */

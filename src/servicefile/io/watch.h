@@ -1,4 +1,4 @@
-/* Reads the directory of service files and watches it for changes. Control thread only.
+/* Reads the directory of service files and watches it for changes. A watch belongs to the control thread.
  *
  * Only names that end in .json and do not begin with a dot are read. This excludes editors' temporary files and the
  * internal directories of Kubernetes volumes. */
@@ -6,6 +6,7 @@
 #define SERVICEFILE_IO_WATCH_H
 
 #include <ev.h>
+#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/err.h"
@@ -17,6 +18,7 @@
  * directory does not exist, ERR_IO or ERR_LIMIT if it cannot be listed, or ERR_NOMEM. */
 typedef int services_file_fn(void *arg, const char *name, const char *text, size_t len, const struct err *error);
 int services_dir_read(const char *path, services_file_fn *each, void *arg, struct err *e) MUST_CHECK;
+bool services_dir_is_small(const char *path); /* Returns true if a scan takes only a few milliseconds. */
 
 /* ── change detection ── */
 

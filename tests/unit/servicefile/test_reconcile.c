@@ -22,6 +22,7 @@ struct fixture {
     char unblocker[64];   /* Adding an instance of this service ends the rejection. */
     const char *names[8]; /* Names of the files that still exist, for static_set_prune(). */
     unsigned fail_at;     /* If nonzero, the n-th call of the sink fails with ERR_NOMEM. */
+    unsigned n_steps;     /* Steps of the latest apply(). */
 };
 
 static int no_memory(struct fixture *f)
@@ -98,7 +99,11 @@ static int put(struct fixture *f, const char *name, const char *items)
 static int apply(struct fixture *f)
 {
     const struct static_sink sink = {.arg = f, .add = on_add, .remove = on_remove, .report = on_report};
-    return static_set_apply(f->p, &sink);
+    if (static_set_plan(f->p, &sink) != 0)
+        return ERR_NOMEM;
+    for (f->n_steps = 1; static_set_step(f->p, &sink);)
+        f->n_steps++;
+    return static_set_finish(f->p);
 }
 
 static void expect(struct fixture *f, const char *expected)
@@ -281,6 +286,32 @@ static void apply_recovers_from_allocation_failure(void **state)
     expect_counts(f, 2, 0, 3);
 }
 
+static void put_many(struct fixture *f, const char *prefix, unsigned n)
+{
+    struct buf items;
+    buf_init(&items, 0);
+    for (unsigned i = 0; i < n; i++)
+        buf_printf(&items, "web/%s%u:80 ", prefix, i);
+    assert_int_equal(put(f, "a.json", buf_cstr(&items)), 0);
+    buf_fini(&items);
+    buf_reset(&f->out);
+    assert_int_equal(apply(f), 0);
+}
+
+static void large_update_takes_steps_and_adds_first(void **state)
+{
+    struct fixture *f = *state;
+    put_many(f, "a", STATIC_STEP_MAX);
+    assert_int_equal(f->n_steps, 1);
+    put_many(f, "b", 3 * STATIC_STEP_MAX);
+    assert_int_equal(f->n_steps, 4);
+    assert_true(strrchr(buf_cstr(&f->out), '+') < strchr(buf_cstr(&f->out), '-'));
+    expect_counts(f, 1, 0, 3 * STATIC_STEP_MAX);
+    put_many(f, "b", 3 * STATIC_STEP_MAX - 1);
+    assert_int_equal(f->n_steps, 1);
+    assert_string_equal(buf_cstr(&f->out), "-web/b767 ");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -291,6 +322,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(rejected_instance_is_retried, setup, teardown),
         cmocka_unit_test_setup_teardown(conflict_is_resolved_within_one_apply, setup, teardown),
         cmocka_unit_test_setup_teardown(deleted_file_is_not_a_fallback, setup, teardown),
+        cmocka_unit_test_setup_teardown(large_update_takes_steps_and_adds_first, setup, teardown),
         cmocka_unit_test_setup_teardown(apply_recovers_from_allocation_failure, setup, teardown),
     };
     return cmocka_run_group_tests_name("placed", tests, NULL, NULL);
