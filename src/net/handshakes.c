@@ -16,7 +16,7 @@ void handshake_wait(const struct handshakes *s, struct handshake *h, int fd, int
 
 bool handshake_is_waiting(const struct handshake *h)
 {
-    return ev_is_active(&h->io) || h->slice.slices != NULL;
+    return h->io.active || h->slice.slices != NULL;
 }
 
 bool handshake_cancel(struct handshake *h)

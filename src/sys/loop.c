@@ -47,6 +47,8 @@ static void read_clocks(struct main_loop *t)
 void main_loop_begin(struct main_loop *t)
 {
     read_clocks(t);
+    for (int kind = 0; kind < N_SLICES_KINDS; kind++)
+        slices_renew(&t->slices[kind]);
     if (t->callbacks.begin != NULL)
         t->callbacks.begin(t->callbacks.arg);
 }
@@ -95,10 +97,10 @@ void main_loop_stats(const struct main_loop *t, struct main_loop_stats *out)
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct main_loop *t = CONTAINER_OF(prepare, struct main_loop, prepare);
-    slices_run(&t->slices[SLICES_HANDSHAKE]);
     slices_run(&t->slices[SLICES_REQUEST]);
     t->callbacks.end(t->callbacks.arg);
     slices_run(&t->slices[SLICES_OUTPUT]);
+    slices_run(&t->slices[SLICES_HANDSHAKE]);
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
     for (int kind = 0; kind < N_SLICES_KINDS; kind++)
         next_ms = t->slices[kind].n_waiting > 0 ? 0 : next_ms;

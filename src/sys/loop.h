@@ -1,8 +1,8 @@
 /* Drives the iterations of the control thread's event loop.
  *
- *     poll ──► read the clocks ──► begin() ──► socket and probe events ──► SLICES_HANDSHAKE, SLICES_REQUEST
- *       ▲                                                                           │
- *       └────── until next_ms(), unless slices wait ◄── SLICES_OUTPUT ◄── end() ◄───┘
+ *     poll ──► read the clocks ──► begin() ──► socket and probe events ──► SLICES_REQUEST ──► end()
+ *       ▲                                                                                       │
+ *       └──────── until next_ms(), unless slices wait ◄── SLICES_HANDSHAKE ◄── SLICES_OUTPUT ◄──┘
  *
  * The clocks are read once per iteration, so all work in an iteration sees the same time. */
 #ifndef SYS_LOOP_H

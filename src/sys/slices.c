@@ -61,5 +61,9 @@ void slices_run(struct slices *s)
         slice_cancel(slice);
         slice->run(slice);
     }
+}
+
+void slices_renew(struct slices *s)
+{
     s->until_us = 0;
 }

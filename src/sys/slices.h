@@ -40,7 +40,8 @@ bool slices_admit(struct slices *s);
 /* Calls `run` once, when it is the slice's turn. Does nothing if it is waiting. `source` is a hash of the address. */
 void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slice *slice), uint64_t source);
 bool slice_cancel(struct slice *slice); /* Returns true if the slice was waiting. */
-/* Runs waiting slices with the rest of the budget, and then renews the budget. Call once per iteration. */
+/* Call both once per iteration: slices_renew at its start, and slices_run to spend the rest of the budget. */
+void slices_renew(struct slices *s);
 void slices_run(struct slices *s);
 
 #endif

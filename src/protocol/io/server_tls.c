@@ -23,6 +23,7 @@ void conn_handshake(struct slice *slice)
         wait_for(c, tls_wants_write(c->tls) ? EV_WRITE : EV_READ);
     } else if (rc > 0) {
         conn_mark_dirty(c);
+        main_loop_wake(server->main_loop); /* The flush of this iteration is over. */
     } else {
         server->counts.tls_failures++;
         conn_release(c);

@@ -41,6 +41,7 @@ static void sources_take_turns_within_the_limit(void **state)
     assert_false(slice_cancel(&all[1]));
     while (slices.n_waiting > 0) {
         unsigned before = n_run;
+        slices_renew(&slices);
         assert_false(slices_admit(&slices));
         slices_run(&slices);
         assert_in_range(n_run - before, 1, SLICES_MAX);
@@ -62,6 +63,7 @@ static void nothing_runs_while_the_owner_is_full(void **state)
     capacity = 2;
     slices_run(&slices);
     assert_int_equal(n_run, 1);
+    slices_renew(&slices);
     assert_true(slices_admit(&slices));
 }
 
