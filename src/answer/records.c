@@ -275,16 +275,16 @@ static struct template_set_source *add_window(struct records *b)
     size_t rr_len = RR_FIXED + (b->type == DNS_SRV ? SRV_FIXED + 4U + b->domain->apex.len : b->type == DNS_A ? 4 : 16);
     size_t room = (b->resp->rq->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX) / rr_len + 1;
     size_t wanted = is_complete ? SIZE_MAX : list->max_answers, needed = wanted < room ? wanted : room;
-    for (size_t limit = needed > WINDOW_MIN ? needed : WINDOW_MIN;; limit *= 4) {
+    const struct member_window before = b->window;
+    for (size_t limit = needed >= WINDOW_MIN ? needed + 1 : WINDOW_MIN;; limit *= 8) {
         template_source_reset(b->source);
+        b->window = before;
         int rc = window_gather(b, limit, b->type == DNS_SRV || list->answer == ANSWER_BALANCED);
         struct template_set_source *set = add_set(b);
         b->source->failed |= rc != 0;
         b->window.is_udp_only = !b->resp->rq->is_tcp && wanted > room;
-        if (b->window.unit != 0 && rc == 0 && list->answer == ANSWER_FEW && wanted < WINDOW_MIN / 8)
-            window_overlap(b, wanted);
-        /* Further addresses in a subset are only fallbacks, which do not justify reading a whole list. */
-        if (!b->is_partial || set->n >= needed || b->source->failed || (!is_complete && limit > 4 * WINDOW_MIN))
+        /* Further addresses in a subset are only fallbacks, which do not justify reading more members. */
+        if (!b->is_partial || set->n >= (is_complete ? needed : 1) || b->source->failed)
             return set;
     }
 }
@@ -355,7 +355,7 @@ void records_fill(struct records *b)
         return;
     }
     b->domain = domain_of(b);
-    b->list = name_list(sel->name);
+    b->list = sel->target != 0 ? sel->list : name_list(sel->name);
     b->ttl_s = response_ttl_s(b->resp, b->list);
     if (node_role(sel->node) == NODE_SRV_ONLY && b->type != DNS_SRV)
         b->type = 0;

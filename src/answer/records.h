@@ -4,7 +4,7 @@
 
 #include "answer/response.h"
 
-#define WINDOW_MIN 512 /* A name with at most this many eligible members always gets a template with all of them. */
+#define WINDOW_MIN 512 /* Least size of a window. A name with fewer than twice as many members has no windows. */
 
 struct records {
     struct response *resp; /* The name is in resp->q. */
@@ -25,12 +25,10 @@ struct records {
 /* Fills the reader's template source. Errors are sticky in the source and are reported by template_new. */
 void records_fill(struct records *b);
 
-/* Sets b->members to the members of b->list that pass b->filter, or to a window of about `limit` of them. With
- * `by_priority`, lower priority values come first and are preferred. Returns 0 or ERR_NOMEM. */
+/* Sets b->members to the members of b->list that pass b->filter, or to a window of about `limit` to twice as many of
+ * them. With `by_priority`, lower priority values come first and are preferred. Returns 0 or ERR_NOMEM. */
 int window_gather(struct records *b, size_t limit, bool by_priority) MUST_CHECK;
-/* Leaves the last `n` members to the next window as well, so that they can follow the others in responses. */
-void window_overlap(struct records *b, size_t n);
 /* Accounts for one query. Returns false if that moved the window, so that its template must be rebuilt. */
-bool window_spend(struct member_window *w, struct rng *rng);
+bool window_spend(struct member_window *w);
 
 #endif

@@ -71,6 +71,9 @@ struct selection {
     /* The rotation counter and cached template, or NULL if there are none yet. With the tag 0, balanced RRsets start at
      * a random record. */
     struct template_entry *entry;
+    /* With a target, the list whose plan chose it, and the name's version at that time. */
+    const struct member_list *list;
+    uint64_t version;
     uint8_t client, target; /* The client's region, and the region whose instances it receives; 0 for none and all. */
     uint32_t n_answers;     /* Like `shape`, copied from the RRset unless the name asks for all records. */
     uint8_t shape;

@@ -32,7 +32,7 @@ static uint32_t next_index(const struct response *resp, const struct selection *
     if (set->order == ORDER_RANDOM || sel->entry->tag == 0)
         return (uint32_t)(rng_u64(&resp->reader->rng) >> 32);
     const struct answer_path *path = &resp->item->path;
-    uint64_t key = resp->reader->db->key, rrset = (uint64_t)sel->entry->tag << 32;
+    uint64_t key = resp->reader->db->key, rrset = (uint64_t)(sel->entry->tag ^ sel->tmpl->salt) << 32;
     const struct rotation_query q = {
         .client = hash_mix(hash_mix(client.high ^ key, client.low ^ ~key), (rrset | path->server) ^ key),
         .transaction = path->port != 0 ? rrset | (uint32_t)path->port << 16 | wire_get16(resp->packet) : 0,

@@ -11,14 +11,15 @@
 #include "answer/records.h"
 #include "base/counter.h"
 
-#define REBUILD_MS 100 /* Least interval between rebuilds that only update the TTL of several instances. */
+#define REBUILD_MS     100 /* Least interval between rebuilds that only update the TTL, unless they are trivial. */
+#define MEMBERS_PER_MS 16  /* A larger template waits longer, which limits these rebuilds to 1% of the time. */
+#define TRIVIAL_MAX    64  /* A template of one member is trivial to rebuild if the list has at most this length. */
 
 /* ── regions ── */
 
 /* Returns the client's region, by Client Subnet or source address. Defaults to this server's region. */
-static uint8_t client_region(const struct response *resp)
+static uint8_t client_region(const struct response *resp, const struct regions *r)
 {
-    const struct regions *r = resp->snapshot->regions;
     struct parsed_query *q = resp->q;
     uint8_t region;
     if ((q->extras & (QUERY_SUBNET | QUERY_UNTRUSTED)) == QUERY_SUBNET && q->subnet[SUBNET_SOURCE_AT] != 0) {
@@ -33,15 +34,18 @@ static uint8_t client_region(const struct response *resp)
 
 void source_use_region(struct response *resp, struct selection *sel)
 {
-    const struct member_list *list = name_list(sel->name);
+    sel->version = atomic_load_explicit(&sel->name->version, memory_order_acquire);
+    const struct member_list *list = sel->list = name_list(sel->name);
     const struct member *only = sel->member != NULL ? sel->member : list->owner;
     if (only != NULL ? spec_extra(only->spec)->n_addresses == 0 : list->n_regional == 0)
         return;
-    sel->client = client_region(resp);
+    sel->client = client_region(resp, resp->snapshot->regions);
     const struct member_plan *plan = list->plan;
-    /* For a moment after a reload, the plan may be for the previous regions. */
-    if (only == NULL && plan != NULL && sel->client != 0 && plan->n == resp->snapshot->regions->n)
-        sel->target = spillover_pick(plan->shares, plan->n, sel->client, &resp->reader->rng);
+    if (only != NULL || plan == NULL)
+        return;
+    uint8_t client = plan->regions == resp->snapshot->regions ? sel->client : client_region(resp, plan->regions);
+    if (client != 0)
+        sel->target = spillover_pick(plan->shares, plan->regions->n, client, &resp->reader->rng);
 }
 
 /* ── templates ── */
@@ -50,7 +54,9 @@ static uint64_t stale_ms_of(const struct response *resp, const struct records *b
 {
     if (t->n_sets == 0 || t->expiry_ms == UINT64_MAX)
         return UINT64_MAX;
-    uint64_t ttl_ms = (uint64_t)t->sets[0].ttl_s * 1000, earliest_ms = resp->lease_ms + (b->n > 1 ? REBUILD_MS : 0);
+    bool is_trivial = b->n == 1 && (b->list == NULL || b->sel->member != NULL || b->list->n <= TRIVIAL_MAX);
+    uint64_t ttl_ms = (uint64_t)t->sets[0].ttl_s * 1000;
+    uint64_t earliest_ms = resp->lease_ms + (is_trivial ? 0 : REBUILD_MS + b->n / MEMBERS_PER_MS);
     return t->expiry_ms > earliest_ms + ttl_ms ? t->expiry_ms - ttl_ms : earliest_ms;
 }
 
@@ -72,10 +78,15 @@ static struct cached_template *build(struct response *resp, const struct selecti
     return c;
 }
 
-static bool is_plain_rotation(const struct response_template *t)
+/* The rotation starts at random in each window, or some members could be skipped in every cycle. */
+static void enter_window(struct answer_reader *r, struct template_entry *entry, struct cached_template *c)
 {
-    return t->n_sets > 0 && t->sets->shape != TEMPLATE_BALANCED && t->sets->n_groups == 1 &&
-           template_groups(t, t->sets)->n_slots == 0;
+    if (c->window.is_new && !c->window.has_fixed_part) {
+        c->window.salt = (uint32_t)rng_u64(&r->rng);
+        entry->position = c->window.salt >> 1;
+    }
+    c->window.is_new = false;
+    c->tmpl.salt = c->window.salt;
 }
 
 void source_refresh(struct response *resp, struct selection *sel, uint16_t type, uint64_t stamp)
@@ -86,10 +97,10 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
     if (is_first)
         sel->entry = cache_add(&r->cache, sel->key, &r->rng);
     struct cached_template *c = sel->entry->cached;
-    struct member_window window = {.start = 0};
+    struct member_window window = {.unit = 0};
     bool is_current = c != NULL && c->stamp == stamp && c->stale_ms > resp->lease_ms;
     if (c != NULL && c->is_partial) {
-        is_current &= window_spend(&c->window, &r->rng) && !(c->window.is_udp_only && resp->rq->is_tcp);
+        is_current &= window_spend(&c->window) && !(c->window.is_udp_only && resp->rq->is_tcp);
         window = c->window;
     }
     if (!is_current) {
@@ -97,10 +108,9 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
         if (c == NULL)
             return;
         c->stamp = stamp;
+        enter_window(r, sel->entry, c);
         cache_store(&r->cache, is_first && !c->is_partial ? NULL : sel->entry, c, resp->rq->now_ms);
     }
-    if (c->is_partial && c->window.unit != 0 && is_plain_rotation(&c->tmpl))
-        sel->entry->position = (uint32_t)((c->window.spent - 1) / c->window.unit); /* Continues in list order. */
     c->is_used = true;
     sel->tmpl = &c->tmpl;
 }

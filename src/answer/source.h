@@ -52,10 +52,11 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
  * memory runs out, sel->tmpl remains &template_registered. */
 static inline void source_load(struct response *resp, struct selection *sel, uint16_t type)
 {
-    const _Atomic uint64_t *version = sel->name != NULL ? &sel->name->version : &resp->reader->db->version;
+    const _Atomic uint64_t *latest = sel->name != NULL ? &sel->name->version : &resp->reader->db->version;
+    uint64_t version = sel->target != 0 ? sel->version : atomic_load_explicit(latest, memory_order_acquire);
     /* A member is found before the version is read, so a newer version does not imply that the member is current. */
-    uint64_t stamp = atomic_load_explicit(version, memory_order_acquire) * HASH_C2 + resp->snapshot->stamp + sel->key +
-                     (uintptr_t)sel->node + (uintptr_t)sel->member;
+    uint64_t stamp =
+        version * HASH_C2 + resp->snapshot->stamp + sel->key + (uintptr_t)sel->node + (uintptr_t)sel->member;
     struct cached_template *c = sel->entry != NULL ? sel->entry->cached : NULL;
     if (c == NULL || c->stamp != stamp || c->stale_ms <= resp->lease_ms || c->is_partial) {
         source_refresh(resp, sel, type, stamp);

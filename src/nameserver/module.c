@@ -238,6 +238,7 @@ static void on_event(void *self, enum module_event event)
 static void status(const void *self, struct module_status *out)
 {
     const struct nameserver *n = self;
+    out->is_reloading |= publish_is_catching_up(n->env->publisher);
     if (out->not_ready == NULL && publish_stalled_since_ms(n->env->publisher) != 0)
         out->not_ready = "cannot publish DNS changes: a worker thread is stalled";
 }

@@ -34,6 +34,7 @@ struct worker {
     struct query_ring *log;
     void (*wake)(void *arg);
     void *wake_arg;
+    struct ev_timer sweep;
     struct ev_prepare prepare; /* Detects the end of draining. */
     struct forwarder *forwarder;
     struct rrl *rrl;
@@ -116,6 +117,11 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
         enter_stage(w, WORKER_DONE);
 }
 
+static void on_sweep(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    answer_reader_sweep(CONTAINER_OF(timer, struct worker, sweep)->reader, clock_mono_ms());
+}
+
 static void *run(void *arg)
 {
     struct worker *w = arg;
@@ -155,6 +161,8 @@ int worker_new(const struct worker_deps *deps, const struct worker_options *o, s
     ev_async_init(&w->message, on_message);
     w->message.data = w;
     ev_async_start(w->loop, &w->message);
+    ev_timer_init(&w->sweep, on_sweep, ANSWER_SWEEP_S, ANSWER_SWEEP_S);
+    ev_timer_start(w->loop, &w->sweep);
     ev_prepare_init(&w->prepare, on_prepare);
     w->prepare.data = w;
     int rc = forwarder_new(w->loop, w->reader, w->log, FORWARDED_MAX, deps->key, &w->forwarder);
@@ -272,6 +280,7 @@ void worker_free(struct worker *w)
     rrl_free(w->rrl);
     if (w->loop != NULL) {
         ev_async_stop(w->loop, &w->message);
+        ev_timer_stop(w->loop, &w->sweep);
         ev_prepare_stop(w->loop, &w->prepare);
         ev_loop_destroy(w->loop);
     }

@@ -50,8 +50,7 @@ static bool has_same_domains(const struct snapshot *a, const struct snapshot *b)
 {
     bool is_same = a != NULL && a->n_domains == b->n_domains && a->n_clusters == b->n_clusters;
     for (size_t d = 0; is_same && d < a->n_domains + a->n_clusters; d++)
-        is_same = dns_name_is_equal(&a->domains[d].apex, &b->domains[d].apex) &&
-                  a->domains[d].has_wildcards == b->domains[d].has_wildcards;
+        is_same = dns_name_is_equal(&a->domains[d].apex, &b->domains[d].apex);
     return is_same;
 }
 
@@ -61,6 +60,12 @@ struct sharing {
     int rc;
 };
 
+static void reinstall(struct publisher *p, struct pub_name *n)
+{
+    n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    pub_name_mark(p, n);
+}
+
 /* A static name may shadow a registered name or lie below it, so that name is installed again by the next flush. */
 static void mark_overlapped(void *arg, struct answer_node *node)
 {
@@ -69,10 +74,8 @@ static void mark_overlapped(void *arg, struct answer_node *node)
     memcpy(name.wire, node->name, node->len);
     for (const struct snapshot_domain *d = s->snap->domains; d < s->snap->domains + s->snap->n_domains; d++) {
         struct pub_name *n = dns_name_is_under(&name, &d->apex) ? pub_name_at(s->p, d, &name) : NULL;
-        if (n != NULL) {
-            n->layout &= (uint8_t)~LAYOUT_KNOWN;
-            pub_name_mark(s->p, n);
-        }
+        if (n != NULL)
+            reinstall(s->p, n);
     }
 }
 
@@ -91,6 +94,13 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
     struct sharing s = {.p = p, .snap = snap};
     table_each(&snap->table, mark_overlapped, &s);
     table_each(&old->table, share_node, &s);
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        if (old->domains[d].has_wildcards == snap->domains[d].has_wildcards)
+            continue;
+        MAP_FOR_EACH (struct pub_name, n, &p->names, node)
+            if (n->shared.kind >= NAME_TCP_PORT && (n->layout & LAYOUT_DENIED) != 0) /* See plan_nodes. */
+                reinstall(p, n);
+    }
     return s.rc;
 }
 
@@ -102,22 +112,33 @@ static int create_nodes(struct publisher *p, struct snapshot *snap)
     return 0;
 }
 
-/* Updates the regions of all members in the drafts, so that only publishing is left when the snapshot is swapped. */
-static void assign_regions(struct publisher *p, const struct regions *regions)
+/* Each list keeps the regions and the plan that belong together until its turn comes in the background. */
+static void switch_regions(struct publisher *p, struct snapshot *snap)
 {
-    bool is_renumbered = !regions_are_same(p->regions, regions), is_changed = !regions_are_equal(p->regions, regions);
-    p->regions = regions;
-    if (!is_changed)
+    if (regions_are_equal(p->regions, snap->regions)) {
+        regions_unref(snap->regions, &p->db->batch);
+        if ((snap->regions = p->regions) != NULL)
+            p->regions->refs++;
         return;
+    }
+    bool is_renumbered = !regions_are_same(p->regions, snap->regions);
+    p->regions = snap->regions;
     MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
-        if (n->regions != NULL)
-            pub_name_mark(p, n);
         if (is_renumbered)
             pub_regions_reset(p, n);
-        n->needs_sync = true;
+        n->has_old_regions = true;
+        pub_name_defer(p, n);
     }
-    p->needs_sync = true;
-    p->needs_sync = pub_sync(p) != 0;
+}
+
+/* A name that the new zone files uncover must exist as soon as the snapshot is visible. */
+static void prepare_names(struct publisher *p, struct snapshot *snap)
+{
+    if (pub_sync(p) != 0)
+        return;
+    LIST_FOR_EACH (struct pub_name, n, &p->dirty, dirty)
+        if (pub_name_prepare(p, snap, n) != 0)
+            return; /* The next flush retries. */
 }
 
 /* ── snapshots ── */
@@ -133,7 +154,8 @@ static int replace_snapshot(struct publisher *p, const struct publish_options *o
     if (rc == 0)
         rc = is_shared ? share_nodes(p, old, snap) : create_nodes(p, snap);
     if (rc == 0) {
-        assign_regions(p, snap->regions);
+        switch_regions(p, snap);
+        prepare_names(p, snap);
         atomic_store_explicit(&p->db->snapshot, snap, memory_order_release);
     }
     if (rc != 0 || old != NULL)

@@ -65,7 +65,6 @@ static member_slot slot_for(const struct publisher *p, const struct instance *i)
     const struct member *m = i->publish;
     const struct instance_spec *d = m->spec;
     const struct spec_extra *nat = spec_extra(d);
-    uint8_t region = pub_region_of(p->regions, d);
     bool has_v4 = d->has_v4 || (m->has_extra && m->extra->addresses.n_v4 > 0);
     bool has_v6 = d->has_v6 || (m->has_extra && m->extra->addresses.n_v6 > 0);
     for (size_t k = 0; k < nat->n_addresses; k++) {
@@ -75,8 +74,8 @@ static member_slot slot_for(const struct publisher *p, const struct instance *i)
     unsigned flags = instance_is_healthy(i) ? MEMBER_HEALTHY : i->is_failed ? MEMBER_FAILED : MEMBER_OTHER;
     flags |= (i->state == STATE_STARTING ? MEMBER_STARTING : 0) |
              (instance_is_healthy(i) || i->has_passed ? MEMBER_EXPECTED : 0) | (has_v4 ? MEMBER_V4 : 0) |
-             (has_v6 ? MEMBER_V6 : 0) | (region != 0 || nat->n_addresses > 0 ? MEMBER_REGIONAL : 0);
-    return member_slot_new(m, (uint8_t)flags, region);
+             (has_v6 ? MEMBER_V6 : 0);
+    return pub_slot_with_region(p->regions, member_slot_new(m, (uint8_t)flags, 0));
 }
 
 /* ── the member index ── */
@@ -147,25 +146,30 @@ int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub
     return rc;
 }
 
-static int set_slot(struct publisher *p, struct pub_name *n, member_slot old, member_slot slot)
+/* Puts the slot into the name's list or, if `is_linked` is false, removes its member unless that has been replaced. */
+static int set_slot(struct publisher *p, struct pub_name *n, member_slot slot, bool is_linked)
 {
-    uint64_t key = member_key(slot_member(slot != 0 ? slot : old));
-    p->visits += old != slot;
-    if (old != slot && (pub_name_edit(p, n) != 0 || member_list_set(&n->draft, key, slot, &p->replaced) != 0))
+    if (n->has_old_regions && pub_name_edit(p, n) != 0)
         return ERR_NOMEM;
-    pub_regions_count(p, n, old, slot);
+    uint64_t key = member_key(slot_member(slot));
+    member_slot old = member_find(pub_list(n), key), next = is_linked ? slot : 0;
+    if (is_linked ? old == slot : slot_member(old) != slot_member(slot))
+        return 0;
+    if (pub_name_edit(p, n) != 0 || member_list_set(&n->draft, key, next, &p->replaced) != 0)
+        return ERR_NOMEM;
+    p->visits++;
+    pub_regions_count(p, n, old, next);
     return 0;
 }
 
 static int link_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
-    return set_slot(p, n, member_find(pub_list(n), member_key(slot_member(slot))), slot);
+    return set_slot(p, n, slot, true);
 }
 
 static int unlink_name(struct publisher *p, struct pub_name *n, member_slot slot)
 {
-    member_slot old = member_find(pub_list(n), member_key(slot_member(slot)));
-    return slot_member(old) == slot_member(slot) ? set_slot(p, n, old, 0) : 0;
+    return set_slot(p, n, slot, false);
 }
 
 static int mark_name(struct publisher *p, struct pub_name *n, member_slot slot)

@@ -13,8 +13,17 @@
 
 void pub_name_mark(struct publisher *p, struct pub_name *n)
 {
-    if (list_is_empty(&n->dirty))
+    if (!n->is_urgent) {
+        list_remove(&n->dirty);
         list_push(&p->dirty, &n->dirty);
+    }
+    n->is_urgent = true;
+}
+
+void pub_name_defer(struct publisher *p, struct pub_name *n)
+{
+    if (list_is_empty(&n->dirty))
+        list_push(&p->background, &n->dirty);
 }
 
 void pub_name_mark_all(struct publisher *p, struct pub_name *head)
@@ -29,7 +38,9 @@ int pub_name_edit(struct publisher *p, struct pub_name *n)
     pub_name_mark(p, n);
     if (n->draft == NULL)
         n->draft = member_list_draft(name_list(&n->shared));
-    return n->draft != NULL ? 0 : ERR_NOMEM;
+    if (n->draft == NULL)
+        return ERR_NOMEM;
+    return n->has_old_regions ? pub_regions_assign(p, n) : 0;
 }
 
 /* ── creation and removal ── */
@@ -103,8 +114,10 @@ static void swap_list(struct publisher *p, struct pub_name *n, struct member_lis
         atomic_store_explicit(&n->shared.list, list, memory_order_release);
     atomic_store_explicit(&n->shared.version, version, memory_order_release);
     atomic_store_explicit(&p->db->version, version, memory_order_release);
-    if (old != NULL && old->plan != NULL)
+    if (old != NULL && old->plan != NULL) {
+        regions_unref(old->plan->regions, &p->db->batch);
         retire(&p->db->batch, &old->plan->retired);
+    }
     if (old != NULL)
         retire(&p->db->batch, &old->retired);
 }
@@ -162,26 +175,42 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
            (s->policy.failover[0] != 0 ? LAYOUT_FAILOVER : 0);
 }
 
-int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
+static bool is_removed(const struct pub_name *n)
 {
-    const struct service *s = pub_head(n)->service;
-    p->visits++;
-    if (s == NULL || (n != pub_head(n) && (pub_list(n) == NULL || pub_list(n)->n == 0))) {
-        list_remove(&n->dirty);
-        if (n == pub_head(n) && !list_is_empty(&n->link))
-            return 0; /* Retiring the other names marks it again. */
-        must(pub_name_install(p, snap, n, 0) == 0);
-        pub_name_retire(p, n);
-        return 0;
-    }
+    return pub_head(n)->service == NULL || (n != pub_head(n) && (pub_list(n) == NULL || pub_list(n)->n == 0));
+}
+
+/* `keep` is LAYOUT_KEEP or 0. */
+static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned keep)
+{
     if (pub_name_edit(p, n) != 0 || pub_regions_plan(p, n) != 0)
         return ERR_NOMEM;
-    unsigned layout = complete_draft(n, s);
+    unsigned layout = complete_draft(n, pub_head(n)->service);
     swap_list(p, n, n->draft);
     n->draft = NULL;
-    int rc = layout != n->layout ? pub_name_install(p, snap, n, layout) : 0;
-    n->layout = (uint8_t)(rc == 0 ? layout : layout & ~(unsigned)LAYOUT_KNOWN);
-    if (rc == 0)
-        list_remove(&n->dirty);
+    if (layout == n->layout)
+        return 0;
+    int rc = pub_name_install(p, snap, n, layout | keep);
+    n->layout = (uint8_t)(rc == 0 && keep == 0 ? layout : layout & ~(unsigned)LAYOUT_KNOWN);
     return rc;
+}
+
+int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n)
+{
+    return is_removed(n) ? 0 : publish_existing(p, next, n, LAYOUT_KEEP);
+}
+
+int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)
+{
+    p->visits++;
+    if (!is_removed(n) && publish_existing(p, snap, n, 0) != 0)
+        return ERR_NOMEM;
+    list_remove(&n->dirty);
+    n->is_urgent = false;
+    /* A service waits for its other names. Retiring the last of them marks it again. */
+    if (is_removed(n) && (n != pub_head(n) || list_is_empty(&n->link))) {
+        must(pub_name_install(p, snap, n, 0) == 0);
+        pub_name_retire(p, n);
+    }
+    return 0;
 }

@@ -91,16 +91,23 @@ static void collect(struct candidates *c)
     }
 }
 
+static uint8_t region_of_client(const struct regions *r, const struct pick_request *rq)
+{
+    uint8_t region = r != NULL ? regions_at(r, rq->client, rq->client_len) : 0;
+    return region != 0 || r == NULL ? region : r->local;
+}
+
 /* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
-static void collect_regional(struct publisher *p, struct candidates *c, uint8_t client)
+static void collect_regional(struct publisher *p, struct candidates *c, const struct pick_request *rq)
 {
     const struct member_list *list = name_list(&c->name->shared);
     const struct member_plan *plan = list != NULL ? list->plan : NULL;
-    if (plan == NULL || plan->n != p->regions->n)
+    uint8_t client = plan != NULL ? region_of_client(plan->regions, rq) : 0;
+    if (client == 0)
         return;
     const struct candidates all = *c;
-    c->regions = p->regions;
-    c->region = spillover_pick(plan->shares, plan->n, client, &p->rng);
+    c->regions = plan->regions;
+    c->region = spillover_pick(plan->shares, plan->regions->n, client, &p->rng);
     collect(c);
     if (c->n == 0 || (c->n == all.n && c->priority == all.priority)) {
         c->region = 0;
@@ -153,14 +160,6 @@ static int no_candidates(const struct candidates *c, const struct pick_request *
     return err_set(e, ERR_NOTFOUND, "service \"%s\"%s: %u registered, 0 served", rq->service, which, c->n_registered);
 }
 
-static uint8_t region_of_client(const struct publisher *p, const struct pick_request *rq)
-{
-    if (p->regions == NULL)
-        return 0;
-    uint8_t region = regions_at(p->regions, rq->client, rq->client_len);
-    return region != 0 ? region : p->regions->local;
-}
-
 int publish_pick(struct publisher *p, const struct pick_request *rq, struct publish_pick *out, struct err *e)
 {
     char label[TAG_MAX + 1], port_label[TAG_MAX + 1];
@@ -188,13 +187,12 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     }
     if (c.n == 0)
         return no_candidates(&c, rq, e);
-    uint8_t region = region_of_client(p, rq);
-    if (region != 0 && c.only == NULL)
-        collect_regional(p, &c, region);
+    if (c.only == NULL)
+        collect_regional(p, &c, rq);
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
     const struct named_port *named = c.port != NULL ? named_port(i, c.port) : NULL;
     *out = (struct publish_pick){.instance = i,
-                                 .address = regions_address(p->regions, i->desc, region),
+                                 .address = regions_address(p->regions, i->desc, region_of_client(p->regions, rq)),
                                  .port = named != NULL ? named->number : i->desc->port};
     return 0;
 }

@@ -24,6 +24,7 @@ enum pub_layout {
     LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag. */
     LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
     LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
+    LAYOUT_KEEP = 64,     /* Only add nodes, because the previous snapshot is still in use. */
 };
 
 struct pub_regions { /* The state of a name whose members are, or were, in different regions. */
@@ -48,13 +49,15 @@ struct pub_name {
     };
     struct map_node node;        /* In publisher->names, keyed by service, kind and label. */
     struct list link;            /* The name of a service heads the list of its other names. */
-    struct list dirty;           /* In publisher->dirty until the name is published. */
+    struct list dirty;           /* In publisher->dirty or ->background until the name is published. */
     struct member_list *draft;   /* Owned; NULL if there are no unpublished edits. */
     struct pub_regions *regions; /* Owned; may be NULL. */
     uint32_t pick;               /* Round-robin counter of the PICK command. */
     uint32_t n_dotted;           /* For NAME_SERVICE, the number of tags with dots. */
     uint8_t layout;              /* The enum pub_layout for which the nodes were installed. */
-    bool needs_sync;             /* For NAME_SERVICE: an allocation failed, so all instances must be updated. */
+    bool needs_sync : 1;         /* For NAME_SERVICE: an allocation failed, so all instances must be updated. */
+    bool is_urgent : 1;          /* `dirty` is in publisher->dirty. */
+    bool has_old_regions : 1;    /* The slots have the regions of an earlier snapshot. */
     uint8_t region;              /* The region of all members so far, REGION_MIXED or REGION_UNSET. */
     struct member_name shared;   /* The part that workers read. */
 };
@@ -67,6 +70,7 @@ struct publisher {
     const struct buf *own_addresses;
     struct map names;
     struct list dirty;
+    struct list background;       /* Names that only a reload has outdated. Each flush publishes some of them. */
     struct member *unlinking;     /* Former members that may still be in drafts, linked by `retired`. */
     struct retire_batch replaced; /* Members and chunks that only the published lists of dirty names refer to. */
     struct {
@@ -81,12 +85,12 @@ struct publisher {
     } serial;
     struct rng rng;
     uint64_t visits;
-    bool needs_sync;               /* Some service needs to be synchronised, or has no pub_name. */
-    uint64_t now_ms;               /* Time of the latest flush (lease clock). */
-    uint64_t retry_ms;             /* When to retry a failed flush, or 0 if the latest one succeeded. */
-    uint64_t stalled_since_ms;     /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
-    struct buf reload_key;         /* The serialised options from which the current snapshot was built. */
-    const struct regions *regions; /* Region map of the current snapshot, or NULL. */
+    bool needs_sync;           /* Some service needs to be synchronised, or has no pub_name. */
+    uint64_t now_ms;           /* Time of the latest flush (lease clock). */
+    uint64_t retry_ms;         /* When to retry a failed flush, or 0 if the latest one succeeded. */
+    uint64_t stalled_since_ms; /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
+    struct buf reload_key;     /* The serialised options from which the current snapshot was built. */
+    struct regions *regions;   /* Region map of the current snapshot, or NULL. */
     uint32_t n_spillover[SPILLOVER_REGIONS_MAX]; /* Number of services that spill over, by client region. */
     struct list replan, unreported;              /* Lists of struct pub_regions, earliest first. */
     publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
@@ -124,10 +128,14 @@ struct pub_name *pub_service_get(struct publisher *p, struct service *s);
 /* Queue one name, or a service's name and all its other names, for the next flush. */
 void pub_name_mark(struct publisher *p, struct pub_name *n);
 void pub_name_mark_all(struct publisher *p, struct pub_name *head);
-/* Marks the name and makes sure that it has a draft. Returns 0 or ERR_NOMEM. */
+/* Queues a name in the background, unless it is already queued. */
+void pub_name_defer(struct publisher *p, struct pub_name *n);
+/* Marks the name and makes sure that it has a draft with the current regions. Returns 0 or ERR_NOMEM. */
 int pub_name_edit(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Publishes a dirty name, and frees it if it has ceased to exist. On ERR_NOMEM it stays dirty. */
 int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n) MUST_CHECK;
+/* Like pub_name_publish, for a snapshot that is not visible yet. It removes nothing, and the name stays dirty. */
+int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name *n) MUST_CHECK;
 /* Retires a name and its list, but not its nodes or members. A service's other names must be retired first. */
 void pub_name_retire(struct publisher *p, struct pub_name *n);
 
@@ -164,6 +172,10 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
 uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
 /* Accounts for a slot that replaces `old` in the name's draft. Either may be 0. */
 void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot);
+/* Returns the slot with the member's current region. `regions` is a struct regions, or NULL. */
+member_slot pub_slot_with_region(const void *regions, member_slot slot);
+/* Gives all slots of the name's draft their current region. Returns 0 or ERR_NOMEM. */
+int pub_regions_assign(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Updates the spillover plan of the name's draft. Returns 0 or ERR_NOMEM. */
 int pub_regions_plan(struct publisher *p, struct pub_name *n) MUST_CHECK;
 /* Sums a name's weights per region, multiplied by the number of regions. */

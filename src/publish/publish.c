@@ -12,7 +12,8 @@
 #include "base/clock.h"
 #include "base/hash.h"
 
-#define RETRY_MS 100
+#define RETRY_MS          100
+#define BACKGROUND_VISITS 1024 /* Work per flush on the names that a reload has outdated: about a millisecond. */
 
 int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out)
 {
@@ -29,6 +30,7 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     p->key = hash_mix(db->key, UINT64_C(0x9fb21c651e98df25));
     p->rng.state = hash_mix(p->key, HASH_C1);
     list_init(&p->dirty);
+    list_init(&p->background);
     list_init(&p->replan);
     list_init(&p->unreported);
     list_init(&p->failed.order);
@@ -88,7 +90,12 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
 /* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. */
 static void effect_service(struct publisher *p, struct pub_name *head, const struct effect *x)
 {
-    pub_name_mark_all(p, head);
+    const struct member_list *list = name_list(&head->shared);
+    if (x->u.change.kind != CHANGE_POLICY || list == NULL || list->is_hidden != head->service->is_hidden)
+        pub_name_mark_all(p, head);
+    pub_name_defer(p, head);
+    LIST_FOR_EACH (struct pub_name, n, &head->link, link)
+        pub_name_defer(p, n);
     if (x->u.change.kind == CHANGE_POLICY && head->service->by_state[STATE_LOST] > 0)
         p->needs_sync = head->needs_sync = true; /* Their expiry depends on the policy. */
 }
@@ -129,16 +136,27 @@ void publish_effect(struct publisher *p, const struct effect *x)
 int pub_flush_names(struct publisher *p)
 {
     int rc = pub_sync(p);
-    while (rc == 0 && !list_is_empty(&p->dirty))
-        rc = pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(p->dirty.next, struct pub_name, dirty));
+    for (uint64_t end = p->visits + BACKGROUND_VISITS; rc == 0;) {
+        struct list *from = list_is_empty(&p->dirty) && p->visits < end ? &p->background : &p->dirty;
+        if (list_is_empty(from))
+            break;
+        uint64_t before = p->visits;
+        rc = pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(from->next, struct pub_name, dirty));
+        end += from == &p->dirty ? p->visits - before : 0; /* The background advances however many names are dirty. */
+    }
     if (rc == 0)
         retire_move(&p->db->batch, &p->replaced);
     return rc;
 }
 
+bool publish_is_catching_up(const struct publisher *p)
+{
+    return !list_is_empty(&p->background);
+}
+
 static bool has_dirty(const struct publisher *p)
 {
-    return p->needs_sync || !list_is_empty(&p->dirty);
+    return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p);
 }
 
 /* Returns true if work is pending but too much retired memory is waiting to be freed. Updates stalled_since_ms. */

@@ -46,9 +46,11 @@ struct publish_options {
 int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out) MUST_CHECK;
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
-/* Applies domains, static records and options at startup or on reload, atomically and immediately. Costs O(static
- * records) plus a copy of the name table if they changed, O(names) if the domains did, and O(instances) for regions. */
+/* Applies domains, static records and options at startup or on reload, or changes nothing if it fails. Costs O(static
+ * records), plus a pass over the names if those changed. In a large registry, new policies and regions reach some names
+ * only in later flushes; publish_is_catching_up returns true until then. */
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
+bool publish_is_catching_up(const struct publisher *p);
 /* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), and ignores other effects. If memory runs out,
  * a later flush catches up. */
 void publish_effect(struct publisher *p, const struct effect *x);

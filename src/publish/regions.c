@@ -97,6 +97,28 @@ void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slo
     }
 }
 
+member_slot pub_slot_with_region(const void *regions, member_slot slot)
+{
+    const struct member *m = slot_member(slot);
+    uint8_t region = pub_region_of(regions, m->spec), flags = slot_flags(slot) & (uint8_t)~MEMBER_REGIONAL;
+    return member_slot_new(m, region != 0 || spec_extra(m->spec)->n_addresses > 0 ? flags | MEMBER_REGIONAL : flags,
+                           region);
+}
+
+int pub_regions_assign(struct publisher *p, struct pub_name *n)
+{
+    if (member_list_map(&n->draft, pub_slot_with_region, p->regions, &p->replaced) != 0)
+        return ERR_NOMEM;
+    for (size_t k = 0; n->regions != NULL && k < p->regions->n; k++)
+        n->regions->by_region[k].expected = n->regions->by_region[k].healthy = 0;
+    struct member_cursor at = {.list = n->draft};
+    for (member_slot slot; (slot = member_next(&at, (struct member_filter){.states = MEMBER_ANY_STATE})) != 0;)
+        pub_regions_count(p, n, 0, slot);
+    n->has_old_regions = false;
+    p->visits += n->draft->n / 8;
+    return 0;
+}
+
 void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, struct spillover_region *regions)
 {
     struct pub_region counted[SPILLOVER_REGIONS_MAX];
@@ -176,7 +198,8 @@ int pub_regions_plan(struct publisher *p, struct pub_name *n)
     observe(p, n->regions);
     pub_regions_weigh(p, n, regions);
     pub_regions_share(p, n, regions, plan->shares);
-    plan->n = p->regions->n;
+    plan->regions = p->regions;
+    plan->regions->refs++;
     n->draft->plan = plan;
     if (n->shared.kind == NAME_SERVICE)
         pub_spillover_update(p, n->regions, regions, plan->shares);
@@ -204,6 +227,6 @@ void pub_regions_replan(struct publisher *p)
     while (pub_regions_next_ms(p) <= p->now_ms) {
         struct pub_regions *r = CONTAINER_OF(p->replan.next, struct pub_regions, replan);
         list_remove(&r->replan);
-        pub_name_mark(p, r->name);
+        pub_name_defer(p, r->name);
     }
 }

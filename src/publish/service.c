@@ -115,6 +115,8 @@ static int install(struct publisher *p, struct snapshot *snap, const struct snap
         uint8_t n_loose = (uint8_t)(plan->name.len - d->apex.len);
         const struct node_state state = {is_shadowed ? NULL : &template_registered, &n->shared, plan->role, may_deny};
         struct answer_node *node;
+        if ((layout & LAYOUT_KEEP) != 0 && (!exists || is_shadowed || !plan->is_needed))
+            continue;
         if (exists && (is_shadowed ? has_instances : plan->is_needed)) {
             if (snapshot_acquire(p->db, snap, &d->apex, &plan->name, n_loose, &state, &node) != 0)
                 return ERR_NOMEM;

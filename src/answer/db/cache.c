@@ -1,5 +1,5 @@
 /* Eviction gives templates a second chance: the oldest one moves to the end of the list if it was used, and is freed
- * otherwise. It runs only when a template is stored, because nothing else makes the cache grow. */
+ * otherwise. It runs when a template is stored, and periodically. */
 #include "answer/db/cache.h"
 
 #include <stdlib.h>
@@ -7,10 +7,11 @@
 
 #include "base/counter.h"
 
-#define BUCKET_SIZE (CACHE_WAYS * sizeof(struct template_entry))
-#define BUCKETS_MIN 1024
-#define IDLE_CHECKS 4  /* Templates examined per store. More than one, so that the cache can shrink. */
-#define CHANCES_MAX 64 /* Second chances per store while over budget, which bounds the time. */
+#define BUCKET_SIZE  (CACHE_WAYS * sizeof(struct template_entry))
+#define BUCKETS_MIN  1024
+#define IDLE_CHECKS  4    /* Templates examined per store. More than one, so that the cache can shrink. */
+#define SWEEP_CHECKS 8192 /* Templates examined per sweep, which takes about a millisecond. */
+#define CHANCES_MAX  64   /* Second chances per store while over budget, which bounds the time. */
 
 /* Returns a free entry of the bucket, or NULL. */
 static struct template_entry *free_way(struct template_entry *bucket)
@@ -86,13 +87,14 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
     return e;
 }
 
-static void make_room(struct template_cache *c, size_t size, uint64_t now_ms)
+static void make_room(struct template_cache *c, size_t size, unsigned n_checks, uint64_t now_ms)
 {
     for (unsigned i = 0; !list_is_empty(&c->templates); i++) {
         struct cached_template *t = CONTAINER_OF(c->templates.next, struct cached_template, link);
-        if (counter_get(&c->bytes) + size <= c->budget && (i >= IDLE_CHECKS || t->checked_ms + CACHE_IDLE_MS > now_ms))
+        bool is_full = counter_get(&c->bytes) + size > c->budget;
+        if (!is_full && (i >= n_checks || t->checked_ms + CACHE_IDLE_MS > now_ms))
             return;
-        if (!t->is_used || i >= CHANCES_MAX) {
+        if (!t->is_used || (is_full && i >= CHANCES_MAX)) {
             evict(c, t);
             continue;
         }
@@ -110,13 +112,19 @@ void cache_store(struct template_cache *c, struct template_entry *e, struct cach
         return;
     }
     evict(c, e->cached);
-    make_room(c, t->size, now_ms);
+    make_room(c, t->size, IDLE_CHECKS, now_ms);
     e->cached = t;
     t->entry = e;
     t->checked_ms = now_ms;
     list_push(&c->templates, &t->link);
     counter_add(&c->n, 1);
     counter_add(&c->bytes, t->size);
+}
+
+void cache_sweep(struct template_cache *c, uint64_t now_ms)
+{
+    make_room(c, 0, SWEEP_CHECKS, now_ms);
+    cache_collect(c);
 }
 
 void cache_collect(struct template_cache *c)

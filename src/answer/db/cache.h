@@ -18,11 +18,16 @@
 
 /* The part of a long member list that a template covers; see answer/window.c. */
 struct member_window {
-    uint64_t start, next;   /* The member key at which this window starts, and that of the following window. */
-    uint64_t weight, spent; /* The window ends when the queries have spent the total weight of its members. */
+    uint32_t index;         /* The number of this window. */
+    uint32_t n, n_members;  /* Members in this window, and in all windows. */
     uint32_t unit;          /* The weight that one query spends, or 0 if the window never moves. */
-    uint8_t jitter;         /* Additional members, so that window sizes vary. */
-    bool is_udp_only;       /* A TCP response would have room for more records than the window has. */
+    uint64_t weight, spent; /* The window ends when the queries have spent the total weight of its members. */
+    uint64_t cycle_weight;  /* With cycle_n, the totals of the windows since `unit` was last updated. */
+    uint32_t cycle_n;
+    uint32_t salt;       /* See response_template.salt. */
+    bool is_new;         /* No query has used this window yet. */
+    bool has_fixed_part; /* The members with the lowest priority value are in every window. */
+    bool is_udp_only;    /* A TCP response would have room for more records than the window has. */
 };
 
 struct cached_template {
@@ -84,6 +89,8 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
 /* Takes ownership of `t` and makes it the template of `e`. If `e` is NULL, `t` lasts only until cache_collect. Evicts
  * templates that are idle or exceed the budget. */
 void cache_store(struct template_cache *c, struct template_entry *e, struct cached_template *t, uint64_t now_ms);
+/* Frees a bounded number of idle templates. Must not be called during a batch. */
+void cache_sweep(struct template_cache *c, uint64_t now_ms);
 /* Frees the templates and tables that have left the cache. No pointer to one may remain. */
 void cache_collect(struct template_cache *c);
 

@@ -109,6 +109,11 @@ void answer_reader_offline(struct answer_reader *r)
     rcu_offline(&r->rcu);
 }
 
+void answer_reader_sweep(struct answer_reader *r, uint64_t now_ms)
+{
+    cache_sweep(&r->cache, now_ms);
+}
+
 size_t answer_db_retired(const struct answer_db *db)
 {
     return db->batch.bytes + db->rcu.waiting.bytes;

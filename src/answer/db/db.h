@@ -42,6 +42,9 @@ struct answer_reader *answer_db_reader(struct answer_db *db, unsigned index);
  * results only while online. It must not block then, because that delays the freeing of replaced data. */
 void answer_reader_online(struct answer_reader *r);
 void answer_reader_offline(struct answer_reader *r);
+/* Frees cached templates that have been idle. The worker calls this every ANSWER_SWEEP_S, with the monotonic time. */
+#define ANSWER_SWEEP_S 10
+void answer_reader_sweep(struct answer_reader *r, uint64_t now_ms);
 /* Returns the size in bytes of replaced data that workers may still be reading. Control thread only. */
 size_t answer_db_retired(const struct answer_db *db);
 /* Freshness of the registry data behind the responses. SERVFAIL makes clients try another server immediately. */

@@ -23,7 +23,8 @@ static uint64_t key_at(const struct member_chunk *c, uint32_t i)
     return member_key(slot_member(c->slots[i]));
 }
 
-struct member_cursor member_seek(const struct member_list *list, uint64_t key)
+/* Returns a cursor before the first member whose key is at least `key`. */
+static struct member_cursor member_seek(const struct member_list *list, uint64_t key)
 {
     struct member_cursor at = {.list = list};
     if (list->n_chunks == 0)
@@ -61,7 +62,7 @@ size_t member_collect(struct member_cursor *at, struct member_filter f, const st
         uint32_t i = has_flags(c->flags, f) ? at->slot : c->n;
         for (; i < c->n && n < max; i++)
             if (passes(c->slots[i], f))
-                __builtin_prefetch(&(out[n++] = slot_member(c->slots[i]))->spec);
+                out[n++] = slot_member(c->slots[i]);
         at->slot = i;
         if (n == max)
             break;
@@ -84,12 +85,6 @@ static member_slot slot_with_key(struct member_cursor at, uint64_t key)
 member_slot member_find(const struct member_list *list, uint64_t key)
 {
     return list != NULL ? slot_with_key(member_seek(list, key), key) : 0;
-}
-
-uint64_t member_random_key(const struct member_list *list, uint64_t random)
-{
-    const struct member_chunk *c = list->chunks[(random >> 32) % list->n_chunks];
-    return key_at(c, (uint32_t)random % c->n);
 }
 
 /* ── editing ── */
@@ -213,6 +208,29 @@ int member_list_set(struct member_list **draft, uint64_t key, member_slot slot, 
         count_slot(*draft, slot, 1);
     }
     return rc;
+}
+
+int member_list_map(struct member_list **draft, member_slot (*map)(const void *arg, member_slot slot), const void *arg,
+                    struct retire_batch *replaced)
+{
+    for (uint32_t k = 0; k < (*draft)->n_chunks; k++) {
+        const struct member_chunk *c = (*draft)->chunks[k];
+        struct edit e;
+        uint32_t n_regional = (*draft)->n_regional;
+        e.first = k;
+        e.n_chunks = 1;
+        for (uint32_t i = 0; i < c->n; i++)
+            __builtin_prefetch(slot_member(c->slots[i])->spec);
+        for (e.n = 0; e.n < c->n; e.n++) {
+            e.slots[e.n] = map(arg, c->slots[e.n]);
+            n_regional += (slot_flags(e.slots[e.n]) & MEMBER_REGIONAL) != 0;
+            n_regional -= (slot_flags(c->slots[e.n]) & MEMBER_REGIONAL) != 0;
+        }
+        if (memcmp(e.slots, c->slots, e.n * sizeof(e.slots[0])) != 0 && apply_edit(draft, &e, e.n, replaced) != 0)
+            return ERR_NOMEM;
+        (*draft)->n_regional = n_regional;
+    }
+    return 0;
 }
 
 void member_list_clear(const struct member_list *list, struct retire_batch *batch)

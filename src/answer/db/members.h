@@ -38,7 +38,7 @@ struct member { /* Immutable except for expiry_ms. */
     struct member_extra extra[]; /* One element if has_extra is set. */
 };
 
-#define MEMBER_ORDER_MASK ((UINT64_C(1) << 48) - 1)
+#define MEMBER_POINTER_MASK ((UINT64_C(1) << 48) - 1)
 
 /* Returns the sort key of lists: by priority, then in registration order. */
 static inline uint64_t member_key(const struct member *m)
@@ -74,7 +74,7 @@ static inline member_slot member_slot_new(const struct member *m, uint8_t flags,
 
 static inline struct member *slot_member(member_slot slot)
 {
-    return (struct member *)(uintptr_t)(slot & MEMBER_ORDER_MASK);
+    return (struct member *)(uintptr_t)(slot & MEMBER_POINTER_MASK);
 }
 
 static inline uint8_t slot_flags(member_slot slot)
@@ -89,8 +89,10 @@ static inline uint8_t slot_region(member_slot slot)
 
 struct member_plan { /* The regions that serve each region's clients. */
     struct retired retired;
-    uint8_t n;
-    uint8_t shares[]; /* n * n shares from spillover_plan. */
+    /* The map that numbers the regions in the plan and in the list's slots. After a reload, it differs from that of the
+     * snapshot until the list is published again. The plan holds a reference. */
+    struct regions *regions;
+    uint8_t shares[]; /* The result of spillover_plan. */
 };
 
 struct member_list {
@@ -143,21 +145,17 @@ struct member_filter {
     uint8_t states, families, region;
 };
 
-struct member_cursor { /* Start with only `list` set, or with member_seek. */
+struct member_cursor { /* Start with only `list` set. */
     const struct member_list *list;
     uint32_t chunk, slot;
 };
 
-/* Returns a cursor before the first member whose key is at least `key`. */
-struct member_cursor member_seek(const struct member_list *list, uint64_t key);
 /* Returns the next slot that passes the filter, or 0 at the end. */
 member_slot member_next(struct member_cursor *at, struct member_filter filter);
 /* Like member_next, but stores up to `max` members in `out`. Returns their number. */
 size_t member_collect(struct member_cursor *at, struct member_filter filter, const struct member **out, size_t max);
 /* Returns the slot of the member with this key, or 0. `list` may be NULL. */
 member_slot member_find(const struct member_list *list, uint64_t key);
-/* Returns the key of a member that `random` selects. The list must not be empty. */
-uint64_t member_random_key(const struct member_list *list, uint64_t random);
 
 /* ── writing (control thread only) ── */
 
@@ -166,6 +164,10 @@ struct member_list *member_list_draft(const struct member_list *published);
 /* Adds or replaces the member with this key, or removes it if `slot` is 0; it must then be present. The draft may move.
  * Published chunks that it no longer uses go to `replaced`. On ERR_NOMEM the contents are unchanged. */
 int member_list_set(struct member_list **draft, uint64_t key, member_slot slot,
+                    struct retire_batch *replaced) MUST_CHECK;
+/* Replaces each slot by the result of `map`, which may change only the region and MEMBER_REGIONAL. On ERR_NOMEM some
+ * slots are unchanged. */
+int member_list_map(struct member_list **draft, member_slot (*map)(const void *arg, member_slot slot), const void *arg,
                     struct retire_batch *replaced) MUST_CHECK;
 /* Retires the chunks of a draft, or of a list without a draft. */
 void member_list_clear(const struct member_list *list, struct retire_batch *batch);

@@ -164,6 +164,7 @@ int regions_new(const struct regions_options *o, struct regions **out)
         free(s.items);
         return ERR_NOMEM;
     }
+    r->refs = 1;
     r->size = size;
     number_regions(o, r);
     uint32_t at = 0;
@@ -247,9 +248,17 @@ bool regions_are_same(const struct regions *a, const struct regions *b)
     return true;
 }
 
+void regions_unref(struct regions *r, struct retire_batch *batch)
+{
+    if (r != NULL && --r->refs == 0)
+        retire(batch, &r->retired);
+}
+
 bool regions_are_equal(const struct regions *a, const struct regions *b)
 {
-    return a == NULL || b == NULL ? a == b : a->size == b->size && memcmp(a, b, a->size) == 0;
+    return a == NULL || b == NULL
+               ? a == b
+               : a->size == b->size && memcmp(&a->n, &b->n, a->size - offsetof(struct regions, n)) == 0;
 }
 
 const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client)

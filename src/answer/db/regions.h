@@ -48,6 +48,7 @@ struct region {
 
 struct regions {
     struct retired retired;
+    size_t refs; /* Control thread only. */
     size_t size; /* Of the allocation, in bytes. */
     uint8_t n, local, threshold;
     struct region list[CONFIG_REGIONS_MAX];
@@ -56,8 +57,10 @@ struct regions {
     struct region_range ranges[];
 };
 
-/* Builds the map as one allocation, which the caller frees or retires. Returns 0 or ERR_NOMEM. */
+/* Builds the map as one allocation with one reference. Returns 0 or ERR_NOMEM. */
 int regions_new(const struct regions_options *o, struct regions **out) MUST_CHECK;
+/* Releases a reference, and retires the map with the last one. Accepts NULL. */
+void regions_unref(struct regions *r, struct retire_batch *batch);
 /* Return the region of an address by longest prefix match, or 0 if no subnet matches or `len` is not 4 or 16.
  * regions_at avoids the binary search for most IPv4 addresses. */
 uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len);

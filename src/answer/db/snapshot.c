@@ -196,8 +196,7 @@ void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared
 {
     table_each(&snap->table, is_shared ? retire_static : retire_any, &db->batch);
     table_retire(&snap->table, &db->batch);
-    if (snap->regions != NULL)
-        retire(&db->batch, &snap->regions->retired);
+    regions_unref(snap->regions, &db->batch);
     retire(&db->batch, &snap->retired);
 }
 

@@ -44,7 +44,7 @@ struct snapshot {
     uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
     _Atomic bool is_ra_always, has_chaos; /* From answer_options; a reload may update them in place. */
     const char *version, *server_id;      /* Not copied; must outlive the database. */
-    struct regions *regions;              /* Owned; NULL if no regions are configured. */
+    struct regions *regions;              /* A reference, or NULL if no regions are configured. */
     /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
      * the queried name takes the place of the apex. */
     struct snapshot_domain reverse;

@@ -285,6 +285,7 @@ static int template_fill(const struct template_plan *p, size_t offset, void **bl
     t->n_sets = (uint16_t)p->n_sets;
     t->expiry_ms = p->source->expiry_ms;
     t->has_records = p->n_sets > 0 || p->source->has_records;
+    t->salt = 0;
     t->is_nxdomain = p->source->is_nxdomain;
     t->ede_len = p->source->ede_len;
     t->ede = offset_in(&layout, layout.bytes);

@@ -77,6 +77,7 @@ struct response_template {
     bool is_failing_over; /* No local instance is served, so try remote clusters first. Implies an EDE. */
     bool has_records;     /* The name has records, although possibly of other types than those in `sets`. */
     uint16_t n_sets;
+    uint32_t salt; /* A different value makes all clients new to the rotation of a balanced RRset. */
     struct template_set sets[];
 };
 

@@ -89,23 +89,24 @@ static uint32_t wrr_counts(const uint32_t *weights, uint32_t n, uint32_t *counts
     return (uint32_t)(sum / divisor);
 }
 
-/* Returns the ideal position of member i's j-th slot in a cycle of `total` slots. */
-static uint32_t wrr_due(uint32_t i, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
+/* Returns the ideal position of a member's j-th slot in a cycle of `total` slots. Its phase is below n. */
+static uint32_t wrr_due(uint64_t phase, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
 {
-    return (uint32_t)(((uint64_t)j * 2 * n + 2 * i + 1) * total / (2 * (uint64_t)n * count));
+    return (uint32_t)(((uint64_t)j * 2 * n + 2 * phase + 1) * total / (2 * (uint64_t)n * count));
 }
 
 /* Fills `slots` by a counting sort on the ideal positions. `heads` must have total + 1 zeroed elements. */
 static void wrr_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint16_t *slots, uint32_t *heads)
 {
+    uint64_t step = wrr_step(n); /* Neighbours often have equal weights, so their phases must be far apart. */
     for (uint32_t i = 0; i < n; i++)
         for (uint32_t j = 0; j < counts[i]; j++)
-            heads[wrr_due(i, n, j, counts[i], total) + 1]++;
+            heads[wrr_due(i * step % n, n, j, counts[i], total) + 1]++;
     for (uint32_t t = 0; t < total; t++)
         heads[t + 1] += heads[t];
     for (uint32_t i = 0; i < n; i++)
         for (uint32_t j = 0; j < counts[i]; j++)
-            slots[heads[wrr_due(i, n, j, counts[i], total)]++] = (uint16_t)i;
+            slots[heads[wrr_due(i * step % n, n, j, counts[i], total)]++] = (uint16_t)i;
 }
 
 static bool weights_are_equal(const uint32_t *weights, uint32_t n)

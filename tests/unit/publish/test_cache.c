@@ -268,6 +268,11 @@ static void test_idle_templates_are_evicted(void **state)
         assert_in_range(cache(0)->n, 200, 500);
         f.now_ms += CACHE_IDLE_MS;
     }
+    for (int i = 0; i < 3; i++, f.now_ms += CACHE_IDLE_MS) { /* Without new names, the periodic sweep frees them. */
+        query_services(0, 1);
+        answer_reader_sweep(answer_db_reader(f.answer_db, 0), f.now_ms + DNS_FIXTURE_LAG_MS);
+    }
+    assert_int_equal(cache(0)->n, 1);
     dns_fixture_fini(&f);
 }
 

@@ -134,12 +134,12 @@ static void test_equal_weights_rotate_over_all_windows(void **state)
             add(i, i * 7 % N, (struct test_instance){0});
         count_firsts(N * CYCLES, k < 2 ? 0 : 97);
         for (unsigned i = 0; i < N; i++)
-            assert_in_range(counts[i], CYCLES - (k % 2 == 0), CYCLES + (k % 2 == 0));
+            assert_int_equal(counts[i], CYCLES);
         dns_fixture_fini(&f);
     }
 }
 
-/* The heavy instances are registered together, so whole windows differ in weight, and they are also mixed in. */
+/* The heavy instances are registered together, so the list is uneven, and the others alternate. */
 static void test_weights_apply_across_windows(void **state)
 {
     enum { N = 2400, EACH = 50 };
@@ -157,6 +157,62 @@ static void test_weights_apply_across_windows(void **state)
     }
     for (unsigned w = 1; w < 10; w *= 3)
         assert_in_range(by_weight[w], n_by_weight[w] * w * EACH * 98 / 100, n_by_weight[w] * w * EACH * 102 / 100);
+    dns_fixture_fini(&f);
+}
+
+/* Returns how often the hosts below `n` came first in the latest count_firsts. */
+static unsigned count_below(unsigned n)
+{
+    unsigned sum = 0;
+    for (unsigned i = 0; i < n; i++)
+        sum += counts[i];
+    return sum;
+}
+
+/* Instances that registered together, such as canaries or the ports of a host, are spread over all windows. */
+static void test_each_window_is_a_sample_of_the_service(void **state)
+{
+    for (int k = 0; k < 3; k++) {
+        setup(ANSWER_BALANCED, k == 0 ? ORDER_RANDOM : ORDER_ROTATE);
+        for (unsigned i = 0; i < 5000; i++)
+            add(i, k == 0 ? i : k == 1 ? i / 50 : i % 100, (struct test_instance){0});
+        for (int round = 0; round < 12; round++) {
+            count_firsts(500, 0);
+            assert_in_range(count_below(k == 0 ? 500 : 10), 25, 80); /* A tenth of the instances. */
+        }
+        dns_fixture_fini(&f);
+    }
+}
+
+/* The weights of instances that are not served must affect neither the shares nor how often windows are built. */
+static void test_standby_weights_do_not_matter(void **state)
+{
+    setup(ANSWER_BALANCED, ORDER_ROTATE);
+    for (unsigned i = 0; i < 5500; i++)
+        add(i, i, (struct test_instance){.weight = i < 2500 ? 1 : i < 5000 ? 9 : 65535, .priority = i >= 5000});
+    count_firsts(50000, 0);
+    assert_in_range(count_below(2500), 4700, 5300);
+    assert_in_range(answer_db_reader(f.answer_db, 0)->counters.cache_misses, 50, 150);
+    dns_fixture_fini(&f);
+}
+
+/* Almost all instances have an IPv4 address only for the clients of one region, so most windows are empty for
+ * others. */
+static void test_window_without_addresses_is_extended(void **state)
+{
+    static const struct config_region us = {.name = "us"};
+    dns_fixture_init(&f, &(struct dns_fixture_options){.regions = {.regions = &us, .n = 1, .threshold = 70}});
+    add(0, 7, (struct test_instance){0});
+    for (unsigned i = 1; i < 9000; i++) {
+        char id[16];
+        snprintf(id, sizeof(id), "n%u", i);
+        dns_fixture_add(
+            &f, "web",
+            &(struct test_instance){.id = id, .address = "2001:db8::1", .region_addresses = {{"us", "10.1.0.1"}}});
+    }
+    dns_fixture_flush(&f);
+    for (int i = 0; i < 20000; i++)
+        assert_true(query("web.service.local", DNS_A, false) == 1 && found[0] == 7);
     dns_fixture_fini(&f);
 }
 
@@ -245,7 +301,7 @@ static void test_change_cost_is_independent_of_size_and_tags(void **state)
             char name[64];
             snprintf(name, sizeof(name), "t%u.web.service.local", k / 2);
             assert_true(query(name, k % 2 == 0 ? DNS_A : DNS_SRV, false) >= 8);
-            assert_in_range(reader->scratch.source.n_rrs, WINDOW_MIN, WINDOW_MIN + 32);
+            assert_in_range(reader->scratch.source.n_rrs, WINDOW_MIN, 2 * WINDOW_MIN);
         }
     }
     dns_fixture_fini(&f);
@@ -257,6 +313,9 @@ int main(void)
         cmocka_unit_test(test_list_matches_model),
         cmocka_unit_test(test_equal_weights_rotate_over_all_windows),
         cmocka_unit_test(test_weights_apply_across_windows),
+        cmocka_unit_test(test_each_window_is_a_sample_of_the_service),
+        cmocka_unit_test(test_standby_weights_do_not_matter),
+        cmocka_unit_test(test_window_without_addresses_is_extended),
         cmocka_unit_test(test_windows_serve_only_the_active_priority),
         cmocka_unit_test(test_complete_responses_are_not_cut_to_a_window),
         cmocka_unit_test(test_fixed_order_keeps_the_first_window),

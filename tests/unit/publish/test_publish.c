@@ -290,7 +290,7 @@ static void test_large_service_is_current_after_each_flush(void **state)
     dns_fixture_fini(&f);
 }
 
-/* A renewal publishes nothing, however late it is. The workers read the new deadline within 100 ms. */
+/* A renewal publishes nothing, however late it is. The workers read the new deadline within 200 ms. */
 static void test_late_renewal_publishes_nothing(void **state)
 {
     enum { N = 500 };
@@ -312,7 +312,7 @@ static void test_late_renewal_publishes_nothing(void **state)
     assert_int_equal(flush_visits(), 0);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 5);
     assert_int_equal(ttl("rare7.web.service.local", DNS_A), 5);
-    dns_fixture_advance(&f, 100);
+    dns_fixture_advance(&f, 200);
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
     dns_fixture_fini(&f);
 }

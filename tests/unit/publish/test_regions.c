@@ -562,6 +562,35 @@ static void test_own_region_and_reload(void **state)
     dns_fixture_fini(&f);
 }
 
+/* A reload renumbers the regions of many services in the background. Each stays consistent meanwhile. */
+static void test_renumbering_never_changes_the_region(void **state)
+{
+    enum { N = 4000 };
+    char name[64];
+    struct dns_fixture_options o = three_regions();
+    dns_fixture_init(&f, &o);
+    for (int i = 0; i < 2 * N; i++) {
+        snprintf(name, sizeof(name), "s%d", i / 2);
+        dns_fixture_add(&f, name, &(struct test_instance){.address = members[1 + i % 2][0]});
+    }
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    strcpy(configured[2].name, "zz"); /* EU was region 2, which is now US. */
+    assert_int_equal(dns_fixture_configure(&f, &o), 0);
+    assert_true(publish_is_catching_up(f.publisher));
+    for (int round = 0; round < 8; round++) {
+        for (int i = 0; i < N; i++) {
+            snprintf(name, sizeof(name), "s%d.service.local", i);
+            size_t len = dns_fixture_query(&f, &(struct test_query){.name = name, .type = DNS_A, .from = clients[1]});
+            assert_true(test_header_parse(f.packet).an == 1 && wire_get32(f.packet + len - 4) == 0x0a010001);
+        }
+        snprintf(name, sizeof(name), "s%d", round * 400);
+        dns_fixture_add(&f, name, &(struct test_instance){.address = "10.2.0.9"});
+        assert_int_equal(dns_fixture_flush(&f), 0);
+    }
+    assert_false(publish_is_catching_up(f.publisher));
+    dns_fixture_fini(&f);
+}
+
 /* ── EDNS Client Subnet ── */
 
 /* Returns the scope prefix length of the ECS option at the end of the response, or -1 if there is no such option. */
@@ -683,6 +712,7 @@ int main(void)
         cmocka_unit_test(test_pick_follows_regions),
         cmocka_unit_test(test_region_of_a_registration),
         cmocka_unit_test(test_own_region_and_reload),
+        cmocka_unit_test(test_renumbering_never_changes_the_region),
         cmocka_unit_test(test_client_subnet),
         cmocka_unit_test(test_malformed_subnet),
         cmocka_unit_test(test_build_survives_allocation_failure),

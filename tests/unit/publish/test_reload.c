@@ -275,9 +275,15 @@ static void test_policy_change_publishes_affected_names(void **state)
     other.ttl_s = 40;
     dns_fixture_policy(&f, &other, NULL, 0);
     uint64_t before = publish_visits(f.publisher);
-    /* The reload itself publishes the names, without a flush. */
     assert_int_equal(dns_fixture_configure(&f, &options), 0);
+    /* The reload itself publishes only some of the names, so that it does not hold up other requests. */
+    for (uint64_t done = before; publish_is_catching_up(f.publisher);) {
+        assert_true(publish_visits(f.publisher) - done <= N_SERVICES / 4 && publish_next_ms(f.publisher) == 0);
+        done = publish_visits(f.publisher);
+        assert_int_equal(dns_fixture_flush(&f), 0);
+    }
     assert_int_equal(publish_visits(f.publisher) - before, N_SERVICES);
+    assert_int_equal(ttl("s9999.service.local"), 40);
     assert_int_equal(ttl("s3.service.local"), 40);
     assert_int_equal(ttl("s99.service.local"), 40);
     struct service_section section = {.name = "s5", .policy = policy};

@@ -76,6 +76,7 @@ static void *read_all(void *arg)
         r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, true);
         r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, true);
         r->n_errors += !check_query(r, "1.0.1.10.in-addr.arpa", DNS_PTR, true);
+        r->n_errors += !check_query(r, "covered.service.local", DNS_A, true);
         r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, false);
         r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, false);
         answer_reader_offline(db_reader);
@@ -107,7 +108,9 @@ static void change(unsigned round, const struct dns_fixture_options *o)
     struct dns_fixture_options changed = *o;
     changed.negative_ttl_s = 1 + round / 200;
     changed.domains[1] = round / 1000 % 2 == 1 ? "corp.example" : NULL;
-    if (round % 100 == 99)
+    if (round / 20 % 2 == 0) /* This name exists throughout, as a static name or as a service. */
+        changed.zones[0] = "alias IN CNAME web\ncovered IN A 192.0.2.1\n";
+    if (round % 20 == 19)
         assert_int_equal(dns_fixture_configure(&f, &changed), 0);
     assert_int_equal(dns_fixture_flush(&f), 0);
 }
@@ -118,6 +121,7 @@ static void test_concurrent_responses_are_valid(void **state)
     dns_fixture_init(&f, &o);
     dns_fixture_add(&f, "web",
                     &(struct test_instance){.id = "stable", .address = "10.1.0.1,2001:db8::1:1", .tags = {"blue"}});
+    dns_fixture_add(&f, "covered", &(struct test_instance){.address = "10.2.0.1"});
     dns_fixture_flush(&f);
     struct reader readers[N_READERS] = {{.index = 0}, {.index = 1}};
     for (unsigned i = 0; i < N_READERS; i++)
