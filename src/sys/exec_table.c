@@ -77,7 +77,9 @@ static int lookup_user(struct program *p, const char *user, struct err *e)
     } else if (pw.pw_uid == geteuid()) {
         p->switches_user = false;
     } else if (geteuid() != 0) {
-        code = err_set(e, ERR_BADARG, "[script %s] user: only a server that runs as root can run scripts as \"%s\"",
+        code = err_set(e, ERR_BADARG,
+                       "[script %s] user: only root can switch to \"%s\"; under systemd, add the drop-in "
+                       "script-users.conf",
                        p->name, user);
     } else {
         p->switches_user = true;

@@ -389,7 +389,8 @@ static void script_runs_as_configured_user(void **state)
     int rc = prober_set_scripts(f->probes.prober, f->scripts, f->n, &e);
     if (geteuid() != 0) {
         snprintf(expected, sizeof(expected),
-                 "[script who] user: only a server that runs as root can run scripts as \"%s\"", user);
+                 "[script who] user: only root can switch to \"%s\"; under systemd, add the drop-in script-users.conf",
+                 user);
         assert_int_equal(rc, ERR_BADARG);
         assert_string_equal(e.text, expected);
         return;
