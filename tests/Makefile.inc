@@ -52,11 +52,12 @@ check-old-glibc: $(BUILT_SOURCES) config.h
 	$(srcdir)/tests/libc glibc "$(SYSROOT)"
 
 # Runs `make check` in an instrumented copy of the sources, and prints the report even if a test fails.
+# gcc's wrapper for execve would save the counters as a script's user, and its errors would become the script's output.
 EXTRA_DIST += tests/coverage
 .PHONY: coverage
 coverage: distdir
 	rm -rf build-coverage && mv $(distdir) build-coverage
-	cd build-coverage && ./configure -q CC=gcc CFLAGS='-O0 --coverage -fprofile-update=atomic'
+	cd build-coverage && ./configure -q CC=gcc CFLAGS='-O0 --coverage -fprofile-update=atomic -fno-builtin-execve'
 	GCOV_ERROR_FILE=/dev/null $(MAKE) -C build-coverage check tree_tests= model_tests=; \
 	status=$$?; $(srcdir)/tests/coverage build-coverage && exit $$status
 
