@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "answer/db/lookup.h"
+#include "answer/db/spillover.h"
 #include "base/hash.h"
 #include "dns/srv_weights.h"
 #include "dns/wire.h"
@@ -305,6 +306,23 @@ static void add_ede(struct template_source *s, const struct member_list *list, u
     s->ede_len = (uint8_t)(6 + len);
 }
 
+/* During spillover, the responses from all regions that serve the client get the same TTL. Otherwise caches would keep
+ * the one with the longest TTL for most of the time, and its region would receive more than its share. */
+static void limit_expiry_by_spillover(struct records *b)
+{
+    const struct member_plan *plan = b->list->plan;
+    if (b->sel->target == 0 || plan->regions != b->resp->snapshot->regions)
+        return;
+    const uint8_t *row = &plan->shares[(b->sel->client - 1U) * plan->regions->n];
+    for (uint8_t k = 0; k < plan->regions->n && row[b->sel->target - 1] != SPILLOVER_SLOTS; k++) {
+        struct member_cursor at = {.list = b->list};
+        const struct member_filter filter = {b->list->states, MEMBER_ANY_FAMILY, (uint8_t)(k + 1)};
+        member_slot slot;
+        for (unsigned n = 0; row[k] != 0 && n < 2 * WINDOW_MIN && (slot = member_next(&at, filter)) != 0; n++)
+            limit_expiry(b->source, atomic_load_explicit(&slot_member(slot)->expiry_ms, memory_order_relaxed));
+    }
+}
+
 /* A region without members, or without IPv4 addresses for an A query, is replaced by all regions. AAAA has no such
  * fallback, because dual-stack clients prefer IPv6 and would leave their region for it. */
 static void fill_members(struct records *b)
@@ -321,6 +339,7 @@ static void fill_members(struct records *b)
     struct template_set_source *set = has_type ? add_window(b) : NULL;
     if (has_type && b->type != DNS_SRV && (list->answer == ANSWER_BALANCED || list->answer == ANSWER_ONE))
         balance_addresses(b, set, region);
+    limit_expiry_by_spillover(b);
     s->has_records = s->n_rrs > 0 || active_priority(b, region, MEMBER_ANY_FAMILY) != NO_PRIORITY;
     uint32_t n_served = member_list_served(list);
     if (n_served == 0 || n_served > list->n_healthy)
