@@ -78,9 +78,7 @@ static const struct option options[] = {
              "unauthenticated connections first, then those of the token that has the most."},
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections without a token from one client address, counted separately for "
-             "new, reading and writing connections. Lower it if untrusted clients have read "
-             "access, because connections that leave large responses unread can block large responses to other clients "
-             "for a minute."},
+             "new, reading and writing connections. Lower it if untrusted clients have read access."},
     {"http", "body_max", &option_size, AT(body_max), .value = "512k", .min = KIB, .max = 64 * MIB,
      .help = "Maximum size of an HTTP request body, in bytes. Larger requests receive status 413."},
     {"http", "idle", &option_duration, AT(idle_ms), .value = "60s", .min = SECOND, .max = HOUR,

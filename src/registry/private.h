@@ -152,6 +152,7 @@ struct registry {
     struct map services, instances, ops, sessions, reserved;
     uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
     struct map static_defs, resolved; /* Initialized on first use. */
+    bool is_changing_static;          /* See registry_set_changing_static. */
     struct list order;                /* All services, in order of creation. */
     struct list closing;              /* Closed sessions whose leases have yet to be shortened. */
     struct list cursors;              /* All open cursors. */

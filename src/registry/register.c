@@ -394,7 +394,8 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     struct entry *e = op->entry;
     struct err x = {0};
     int rc = 0;
-    if (e->is_static && !e->is_static_dirty && spec_equal_except_lease(e->pub.desc, op->desc)) {
+    if (e->is_static && !e->is_static_dirty && !r->is_changing_static &&
+        spec_equal_except_lease(e->pub.desc, op->desc)) {
         renew_same(r, op, now_ms, out); /* The client need not know that a file also defines the instance. */
         return 0;
     }

@@ -454,6 +454,9 @@ int registry_add_static(struct registry *r, const char *service, struct instance
                         uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
 int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
                            struct effects *out) MUST_CHECK;
+/* While many definitions change in steps, any of them may be about to be removed. A REGISTER of a static instance then
+ * fails with ERR_UNAVAILABLE, because accepting it as a renewal could lose it. */
+void registry_set_changing_static(struct registry *r, bool is_changing);
 /* Returns the resolved addresses of the instance's host name, valid until the next step, or NULL if there are none. */
 const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i);
 /* Returns the file that defines a static instance, or NULL if a client registered the instance. */

@@ -65,10 +65,15 @@ bool static_reject_write(struct registry *r, const struct op *op, struct effects
     const struct static_def *p = find(r, op->entry);
     if (p == NULL)
         return false;
-    reply_error(r, out, op->request, ERR_BADARG,
-                "instance \"%s\" of service \"%s\" is defined by %.128s: change it there", p->desc->id,
-                op->entry->pub.service->name, p->file);
+    reply_error(r, out, op->request, r->is_changing_static ? ERR_UNAVAILABLE : ERR_BADARG,
+                "instance \"%s\" of service \"%s\" is defined by %.128s: %s", p->desc->id, op->entry->pub.service->name,
+                p->file, r->is_changing_static ? "the service files are being applied; try again" : "change it there");
     return true;
+}
+
+void registry_set_changing_static(struct registry *r, bool is_changing)
+{
+    r->is_changing_static = is_changing;
 }
 
 /* ── reconciliation ── */

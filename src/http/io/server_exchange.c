@@ -121,7 +121,7 @@ static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
             return 0;
         }
     }
-    if (x->body.failed)
+    if (x->body.failed || x->is_truncated)
         return MHD_CONTENT_READER_END_WITH_ERROR;
     if (x->body.len == 0)
         return MHD_CONTENT_READER_END_OF_STREAM;
@@ -148,6 +148,9 @@ static struct MHD_Response *make_response(struct exchange *x)
     if (out == NULL)
         return NULL;
     bool is_ok = r->type == NULL || MHD_add_response_header(out, "Content-Type", r->type) == MHD_YES;
+    /* libmicrohttpd would send a final chunk even in response to HEAD. With this flag, it closes the connection. */
+    if (is_ok && x->call.stream != NULL && strcmp(x->request.method_name, "HEAD") == 0)
+        is_ok = MHD_set_response_options(out, MHD_RF_HTTP_VERSION_1_0_ONLY, MHD_RO_END) == MHD_YES;
     for (size_t i = 0; is_ok && i < r->n_headers; i++)
         is_ok = MHD_add_response_header(out, r->headers[i].name, r->headers[i].value) == MHD_YES;
     if (!is_ok) {
@@ -399,6 +402,15 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
     return MHD_YES;
 }
 
+/* An incomplete list ends without the final chunk, so that the client sees an error (RFC 9112, 8). */
+static void interrupt(struct exchange *x)
+{
+    x->is_truncated |= x->call.stream != NULL && !x->call.stream->is_endless && !x->has_stream_ended;
+    x->has_stream_ended = true;
+    cancel_waits(x);
+    finish(x);
+}
+
 void exchange_reauthorize(struct exchange *x)
 {
     bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
@@ -411,18 +423,14 @@ void exchange_reauthorize(struct exchange *x)
         return;
     if (x->id != 0)
         return; /* a submitted event completes and reports its result; later steps check permissions again */
-    x->has_stream_ended = true;
-    cancel_waits(x);
-    finish(x);
+    interrupt(x);
 }
 
 void exchange_drop(struct exchange *x)
 {
-    cancel_waits(x);
     http_response_unref(x->is_done ? NULL : x->call.response);
     x->call.response = x->is_done ? x->call.response : NULL;
-    x->has_stream_ended = true;
-    finish(x);
+    interrupt(x);
 }
 
 void exchange_finish(struct exchange *x)

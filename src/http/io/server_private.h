@@ -67,6 +67,7 @@ struct exchange {
     bool is_streaming;  /* the stream's headers are queued, and counts.streams includes it */
     size_t body_bytes;  /* size of the request body, included in httpd->request_bytes */
     bool is_ambiguous, is_too_large, is_over_capacity, has_stream_ended;
+    bool is_truncated; /* a finite stream was ended early */
 };
 
 struct httpd {

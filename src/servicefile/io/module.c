@@ -279,10 +279,17 @@ static void end_scan(struct services *v)
     }
 }
 
+static bool apply_step(struct services *v)
+{
+    const struct static_sink sink = sink_of(v);
+    bool has_more = static_set_step(v->set, &sink);
+    registry_set_changing_static(v->env->registry, has_more);
+    return has_more;
+}
+
 /* Continues the scan until it ends or must wait. A scan that is not large never waits. */
 static void continue_scan(struct services *v)
 {
-    const struct static_sink sink = sink_of(v);
     while (v->stage != STAGE_IDLE && (!v->has_thread || v->is_thread_done)) {
         if (v->has_thread)
             pthread_join(v->thread, NULL);
@@ -291,7 +298,7 @@ static void continue_scan(struct services *v)
             end_scan(v);
         else if (v->stage == STAGE_PLAN)
             v->stage = STAGE_STEP;
-        else if (!static_set_step(v->set, &sink))
+        else if (!apply_step(v))
             enter_stage(v, STAGE_FINISH);
         else if (v->is_large)
             return;

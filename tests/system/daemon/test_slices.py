@@ -8,10 +8,12 @@ import os
 import signal
 import socket
 import subprocess
+import time
 
 import pytest
+import redis
 
-from http_client import ask, register
+from http_client import TOKENS, ask, register
 from listing import instance, pairs
 from memory import resident_kb
 from resp_client import RespClient, encode
@@ -22,17 +24,19 @@ WRITES_PER_ITERATION = 256 + 32  # WRITES_PER_TICK, and the rest of a slice
 WEB = "/v1/health/service/web"
 
 
-def fill(s, n):
+def fill(s, n, token=""):
     pipe = s.redis().pipeline(transaction=False)
+    if token:
+        pipe.execute_command("AUTH", token)
     for i in range(n):
         pipe.execute_command("REGISTER", "web", f"10.0.{i // 250}.{i % 250 + 1}", 80, "ID", f"i{i}", "PRIORITY", i % 3)
     pipe.execute()
 
 
-def get(s, target):
+def get(s, target, token=""):
     """Returns the response with its body unread."""
     connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
-    connection.request("GET", target, headers={"Connection": "close"})
+    connection.request("GET", target, headers={"Connection": "close", **({"X-Consul-Token": token} if token else {})})
     return connection.getresponse()
 
 
@@ -132,6 +136,51 @@ def test_list_survives_changes_and_an_upgrade(server):
     s.wait_ready()
     assert service_ids(start + response.read()) == [f"web:i{i}" for i in range(9999)]
     assert old.wait(TIMEOUT_S) == 0
+
+
+def test_head_of_a_long_list_has_no_body(server):
+    s = server(options={"server.log_level": "warn"})
+    fill(s, 500)
+    with socket.create_connection(s.http.rsplit(":", 1), TIMEOUT_S) as c:
+        c.sendall(f"HEAD {WEB} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
+        headers, body = b"".join(iter(lambda: c.recv(65536), b"")).split(b"\r\n\r\n", 1)
+    assert headers.startswith(b"HTTP/1.1 200") and body == b""
+
+
+def test_interrupted_list_does_not_look_complete(server, tmp_path):
+    (tmp_path / "tokens").write_text(TOKENS)
+    (tmp_path / "tokens").chmod(0o600)
+    s = server(config="", options={"access.tokens": tmp_path / "tokens", "server.log_level": "warn"})
+    fill(s, 10000, "operator-1234")
+    response = get(s, f"{WEB}?pretty", "deploy-12345")
+    assert response.status == 200
+    (tmp_path / "tokens").write_text(TOKENS.replace("deploy-12345", "deploy-67890"))
+    subprocess.run([os.environ["ROLLCALLD"], "--reload", str(s.pid)], check=True, timeout=TIMEOUT_S)
+    with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
+        response.read()
+
+
+def test_registration_during_the_removal_of_a_service_file_is_not_lost(server, tmp_path):
+    services = [{"name": "web", "id": f"i{i:05}", "address": "10.0.0.1", "port": i + 1} for i in range(10000)]
+    (tmp_path / "web.json").write_text(json.dumps({"services": services}))
+    s = server(options={"registry.services_dir": str(tmp_path), "server.log_level": "warn"})
+    client = s.redis()
+    (tmp_path / "web.json").unlink()
+
+    def is_registered():
+        if client.info()["instances"] == len(services):
+            return False
+        try:
+            return client.execute_command("REGISTER", "web", "10.0.0.1", 10000, "ID", "i09999")
+        except redis.ResponseError as e:
+            assert str(e).startswith("UNAVAILABLE")
+            return False
+
+    deadline = time.monotonic() + TIMEOUT_S
+    while not is_registered():  # A pause could miss the removal.
+        assert time.monotonic() < deadline
+    wait_until(lambda: client.info()["service_file_instances"] == 0)
+    assert client.info()["instances"] == 1
 
 
 def test_large_service_file_is_applied_in_steps_before_the_reload_returns(server, tmp_path):
