@@ -205,7 +205,8 @@ def test_server_recovers_from_suspension_under_load(server):
         time.sleep(9.2)  # stay suspended for longer than the leases
         s.signal(signal.SIGCONT)
         wait_until(lambda: writer.replies > replies + INSTANCES, what="updates resume")
-        assert None not in dns_sockets.ask("web", 1, TIMEOUT_S)
+        # The kernel drops queries until the workers have read the backlog that filled their sockets.
+        wait_until(lambda: None not in dns_sockets.ask("web", 1, 1), what="all workers answer")
         assert resident_kb(s.pid) - before < scaled_kb(s.pid, OTHER_KB)
         stopping.set()
         for thread in others:
