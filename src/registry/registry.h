@@ -492,8 +492,9 @@ struct service *registry_walk_service(struct registry_cursor *c); /* Returns the
 /* Returns the next instance of the current service, or NULL. */
 struct instance *registry_walk_instance(struct registry_cursor *c);
 void registry_walk_skip(struct registry_cursor *c); /* Skips the remaining instances of the current service. */
+/* Opens `to` at the position of `from`. The caller must close both cursors. */
+void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from);
 /* Closes the cursor. */
-void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from); /* End both cursors. */
 void registry_walk_end(struct registry_cursor *c);
 
 struct registry_counts {
