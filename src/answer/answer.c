@@ -164,6 +164,11 @@ static inline size_t response_finish(struct response *resp)
 
 /* ── query handling ── */
 
+static const struct snapshot *current_snapshot(const struct answer_reader *r)
+{
+    return atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
+}
+
 /* The server has no TSIG keys, so a signed query gets NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945
  * section 5.2.1). TSIG must be the last record, so OPT is written first. */
 static size_t answer_tsig(struct response *resp)
@@ -227,6 +232,35 @@ __attribute__((noinline, cold)) static size_t forward_local(struct response *res
     return mark_forwarded(resp, item);
 }
 
+/* Answers the query again from the current snapshot. The previous snapshot shares the nodes of registered names with
+ * it, so a service that a new static name covers has lost its records in both, and only the new one has that name. */
+__attribute__((noinline, cold)) static void answer_after_reload(struct response *resp)
+{
+    const struct snapshot *of_batch = resp->snapshot;
+    struct parsed_query *q = resp->q;
+    while (!resp->is_forwarded && resp->snapshot != current_snapshot(resp->reader)) {
+        size_t name_len = q->end - DNS_HEADER_LEN - 4U;
+        resp->snapshot = current_snapshot(resp->reader);
+        query_fold(q, resp->packet + DNS_HEADER_LEN, name_len, name_len);
+        const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
+        if (d == NULL)
+            break;
+        q->extras &= (uint8_t) ~(QUERY_WILDCARD | QUERY_NARROWED);
+        response_begin(resp, resp->item->cap);
+        resp->flags = DNS_AA;
+        answer_search(resp, d);
+    }
+    resp->snapshot = of_batch;
+}
+
+/* Completes the response for a local name. Returns its length, or 0 if the forwarder takes over. */
+static inline size_t finish_local(struct response *resp, struct answer_item *item)
+{
+    if (resp->snapshot != current_snapshot(resp->reader))
+        answer_after_reload(resp);
+    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
+}
+
 /* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
 __attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp, struct answer_item *item)
 {
@@ -260,7 +294,7 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
         resp->rcode = DNS_NXDOMAIN;
         response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
     }
-    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
+    return finish_local(resp, item);
 }
 
 static size_t answer_name(struct response *resp, struct selection *sel, struct answer_item *item)
@@ -269,7 +303,7 @@ static size_t answer_name(struct response *resp, struct selection *sel, struct a
     if (sel->tmpl == NULL)
         return answer_missing(resp, sel, item);
     answer_node(resp, sel);
-    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
+    return finish_local(resp, item);
 }
 
 /* Returns true for a well-formed, ordinary class IN query from a permitted client. */
@@ -538,7 +572,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     b.resp.reader = r;
     b.resp.rq = rq;
     b.view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
-    b.resp.snapshot = atomic_load_explicit(&r->db->snapshot, memory_order_acquire);
+    b.resp.snapshot = current_snapshot(r);
     b.resp.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
     b.ra = b.resp.snapshot != NULL && atomic_load_explicit(&b.resp.snapshot->is_ra_always, memory_order_relaxed)
                ? DNS_RA

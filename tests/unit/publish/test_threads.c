@@ -3,8 +3,9 @@
  * AddressSanitizer, the test also shows that no memory is freed while a reader uses it. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <poll.h>
 #include <pthread.h>
-#include <sched.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -35,6 +36,26 @@ struct reader {
     uint64_t n_reads, n_errors;
 };
 
+/* ── preemption ── */
+
+static _Atomic bool is_suspended;
+
+static void on_suspend(int signal)
+{
+    poll(NULL, 0, 1);
+    atomic_store(&is_suspended, false);
+}
+
+/* Stops the reader for a millisecond at whichever instruction it has reached, so that several changes happen between
+ * two steps of one lookup. The scheduler does that too rarely for a short test. */
+static void suspend(const struct reader *r)
+{
+    if (!atomic_exchange(&is_suspended, true))
+        pthread_kill(r->thread, SIGUSR1);
+}
+
+/* ── names that exist throughout must always resolve ── */
+
 /* Returns true if the records counted in the header end exactly at the end of the packet. */
 static bool is_well_formed(const uint8_t *packet, size_t len, size_t question_end)
 {
@@ -51,7 +72,7 @@ static bool is_well_formed(const uint8_t *packet, size_t len, size_t question_en
     return at == len;
 }
 
-static bool check_query(struct reader *r, const char *name, uint16_t type, bool must_resolve)
+static bool check_query(struct reader *r, const char *name, uint16_t type, unsigned min_answers)
 {
     uint8_t packet[DNS_UDP_MAX];
     size_t query_len =
@@ -60,8 +81,12 @@ static bool check_query(struct reader *r, const char *name, uint16_t type, bool 
     struct answer_item item = {.packet = packet, .len = query_len, .cap = sizeof(packet)};
     r->n_reads++;
     answer_batch(answer_db_reader(f.answer_db, r->index), &rq, &item, 1);
-    bool has_answer = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && wire_get16(packet + 6) > 0;
-    return is_well_formed(packet, item.len, query_len - DNS_OPT_LEN) && (has_answer || !must_resolve);
+    bool has_answers = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && wire_get16(packet + 6) >= min_answers;
+    bool is_valid = is_well_formed(packet, item.len, query_len - DNS_OPT_LEN) && (has_answers || min_answers == 0);
+    if (!is_valid)
+        fprintf(stderr, "%s type %u: rcode %u, %u answers, %zu bytes\n", name, type, packet[3] & DNS_RCODE_MASK,
+                wire_get16(packet + 6), item.len);
+    return is_valid;
 }
 
 static void *read_all(void *arg)
@@ -70,15 +95,15 @@ static void *read_all(void *arg)
     struct answer_reader *db_reader = answer_db_reader(f.answer_db, r->index);
     while (!atomic_load(&should_stop)) {
         answer_reader_online(db_reader); /* Like a worker, stay online for one batch of queries. */
-        r->n_errors += !check_query(r, "web.service.local", DNS_A, true);
-        r->n_errors += !check_query(r, "web.service.local", DNS_SRV, true);
-        r->n_errors += !check_query(r, "stable.web.service.local", DNS_A, true);
-        r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, true);
-        r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, true);
-        r->n_errors += !check_query(r, "1.0.1.10.in-addr.arpa", DNS_PTR, true);
-        r->n_errors += !check_query(r, "covered.service.local", DNS_A, true);
-        r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, false);
-        r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, false);
+        r->n_errors += !check_query(r, "web.service.local", DNS_A, 1);
+        r->n_errors += !check_query(r, "web.service.local", DNS_SRV, 1);
+        r->n_errors += !check_query(r, "stable.web.service.local", DNS_A, 1);
+        r->n_errors += !check_query(r, "_web._blue.service.local", DNS_SRV, 1);
+        r->n_errors += !check_query(r, "alias.service.local", DNS_AAAA, 2);
+        r->n_errors += !check_query(r, "1.0.1.10.in-addr.arpa", DNS_PTR, 1);
+        r->n_errors += !check_query(r, "covered.service.local", DNS_A, 1);
+        r->n_errors += !check_query(r, "n1.web.service.local", DNS_TXT, 0);
+        r->n_errors += !check_query(r, "nowhere.service.local", DNS_A, 0);
         answer_reader_offline(db_reader);
     }
     return NULL;
@@ -126,14 +151,52 @@ static void test_concurrent_responses_are_valid(void **state)
     struct reader readers[N_READERS] = {{.index = 0}, {.index = 1}};
     for (unsigned i = 0; i < N_READERS; i++)
         assert_int_equal(pthread_create(&readers[i].thread, NULL, read_all, &readers[i]), 0);
-    for (unsigned round = 0; round < N_ROUNDS; round++)
+    for (unsigned round = 0; round < N_ROUNDS; round++) {
+        suspend(&readers[0]);
         change(round, &o);
+    }
     atomic_store(&should_stop, true);
-    for (unsigned i = 0; i < N_READERS; i++) {
+    for (unsigned i = 0; i < N_READERS; i++)
         pthread_join(readers[i].thread, NULL);
+    for (unsigned i = 0; i < N_READERS; i++) {
         assert_true(readers[i].n_reads > 0);
         assert_int_equal(readers[i].n_errors, 0);
     }
+    dns_fixture_fini(&f);
+}
+
+static void *read_covered(void *arg)
+{
+    struct reader *r = arg;
+    struct answer_reader *db_reader = answer_db_reader(f.answer_db, r->index);
+    while (!atomic_load(&should_stop)) {
+        answer_reader_online(db_reader);
+        r->n_errors += !check_query(r, "covered.service.local", DNS_A, 1);
+        r->n_errors += !check_query(r, "alias.service.local", DNS_A, 2);
+        answer_reader_offline(db_reader);
+    }
+    return NULL;
+}
+
+/* The old and the new snapshot share the service's node, which loses its records once a static name covers it. */
+static void test_reload_moves_name_between_zone_and_service(void **state)
+{
+    const struct dns_fixture_options options[] = {{.zones = {"alias IN CNAME covered\n"}},
+                                                  {.zones = {"alias IN CNAME covered\ncovered IN A 192.0.2.1\n"}}};
+    dns_fixture_init(&f, &options[0]);
+    dns_fixture_add(&f, "covered", &(struct test_instance){.address = "10.2.0.1"});
+    dns_fixture_flush(&f);
+    atomic_store(&should_stop, false);
+    atomic_store(&is_suspended, false); /* The previous reader may have exited with its signal pending. */
+    struct reader r = {.index = 0};
+    assert_int_equal(pthread_create(&r.thread, NULL, read_covered, &r), 0);
+    for (unsigned round = 1; round < N_ROUNDS; round++) {
+        suspend(&r);
+        assert_int_equal(dns_fixture_configure(&f, &options[round % 2]), 0);
+    }
+    atomic_store(&should_stop, true);
+    pthread_join(r.thread, NULL);
+    assert_int_equal(r.n_errors, 0);
     dns_fixture_fini(&f);
 }
 
@@ -254,8 +317,10 @@ static void test_rcu_protects_newly_online_reader(void **state)
 
 int main(void)
 {
+    signal(SIGUSR1, on_suspend);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_concurrent_responses_are_valid),
+        cmocka_unit_test(test_reload_moves_name_between_zone_and_service),
         cmocka_unit_test(test_concurrent_ttl_matches_records),
         cmocka_unit_test(test_rcu_protects_newly_online_reader),
     };
