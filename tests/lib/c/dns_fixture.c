@@ -166,6 +166,12 @@ void dns_fixture_policy(struct dns_fixture *s, const struct service_policy *defa
     apply_and_commit(s);
 }
 
+void dns_fixture_reserve(struct dns_fixture *s, const char *const *names, size_t n)
+{
+    CHECK(registry_reserve(s->registry, names, n, s->now_ms, &s->effects) == 0);
+    apply_and_commit(s);
+}
+
 /* ── publisher ── */
 
 int dns_fixture_flush(struct dns_fixture *s)

@@ -87,6 +87,8 @@ int dns_fixture_flush(struct dns_fixture *s);
 /* Sets the default service policy and the per-service configuration sections. */
 void dns_fixture_policy(struct dns_fixture *s, const struct service_policy *defaults,
                         const struct service_section *sections, size_t n);
+/* Sets the names that services must not use; see registry_reserve. */
+void dns_fixture_reserve(struct dns_fixture *s, const char *const *names, size_t n);
 
 /* ── queries ── */
 

@@ -1,5 +1,6 @@
 unit_tests += \
 	tests/unit/publish/test_cache \
+	tests/unit/publish/test_interleaving \
 	tests/unit/publish/test_large \
 	tests/unit/publish/test_publish \
 	tests/unit/publish/test_regions \
@@ -10,6 +11,7 @@ unit_tests += \
 
 tests_unit_publish_test_cache_SOURCES = tests/unit/publish/test_cache.c $(heap) $(dns_fixture)
 tests_unit_publish_test_cache_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_interleaving_SOURCES = tests/unit/publish/test_interleaving.c tests/lib/c/suspend.h $(dns_fixture)
 tests_unit_publish_test_large_SOURCES = tests/unit/publish/test_large.c $(heap) $(dns_fixture)
 tests_unit_publish_test_large_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(dns_fixture)
@@ -21,4 +23,4 @@ tests_unit_publish_test_reload_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_reverse_SOURCES = tests/unit/publish/test_reverse.c $(heap) $(dns_fixture)
 tests_unit_publish_test_reverse_LDFLAGS = $(WRAP_HEAP)
 tests_unit_publish_test_spillover_SOURCES = tests/unit/publish/test_spillover.c $(dns_fixture)
-tests_unit_publish_test_threads_SOURCES = tests/unit/publish/test_threads.c $(dns_fixture)
+tests_unit_publish_test_threads_SOURCES = tests/unit/publish/test_threads.c tests/lib/c/suspend.h $(dns_fixture)

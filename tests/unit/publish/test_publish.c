@@ -182,13 +182,11 @@ static void test_reserved_name_hides_service(void **state)
     add("web", "a", "10.0.0.1", 0);
     dns_fixture_flush(&f);
     const char *const reserved[] = {"web"};
-    assert_int_equal(registry_reserve(f.registry, reserved, 1, f.now_ms, &f.effects), 0);
-    dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
+    dns_fixture_reserve(&f, reserved, 1);
     dns_fixture_flush(&f);
     assert_int_equal(rcode("web.service.local", DNS_A), DNS_NXDOMAIN);
     assert_int_equal(rcode("a.web.service.local", DNS_A), DNS_NXDOMAIN);
-    assert_int_equal(registry_reserve(f.registry, NULL, 0, f.now_ms, &f.effects), 0);
-    dns_fixture_event(&f, &(struct event){.type = EVENT_TIME});
+    dns_fixture_reserve(&f, NULL, 0);
     dns_fixture_flush(&f);
     assert_int_equal(answer_count("web.service.local", DNS_A), 1);
     dns_fixture_fini(&f);

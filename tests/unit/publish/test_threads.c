@@ -3,9 +3,7 @@
  * AddressSanitizer, the test also shows that no memory is freed while a reader uses it. */
 #include <setjmp.h>
 #include <stdarg.h>
-#include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +14,7 @@
 #include "base/rcu.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
+#include "tests/lib/c/suspend.h"
 
 /* Sanitizers detect latent errors, so they need fewer rounds. Other builds must run until a race corrupts a result. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
@@ -35,24 +34,6 @@ struct reader {
     unsigned index;
     uint64_t n_reads, n_errors;
 };
-
-/* ── preemption ── */
-
-static _Atomic bool is_suspended;
-
-static void on_suspend(int signal)
-{
-    poll(NULL, 0, 1);
-    atomic_store(&is_suspended, false);
-}
-
-/* Stops the reader for a millisecond at whichever instruction it has reached, so that several changes happen between
- * two steps of one lookup. The scheduler does that too rarely for a short test. */
-static void suspend(const struct reader *r)
-{
-    if (!atomic_exchange(&is_suspended, true))
-        pthread_kill(r->thread, SIGUSR1);
-}
 
 /* ── names that exist throughout must always resolve ── */
 
@@ -148,11 +129,12 @@ static void test_concurrent_responses_are_valid(void **state)
                     &(struct test_instance){.id = "stable", .address = "10.1.0.1,2001:db8::1:1", .tags = {"blue"}});
     dns_fixture_add(&f, "covered", &(struct test_instance){.address = "10.2.0.1"});
     dns_fixture_flush(&f);
+    suspend_init();
     struct reader readers[N_READERS] = {{.index = 0}, {.index = 1}};
     for (unsigned i = 0; i < N_READERS; i++)
         assert_int_equal(pthread_create(&readers[i].thread, NULL, read_all, &readers[i]), 0);
     for (unsigned round = 0; round < N_ROUNDS; round++) {
-        suspend(&readers[0]);
+        suspend(readers[0].thread);
         change(round, &o);
     }
     atomic_store(&should_stop, true);
@@ -187,11 +169,11 @@ static void test_reload_moves_name_between_zone_and_service(void **state)
     dns_fixture_add(&f, "covered", &(struct test_instance){.address = "10.2.0.1"});
     dns_fixture_flush(&f);
     atomic_store(&should_stop, false);
-    atomic_store(&is_suspended, false); /* The previous reader may have exited with its signal pending. */
+    suspend_init();
     struct reader r = {.index = 0};
     assert_int_equal(pthread_create(&r.thread, NULL, read_covered, &r), 0);
     for (unsigned round = 1; round < N_ROUNDS; round++) {
-        suspend(&r);
+        suspend(r.thread);
         assert_int_equal(dns_fixture_configure(&f, &options[round % 2]), 0);
     }
     atomic_store(&should_stop, true);
@@ -317,7 +299,6 @@ static void test_rcu_protects_newly_online_reader(void **state)
 
 int main(void)
 {
-    signal(SIGUSR1, on_suspend);
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_concurrent_responses_are_valid),
         cmocka_unit_test(test_reload_moves_name_between_zone_and_service),
