@@ -117,7 +117,7 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 {
     const struct instance *only = lookup->only;
     lookup->only = NULL;
-    return only != NULL ? only : pub_next(&lookup->at);
+    return only != NULL ? only : member_next_instance(&lookup->at);
 }
 
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)

@@ -27,15 +27,9 @@ struct candidates {
     uint16_t weight;
 };
 
-static const struct named_port *named_port(const struct instance *i, const char *port)
-{
-    const struct named_port *found = spec_port(i->desc, port, false);
-    return found != NULL ? found : spec_port(i->desc, port, true);
-}
-
 static bool matches_request(const struct candidates *c, const struct instance *i)
 {
-    return (c->only == NULL || c->only == i) && (c->port == NULL || named_port(i, c->port) != NULL);
+    return (c->only == NULL || c->only == i) && (c->port == NULL || spec_any_port(i->desc, c->port) != NULL);
 }
 
 static bool is_in_region(const struct candidates *c, const struct instance *i)
@@ -72,11 +66,11 @@ static struct member_cursor begin(const struct candidates *c)
     return (struct member_cursor){.list = pub_list(c->name)};
 }
 
-/* Iterates like pub_next, but yields only c->only if that is set. */
+/* Iterates like member_next_instance, but yields only c->only if that is set. */
 static const struct instance *next(const struct candidates *c, struct member_cursor *at)
 {
     if (c->only == NULL)
-        return pub_next(at);
+        return member_next_instance(at);
     return at->slot++ == 0 ? c->only : NULL;
 }
 
@@ -190,7 +184,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     if (c.only == NULL)
         collect_regional(p, &c, rq);
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
-    const struct named_port *named = c.port != NULL ? named_port(i, c.port) : NULL;
+    const struct named_port *named = c.port != NULL ? spec_any_port(i->desc, c.port) : NULL;
     *out = (struct publish_pick){.instance = i,
                                  .address = regions_address(p->regions, i->desc, region_of_client(p->regions, rq)),
                                  .port = named != NULL ? named->number : i->desc->port};

@@ -153,12 +153,6 @@ void pub_member_retire(struct retire_batch *batch, struct member *m);
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
 typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
 int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
-/* Returns the next instance at a cursor, or NULL at the end. Call pub_sync first. */
-static inline struct instance *pub_next(struct member_cursor *at)
-{
-    member_slot slot = at->list != NULL ? member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE}) : 0;
-    return slot != 0 ? slot_member(slot)->instance : NULL;
-}
 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
  * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */

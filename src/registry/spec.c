@@ -549,6 +549,12 @@ const struct named_port *spec_port(const struct instance_spec *d, const char *fo
     return NULL;
 }
 
+const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded)
+{
+    const struct named_port *tcp = spec_port(d, folded, false);
+    return tcp != NULL ? tcp : spec_port(d, folded, true);
+}
+
 const char *spec_meta(const struct instance_spec *d, const char *key)
 {
     for (uint16_t i = 0; i < d->n_meta; i++)

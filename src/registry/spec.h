@@ -160,6 +160,8 @@ const char *spec_meta(const struct instance_spec *d, const char *key);
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k);
 /* Returns the named port with this normalized name and protocol, which `d` owns, or NULL. */
 const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp);
+/* Like spec_port, for either protocol. TCP takes precedence. */
+const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */
 char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHECK_ID_SIZE]);
 /* Returns a CheckID, which points into `d` or `buffer`, or NULL if only its text identifies the check. */

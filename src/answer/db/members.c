@@ -6,7 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CHUNK_MAX 256
+#define CHUNK_MAX  256
+#define WALK_AHEAD 6 /* Prefetch distance in slots. */
 
 struct member_chunk {
     union {
@@ -74,6 +75,23 @@ member_slot member_next(struct member_cursor *at, struct member_filter f)
 {
     const struct member *m;
     return member_collect(at, f, &m, 1) == 1 ? at->list->chunks[at->chunk]->slots[at->slot - 1] : 0;
+}
+
+struct instance *member_next_instance(struct member_cursor *at)
+{
+    member_slot slot = at->list != NULL ? member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE}) : 0;
+    if (slot == 0)
+        return NULL;
+    const struct member_chunk *c = at->list->chunks[at->chunk];
+    if (at->slot + 2 * WALK_AHEAD < c->n)
+        __builtin_prefetch(slot_member(c->slots[at->slot + 2 * WALK_AHEAD]));
+    if (at->slot + WALK_AHEAD < c->n) {
+        const struct member *ahead = slot_member(c->slots[at->slot + WALK_AHEAD]);
+        __builtin_prefetch(&ahead->instance->desc);
+        __builtin_prefetch(&ahead->instance->revision); /* The state follows, but is a bit field. */
+        __builtin_prefetch(&ahead->spec->priority);
+    }
+    return slot_member(slot)->instance;
 }
 
 static member_slot slot_with_key(struct member_cursor at, uint64_t key)

@@ -42,14 +42,6 @@ static void write_meta(struct json *j, const struct meta *m)
     json_text_named(j, name, m->value);
 }
 
-static const struct named_port *named_port(const struct instance_spec *d, const char *name)
-{
-    for (uint16_t i = 0; i < d->n_ports; i++)
-        if (strcmp(d->more->ports[i].name, name) == 0)
-            return &d->more->ports[i];
-    return NULL;
-}
-
 static bool has_tag(const struct instance_spec *d, const char *tag)
 {
     for (uint16_t i = 0; i < d->n_tags; i++)
@@ -63,7 +55,7 @@ static void write_target(struct http_call *call, struct json *j, struct instance
 {
     const struct instance_spec *d = i->desc;
     const char *port_name = http_param(call, "port"), *tag = http_param(call, "tag");
-    const struct named_port *named = port_name != NULL ? named_port(d, port_name) : NULL;
+    const struct named_port *named = port_name != NULL ? spec_any_port(d, port_name) : NULL;
     char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + 10];
     uint16_t port = named != NULL ? named->number : d->port;
     if ((port_name != NULL && named == NULL) || (port == 0 && http_param(call, "portless") == NULL) ||
