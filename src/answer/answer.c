@@ -22,12 +22,10 @@
 #include "base/counter.h"
 #include "base/hash.h"
 #include "base/must.h"
-#include "dns/name.h"
 #include "dns/wire.h"
 
-#define KEEPALIVE_LEN  6  /* Size of the TCP keepalive option: code, length and timeout. */
-#define TSIG_FIXED     16 /* TSIG RDATA bytes after the algorithm name, with empty MAC and Other Data. */
-#define PREFETCH_AHEAD 4  /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
+#define KEEPALIVE_LEN  6 /* Size of the TCP keepalive option: code, length and timeout. */
+#define PREFETCH_AHEAD 4 /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
 
 static const uint8_t ede_prohibited[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_PROHIBITED};
 static const uint8_t ede_not_ready[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_READY};
@@ -173,24 +171,8 @@ static const struct snapshot *current_snapshot(const struct answer_reader *r)
  * section 5.2.1). TSIG must be the last record, so OPT is written first. */
 static size_t answer_tsig(struct response *resp)
 {
-    uint8_t record[2 * DNS_NAME_MAX + DNS_RR_FIXED + TSIG_FIXED];
-    const uint8_t *query = resp->packet + resp->q->tsig_at;
-    size_t name_len = dns_name_len(query, resp->q->tsig_len);
-    const uint8_t *rdata = query + name_len + DNS_RR_FIXED;
-    size_t algorithm_len = dns_name_len(rdata, resp->q->tsig_len - name_len - DNS_RR_FIXED);
-    struct wire_writer w = wire_writer(record, sizeof(record));
-    wire_write(&w, query, name_len);
-    wire_write_u16(&w, DNS_TSIG);
-    wire_write_u16(&w, DNS_ANY_CLASS);
-    wire_write_u32(&w, 0);
-    wire_write_u16(&w, (uint16_t)(algorithm_len + TSIG_FIXED));
-    wire_write(&w, rdata, algorithm_len + 8); /* Algorithm Name, Time Signed and Fudge fields */
-    wire_write_u16(&w, 0);                    /* MAC Size field */
-    wire_write(&w, resp->packet, 2);          /* Original ID field */
-    wire_write_u16(&w, DNS_BADKEY);
-    wire_write_u16(&w, 0); /* Other Len field */
-    must(!w.failed);
-    size_t len = (size_t)(w.at - record);
+    uint8_t record[QUERY_BADKEY_MAX];
+    size_t len = query_badkey_record(resp->q, resp->packet, record);
     resp->rcode = DNS_NOTAUTH;
     if (resp->q->has_opt)
         put_opt(resp);

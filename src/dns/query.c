@@ -326,3 +326,24 @@ size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap)
     wire_put16(options - 2, (uint16_t)(w.at - options));
     return (size_t)(w.at - packet);
 }
+
+size_t query_badkey_record(const struct parsed_query *q, const uint8_t *packet, uint8_t record[QUERY_BADKEY_MAX])
+{
+    const uint8_t *query = packet + q->tsig_at;
+    size_t name_len = dns_name_len(query, q->tsig_len);
+    const uint8_t *rdata = query + name_len + DNS_RR_FIXED;
+    size_t algorithm_len = dns_name_len(rdata, q->tsig_len - name_len - DNS_RR_FIXED);
+    struct wire_writer w = wire_writer(record, QUERY_BADKEY_MAX);
+    wire_write(&w, query, name_len);
+    wire_write_u16(&w, DNS_TSIG);
+    wire_write_u16(&w, DNS_ANY_CLASS);
+    wire_write_u32(&w, 0);
+    wire_write_u16(&w, (uint16_t)(algorithm_len + TSIG_FIXED));
+    wire_write(&w, rdata, algorithm_len + 8); /* Algorithm Name, Time Signed and Fudge fields */
+    wire_write_u16(&w, 0);                    /* MAC Size field */
+    wire_write(&w, packet, 2);                /* Original ID field */
+    wire_write_u16(&w, DNS_BADKEY);
+    wire_write_u16(&w, 0); /* Other Len field */
+    must(!w.failed);
+    return (size_t)(w.at - record);
+}

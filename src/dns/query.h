@@ -50,6 +50,9 @@ struct parsed_query {
     uint8_t subnet[SUBNET_MAX];
 };
 
+#define TSIG_FIXED       16 /* TSIG RDATA bytes after the algorithm name, with empty MAC and Other Data. */
+#define QUERY_BADKEY_MAX (2 * DNS_NAME_MAX + DNS_RR_FIXED + TSIG_FIXED)
+
 /* Returns the maximum size in bytes of a UDP response to this query. */
 static inline size_t query_udp_limit(const struct parsed_query *q)
 {
@@ -65,6 +68,8 @@ bool query_subnet_is_valid(const struct parsed_query *q);
 /* Rebuilds the query in `packet`, whose question section must be intact: resets the record counts and restores the OPT
  * record with the client cookie, subnet and NSID. Returns the length, at most ANSWER_DEFERRED_MAX. */
 size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap);
+/* Writes the unsigned TSIG record with error BADKEY that rejects the signed query in `packet`. Returns its length. */
+size_t query_badkey_record(const struct parsed_query *q, const uint8_t *packet, uint8_t record[QUERY_BADKEY_MAX]);
 /* Stores both normalized forms of a wire-format name in `q`; used to follow a CNAME chain. `cap` >= len is the number
  * of readable bytes at `name`. */
 void query_fold(struct parsed_query *q, const uint8_t *name, size_t len, size_t cap);
