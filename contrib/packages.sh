@@ -64,6 +64,18 @@ programs_need() {
     return 1
 }
 
+# Runs apt-get through $as_root with its output in $log, and waits up to ten minutes for apt's locks.
+# DPkg::Lock::Timeout would wait silently, and not for the locks on the package lists and on the downloads.
+run_apt() {
+    attempts=0
+    until $as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -qy --no-install-recommends "$@" >"$log" 2>&1; do
+        attempts=$((attempts + 1))
+        [ $attempts -le 120 ] && grep -q '^E: Could not get lock' "$log" || return 1
+        [ $attempts -gt 1 ] || sed -n 's/^E: Could not get lock/waiting for the lock/p' "$log"
+        sleep 5
+    done
+}
+
 # Installs missing packages, as root or through sudo. Each argument is a list of packages. Without apt it installs
 # nothing, and source_copy and configure list what is missing.
 packages_need() {
@@ -86,9 +98,8 @@ packages_need() {
     fi
     log=$(mktemp)
     # If the first attempt fails, the package lists may be missing or outdated. Update them and retry.
-    apt="$as_root env DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=600 --no-install-recommends"
     # shellcheck disable=SC2086 # $missing is a list.
-    if ! { $apt install $missing >"$log" 2>&1 || { $apt update && $apt install $missing; } >"$log" 2>&1; }; then
+    if ! { run_apt install $missing || { run_apt update && run_apt install $missing; }; }; then
         cat "$log" >&2
         rm -f "$log"
         return 1
