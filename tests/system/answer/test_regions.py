@@ -50,6 +50,7 @@ def test_clients_get_instances_of_their_region(daemon):
     assert ask(daemon, EU, name="us2.web.service.local") == {"192.168.0.2"}
 
 
+@pytest.mark.invariant
 def test_client_subnet_is_accepted_only_from_trusted_resolvers(daemon):
     text = daemon.dns.dig("-b", RESOLVER, "all.web.service.local", "A", "+subnet=10.2.3.0/24")
     assert "CLIENT-SUBNET: 10.2.3.0/24/16" in text and "198.51.100.2" in text and "10.1.0.1" not in text

@@ -123,6 +123,7 @@ def test_slow_readers_use_bounded_memory_and_block_no_other_client(server):
         response.close()
 
 
+@pytest.mark.invariant
 def test_list_survives_changes_and_an_upgrade(server):
     s = server(**addresses())
     fill(s, 10000)  # more than the socket buffers hold
@@ -160,6 +161,7 @@ def test_interrupted_list_does_not_look_complete(server, tmp_path):
         response.read()
 
 
+@pytest.mark.invariant
 def test_registration_during_the_removal_of_a_service_file_is_not_lost(server, tmp_path):
     services = [{"name": "web", "id": f"i{i:05}", "address": "10.0.0.1", "port": i + 1} for i in range(10000)]
     (tmp_path / "web.json").write_text(json.dumps({"services": services}))

@@ -264,6 +264,7 @@ def lab(host, server):
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
+@pytest.mark.invariant
 def test_delegated_server_is_trusted_only_for_its_zone(lab, tcp):
     forged = ["bank.example. A 192.0.2.66", "web.service.local. A 192.0.2.66", "local. DNAME forged."]
     parent = scripted({"www": ([*forged, "www.@ A 192.0.2.1"], ["example. NS forged."], forged),

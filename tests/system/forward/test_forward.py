@@ -225,6 +225,7 @@ def test_identical_queries_are_coalesced(server):
         assert len(u.queries) == 1 and counter(s, "coalesced") == 199
 
 
+@pytest.mark.invariant
 def test_spoofed_responses_are_ignored(server):
     """The upstream simulates an attacker, using wrong IDs, questions, source ports and source addresses."""
     def forge(query):

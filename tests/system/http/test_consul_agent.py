@@ -200,6 +200,7 @@ def test_protocol_reports_to_one_check(server):
         s.call("REPORT", "web", "a", "PASSING", "note", "CHECK", 4)
 
 
+@pytest.mark.invariant
 def test_identity_survives_restart_and_backup(server):
     s, other = server(options=SQLITE), server()
     register(s, "web", Tags=["", "a", "a"], Meta={f"{n:0128}": "v" * 512 for n in range(64)},
@@ -307,6 +308,7 @@ def test_long_removal_time(server):
         assert repr(spec) in repr(s.call("LIST", "web"))
 
 
+@pytest.mark.invariant
 def test_probe_can_read_the_api_but_not_write(server):
     s = server()
     register(s, "victim", Check=TTL)

@@ -38,6 +38,7 @@ def indexes(s):
 
 
 @pytest.mark.parametrize("dev", [True, False], ids=["memory", "sqlite"])
+@pytest.mark.invariant
 def test_indexes_are_short_and_increase_across_a_crash(server, dev):
     s = server(dev=dev)
     for port in range(1, 20):

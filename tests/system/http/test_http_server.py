@@ -88,6 +88,7 @@ def certificates(folder):
     os.chmod(folder / "one.key", 0o600)
 
 
+@pytest.mark.invariant
 def test_tls_with_a_client_certificate(server, tmp_path):
     certificates(tmp_path)
     s = server(options={"http.tls_listen": "127.0.0.1:0", "http.tls_cert": tmp_path / "one.pem",
@@ -162,6 +163,7 @@ def test_script_checks_are_rejected(server):
     assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
+@pytest.mark.invariant
 def test_cross_site_writes_are_rejected(server):
     s = server()
     register(s, "web")
@@ -194,6 +196,7 @@ def test_browser_writes_require_a_trusted_origin(server, tmp_path):
                headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
 
 
+@pytest.mark.invariant
 def test_untrusted_host_header_is_rejected(server, tmp_path):
     """After DNS rebinding, a browser treats this server as the origin of a page from evil.example."""
     s = server(options={"http.allowed_hosts": "example.com", "server.id": "node1.prod.example.net"})

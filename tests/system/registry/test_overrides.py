@@ -186,6 +186,7 @@ def test_the_number_is_bounded(server):
 
 
 @pytest.mark.extended
+@pytest.mark.invariant
 def test_a_token_cannot_use_all_overrides(server, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text("everybody - write=web\nother other-secret write=web\n")
