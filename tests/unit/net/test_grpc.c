@@ -57,8 +57,10 @@ static int open_client(struct fixture *f, const char *host, uint16_t port, uint3
 
 static void run_until(struct fixture *f, const bool *condition)
 {
-    while (!*condition)
+    while (!*condition && !f->is_closed)
         ev_run(f->loop, EVRUN_ONCE);
+    if (!*condition)
+        fail_msg("the connection was closed: %s", f->reason);
 }
 
 static int setup(void **state)
