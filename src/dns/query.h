@@ -66,7 +66,7 @@ void query_parse(struct parsed_query *q, const uint8_t *packet, size_t len, size
 /* Returns whether the client subnet option is valid according to RFC 7871 section 6. */
 bool query_subnet_is_valid(const struct parsed_query *q);
 /* Rebuilds the query in `packet`, whose question section must be intact: resets the record counts and restores the OPT
- * record with the client cookie, subnet and NSID. Returns the length, at most ANSWER_DEFERRED_MAX. */
+ * record with the client cookie, subnet and NSID. Returns its length. */
 size_t query_rebuild(const struct parsed_query *q, uint8_t *packet, size_t cap);
 /* Writes the unsigned TSIG record with error BADKEY that rejects the signed query in `packet`. Returns its length. */
 size_t query_badkey_record(const struct parsed_query *q, const uint8_t *packet, uint8_t record[QUERY_BADKEY_MAX]);
