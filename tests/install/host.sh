@@ -41,6 +41,5 @@ bootstrap() {
     fi
     mkdir "$1"
     tar -C "$1" --numeric-owner -xf "$ROOT_TAR"
-    grep -qsw localhost "$1/etc/hosts" || echo '127.0.0.1 localhost' >>"$1/etc/hosts" # debootstrap may omit it.
     echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/no-fsync"
 }
