@@ -13,7 +13,7 @@ import pytest
 from dns_client import split_address
 from memory import MEASURED, resident_kb, scaled_kb
 from resp_client import RespClient, encode
-from stopped_thread import StoppedThread, threads
+from stopped_thread import StoppedThread, is_sleeping, threads
 from waiting import TIMEOUT_S, stays, wait_until
 
 SOCKETS = 16        # the kernel hashes source ports to workers; this many reach all of them
@@ -110,11 +110,12 @@ def settled_value(number):
             return last
 
 
-def stop_between_polls(thread, client, dns_sockets):
+def stop_between_polls(thread, other_worker, client, dns_sockets):
     """Steps the worker through system calls until it is between two polls, where it blocks the RCU grace period."""
     for i in range(200):
         dns_sockets.send("web")
         thread.to_next_call(1)
+        wait_until(lambda: is_sleeping(other_worker))  # While it answers, it delays the grace period too.
         client.call(*update(INSTANCES + i))
         if dns_info(client)["retired_bytes"] > 0:
             return
@@ -134,8 +135,9 @@ def test_stalled_worker_blocks_writes_and_bounds_memory(server):
             assert isinstance(client.call(*update(i)), list)
         assert None not in dns_sockets.ask("web", 1, TIMEOUT_S)
         writer = Writer(s)
-        with StoppedThread(threads(s.pid, "worker")[0]) as thread:
-            stop_between_polls(thread, client, dns_sockets)
+        worker, other_worker = threads(s.pid, "worker")
+        with StoppedThread(worker) as thread:
+            stop_between_polls(thread, other_worker, client, dns_sockets)
             before = resident_kb(s.pid)
             writer.start()
             wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "publishing stalls")
