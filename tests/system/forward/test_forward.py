@@ -248,6 +248,7 @@ def test_spoofed_responses_are_ignored(server):
         assert counter(s, "unmatched_responses") > 50
 
 
+@pytest.mark.invariant
 def test_spoofing_flood_triggers_tcp(server):
     """Sends 100,000 forged responses from the upstream's address and port, trying all wrong IDs first."""
     def flood(query):

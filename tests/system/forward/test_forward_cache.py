@@ -7,6 +7,7 @@ import dns.edns
 import dns.message
 import dns.rcode
 import dns.rrset
+import pytest
 
 from dns_client import extended_error
 from upstream import ADDRESS, ONCE, Upstream, found, silent
@@ -74,6 +75,7 @@ def test_stale_response_is_served_on_upstream_timeout(server):
         assert s.dns.rcode("other.example.org") == "SERVFAIL"
 
 
+@pytest.mark.invariant
 def test_forged_responses_are_not_cached(server):
     def flood(query):
         if query.transport == "tcp":
