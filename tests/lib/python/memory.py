@@ -6,8 +6,10 @@
 
 import os
 
-# By default, AddressSanitizer quarantines 256 MB of freed memory, which would distort the measurement.
-MEASURED = {"ASAN_OPTIONS": ":".join(filter(None, [os.environ.get("ASAN_OPTIONS"), "quarantine_size_mb=1"]))}
+# AddressSanitizer's quarantine of freed memory (256 MB) and, in newer versions, its copies of stack frames (11 MB per
+# thread) would distort the measurement.
+MEASURED = {"ASAN_OPTIONS": ":".join(filter(None, [os.environ.get("ASAN_OPTIONS"), "quarantine_size_mb=1",
+                                                   "detect_stack_use_after_return=0"]))}
 
 
 def resident_kb(pid):

@@ -31,7 +31,7 @@ for _ in range(int(sys.argv[2])):
 JAVA = """public class Fetch {
     public static void main(String[] args) throws Exception {
         for (int i = 0; i < Integer.parseInt(args[1]); i++) {
-            System.out.print(new String(new java.net.URL(args[0]).openStream().readAllBytes()));
+            System.out.print(new String(java.net.URI.create(args[0]).toURL().openStream().readAllBytes()));
             Thread.sleep(10);
         }
     }

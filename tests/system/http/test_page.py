@@ -210,7 +210,6 @@ def test_canceled_token_prompt_stays_closed(server, chromium, tmp_path):
     tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
     s = server(options={"http.tokens": tokens})
-    s.call("AUTH", "3f0e7a6c-51f3-4a0e")
     b = chromium
     b.open("about:blank")
     b.open(f"http://{s.http}/")
