@@ -159,7 +159,7 @@ member_slot member_find(const struct member_list *list, uint64_t key);
 
 /* ── writing (control thread only) ── */
 
-/* Returns the instance of the next member, or NULL at the end. The list may be NULL, and must not have former members. */
+/* Returns the next member's instance, or NULL at the end. The list may be NULL, and must not have former members. */
 struct instance *member_next_instance(struct member_cursor *at);
 /* Returns a draft with the contents of `published`, which may be NULL. Returns NULL if out of memory. */
 struct member_list *member_list_draft(const struct member_list *published);
