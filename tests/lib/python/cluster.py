@@ -22,9 +22,14 @@ class Cluster:
         self.n = nodes
 
     def start(self):
+        """Starts etcd and the nodes. Waits until the nodes know each other, unless INFO may need credentials."""
         self.etcd.start()
         for i in range(self.n):
             self.add(f"n{i}")
+        if not any(word in option for option in self.options for word in ("password", "token", "tls")):
+            for node in self.nodes:
+                with node.redis() as client:
+                    wait_until(lambda: client.info("cluster")["nodes"] >= self.n, what=f"{node.node} knows all nodes")
         return self
 
     def add(self, name, start=True, **kw):
