@@ -22,15 +22,21 @@ class Cluster:
         self.n = nodes
 
     def start(self):
-        """Starts etcd and the nodes. Waits until the nodes know each other, unless INFO may need credentials."""
+        """Starts etcd and the nodes. Waits until the nodes know each other."""
         self.etcd.start()
         for i in range(self.n):
             self.add(f"n{i}")
-        if not any(word in option for option in self.options for word in ("password", "token", "tls")):
-            for node in self.nodes:
-                with node.redis() as client:
-                    wait_until(lambda: client.info("cluster")["nodes"] >= self.n, what=f"{node.node} knows all nodes")
+        for node in self.nodes:
+            with node.redis_unix(password=self._token()) as client:
+                wait_until(lambda: client.info("cluster")["nodes"] >= self.n, what=f"{node.node} knows all nodes")
         return self
+
+    def _token(self):
+        """Returns the first secret of the token file, if there is one. Every token may send INFO."""
+        if "access.tokens" not in self.options:
+            return None
+        with open(self.options["access.tokens"], encoding="ascii") as f:
+            return f.read().split()[1]
 
     def add(self, name, start=True, **kw):
         """Adds a node and, unless `start` is false, starts it. `kw` is passed to Server()."""

@@ -36,12 +36,6 @@ def threads(pid, name):
     return sorted(found)
 
 
-def is_sleeping(tid):
-    """Returns whether the thread is blocked in a system call."""
-    with open(f"/proc/{tid}/stat", encoding="utf-8") as f:
-        return f.read().rpartition(")")[2].split()[0] == "S"
-
-
 class StoppedThread:
     def __init__(self, tid):
         self.tid = tid

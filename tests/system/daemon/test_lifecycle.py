@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from processes import cpu_seconds
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 
@@ -238,15 +239,10 @@ def test_idle_server_uses_almost_no_cpu(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
 
-    def cpu():
-        with open(f"/proc/{s.pid}/stat", encoding="ascii") as f:
-            fields = f.read().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
     def is_idle():
         """the server uses less than 0.1 s of CPU time in 2 s"""
-        before = cpu()
+        before = cpu_seconds(s.pid)
         time.sleep(2)  # measurement period
-        return cpu() - before < 0.1
+        return cpu_seconds(s.pid) - before < 0.1
 
     sometimes(is_idle)

@@ -16,6 +16,7 @@ import redis
 from http_client import TOKENS, ask, register
 from listing import instance, pairs
 from memory import resident_kb
+from processes import is_stopped
 from resp_client import RespClient, encode
 from upgrade import addresses
 from waiting import TIMEOUT_S, wait_until
@@ -46,11 +47,6 @@ def service_ids(text):
 
 def iterations(s):
     return s.redis().info()["loop_iterations"]
-
-
-def is_stopped(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        return f.read().rsplit(")", 1)[1].split()[0] == "T"
 
 
 @pytest.mark.parametrize("interface", ["protocol", "http"])

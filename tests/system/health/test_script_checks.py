@@ -4,6 +4,7 @@ import os
 import signal
 
 from listing import check, instance, state
+from processes import is_alive
 from waiting import TIMEOUT_S, wait_until
 
 
@@ -43,14 +44,6 @@ def read(s, name):
 def children(pid):
     with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
         return f.read().split()
-
-
-def is_alive(pid):
-    try:
-        with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-            return f.read().rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False
 
 
 def test_exit_status_decides(server):

@@ -8,6 +8,7 @@ import pytest
 from event_stream import EventStream, brief
 from http_client import TOKENS, ask, count
 from memory import MEASURED, resident_kb, scaled_kb
+from processes import cpu_ticks
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 
@@ -134,9 +135,3 @@ def drain(reader):
     got = b""
     while b"event: live" not in got or not got.endswith(b"\n\n\r\n"):
         got += reader.recv(4096)
-
-
-def cpu_ticks(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return int(fields[11]) + int(fields[12])

@@ -7,16 +7,10 @@ import struct
 import dns.message
 
 from dns_client import split_address
+from processes import cpu_ticks
 from waiting import TIMEOUT_S, stays, wait_until
 
 SOCKETS, EACH = 5, 80  # the total fits Linux's default receive buffer of 208 KiB
-
-
-def cpu_ticks(pid):
-    """Returns the CPU time of all threads, in ticks of 10 ms."""
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return int(fields[11]) + int(fields[12])
 
 
 def burst(s, sockets, query):

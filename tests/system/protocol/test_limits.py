@@ -11,6 +11,7 @@ import threading
 import pytest
 
 from memory import MEASURED, resident_kb
+from processes import cpu_seconds
 from resp_client import Closed, Error, RespClient, encode
 from rollcall_server import LEASE_S
 from waiting import stays, wait_until
@@ -22,12 +23,6 @@ def connect(s, **kw):
 
 def descriptors(pid):
     return len(os.listdir(f"/proc/{pid}/fd"))
-
-
-def cpu_seconds(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def send_until_closed(client, data):
