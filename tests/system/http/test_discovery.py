@@ -52,6 +52,12 @@ def test_healthz_and_readyz_succeed(server):
 
 # ── Prometheus ──
 
+def test_prometheus_scrapes_the_tcp_port_of_a_name(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "PORT", "metrics", "8125/udp", "PORT", "metrics", 9100)
+    assert json.loads(ask(s, "GET", "/v1/prometheus?port=metrics")[2])[0]["targets"] == ["10.0.0.5:9100"]
+
+
 def test_targets_for_prometheus(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "TAG", "blue", "META", "rack-no", "7", "PORT",
