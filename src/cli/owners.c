@@ -133,7 +133,8 @@ static void query_nodes(const struct cli *cli, const char *service, const struct
     free(sorted);
 }
 
-void cluster_summary_fetch(struct cluster_summary *f, const struct client_options *server)
+/* Adds the server's INFO cluster to `f`, which stays empty if the request fails. */
+static void fetch_summary(struct cluster_summary *f, const struct client_options *server)
 {
     const char *const argv[] = {"INFO", "cluster"};
     struct client c;
@@ -150,7 +151,7 @@ bool owners_fetch(struct cli *cli, const char *service, struct reply *list)
 {
     struct cluster_summary f;
     cluster_summary_init(&f);
-    cluster_summary_fetch(&f, &cli->client);
+    fetch_summary(&f, &cli->client);
     query_nodes(cli, service, &f, list);
     bool is_cluster = f.nodes.n > 0;
     cluster_summary_fini(&f);

@@ -4,10 +4,6 @@
 #define CLI_OWNERS_H
 
 #include "cli/cli.h"
-#include "cli/cluster_status.h"
-
-/* Adds the server's INFO cluster to `f`, which stays empty if the request fails. */
-void cluster_summary_fetch(struct cluster_summary *f, const struct client_options *server);
 
 /* Completes `list`, the LIST reply for `service`. Replaces each remote instance with its owner's version, if that node
  * is reachable, and gives every instance an `owner` field. Returns false, without changes, for a standalone server. */

@@ -8,8 +8,8 @@
 
 #include "base/duration.h"
 #include "base/io/clock.h"
+#include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
-#include "cli/owners.h"
 #include "cli/screen.h"
 #include "cli/signals.h"
 
@@ -222,9 +222,14 @@ static int poll_sources(struct query_view *v, bool is_last)
 static int find_sources(struct query_view *v)
 {
     struct cluster_summary cluster;
+    struct reply info = {.type = REPLY_NULL};
+    int status = v->is_local ? CLI_OK : cli_request(v->cli, (const char *const[]){"INFO"}, 1, REPLY_TEXT, &info);
+    if (status != CLI_OK)
+        return status;
     cluster_summary_init(&cluster);
     if (!v->is_local)
-        cluster_summary_fetch(&cluster, &v->cli->client);
+        cluster_summary_parse(&cluster, info.text);
+    reply_fini(&info);
     v->sources = calloc(cluster.nodes.n + 1, sizeof(*v->sources));
     v->n_sources = v->sources != NULL;
     for (size_t i = 0; v->sources != NULL && i < cluster.nodes.n; i++) {

@@ -96,6 +96,19 @@ def test_rankings_cover_the_cluster(cluster):
             "clients": [{"client": "127.0.0.1", "count": 4}], "nxdomains": [{"name": WEB, "count": 3}]}
 
 
+def test_rankings_fail_without_the_list_of_nodes():
+    """Results from one node must not pass for those of the whole cluster."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+        command = [os.environ["ROLLCALL"], "-s", f"127.0.0.1:{listener.getsockname()[1]}", "queries", "--top"]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+            with listener.accept()[0] as connection:
+                assert b"INFO" in connection.recv(4096)
+                connection.sendall(b"-ERR out of memory\r\n")
+                errors = process.communicate(timeout=TIMEOUT_S)[1]
+    assert process.returncode == 1 and "out of memory" in errors
+
+
 @pytest.mark.invariant
 def test_scopes_limit_the_log(server, tmp_path):
     (tmp_path / "tokens").touch(0o600)
