@@ -15,6 +15,7 @@
 #include "daemon/upgrade/handover.h"
 #include "etcd/options.h"
 #include "forward/io/module.h"
+#include "sys/daemonize.h"
 #include "sys/sd_notify.h"
 
 /* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
@@ -297,7 +298,7 @@ int server_reload_request(pid_t pid, struct err *e)
     struct handover_message m;
     struct stat process;
     int fd = -1;
-    snprintf(name, sizeof(name), "/proc/%d", pid);
+    snprintf(name, sizeof(name), "/proc/%d", daemonize_server_pid(pid));
     bool has_reply = stat(name, &process) == 0 &&
                      handover_connect(socket_name(pid, name), process.st_uid, &fd, e) == 0 &&
                      handover_receive(fd, &m) == 0;

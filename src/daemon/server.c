@@ -218,16 +218,29 @@ int server_start_workers(struct server *s, struct err *e)
     return rc == 0 ? start_modules(s, MODULE_STAGE_DNS, e) : rc;
 }
 
+/* Log rotation scripts often send SIGUSR1, whose default action would terminate the server. */
+static void on_unused_signal(struct ev_loop *loop, struct ev_signal *w, int events)
+{
+    log_event(LOG_LEVEL_WARN, "signal_ignored", "signal", strsignal(w->signum), "remedy", "send SIGHUP to reload",
+              NULL);
+}
+
+static void watch_signal(struct server *s, struct ev_signal *w, int signo,
+                         void (*callback)(struct ev_loop *, struct ev_signal *, int))
+{
+    ev_signal_init(w, callback, signo);
+    w->data = s;
+    ev_signal_start(s->env.loop, w);
+}
+
 static void watch_signals(struct server *s)
 {
     signal(SIGPIPE, SIG_IGN);
-    ev_signal_init(&s->on_term, on_stop_signal, SIGTERM);
-    ev_signal_init(&s->on_int, on_stop_signal, SIGINT);
-    ev_signal_init(&s->on_hup, on_reload_signal, SIGHUP);
-    s->on_term.data = s->on_int.data = s->on_hup.data = s;
-    ev_signal_start(s->env.loop, &s->on_term);
-    ev_signal_start(s->env.loop, &s->on_int);
-    ev_signal_start(s->env.loop, &s->on_hup);
+    watch_signal(s, &s->on_term, SIGTERM, on_stop_signal);
+    watch_signal(s, &s->on_int, SIGINT, on_stop_signal);
+    watch_signal(s, &s->on_hup, SIGHUP, on_reload_signal);
+    watch_signal(s, &s->on_usr1, SIGUSR1, on_unused_signal);
+    watch_signal(s, &s->on_usr2, SIGUSR2, on_unused_signal);
 }
 
 static int make_loop(struct server *s)
@@ -397,6 +410,8 @@ static void ignore_signals(void)
     signal(SIGTERM, SIG_IGN);
     signal(SIGINT, SIG_IGN);
     signal(SIGHUP, SIG_IGN);
+    signal(SIGUSR1, SIG_IGN);
+    signal(SIGUSR2, SIG_IGN);
 }
 
 void server_stop(struct server *s)

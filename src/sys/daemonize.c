@@ -6,6 +6,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -66,4 +68,15 @@ int daemonize_under_init(struct err *e)
     }
     sigprocmask(SIG_SETMASK, &before, NULL);
     return child == 0 ? 0 : err_set(e, ERR_IO, "cannot fork the server from PID 1: %s", strerror(errno));
+}
+
+pid_t daemonize_server_pid(pid_t pid)
+{
+    FILE *children = pid == 1 ? fopen("/proc/1/task/1/children", "re") : NULL;
+    if (children == NULL)
+        return pid;
+    int child;
+    bool has_child = fscanf(children, "%d", &child) == 1;
+    fclose(children);
+    return has_child ? child : pid;
 }

@@ -2,6 +2,8 @@
 #ifndef SYS_DAEMONIZE_H
 #define SYS_DAEMONIZE_H
 
+#include <sys/types.h>
+
 #include "base/err.h"
 
 /* Forks and returns 0 in the child, which has no terminal, or returns ERR_IO. The parent exits with status 0 when the
@@ -11,5 +13,8 @@ void daemonize_ready(int fd);
 /* For PID 1, which inherits all orphans and ignores unhandled signals. Forks and returns 0 in the child, or returns
  * ERR_IO. The parent reaps orphans, forwards signals, and exits with the child's status. */
 int daemonize_under_init(struct err *e) MUST_CHECK;
+/* For PID 1, returns its oldest child, which is the server and may run as another user. Otherwise, or if the kernel
+ * does not list children, returns `pid`. */
+pid_t daemonize_server_pid(pid_t pid);
 
 #endif

@@ -81,22 +81,45 @@ def test_invalid_variables_are_rejected(name):
     assert done.returncode in (1, 2) and "ROLLCALLD_OPT_" in done.stderr
 
 
+@pytest.mark.parametrize("number", [signal.SIGUSR1, signal.SIGUSR2])
+def test_user_signals_do_not_stop_the_server(server, number):
+    s = server()
+    s.signal(number)
+    s.wait_log("event=signal_ignored")
+    assert s.call("PING")
+
+
 def children(pid):
     return subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, check=False).stdout.split()
 
 
-def test_pid_1_reaps_orphans_and_forwards_signals(server):
+def start_as_pid_1(server, **kw):
+    """Returns the server and the ID that its PID 1 has outside the namespace."""
     unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
         pytest.skip("PID namespaces are not permitted")
-    s = server(through=unshare)
-    init = int(children(s.pid)[0])
+    s = server(through=unshare, **kw)
+    return s, int(children(s.pid)[0])
+
+
+def test_pid_1_reaps_orphans_and_forwards_signals(server):
+    s, init = start_as_pid_1(server)
     try:
         before = children(init)
         subprocess.run(["nsenter", "-p", "-t", str(init), "setsid", "--fork", "true"], check=True)
         wait_until(lambda: children(init) == before)
         os.kill(init, signal.SIGHUP)
         s.wait_log("event=reloaded")
+    finally:
+        os.kill(init, signal.SIGTERM)
+    assert s.process.wait(TIMEOUT_S) == 0
+
+
+def test_pid_1_reloads_after_the_server_has_dropped_privileges(server):
+    s, init = start_as_pid_1(server, options={"server.user": "nobody", "registry.listen": "127.0.0.1:0"})
+    try:
+        subprocess.run(["nsenter", "-p", "-m", "-t", str(init), s.program, "--reload", "1"], check=True)
+        assert "event=reloaded" in s.log()
     finally:
         os.kill(init, signal.SIGTERM)
     assert s.process.wait(TIMEOUT_S) == 0
