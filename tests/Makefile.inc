@@ -14,6 +14,12 @@ else
 TESTS += tests/reduced_build
 endif
 
+# Automake and cmocka accept skipped tests.
+check-local: check-TESTS
+	@if [ -n "$$ROLLCALL_TESTS_REQUIRED" ] && grep -E '^(\[  SKIPPED \] |SKIP .*: 77\)$$)' $(TEST_LOGS) /dev/null; then \
+		echo "a skipped test is a failure, because ROLLCALL_TESTS_REQUIRED is set" >&2; exit 1; \
+	fi
+
 # Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
 EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/lint
 .PHONY: format lint
