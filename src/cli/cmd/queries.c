@@ -36,6 +36,7 @@ struct query_source {
     struct client client;
     json_t *last;      /* the latest reply, or NULL */
     uint64_t retry_ms; /* 0 unless the latest poll failed */
+    int status;        /* exit status of the latest poll */
 };
 
 struct query_view {
@@ -203,7 +204,7 @@ static int poll_sources(struct query_view *v, bool is_last)
         if (clock_mono_ms() < s->retry_ms)
             continue;
         long long left = LLONG_MAX;
-        while (left > 0 && status == CLI_OK && fetch(v, s, &e) == CLI_OK) {
+        while (left > 0 && status == CLI_OK && (s->status = fetch(v, s, &e)) == CLI_OK) {
             s->retry_ms = 0;
             status = print_queries(v, s);
             left -= (long long)json_array_size(json_object_get(s->last, "queries"));
@@ -262,7 +263,7 @@ static int follow(struct query_view *v)
     uint64_t end_ms = v->duration_ms > 0 ? clock_mono_ms() + v->duration_ms : UINT64_MAX;
     if (v->is_top) {
         (void)signals_block(); /* An interrupt ends the count early. */
-        cli_fail(CLI_OK, "counting queries for %s", duration_format_approx(v->duration_ms, duration));
+        cli_fail(CLI_OK, "counting queries for %s", duration_format(v->duration_ms, duration));
     }
     for (bool is_last = false; status == CLI_OK && v->n_printed < v->count && !is_last;) {
         uint64_t next_ms = clock_mono_ms() + (v->is_top ? TOP_POLL_MS : STREAM_POLL_MS);
@@ -305,6 +306,8 @@ int cli_cmd_queries(struct cli *cli, struct args *a)
         end_reader(&v, &v.sources[i]);
     if (status == CLI_OK && v.is_top)
         status = print_rankings(&v);
+    if (status == CLI_OK && v.sources[0].status != CLI_OK)
+        status = cli_fail(v.sources[0].status, "the output is incomplete");
     json_decref(v.replies);
     free(v.sources);
     return status;

@@ -96,6 +96,17 @@ def test_rankings_cover_the_cluster(cluster):
             "clients": [{"client": "127.0.0.1", "count": 4}], "nxdomains": [{"name": WEB, "count": 3}]}
 
 
+def test_rankings_are_printed_but_fail_if_the_server_is_lost(server):
+    s = server()
+    with queries([s], "--top", "--duration", "1h") as process:
+        assert "counting" in process.stderr.readline()
+        s.kill()
+        assert "retrying" in process.stderr.readline()
+        process.send_signal(signal.SIGINT)
+        assert "queries: 0" in process.communicate(timeout=TIMEOUT_S)[0]
+    assert process.returncode == 3
+
+
 def test_rankings_fail_without_the_list_of_nodes():
     """Results from one node must not pass for those of the whole cluster."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
