@@ -2,6 +2,7 @@
  * Exit status: 0 success, 1 failure, 2 usage error, 3 another process joined the cluster under this node's name. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,6 +68,9 @@ static int test_or_run(struct options *o)
     struct inputs *in;
     struct err e;
     bool is_test = o->action == OPTIONS_TEST, is_init = getpid() == 1;
+    signal(SIGCHLD, SIG_DFL); /* If the parent ignored it, the kernel would discard the exit status of each child. */
+    if (!is_test)
+        server_defer_signals(SIG_BLOCK);
     if (is_init && daemonize_under_init(&e) != 0)
         return report_failure(&e);
     if (!o->has_config_path && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)

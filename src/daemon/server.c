@@ -233,6 +233,16 @@ static void watch_signal(struct server *s, struct ev_signal *w, int signo,
     ev_signal_start(s->env.loop, w);
 }
 
+void server_defer_signals(int how)
+{
+    sigset_t set;
+    sigemptyset(&set);
+    sigaddset(&set, SIGHUP);
+    sigaddset(&set, SIGUSR1);
+    sigaddset(&set, SIGUSR2);
+    pthread_sigmask(how, &set, NULL);
+}
+
 static void watch_signals(struct server *s)
 {
     signal(SIGPIPE, SIG_IGN);
@@ -241,6 +251,7 @@ static void watch_signals(struct server *s)
     watch_signal(s, &s->on_hup, SIGHUP, on_reload_signal);
     watch_signal(s, &s->on_usr1, SIGUSR1, on_unused_signal);
     watch_signal(s, &s->on_usr2, SIGUSR2, on_unused_signal);
+    server_defer_signals(SIG_UNBLOCK);
 }
 
 static int make_loop(struct server *s)
@@ -375,7 +386,7 @@ void server_report_ready(const struct server *s, int fd)
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
               buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->env.n_workers), "store",
-              s->env.store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
+              s->env.store_vtable->name, "pid", LOG_NUM(s->main_pid), NULL);
     sd_notify_send("READY=1\nSTATUS=");
     if (fd >= 0)
         write_ready_fd(s, fd);

@@ -43,6 +43,9 @@ struct server {
 
 /* ── server.c ── */
 
+/* Applies SIG_BLOCK or SIG_UNBLOCK to the signals that must not terminate the server. server_start unblocks them once
+ * it can handle them. */
+void server_defer_signals(int how);
 /* Starts the server; with `replaces`, on the sockets and the registry of a running one. Takes ownership of `in`. The
  * caller must call server_stop even after a failure. */
 int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces,

@@ -66,6 +66,7 @@ int daemonize_under_init(struct err *e)
             if (pid == child)
                 _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
     }
+    signal(SIGTSTP, SIG_IGN); /* No shell could resume the server after Ctrl-Z. */
     sigprocmask(SIG_SETMASK, &before, NULL);
     return child == 0 ? 0 : err_set(e, ERR_IO, "cannot fork the server from PID 1: %s", strerror(errno));
 }

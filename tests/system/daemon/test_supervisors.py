@@ -89,25 +89,41 @@ def test_user_signals_do_not_stop_the_server(server, number):
     assert s.call("PING")
 
 
+@pytest.mark.parametrize("number, event", [(signal.SIGHUP, "reloaded"), (signal.SIGUSR1, "signal_ignored")])
+def test_signals_during_startup_are_deferred(server, number, event):
+    s = server(config="")
+    s.stop()
+    path = s.path("rollcalld.conf")
+    os.unlink(path)
+    os.mkfifo(path)
+    s.launch()
+    with open(path, "w", encoding="ascii"):  # The server now waits for the content of its configuration.
+        s.signal(number)
+        os.unlink(path)
+        s.write("rollcalld.conf", "")
+    s.wait_ready().wait_log(f"event={event}")
+
+
 def children(pid):
     return subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, check=False).stdout.split()
 
 
-def start_as_pid_1(server, **kw):
+def start_as_pid_1(server, *through, **kw):
     """Returns the server and the ID that its PID 1 has outside the namespace."""
     unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
         pytest.skip("PID namespaces are not permitted")
-    s = server(through=unshare, **kw)
+    s = server(through=[*unshare, *through], **kw)
     return s, int(children(s.pid)[0])
 
 
 def test_pid_1_reaps_orphans_and_forwards_signals(server):
-    s, init = start_as_pid_1(server)
+    s, init = start_as_pid_1(server, "env", "--ignore-signal=CHLD")
     try:
         before = children(init)
         subprocess.run(["nsenter", "-p", "-t", str(init), "setsid", "--fork", "true"], check=True)
         wait_until(lambda: children(init) == before)
+        os.kill(init, signal.SIGTSTP)  # No shell could resume the server.
         os.kill(init, signal.SIGHUP)
         s.wait_log("event=reloaded")
     finally:
@@ -119,7 +135,7 @@ def test_pid_1_reloads_after_the_server_has_dropped_privileges(server):
     s, init = start_as_pid_1(server, options={"server.user": "nobody", "registry.listen": "127.0.0.1:0"})
     try:
         subprocess.run(["nsenter", "-p", "-m", "-t", str(init), s.program, "--reload", "1"], check=True)
-        assert "event=reloaded" in s.log()
+        assert "event=reloaded" in s.log() and " pid=1\n" in s.log()
     finally:
         os.kill(init, signal.SIGTERM)
     assert s.process.wait(TIMEOUT_S) == 0
