@@ -12,13 +12,13 @@ RUN /src/contrib/package --no-check /debs
 
 FROM $BASE
 COPY --from=build /debs/rollcall-server_*.deb /debs/rollcall-client_*.deb /tmp/
-# The IDs are fixed, so that volumes and secrets keep working with a new image. Group 0 may write to the volume,
-# because runtimes assign that group to an arbitrary UID. There is no Unix socket, so nothing else has to be writable.
+# The IDs are fixed, so that volumes and secrets keep working with a new image. Group 0 may write too, because
+# runtimes assign it to an arbitrary UID. The configuration has no Unix socket, so that /run may be read-only.
 RUN groupadd --gid 5380 rollcall && useradd --uid 5380 --gid 5380 --shell /usr/sbin/nologin rollcall && \
     apt-get update && \
     apt-get install -qy --no-install-recommends ca-certificates curl systemd-standalone-sysusers /tmp/*.deb && \
     apt-get clean && rm -rf /tmp/*.deb /var/lib/apt/lists/* && \
-    install -d -o rollcall -g 0 -m 0770 /var/lib/rollcall && \
+    install -d -o rollcall -g 0 -m 0770 /var/lib/rollcall /run/rollcall && \
     printf '[dns]\nlisten = 0.0.0.0:5300\n[registry]\nlisten = 127.0.0.1:5380\n' >/etc/rollcall/rollcalld.conf
 USER 5380:5380
 VOLUME /var/lib/rollcall
