@@ -125,8 +125,8 @@ struct etcd_watch {
 struct etcd_watch_handler {
     void *arg;
     void (*events)(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
-    /* Called when the watch ends, unless it was cancelled. `code` is ERR_NOTFOUND if the start revision is compacted,
-     * or ERR_UNAVAILABLE if the member disconnected, lost its leader or timed out. */
+    /* Called when the watch ends, unless it was cancelled. `code` is ERR_NOTFOUND if a compaction may have removed
+     * undelivered events, or ERR_UNAVAILABLE if the member disconnected, lost its leader or timed out. */
     void (*ended)(void *arg, int code, const char *reason);
 };
 

@@ -619,14 +619,14 @@ static void compacted_revision_is_not_found(void **state)
     int64_t first = put("a", "1");
     put("a", "2");
     int64_t third = put("a", "3");
-    struct watch_log *s = watch("", third);
+    struct watch_log *s = watch("", third + 1);
     suite.etcd->vtable->compact(suite.etcd, third, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, 0);
     assert_int_equal(range(a, "", (struct etcd_range){.revision = first})->code, ERR_NOTFOUND);
     assert_int_equal(range(a, "", (struct etcd_range){.revision = third})->code, 0);
     await_end(watch("", first), ERR_NOTFOUND);
     put("a", "4");
-    await_events(s, 2); /* This watch needs no compacted revision, so it continues. */
+    await_events(s, 1); /* This watch needs no compacted revision, so it continues. */
     suite.etcd->vtable->compact(suite.etcd, first, CALL_MS, on_done, begin(a));
     assert_int_equal(await(a)->code, ERR_NOTFOUND);
     unwatch(s);

@@ -1,9 +1,11 @@
 /* Implements the calls of etcd/etcd.h. Each encodes a request and has an etcd_method, which defines its retry policy
  * and completion handler.
  *
- * Each watch uses its own gRPC stream. Two behaviours of etcd need handling:
+ * Each watch uses its own gRPC stream. Three behaviours of etcd need handling:
  * - If the start revision is compacted, etcd reports this in a message but leaves the stream open forever.
- * - etcd 3.4 may repeat events after a member has caught up from a snapshot. Repeated events are dropped. */
+ * - etcd 3.4 may repeat events after a member has caught up from a snapshot. Repeated events are dropped.
+ * - If the start revision is exactly the compacted one, some versions, including 3.4.23, omit its deletes without an
+ *   error. A watch therefore requests one earlier revision, so that etcd reports the compaction. */
 #include "etcd/io/client_private.h"
 
 #include <stdio.h>
@@ -184,6 +186,7 @@ static void finish_watch(const struct etcd_caller *k, int code, const char *reas
     struct etcd_watcher *w = k->arg;
     struct etcd_watch_handler handler = w->handler;
     free(w);
+    k->client->was_watch_too_large = code == ERR_NOMEM;
     handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? reason : "etcd canceled the watch");
 }
 
@@ -242,11 +245,15 @@ static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *
                                               .on_message = on_watch_message};
     struct etcd_watcher *w = malloc(sizeof(*w));
     struct etcd_caller k = {.client = client_of(e), .method = &method, .arg = w};
+    struct etcd_watch request = *watch;
     struct etcd_bytes message;
     if (w == NULL)
         return NULL;
     *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
-    if (etcd_encode_watch(&k.client->out, watch, &message) == 0)
+    /* The earlier revision may be the one that exceeded the buffer, in which case every watch would fail again. */
+    request.from -= request.from > 1 && !k.client->was_watch_too_large;
+    k.client->was_watch_too_large = false;
+    if (etcd_encode_watch(&k.client->out, &request, &message) == 0)
         w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_TIMEOUT_MS});
     if (w->rpc == NULL) {
         free(w);

@@ -68,6 +68,7 @@ struct etcd_client {
         int code;
     } rejected[ETCD_REJECTED_MAX];
     size_t n_rejected;
+    bool was_watch_too_large; /* The latest watch ended because a response exceeded the buffer. */
 
     char *user, *password;
     char *token;           /* Authentication token; NULL before login, and "" if etcd requires none. */

@@ -230,6 +230,24 @@ def test_ls_does_not_wait_for_a_stalled_owner(cluster):
     assert re.search(r"^10-0-0-1-80 +10\.0\.0\.1:80 +passing +1 +\? +n0$", shown, re.M), shown
 
 
+@pytest.mark.invariant
+def test_delete_at_the_compacted_revision_is_not_lost(cluster):
+    """Debian 12's etcd omits the deletes of the compacted revision from a watch that resumes there."""
+    c = cluster(nodes=1, options={"etcd.session": "5m"})
+    node = c[0]
+    node.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+    node.signal(signal.SIGSTOP)
+    try:
+        c.etcd.members[0].kill()  # ends the watch
+        c.etcd.start()
+        c.etcd.ctl("del", "/rollcall/instances/web/a")
+        c.etcd.ctl("compact", "--physical", str(c.etcd.revision()))
+    finally:
+        node.signal(signal.SIGCONT)
+    wait_until(lambda: node.cli("register", "db", "10.0.0.2", 80, "--ttl", 0, check=False).returncode == 0)
+    assert node.ask(node.name("web"), "A") == []
+
+
 def members(node):
     status = json.loads(node.cli("--json", "status", "cluster").stdout)["cluster"]
     return status if status["members"] else None

@@ -59,8 +59,8 @@ def test_go_client_registrations_are_imported(server, registrar):
         one, _ = registrar(etcd.endpoints, "register", "user_service/a", "10.0.0.1:8080", "2")
         two, _ = registrar(etcd.endpoints, "register", "user_service/b", "10.0.0.2:8081", "2")
         wait_until(lambda: len(seen()) == 2, what="both instances are registered")
-        wait_until(lambda: {r.port for r in s.query("user_service.service.local", "SRV").answer[0]} == {8080, 8081},
-                   what="both instances resolve")
+        wait_until(lambda: {r.port for rrset in s.query("user_service.service.local", "SRV").answer for r in rrset}
+                   == {8080, 8081}, what="both instances resolve")
         one.kill()
         wait_until(lambda: s.ask("all.user_service.service.local", "A") == ["10.0.0.2"],
                    what="the killed client's lease expires")
