@@ -12,6 +12,7 @@ import time
 
 # The library comes last in the path because both directories have a cluster.py.
 sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../lib/python"))
+import processes  # noqa: E402
 import tools  # noqa: E402
 
 SERVER_CORE, LOAD_CORE = 0, 1
@@ -87,17 +88,12 @@ def busiest_thread(pid):
 def thread_seconds(pid, name):
     """CPU time of the threads of that name."""
     times = cpu_by_thread(pid)
-    total = 0.0
-    for tid, seconds in times.items():
-        with open(f"/proc/{pid}/task/{tid}/comm", encoding="utf-8") as f:
-            total += seconds if f.read().strip() == name else 0.0
-    return total
+    return sum(times.get(tid, 0.0) for tid in processes.threads(pid, name))
 
 
 def spread(pid):
     """Allows all threads of the process to run on both benchmark cores."""
-    for tid in os.listdir(f"/proc/{pid}/task"):
-        os.sched_setaffinity(int(tid), {SERVER_CORE, LOAD_CORE})
+    processes.map_threads(pid, lambda tid: os.sched_setaffinity(tid, {SERVER_CORE, LOAD_CORE}))
 
 
 def process_seconds(pid):

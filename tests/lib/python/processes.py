@@ -1,6 +1,24 @@
-"""Reads the state and the CPU time of a process or thread from /proc; see proc(5)."""
+"""Reads the threads, the state and the CPU time of a process from /proc; see proc(5)."""
 
+import contextlib
 import os
+
+
+def map_threads(pid, function):
+    """Returns {thread ID: function(thread ID)}. Omits threads that exit meanwhile, such as those that load files."""
+    results = {}
+    for tid in map(int, os.listdir(f"/proc/{pid}/task")):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            results[tid] = function(tid)
+    return results
+
+
+def threads(pid, name):
+    """Returns the IDs of the threads of process `pid` that are called `name`."""
+    def read_name(tid):
+        with open(f"/proc/{pid}/task/{tid}/comm", encoding="utf-8") as f:
+            return f.read().strip()
+    return sorted(tid for tid, found in map_threads(pid, read_name).items() if found == name)
 
 
 def _stat(pid):

@@ -26,16 +26,6 @@ def _ptrace(request, tid):
         raise OSError(number, f"ptrace({request:#x}): {os.strerror(number)}")
 
 
-def threads(pid, name):
-    """Returns the IDs of the threads of process `pid` that are called `name`."""
-    found = []
-    for tid in os.listdir(f"/proc/{pid}/task"):
-        with open(f"/proc/{pid}/task/{tid}/comm", encoding="utf-8") as f:
-            if f.read().strip() == name:
-                found.append(int(tid))
-    return sorted(found)
-
-
 class StoppedThread:
     def __init__(self, tid):
         self.tid = tid

@@ -12,9 +12,9 @@ import pytest
 
 from dns_client import split_address
 from memory import MEASURED, resident_kb, scaled_kb
-from processes import is_sleeping
+from processes import is_sleeping, threads
 from resp_client import RespClient, encode
-from stopped_thread import StoppedThread, threads
+from stopped_thread import StoppedThread
 from waiting import TIMEOUT_S, stays, wait_until
 
 SOCKETS = 16        # the kernel hashes source ports to workers; this many reach all of them

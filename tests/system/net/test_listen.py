@@ -10,6 +10,7 @@ import tempfile
 import pytest
 
 from dns_client import DnsClient, split_address
+from processes import map_threads
 from waiting import TIMEOUT_S, wait_until
 
 
@@ -59,7 +60,7 @@ def test_responses_set_the_dont_fragment_bit(server):
 
 def threads(pid):
     """Returns the CPU affinity of each thread, by thread ID."""
-    return {int(task): os.sched_getaffinity(int(task)) for task in os.listdir(f"/proc/{pid}/task")}
+    return map_threads(pid, os.sched_getaffinity)
 
 
 def worker_cpus(info):
