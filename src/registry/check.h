@@ -10,6 +10,13 @@
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
 
+/* What a failed probe says about its target. */
+enum failure_kind {
+    FAILURE_ERROR,   /* The target is running, but its response is wrong, such as an HTTP error status. */
+    FAILURE_REFUSED, /* Nothing listens on the port. Neither overload nor packet loss causes this. */
+    FAILURE_TIMEOUT, /* The target is silent or unreachable. */
+};
+
 struct check_state {
     enum check_status status : 8; /* CHECK_NONE until the first result */
     bool is_external;             /* The registration states the status (META_RESULT), which never expires. */

@@ -128,6 +128,20 @@ bool instance_is_movable(struct instance *i, uint64_t now_ms)
     return entry_of(i)->binding == NULL && i->checks->movable_ms <= now_ms; /* A takeover would end a SESSION. */
 }
 
+bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
+{
+    const struct entry *e = CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub);
+    const struct service *s = i->service;
+    bool is_leaving = e->pending != NULL && e->pending->is_leaving;
+    if (!instance_is_healthy(i) || is_leaving)
+        return true;
+    int64_t n_remaining = (int64_t)s->n_served - s->n_leaving - 1;
+    if (kind != FAILURE_REFUSED)
+        return 2 * n_remaining >= (int64_t)s->n_served + s->n_failed;
+    bool has_other_cluster = s->policy.failover[0] != 0;
+    return n_remaining > 0 || has_other_cluster; /* n_served includes all priorities and regions. */
+}
+
 /* ── deadlines ── */
 
 uint64_t checks_due_ms(const struct entry *e)

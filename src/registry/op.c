@@ -117,11 +117,21 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
         to->checks = i->checks;
 }
 
+static bool takes_out_of_dns(const struct op *op, enum store_op_kind kind)
+{
+    if (!instance_is_healthy(&op->entry->pub))
+        return false;
+    return kind == STORE_DELETE || !instance_state_is_served(op->state);
+}
+
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
 {
     struct entry *e = op->entry;
     must(e->pending == NULL);
     e->pending = op;
+    op->is_leaving = takes_out_of_dns(op, kind);
+    if (op->is_leaving)
+        e->pub.service->n_leaving++;
     const struct instance_spec *d = op->desc != NULL ? op->desc : e->pub.desc;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     to->service = e->pub.service->name;
@@ -185,6 +195,9 @@ void op_untrack(struct registry *r, struct op *op)
     map_remove(&r->ops, &op->node);
     if (op->entry != NULL)
         op->entry->pending = NULL;
+    if (op->is_leaving)
+        op->entry->pub.service->n_leaving--;
+    op->is_leaving = false;
 }
 
 static void op_end(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)

@@ -53,6 +53,7 @@ struct op {
     uint64_t request;
     enum instance_state state; /* The state to write, together with is_draining. */
     bool is_draining;
+    bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
     struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */

@@ -181,6 +181,7 @@ struct service {
     uint32_t n_registered, n_served;
     uint32_t by_state[STATE_LOST + 1]; /* Number of registered instances in each state. */
     uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
+    uint32_t n_leaving;                /* Healthy instances whose pending write will take them out of DNS. */
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
@@ -206,6 +207,10 @@ static inline uint32_t service_served_count(const struct service *s)
 {
     return s->n_served + (s->is_protected ? s->n_failed : 0);
 }
+/* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may, unless
+ * nothing else could serve the name. Other failures may only if half of the service remains, because overload or a
+ * network fault can cause them at every instance. */
+bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
 {
