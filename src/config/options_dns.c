@@ -98,14 +98,14 @@ static const struct option dns_options[] = {
     {"dns", "ns_address", &option_addresses, .value = "", .sample = "192.0.2.53, 2001:db8::53",
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
              "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},
-    {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "5s", .min = SECOND, .max = DAY,
-     .help = "TTL of the DNS records of services. "
+    {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "1s", .min = SECOND, .max = DAY,
+     .help = "TTL of the DNS records of services. A cache can return a failed instance for this long. "
              "The server lowers the TTL in a response if an instance's lease could expire sooner."},
     {"dns", "ttl_min", &option_seconds, AT(dns.ttl_min_s), .value = "1s", .min = SECOND, .max = HOUR,
      .help = "Minimum TTL of the DNS records of services. It applies even if an instance's lease is about to expire."},
-    {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "5s", .max = DAY,
+    {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "1s", .max = DAY,
      .help = "Time for which clients may cache NXDOMAIN and NODATA responses. "
-             "It is capped at the TTL of the zone's SOA record."},
+             "If a zone file has an SOA record, its TTL and its minimum field also limit this time."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
      .help = "Maximum number of addresses in a response when answer is balanced or subset."},
     {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "balanced", .words = answer_words,

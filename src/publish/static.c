@@ -98,11 +98,12 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     wire_write(&w, rname.wire, rname.len);
     write_soa_numbers(&w, b->o);
     size_t len = (size_t)(w.at - rdata);
-    struct template_set_source *set = template_source_set(&b->p->source, DNS_SOA, b->o->ttl_s);
+    /* The TTL of the SOA record limits negative caching (RFC 2308 section 5), so it must not follow [dns] ttl. */
+    struct template_set_source *set = template_source_set(&b->p->source, DNS_SOA, b->o->negative_ttl_s);
     if (set == NULL)
         return;
     add_rr(b, rdata, len);
-    snapshot_soa_set(b->domain, rdata, len, smallest(b->o->ttl_s, b->o->negative_ttl_s));
+    snapshot_soa_set(b->domain, rdata, len, b->o->negative_ttl_s);
 }
 
 static void use_zone_soa(struct builder *b, const struct zone_rrset *soa)

@@ -9,11 +9,18 @@
  * one for requests that are still in flight. */
 enum { DRAIN_MARGIN_S = 2 };
 
+/* A short TTL does not reach every client in time: caches in a chain each add a second, and proxies poll. */
+enum { DRAIN_MIN_S = 5 };
+
 /* Allows for a longer TTL from before a reload. */
 uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 {
-    uint64_t old_s = s->old_ttl_until_ms > now_ms ? (s->old_ttl_until_ms - now_ms + 999) / 1000 : 0;
-    return (old_s > s->pub.policy.ttl_s ? (uint32_t)old_s : s->pub.policy.ttl_s) + DRAIN_MARGIN_S;
+    uint32_t cached_s = s->pub.policy.ttl_s;
+    if (s->old_ttl_until_ms > now_ms + (uint64_t)cached_s * 1000)
+        cached_s = (uint32_t)((s->old_ttl_until_ms - now_ms + 999) / 1000);
+    if (cached_s + DRAIN_MARGIN_S < DRAIN_MIN_S)
+        return DRAIN_MIN_S;
+    return cached_s + DRAIN_MARGIN_S;
 }
 
 static void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms,

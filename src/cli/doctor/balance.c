@@ -172,7 +172,9 @@ static bool check_reordering(struct balance *b)
 static void report_cache(struct balance *b)
 {
     struct doctor *d = b->d;
-    buf_puts(&d->advice, "Lower the service's `ttl` to even them out sooner, or test for longer with --timeout 1m.\n");
+    if (b->ttl_s > 1)
+        buf_puts(&d->advice, "Lower the service's `ttl` to even them out sooner.\n");
+    buf_puts(&d->advice, "To examine more responses, test for longer with --timeout 1m.\n");
     if (!doctor_is_loopback(d->resolv.servers[0]))
         buf_puts(&d->advice, "Behind a cache on another host, only answer = one rules out a skew from sorting.\n");
     doctor_report(d, DOCTOR_OK, "a cache reuses each response for %u s, so the shares even out only over time",

@@ -194,7 +194,7 @@ def test_target_of_the_id_all_leads_to_that_instance_only(server, instance):
     s.call("REGISTER", "web", "10.0.0.1", 81, "ID", instance, "META", "k", "v")
     s.call("REGISTER", "web", "10.0.0.2", 82)
     assert f"0 1 81 {target}" in s.ask(f"web.{D}", "SRV")
-    assert f"{target} 5 IN A 10.0.0.1" in map(str, s.query(f"web.{D}", "SRV").additional)
+    assert f"{target} 1 IN A 10.0.0.1" in map(str, s.query(f"web.{D}", "SRV").additional)
     assert s.ask("1.0.0.10.in-addr.arpa", "PTR") == [target]
     assert (s.ask(target), s.ask(target, "TXT")) == (["10.0.0.1"], ['"k=v"'])
     s.call("DEREGISTER", "web", instance)

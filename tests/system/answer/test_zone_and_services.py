@@ -116,7 +116,7 @@ def test_first_response_has_the_healthy_addresses_of_its_targets(daemon, name, r
     packet = daemon.dns.send_udp(dns.message.make_query(daemon.name(name), rdtype, flags=0).to_wire())
     response = dns.message.from_wire(packet)
     assert additional(response) == {daemon.name(target) + ".": [v4]}
-    assert packet[11] == count and response.additional[0].ttl == 5
+    assert packet[11] == count and response.additional[0].ttl == 1
 
 
 def test_additional_addresses_vary_without_disturbing_the_rotation(daemon):

@@ -63,11 +63,11 @@ def test_hold_blocks_reregistration(server):
 
 
 def test_drain_removes_from_dns_and_off_restores(server):
-    s = server(options={"dns.ttl": 1})
+    s = server()
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
     done = s.cli("drain", "--wait", "web", "10-0-0-1-80")
-    assert done.stdout.splitlines() == ["draining, safe to stop in 3s", "safe to stop"]
+    assert done.stdout.splitlines() == ["draining, safe to stop in 5s", "safe to stop"]
     assert s.ask("web.service.local", "A") == []
     s.cli("drain", "--off", "web", "10-0-0-1-80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]

@@ -52,7 +52,7 @@ def test_exit_status_is_propagated(server, program, status):
 
 
 def test_registers_once_the_port_is_open(server):
-    s = server(options={"dns.ttl": 1})
+    s = server()
     with run(s, "--ttl", "5s", "--tag", "v1", delay=0.5) as cli:
         cli.wait_error("registered web 127-0-0-1-")
         assert cli.lines() == ["listening"]  # only the child writes to stdout
@@ -84,7 +84,7 @@ def test_child_exit_deregisters_immediately(server):
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_child_is_drained_before_it_is_stopped(server, number):
-    s = server(options={"dns.ttl": 2})
+    s = server()
     with run(s, "--ttl", "1h", on_term="exit-5") as cli:
         cli.wait_error("registered")
         assert s.ask("web.service.local", "A") == ["127.0.0.1"]
@@ -93,7 +93,7 @@ def test_child_is_drained_before_it_is_stopped(server, number):
         s.wait_log("old=passing new=draining")
         assert s.ask("web.service.local", "A") == []
         status = cli.end()
-        assert time.monotonic() - began >= 1.9  # the TTL of the earlier response
+        assert time.monotonic() - began >= 4.9  # the shortest drain time
         assert status == (5 if number == signal.SIGTERM else 128 + signal.SIGINT) or status == 1
     assert s.call("LIST", "web") == []
 
@@ -121,7 +121,7 @@ def test_second_signal_skips_the_drain_wait(server):
 
 
 def test_duplicate_signal_counts_once(server):
-    s = server(options={"dns.ttl": 2})
+    s = server()
 
     def keeps_draining():
         """the duplicate signal does not shorten the drain"""
@@ -156,7 +156,7 @@ def test_wait_port_times_out(server):
 
 
 def test_wait_port_0_registers_at_once(server):
-    s = server(options={"dns.ttl": 1})
+    s = server()
     with run(s, "--wait-port", "0", program=["sleep", "60"]) as cli:
         cli.wait_error("registered")
         assert cli.terminate() == 0

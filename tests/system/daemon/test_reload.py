@@ -86,7 +86,7 @@ def test_policies_and_ttl(site):
     s = site.s
     s.call("REGISTER", "web", "127.1.0.1", 80, "TTL", "1h")  # these sort alike on every host
     s.call("REGISTER", "web", "127.1.0.2", 80, "TTL", "1h")
-    assert ttl(s, "web.service.local") == 5 and len(s.ask("web.service.local")) == 2
+    assert ttl(s, "web.service.local") == 1 and len(s.ask("web.service.local")) == 2
     site.set("dns", ttl="40s")
     site.set("service web", answer="one")
     site.reload()
@@ -177,7 +177,7 @@ def test_invalid_configuration_changes_nothing(site, break_it):
         site.set("script disk", command="/bin/true", user="no-such-user")
     line = site.reload("event=reload_failed")
     assert "reason=" in line
-    assert ttl(s, "web.service.local") == 5
+    assert ttl(s, "web.service.local") == 1
     assert s.ask("www.service.local") == ["192.0.2.1"]
     site.options["dns"] = {"zone_file": site.zone_path, "ttl": "40s"}
     site.options.pop("registry", None)

@@ -11,7 +11,7 @@ from waiting import wait_until
 pytestmark = pytest.mark.xdist_group("import")
 FORMATS = "skydns:/skydns, endpoints:/services, plain:/svc"
 WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80, "priority": 10, "weight": 100,
-                                                  "ttl": 5},
+                                                  "ttl": 1},
          "/services/web/rollcall-a": {"Op": 0, "Addr": "10.0.0.1:80", "Metadata": None},
          "/svc/web/rollcall-a": "10.0.0.1:80"}
 
@@ -34,7 +34,7 @@ def test_each_format_is_exported_and_not_reimported(server):
         db = {"/svc/db/main": "10.0.0.3:83"}  # a third-party key: neither modified nor exported again
         s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMATS, "etcd.import": FORMATS,
                             "store.type": "sqlite",
-                            "store.path": "{folder}/registry.db", "dns.ttl": "5s"})
+                            "store.path": "{folder}/registry.db"})
         assert s.ask("db.service.local", "A") == ["10.0.0.3"]
         s.call("REGISTER", "main.db", "10.0.0.66", "80")  # a name with a dot is not exported
         s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a")

@@ -50,7 +50,7 @@ def test_service_resolves_locally_or_by_failover(clusters):
     assert dc1.ask("web.dc2.service.local") == ["10.2.0.1"] and dc1.ask("web.dc3.service.local") == ["10.3.0.1"]
     # Without a local instance, the clusters are tried in order and the query name is preserved.
     answer = dc1.query("wEb.service.local", use_edns=0)
-    assert [str(r) for r in answer.answer] == ["wEb.service.local. 5 IN A 10.2.0.1"]
+    assert [str(r) for r in answer.answer] == ["wEb.service.local. 1 IN A 10.2.0.1"]
     assert reason(answer) == "no local instance: failover to dc2.service.local" and "ra" not in flags(answer)
     # A name that has remote addresses is not NXDOMAIN for any type.
     answer = dc1.query("web.service.local", "AAAA", use_edns=0)

@@ -31,7 +31,7 @@ def override(s, other):
     s.cli("set", "WEB", "A", "--weight", 7)
     assert json.loads(other.cli("set", "--json", "web", "a", "--priority", 2).stdout) == {"override": "set"}
     for node in (s, other):
-        assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_in":7}\n'
+        assert node.cli("drain", "--json", "--host", "2001:DB8:0::02", "--reason", "disk").stdout == '{"safe_in":5}\n'
 
 
 def undo(s):
@@ -128,7 +128,7 @@ def test_an_address_covers_host_names(server):
     s = server()
     add(s, "before", "localhost")
     wait_until(lambda: served(s))
-    assert s.call("HOST", "127.0.0.1", "DRAIN") == 7
+    assert s.call("HOST", "127.0.0.1", "DRAIN") == 5
     add(s, "after", "localhost")
     wait_until(lambda: [i["state"] for i in ls(s, "--host", "127.0.0.1")] == ["maintenance"] * 2)
     assert served(s) == {}

@@ -33,6 +33,13 @@ static void server_options_match_the_specification(void **state)
     config_check_section(&server_section, OPTIONS(specs), NULL);
 }
 
+static const char *required_dns_keys(const char *key)
+{
+    if (strcmp(key, "ttl_min") == 0)
+        return "ttl = 5\n";
+    return "";
+}
+
 static void dns_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
@@ -40,9 +47,9 @@ static void dns_options_match_the_specification(void **state)
         {"domain", "service.local", NULL, "a", "b.c.d.", "", ".", "service.internal", RELOADS},
         {"zone_file", "", NULL, "/z", NULL, NULL, "/a,/b", "/z", RELOADS},
         {"ns_address", "", NULL, "192.0.2.1", "2001:db8::1", NULL, "192.0.2.1:53", "192.0.2.1", RELOADS},
-        {"ttl", "5s", NULL, "1", "24h", "0", "86401", "10s", RELOADS},
+        {"ttl", "1s", NULL, "1", "24h", "0", "86401", "10s", RELOADS},
         {"ttl_min", "1s", NULL, "1", "5", "0", "500ms", "2s", RELOADS},
-        {"negative_ttl", "5s", NULL, "0", "1d", "-1", "86401", "10s", RELOADS},
+        {"negative_ttl", "1s", NULL, "0", "1d", "-1", "86401", "10s", RELOADS},
         {"max_answers", "8", NULL, "1", "4096", "0", "4097", "3", RELOADS},
         {"answer", "balanced", NULL, "all", "One", "", "some", "all", RELOADS},
         {"order", "rotate", NULL, "random", "fixed", "", "shuffle", "fixed", RELOADS},
@@ -65,7 +72,7 @@ static void dns_options_match_the_specification(void **state)
         {"region_threshold", "70", NULL, "1", "100", "0", "101", "50", RELOADS},
         {"client_subnet_from", "", NULL, "0.0.0.0/0", "local, ::1/128", NULL, "all", "10.0.0.53", RELOADS},
     };
-    config_check_section(&dns_section, OPTIONS(specs), NULL);
+    config_check_section(&dns_section, OPTIONS(specs), required_dns_keys);
 }
 
 static void registry_options_match_the_specification(void **state)
@@ -174,9 +181,9 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->dns.n_domains, 1);
     assert_memory_equal(c->dns.domains[0].wire, "\7service\5local", 15);
     assert_null(c->dns.zone_files[0]);
-    assert_int_equal(c->dns.policy.ttl_s, 5);
+    assert_int_equal(c->dns.policy.ttl_s, 1);
     assert_int_equal(c->dns.ttl_min_s, 1);
-    assert_int_equal(c->dns.negative_ttl_s, 5);
+    assert_int_equal(c->dns.negative_ttl_s, 1);
     assert_int_equal(c->dns.policy.max_answers, 8);
     assert_int_equal(c->dns.policy.answer, ANSWER_BALANCED);
     assert_int_equal(c->dns.policy.order, ORDER_ROTATE);

@@ -205,8 +205,8 @@ static void lease_limits_must_be_consistent(void **state)
 static void ttl_must_not_be_below_ttl_min(void **state)
 {
     config_reject("[dns]\nttl = 2s\nttl_min = 3s\n", "t.conf:2: [dns] ttl: must be at least ttl_min, which is 3s");
-    config_reject("[dns]\nttl_min = 3s\n[service a]\n[service b]\nttl = 2s\n",
-                  "t.conf:5: [service b] ttl: must be at least ttl_min, which is 3s");
+    config_reject("[dns]\nttl = 5s\nttl_min = 3s\n[service a]\n[service b]\nttl = 2s\n",
+                  "t.conf:6: [service b] ttl: must be at least ttl_min, which is 3s");
 }
 
 static void script_check_requires_script_section(void **state)
