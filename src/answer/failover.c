@@ -3,6 +3,8 @@
  * An existing name has this information in its member list. A tag or named port that no local instance has does not
  * exist as a name, so its service decides. [dns] failover covers services that are unknown here.
  *
+ * Peers names never fail over, because a member that finds no peers must not join the cluster of another site.
+ *
  * Queries without RD never fail over. Clusters query each other without RD, which prevents loops. */
 #include <string.h>
 
@@ -54,10 +56,22 @@ static bool is_service_name(const struct parsed_query *q, const struct snapshot_
            (memcmp(q->exact, "\3all", 4) == 0 && len == 5U + q->exact[4]);
 }
 
+/* Returns true for peers.NAME, peers.TAG.NAME and _PORT._tcp.peers.NAME. */
+static bool is_peers_name(const struct parsed_query *q, const struct snapshot_domain *d)
+{
+    static const uint8_t label[] = "\5" LABEL_PEERS;
+    size_t label_len = sizeof(label) - 1;
+    size_t apex_at = (size_t)q->name_len - d->apex.len;
+    size_t at = 0;
+    while (at < apex_at && q->exact[at + 1] == '_')
+        at += 1U + q->exact[at];
+    return at + label_len < apex_at && memcmp(q->exact + at, label, label_len) == 0;
+}
+
 bool response_failover_missing(struct response *resp, const struct snapshot_domain *d)
 {
     const struct parsed_query *q = resp->q;
-    if (!may_fail_over(q, true))
+    if (!may_fail_over(q, true) || is_peers_name(q, d))
         return false;
     size_t at = 1U + q->exact[0];
     for (int i = 0; i < LABELS_MAX && q->name_len > at + d->apex.len; i++, at += 1U + q->exact[at]) {

@@ -1,5 +1,6 @@
 /* The records of registered names: A, AAAA, SRV, TXT and PTR. A service, tag or named port has its served members, or
- * all of them if none is served and on_empty says so. An instance name has its instance, whatever its state. */
+ * all of them if none is served and on_empty says so. A peers name has all of them, and an instance name has its
+ * instance, whatever their state. */
 #include "answer/records.h"
 
 #include <stdio.h>
@@ -63,7 +64,8 @@ static void put_target(struct records *b, const struct member *m, uint64_t upper
     uint8_t *start = buf_reserve(&b->source->bytes, 6 + id_len + len + b->domain->apex.len), *at = start;
     if (at == NULL)
         return;
-    if (id_len == 3 && label_is_all(id))
+    bool may_be_reserved = id_len == strlen(LABEL_ALL) || id_len == strlen(LABEL_PEERS); /* Saves most calls. */
+    if (may_be_reserved && label_is_reserved(id))
         at = (uint8_t *)memcpy(at, "\3all", 4) + 4;
     *at++ = (uint8_t)id_len;
     at = (uint8_t *)memcpy(at, id, id_len) + id_len;
@@ -271,7 +273,7 @@ static struct template_set_source *add_set(struct records *b)
 static struct template_set_source *add_window(struct records *b)
 {
     const struct member_list *list = b->list;
-    bool is_complete = b->type == DNS_SRV || list->answer == ANSWER_ALL || node_role(b->sel->node) == NODE_COMPLETE ||
+    bool is_complete = b->type == DNS_SRV || list->answer == ANSWER_ALL || node_has_role(b->sel->node, NODE_COMPLETE) ||
                        list->max_answers == 0;
     size_t rr_len = RR_FIXED + (b->type == DNS_SRV ? SRV_FIXED + 4U + b->domain->apex.len : b->type == DNS_A ? 4 : 16);
     size_t room = (b->resp->rq->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX) / rr_len + 1;
@@ -323,19 +325,40 @@ static void limit_expiry_by_spillover(struct records *b)
     }
 }
 
+/* Returns true for the types that a service, tag or named port can have. */
+static bool is_member_type(uint16_t type)
+{
+    return type == DNS_A || type == DNS_AAAA || type == DNS_SRV;
+}
+
+/* Returns the address families of which a member needs one to have a record of this type. */
+static uint8_t families_of(uint16_t type)
+{
+    if (type == DNS_A)
+        return MEMBER_V4;
+    if (type == DNS_AAAA)
+        return MEMBER_V6;
+    return MEMBER_ANY_FAMILY;
+}
+
+static bool is_denied(const struct records *b)
+{
+    return b->list->is_nxdomain && atomic_load_explicit(&b->sel->node->may_deny, memory_order_relaxed);
+}
+
 /* A region without members, or without IPv4 addresses for an A query, is replaced by all regions. AAAA has no such
  * fallback, because dual-stack clients prefer IPv6 and would leave their region for it. */
 static void fill_members(struct records *b)
 {
     const struct member_list *list = b->list;
     struct template_source *s = b->source;
-    uint8_t families = b->type == DNS_A ? MEMBER_V4 : b->type == DNS_AAAA ? MEMBER_V6 : MEMBER_ANY_FAMILY;
+    uint8_t families = families_of(b->type);
     uint8_t region = b->sel->target;
     if (region != 0 && active_priority(b, region, MEMBER_ANY_FAMILY) == NO_PRIORITY)
         region = 0;
     bool lacks_v4 = region != 0 && b->type == DNS_A && active_priority(b, region, MEMBER_V4) == NO_PRIORITY;
     b->filter = (struct member_filter){list->states, families, lacks_v4 ? 0 : region};
-    bool has_type = b->type == DNS_A || b->type == DNS_AAAA || b->type == DNS_SRV;
+    bool has_type = is_member_type(b->type);
     struct template_set_source *set = has_type ? add_window(b) : NULL;
     if (has_type && b->type != DNS_SRV && (list->answer == ANSWER_BALANCED || list->answer == ANSWER_ONE))
         balance_addresses(b, set, region);
@@ -347,7 +370,20 @@ static void fill_members(struct records *b)
     if (n_served > list->n_healthy)
         limit_expiry(s, list->protection_end_ms);
     s->is_failing_over = n_served == 0 && list->failover[0] != 0;
-    s->is_nxdomain = list->is_nxdomain && atomic_load_explicit(&b->sel->node->may_deny, memory_order_relaxed);
+    s->is_nxdomain = is_denied(b);
+}
+
+/* A peers name ignores health and regions, so it has nothing to balance, explain or fail over. */
+static void fill_peers(struct records *b)
+{
+    struct template_source *s = b->source;
+    b->filter = (struct member_filter){.states = MEMBER_ANY_STATE, .families = families_of(b->type)};
+    if (is_member_type(b->type))
+        (void)add_window(b);
+    struct member_cursor at = {.list = b->list};
+    const struct member_filter has_address = {.states = MEMBER_ANY_STATE, .families = MEMBER_ANY_FAMILY};
+    s->has_records = member_next(&at, has_address) != 0;
+    s->is_nxdomain = b->list->n == 0 && is_denied(b);
 }
 
 /* Domains may be nested, so a node's domain is the one with its suffix, not the first that contains the name. */
@@ -376,16 +412,19 @@ void records_fill(struct records *b)
     b->domain = domain_of(b);
     b->list = sel->target != 0 ? sel->list : name_list(sel->name);
     b->ttl_s = response_ttl_s(b->resp, b->list);
-    if (node_role(sel->node) == NODE_SRV_ONLY && b->type != DNS_SRV)
+    if (node_has_role(sel->node, NODE_SRV_ONLY) && b->type != DNS_SRV)
         b->type = 0;
     const struct member *only = sel->member != NULL ? sel->member : b->list->owner;
     if (only == NULL) {
-        fill_members(b);
+        if (node_has_role(sel->node, NODE_PEERS))
+            fill_peers(b);
+        else
+            fill_members(b);
         return;
     }
     b->members = &only; /* An instance name is not balanced, because all its addresses lead to the same instance. */
     b->n = 1;
-    if (b->type == DNS_A || b->type == DNS_AAAA || b->type == DNS_SRV || b->type == DNS_TXT)
+    if (is_member_type(b->type) || b->type == DNS_TXT)
         (void)add_set(b);
     b->members = NULL;
     b->source->has_records = true;

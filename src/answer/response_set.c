@@ -70,7 +70,7 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
         return;
     sel->shape = sel->set->shape;
     sel->n_answers = sel->set->n_answers;
-    if (node_role(sel->node) == NODE_COMPLETE) {
+    if (node_has_role(sel->node, NODE_COMPLETE)) {
         sel->shape = TEMPLATE_RUNS;
         sel->n_answers = sel->set->n;
     } else if (sel->shape == TEMPLATE_BALANCED) {

@@ -41,7 +41,7 @@ void source_use_region(struct response *resp, struct selection *sel)
         return;
     sel->client = client_region(resp, resp->snapshot->regions);
     const struct member_plan *plan = list->plan;
-    if (only != NULL || plan == NULL)
+    if (only != NULL || plan == NULL || node_has_role(sel->node, NODE_PEERS))
         return;
     uint8_t client = plan->regions == resp->snapshot->regions ? sel->client : client_region(resp, plan->regions);
     if (client != 0)

@@ -119,6 +119,8 @@ static const struct option dns_options[] = {
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .help = "Response for a service that has no healthy instance: nodata (NOERROR without records), nxdomain, or all "
              "(every registered instance, regardless of its state). "
+             "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
+             "its peers name exists below it. "
              "Clusters listed in the failover option are tried first."},
     {"dns", "failover", &option_clusters, AT(dns.failover), .value = "",
      .help = "Domains of other clusters to query, in order, when a service has no healthy instance in any region of "

@@ -31,7 +31,7 @@ static const char *reason_of(struct explanation *x, const struct instance *i, co
         return drain != NULL ? x->text : "";
     if (i->is_unresolved || i->state == STATE_STARTING)
         return i->is_unresolved ? "its host name has no address" : "its checks have not passed yet";
-    if (instance_is_healthy(i) && instance_priority(i) > x->priority)
+    if (instance_is_healthy(i) && instance_priority(i) > x->priority && !x->match.is_peers)
         return "standby, because another instance has a lower priority value";
     return instance_n_checks(i) == 0 && alert != NULL ? alert->reason : checks_reason(i->checks, x->text);
 }
@@ -76,7 +76,8 @@ static void write_instances(struct explanation *x)
         if (instance_is_served(i) && instance_priority(i) < x->priority)
             x->priority = instance_priority(i);
     }
-    x->serves_all = x->match.is_id || (x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL);
+    bool is_fallback = x->n > 0 && x->n_served == 0 && x->service->policy.on_empty == ON_EMPTY_ALL;
+    x->serves_all = x->match.is_id || x->match.is_peers || is_fallback;
     json_open(x->j, "instances", '[');
     for (int is_healthy = 0; is_healthy < 2; is_healthy++) {
         unsigned end = n_rows + n_by_health[is_healthy] < ROWS_MAX ? n_rows + n_by_health[is_healthy] : ROWS_MAX;
@@ -129,6 +130,9 @@ static void describe(struct explanation *x)
         SENTENCE(x, "The service %s is down: no instance is registered, and %u expired.", name, x->n_expired);
     else if (x->match.is_id)
         SENTENCE(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label, name);
+    else if (x->match.is_peers)
+        SENTENCE(x, "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
+                 x->n, x->n == 1 ? "" : "s", name, label[0] != '\0' ? " with " : "", label);
     else if (x->serves_all)
         SENTENCE(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
     else if (x->match.service != NULL)
@@ -139,7 +143,8 @@ static void describe(struct explanation *x)
     else
         SENTENCE(x, "No registered instance or static record has this name%s.",
                  x->match.may_be_covered ? ", but a wildcard, delegation or DNAME may cover it" : "");
-    if (s != NULL && s->is_protected && !x->match.is_id)
+    bool depends_on_health = !x->match.is_id && !x->match.is_peers;
+    if (s != NULL && s->is_protected && depends_on_health)
         SENTENCE(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
     if (s == NULL && name[0] != '\0' && !x->match.is_static && x->n_expired == 0)
         suggest(x);

@@ -97,8 +97,8 @@ static struct index_keys keys_of(const struct publisher *p, const struct member 
     labels[0] = (char)id_len;
     labels[1 + id_len] = (char)len;
     memcpy(labels + 2 + id_len, m->service->label, len);
-    /* all.NAME is not an instance name, so the ID "all" has only the node all.all.NAME. */
-    return (struct index_keys){{!label_is_all(d->id), d->has_v4, d->has_v6},
+    /* all.NAME and peers.NAME are not instance names, so these IDs have only the node all.ID.NAME. */
+    return (struct index_keys){{!label_is_reserved(d->id), d->has_v4, d->has_v6},
                                {member_index_hash(labels, 2 + id_len + len, p->db->key),
                                 d->has_v4 ? member_index_hash(d->v4, sizeof(d->v4), p->db->key) : 0,
                                 d->has_v6 ? member_index_hash(d->more->v6, sizeof(d->more->v6), p->db->key) : 0}};
@@ -132,7 +132,7 @@ int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub
     const struct instance_spec *d = slot_member(slot)->spec;
     struct pub_name *head = CONTAINER_OF(slot_member(slot)->service, struct pub_name, shared);
     int rc = each(p, head, slot);
-    for (unsigned k = 0, n_labels = d->n_tags + label_is_all(d->id); k < n_labels + d->n_ports && rc == 0; k++) {
+    for (unsigned k = 0, n_labels = d->n_tags + label_is_reserved(d->id); k < n_labels + d->n_ports && rc == 0; k++) {
         const struct named_port *port = k >= n_labels ? &d->more->ports[k - n_labels] : NULL;
         const char *label = port != NULL ? port->name : k < d->n_tags ? d->more->tags[k] : d->id;
         enum member_name_kind kind = port == NULL ? NAME_LABEL : port->is_udp ? NAME_UDP_PORT : NAME_TCP_PORT;

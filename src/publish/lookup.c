@@ -40,23 +40,50 @@ struct name_parts {
     const char *service; /* NULL if the name has no form that a registration produces. */
     enum member_name_kind kind;
     const char *label; /* NULL for NAME_SERVICE. */
+    bool is_peers;
 };
+
+/* Removes the label from the start of NAME or TAG.NAME. Returns false if the text has another form. */
+static bool skip_label(char **text, const char *label)
+{
+    char *dot = strchr(*text, '.');
+    if (dot == NULL || dot[1] == '_' || !label_is_first(label, *text))
+        return false;
+    *text = dot + 1;
+    return true;
+}
+
+/* Splits "_PORT._tcp" or "_PORT._tcp.peers", which stood in front of `service`. */
+static struct name_parts split_port(char *text, const char *service)
+{
+    const char *protocol = cut_label(text);
+    bool is_peers = strcmp(protocol, LABEL_PEERS) == 0;
+    if (is_peers)
+        protocol = cut_label(text);
+    if (protocol == NULL || !is_protocol(protocol))
+        return (struct name_parts){.service = NULL};
+    return (struct name_parts){service, strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT, text + 1,
+                               is_peers};
+}
 
 /* Splits text in one of the forms of plan_nodes (service.c). The result points into `text`. */
 static struct name_parts split_text(char *text)
 {
-    if (strncmp(text, "all.", 4) == 0 && text[4] != '_')
-        text += 4;
+    bool is_peers = skip_label(&text, LABEL_PEERS);
+    if (!is_peers)
+        (void)skip_label(&text, LABEL_ALL);
     const char *last = cut_label(text);
-    if (last != NULL && text[0] != '_') /* TAG.NAME or ID.NAME */
-        return (struct name_parts){last, NAME_LABEL, text};
-    const char *protocol = cut_label(text);
-    if (protocol != NULL) /* _PORT._tcp.NAME */
-        return (struct name_parts){is_protocol(protocol) ? last : NULL,
-                                   strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT, text + 1};
-    if (last != NULL && !is_protocol(last)) /* _NAME._TAG */
-        return (struct name_parts){last[0] == '_' ? text + 1 : NULL, NAME_LABEL, last + 1};
-    return (struct name_parts){last != NULL ? text + 1 : text, NAME_SERVICE, NULL}; /* _NAME._tcp or NAME */
+    if (last == NULL) /* NAME */
+        return (struct name_parts){text, NAME_SERVICE, NULL, is_peers};
+    if (text[0] != '_') /* TAG.NAME or ID.NAME */
+        return (struct name_parts){last, NAME_LABEL, text, is_peers};
+    if (strchr(text, '.') != NULL)
+        return split_port(text, last);
+    if (is_protocol(last)) /* _NAME._tcp */
+        return (struct name_parts){text + 1, NAME_SERVICE, NULL, false};
+    if (last[0] == '_') /* _NAME._TAG */
+        return (struct name_parts){text + 1, NAME_LABEL, last + 1, false};
+    return (struct name_parts){.service = NULL};
 }
 
 static struct pub_name *find_parts(const struct publisher *p, struct name_parts parts)
@@ -82,6 +109,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
     if (n == NULL && !out->is_id)
         return;
     out->service = s;
+    out->is_peers = parts.is_peers;
     out->label = out->is_id ? out->only->desc->id : parts.label != NULL ? n->shared.label : "";
     out->at.list = out->is_id ? NULL : pub_list(n);
 }

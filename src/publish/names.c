@@ -63,17 +63,6 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name 
     return NULL;
 }
 
-/* While a service has a tag with dots, its other tags may have a name below them, which rules out NXDOMAIN. */
-static void count_dotted(struct publisher *p, struct pub_name *n, bool is_added)
-{
-    struct pub_name *head = pub_head(n);
-    if (n == head || strchr(n->shared.label, '.') == NULL)
-        return;
-    head->n_dotted += is_added ? 1 : UINT32_MAX;
-    if (head->n_dotted == is_added && head->service != NULL && head->service->policy.on_empty == ON_EMPTY_NXDOMAIN)
-        pub_name_mark_all(p, head);
-}
-
 struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum member_name_kind kind, const char *label)
 {
     struct pub_name *n = pub_name_find(p, head, kind, label);
@@ -93,7 +82,6 @@ struct pub_name *pub_name_get(struct publisher *p, struct pub_name *head, enum m
         list_push(&head->link, &n->link);
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
     pub_name_mark(p, n);
-    count_dotted(p, n, true);
     return n;
 }
 
@@ -133,7 +121,6 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
-    count_dotted(p, n, false);
     if (n != head && head->service == NULL)
         pub_name_mark(p, head);
     retire(&p->replaced, &n->retired);
@@ -168,8 +155,9 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
     set_policy(list, s);
     list->owner = owner != NULL ? owner->publish : NULL;
     bool is_denied = list->owner == NULL && member_list_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
-    bool may_have_children = kind == NAME_SERVICE ? list->n > 0 : kind == NAME_LABEL && pub_head(n)->n_dotted > 0;
-    list->is_nxdomain = is_denied && !may_have_children;
+    /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
+    bool has_children = (kind == NAME_SERVICE || kind == NAME_LABEL) && list->n > 0;
+    list->is_nxdomain = is_denied && !has_children;
     return LAYOUT_KNOWN | (s->is_hidden ? 0 : LAYOUT_EXISTS) | (list->n > 0 ? LAYOUT_MEMBERS : 0) |
            (list->owner != NULL ? LAYOUT_OWNER : 0) | (is_denied ? LAYOUT_DENIED : 0) |
            (s->policy.failover[0] != 0 ? LAYOUT_FAILOVER : 0);

@@ -53,7 +53,6 @@ struct pub_name {
     struct member_list *draft;   /* Owned; NULL if there are no unpublished edits. */
     struct pub_regions *regions; /* Owned; may be NULL. */
     uint32_t pick;               /* Round-robin counter of the PICK command. */
-    uint32_t n_dotted;           /* For NAME_SERVICE, the number of tags with dots. */
     uint8_t layout;              /* The enum pub_layout for which the nodes were installed. */
     bool needs_sync : 1;         /* For NAME_SERVICE: an allocation failed, so all instances must be updated. */
     bool is_urgent : 1;          /* `dirty` is in publisher->dirty. */

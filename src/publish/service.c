@@ -1,5 +1,6 @@
-/* Creates the table nodes of one name, domain by domain: the name itself, its SRV aliases and all.NAME. All of them
- * lead to the name's member list. If memory runs out, some nodes are left as they were, and the caller tries again.
+/* Creates the table nodes of one name, domain by domain: the name itself, its SRV aliases, all.NAME and peers.NAME.
+ * All of them lead to the name's member list. If memory runs out, some nodes are left as they were, and the caller
+ * tries again.
  *
  * A static name takes precedence, node by node, so a name may be shadowed while its alias is published. A shadowed
  * service keeps its node as an empty non-terminal, because its instance names are below it. */
@@ -8,13 +9,13 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NODES_PER_NAME 4 /* The name itself, at most two SRV aliases, and all.NAME. */
+#define NODES_PER_NAME 5 /* The name itself, at most two SRV aliases, all.NAME and peers.NAME. */
 
 /* ── the nodes that a name needs in a domain ── */
 
 struct node_plan {
     struct dns_name name;
-    uint8_t role;   /* An enum node_role. */
+    uint8_t role;   /* Flags of enum node_role. */
     bool is_valid;  /* The name can have this node. */
     bool is_needed; /* Its layout requires the node. */
 };
@@ -74,24 +75,29 @@ static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d
     switch (n->shared.kind) {
     case NAME_SERVICE:
         plan_node(&plans[0], apex, NODE_PLAIN, true, LABELS(service));
-        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, "all"));
+        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, LABEL_ALL));
+        plan_node(&plans[4], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, LABEL_PEERS));
         if (fits) {
             plan_node(&plans[1], apex, NODE_SRV_ONLY, has_aliases, LABELS("_tcp", under_service));
             plan_node(&plans[2], apex, NODE_SRV_ONLY, has_aliases, LABELS("_udp", under_service));
         }
         break;
     case NAME_LABEL:
-        if (!label_is_all(label))
+        if (!label_is_reserved(label))
             plan_node(&plans[0], apex, NODE_PLAIN, true, LABELS(service, label));
-        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, label, "all"));
+        plan_node(&plans[3], apex, NODE_COMPLETE, true, LABELS(service, label, LABEL_ALL));
+        plan_node(&plans[4], apex, NODE_COMPLETE | NODE_PEERS, true, LABELS(service, label, LABEL_PEERS));
         if (fits && label_fits && !is_protocol(label))
             plan_node(&plans[1], apex, NODE_SRV_ONLY, has_aliases && (layout & LAYOUT_OWNER) == 0,
                       LABELS(under_label, under_service));
         break;
     default:
-        if (label_fits)
-            plan_node(&plans[0], apex, NODE_SRV_ONLY, has_aliases,
-                      LABELS(service, n->shared.kind == NAME_UDP_PORT ? "_udp" : "_tcp", under_label));
+        if (label_fits) {
+            const char *protocol = n->shared.kind == NAME_UDP_PORT ? "_udp" : "_tcp";
+            plan_node(&plans[0], apex, NODE_SRV_ONLY, has_aliases, LABELS(service, protocol, under_label));
+            plan_node(&plans[4], apex, NODE_SRV_ONLY | NODE_PEERS, true,
+                      LABELS(service, LABEL_PEERS, protocol, under_label));
+        }
         break;
     }
 }

@@ -122,9 +122,15 @@ bool tag_is_label(const char *tag)
     return is_label(tag, LABEL_MAX);
 }
 
-bool label_is_all(const char *text)
+bool label_is_first(const char *label, const char *text)
 {
-    return strncasecmp(text, "all", 3) == 0 && (text[3] == '\0' || text[3] == '.');
+    size_t len = strlen(label);
+    return strncasecmp(text, label, len) == 0 && (text[len] == '\0' || text[len] == '.');
+}
+
+bool label_is_reserved(const char *text)
+{
+    return label_is_first(LABEL_ALL, text) || label_is_first(LABEL_PEERS, text);
 }
 
 bool node_name_is_valid(const char *name)

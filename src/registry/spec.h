@@ -218,7 +218,13 @@ bool tag_is_label(const char *tag);
 #define TAG_SYMBOLS    "=:+/" /* valid in DNS (RFC 2181 section 11), but not in host names */
 /* Returns whether the tag is 1 to TAG_LABELS_MAX such labels, separated by dots, with TAG_SYMBOLS allowed inside. */
 bool tag_is_name(const char *tag);
-/* Returns whether a tag or ID starts with the label "all". Its DNS name then needs a second "all" in front. */
-bool label_is_all(const char *text);
+
+/* The labels that take precedence over IDs and tags in the DNS names below a service. */
+#define LABEL_ALL   "all"
+#define LABEL_PEERS "peers"
+/* Returns whether `label` is the first label of the dotted `text`, ignoring case. */
+bool label_is_first(const char *label, const char *text);
+/* Returns whether a tag or ID starts with one of those labels. Its DNS name then needs "all." in front. */
+bool label_is_reserved(const char *text);
 
 #endif

@@ -23,11 +23,12 @@
 
 #define TABLE_SHARDS 64
 
-/* How a node presents the members of its name, which it shares with other nodes. */
+/* How a node presents the members of its name, which it shares with other nodes. These are flags. */
 enum node_role {
-    NODE_PLAIN,
-    NODE_SRV_ONLY, /* An alias such as _NAME._tcp, which has only the SRV records. */
-    NODE_COMPLETE, /* all.NAME, whose responses have every address. */
+    NODE_PLAIN = 0,
+    NODE_SRV_ONLY = 1, /* An alias such as _NAME._tcp, which has only the SRV records. */
+    NODE_COMPLETE = 2, /* all.NAME and peers.NAME, whose responses have every address. */
+    NODE_PEERS = 4,    /* peers.NAME, which has every member whatever its health and region, and never fails over. */
 };
 
 struct answer_node {
@@ -39,7 +40,7 @@ struct answer_node {
     bool is_owned : 1;        /* Explicitly published, not just an ancestor of other names. */
     bool is_cluster_node : 1; /* The name of a cluster node. */
     _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
-    _Atomic uint8_t role;     /* An enum node_role. */
+    _Atomic uint8_t role;     /* Flags of enum node_role. */
     uint8_t n_loose, len;
     uint8_t name[];
 };
@@ -55,9 +56,9 @@ static inline const struct member_name *node_members(const struct answer_node *n
     return atomic_load_explicit(&n->members, memory_order_acquire);
 }
 
-static inline enum node_role node_role(const struct answer_node *n)
+static inline bool node_has_role(const struct answer_node *n, enum node_role role)
 {
-    return atomic_load_explicit(&n->role, memory_order_relaxed);
+    return (atomic_load_explicit(&n->role, memory_order_relaxed) & role) != 0;
 }
 
 struct table_slots {

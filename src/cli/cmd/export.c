@@ -115,7 +115,7 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
         x->path = strcmp(value, "-") == 0 ? NULL : value;
         return value[0] != '\0' ? CLI_OK : cli_usage(x->cli, "--output requires a value: FILE");
     case KEY_ALL:
-        x->is_all = true;
+        x->options.is_all = true;
         return CLI_OK;
     case KEY_TAG:
         x->tag = value;

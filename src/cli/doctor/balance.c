@@ -12,6 +12,7 @@
 
 #include "base/io/clock.h"
 #include "registry/address.h"
+#include "registry/spec.h"
 
 struct balance {
     struct doctor *d;
@@ -230,7 +231,7 @@ static void check_static(struct balance *b)
 
 void doctor_balance(struct doctor *d)
 {
-    if (d->requested_name == NULL || !d->is_name_resolved || strncasecmp(d->service, "all.", 4) == 0)
+    if (d->requested_name == NULL || !d->is_name_resolved || label_is_reserved(d->service))
         return;
     struct balance *b = calloc(1, sizeof(*b));
     if (b == NULL) {

@@ -43,7 +43,10 @@ static bool is_selected(void *arg, const struct catalog_instance *i)
 {
     struct export_job *w = arg;
     const struct export *x = w->x;
-    if (!(x->is_all || x->format->is_full_dump || i->is_served) || (x->tag != NULL && !has_tag(i->desc, x->tag)))
+    bool wants_unserved = x->options.is_all || x->format->is_full_dump || x->format->needs_unserved;
+    if (!i->is_served && !wants_unserved)
+        return false;
+    if (x->tag != NULL && !has_tag(i->desc, x->tag))
         return false;
     bool lacks_port = (x->format->takes & FORMAT_TAKES_PORT) != 0 && format_port(i->desc, x->options.port) == 0;
     w->n_without_port += lacks_port && x->options.port == NULL;

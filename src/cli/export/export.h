@@ -25,7 +25,6 @@ struct export
     const struct format *format;
     struct format_options options;
     const char *tag;  /* export only instances with this tag; NULL disables the filter */
-    bool is_all;      /* --all: include instances that are not served */
     const char *path; /* output file, or NULL for standard output */
     const char *const *names;
     size_t n_names; /* number of services in `names`; 0 exports all services */

@@ -18,6 +18,7 @@ struct format_options {
     uint32_t ttl_s;
     const char *backup; /* JSON backup header for the services format, or NULL */
     const char *port;   /* named port to export, or NULL for the instance's main port */
+    bool is_all;        /* --all: include instances that are not served */
 };
 
 /* The state of one output file. The caller may flush and empty `out` between callbacks. */
@@ -37,7 +38,8 @@ enum format_takes { FORMAT_TAKES_DOMAIN = 1, FORMAT_TAKES_ZONE = 2, FORMAT_TAKES
 struct format {
     const char *name;
     unsigned takes;
-    bool is_full_dump; /* exports all instances as registered; other formats export only served ones by default */
+    bool is_full_dump;   /* exports all instances as registered; other formats export only served ones by default */
+    bool needs_unserved; /* also receives the instances that are not served, whatever is_all says */
     void (*begin)(struct format_run *f); /* writes the file header; may be NULL */
     /* Writes one service, which may have no instances. Sets f->out->failed if out of memory. */
     void (*service)(struct format_run *f, const struct catalog_service *s);

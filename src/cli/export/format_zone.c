@@ -1,12 +1,17 @@
 /* The zone file format: the names that rollcalld currently serves, for use in another name server.
  *
- *     NAME, TAG.NAME             A, AAAA, SRV
- *     all.NAME, all.TAG.NAME     CNAME, because the names above already have all addresses
- *     ID.NAME                    A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
- *     _NAME._tcp, _NAME._udp     SRV
- *     _PORT._tcp.NAME            SRV with the named port; also with _udp
+ *     NAME, TAG.NAME               A, AAAA, SRV
+ *     all.NAME, all.TAG.NAME       CNAME, because the names above already have all addresses
+ *     _NAME._tcp, _NAME._udp       SRV
+ *     _PORT._tcp.NAME              SRV with the named port; also with _udp
  *
- * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is "all", ID, tag.
+ * These names also have the instances that are not served:
+ *
+ *     peers.NAME, peers.TAG.NAME   A, AAAA, SRV
+ *     _PORT._tcp.peers.NAME        SRV with the named port; also with _udp
+ *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
+ *
+ * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
@@ -59,7 +64,7 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
 
 static const char *prefix_of(const char *tag_or_id)
 {
-    return label_is_all(tag_or_id) ? "all." : "";
+    return label_is_reserved(tag_or_id) ? LABEL_ALL "." : "";
 }
 
 /* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
@@ -95,6 +100,14 @@ static void write_all(struct format_run *f, const struct catalog_service *s, con
     write_srv(f, s, owner, members, NULL, n);
 }
 
+static void write_peers(struct format_run *f, const struct catalog_service *s, const char *parent,
+                        const struct instance_spec *const *members, size_t n)
+{
+    char owner[OWNER_MAX];
+    if (name_fits(f, (size_t)snprintf(owner, sizeof(owner), LABEL_PEERS ".%s", parent)))
+        write_all(f, s, owner, members, n);
+}
+
 /* Escapes the contents of a quoted character-string, using \DDD for unprintable bytes (RFC 1035 section 5.1). */
 static void write_characters(struct buf *out, const char *text)
 {
@@ -126,6 +139,12 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
 }
 
 /* ── groups ── */
+
+/* Returns true if the instance is in the names that depend on health. */
+static bool is_included(const struct format_run *f, const struct catalog_instance *i)
+{
+    return i->is_served || f->options->is_all;
+}
 
 static int compare_members(const void *a, const void *b)
 {
@@ -184,6 +203,7 @@ struct group_kind {
     size_t (*collect)(const struct catalog_service *s, size_t at, struct zone_member *out);
     void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct zone_member *m,
                   const struct instance_spec *const *descs, size_t n);
+    bool has_unserved;
 };
 
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner,
@@ -192,7 +212,7 @@ static void write_tag(struct format_run *f, const struct catalog_service *s, con
     char name[OWNER_MAX];
     if (name_fits(f, (size_t)snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner)))
         write_all(f, s, name, descs, n);
-    if (!label_is_all(owner))
+    if (!label_is_reserved(owner))
         write_complete_alias(f, owner);
 }
 
@@ -201,6 +221,29 @@ static void write_port(struct format_run *f, const struct catalog_service *s, co
 {
     write_srv(f, s, owner, descs, m, n);
 }
+
+static void write_tag_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
+                            const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+{
+    write_peers(f, s, owner, descs, n);
+}
+
+static void write_port_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
+                             const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+{
+    char name[OWNER_MAX];
+    const char *service = strrchr(owner, '.');
+    int len = snprintf(name, sizeof(name), "%.*s." LABEL_PEERS "%s", (int)(service - owner), owner, service);
+    if (name_fits(f, (size_t)len))
+        write_srv(f, s, name, descs, m, n);
+}
+
+static const struct group_kind group_kinds[] = {
+    {collect_tags, write_tag, .has_unserved = false},
+    {collect_ports, write_port, .has_unserved = false},
+    {collect_tags, write_tag_peers, .has_unserved = true},
+    {collect_ports, write_port_peers, .has_unserved = true},
+};
 
 /* Writes the records of GROUP.NAME, and repeats them under the original spelling if that contains '_'. */
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
@@ -232,7 +275,8 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
     if (members == NULL)
         return;
     for (size_t i = 0; i < s->n; i++)
-        n += kind->collect(s, i, members + n);
+        if (kind->has_unserved || is_included(f, &s->instances[i]))
+            n += kind->collect(s, i, members + n);
     if (n > 0)
         qsort(members, n, sizeof(*members), compare_members);
     for (size_t at = 0, end; at < n; at = end) {
@@ -245,18 +289,26 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 
 /* ── services ── */
 
+/* Writes the names of the whole service in one spelling. `descs` is scratch space for all its instances. */
 static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
-                        const struct instance_spec *const *descs)
+                        const struct instance_spec **descs)
 {
     char owner[OWNER_MAX];
     static const char *const protocols[] = {"._tcp", "._udp"};
-    write_all(f, s, name, descs, s->n);
-    if (s->n > 0)
+    size_t n = 0;
+    for (size_t i = 0; i < s->n; i++)
+        if (is_included(f, &s->instances[i]))
+            descs[n++] = s->instances[i].desc;
+    write_all(f, s, name, descs, n);
+    if (n > 0)
         write_complete_alias(f, name);
     for (size_t p = 0; p < 2; p++) {
         strcat(strcat(strcpy(owner, "_"), name), protocols[p]);
-        write_srv(f, s, owner, descs, NULL, s->n);
+        write_srv(f, s, owner, descs, NULL, n);
     }
+    for (size_t i = 0; i < s->n; i++)
+        descs[i] = s->instances[i].desc;
+    write_peers(f, s, name, descs, s->n);
 }
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
@@ -270,21 +322,18 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 
 static void service(struct format_run *f, const struct catalog_service *s)
 {
-    static const struct group_kind tags = {collect_tags, write_tag}, ports = {collect_ports, write_port};
     const struct instance_spec **descs = malloc((s->n > 0 ? s->n : 1) * sizeof(*descs));
     char lower[FORMAT_TEXT_MAX];
     f->out->failed |= descs == NULL;
     if (descs == NULL)
         return;
-    for (size_t i = 0; i < s->n; i++)
-        descs[i] = s->instances[i].desc;
     write_named(f, s, s->folded, descs);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         write_named(f, s, lower, descs);
-    write_groups(f, s, &tags);
-    write_groups(f, s, &ports);
+    for (size_t k = 0; k < sizeof(group_kinds) / sizeof(group_kinds[0]); k++)
+        write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
-        write_instance(f, s, descs[i]);
+        write_instance(f, s, s->instances[i].desc);
     free(descs);
 }
 
@@ -308,4 +357,10 @@ static void end(struct format_run *f)
 }
 
 const struct format format_zone = {
-    .name = "zone", .takes = FORMAT_TAKES_DOMAIN | FORMAT_TAKES_ZONE, .begin = begin, .service = service, .end = end};
+    .name = "zone",
+    .takes = FORMAT_TAKES_DOMAIN | FORMAT_TAKES_ZONE,
+    .needs_unserved = true,
+    .begin = begin,
+    .service = service,
+    .end = end,
+};

@@ -159,7 +159,6 @@ def test_question_case_is_preserved(daemon):
 def test_dotted_tag_and_its_parents(server):
     s = server(options={"dns.on_empty": "nxdomain"})
     s.call("REGISTER", "web", "10.0.0.2", 80, "TAG", "3", "CHECK", "ttl 1h")  # starting
-    assert s.dns.rcode(f"3.web.{D}") == "NXDOMAIN"
     too_long = ".".join(["x" * 60] * 4)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TAG", "V1.2.3", "TAG", "x..y", "TAG", "z.", "TAG", too_long)
     for name in ("3.web", "2.3.web"):  # A resolver that minimises query names stops at NXDOMAIN (RFC 9156).

@@ -53,7 +53,7 @@ def test_dns_formats_omit_what_dns_cannot_serve(server):
     for form in "hosts", "zone":
         done = s.cli("export", "--format", form)
         assert "10.0.0.1" not in done.stdout and "primary.db: the service is omitted" in done.stderr
-    assert done.stdout.count("primary.db\tIN\tSRV") == 1 and dns.zone.from_text(done.stdout)
+    assert done.stdout.count("\nprimary.db\tIN\tSRV") == 1 and dns.zone.from_text(done.stdout)
 
 
 # ── the round trip ──
@@ -146,9 +146,11 @@ def test_exported_zone_matches_dns_responses(server):
     fill(s)
     s.call("REGISTER", "web", "10.0.0.9", 80, "TAG", "v1.2", "TAG", "all", "TAG", ".".join(["x" * 60] * 4), "WEIGHT", 9)
     s.call("REGISTER", "user_service", "10.0.0.10", 80, "ID", "all")
+    s.call("REGISTER", "web", "10.0.0.11", 80, "ID", "peers", "TAG", "blue", "PORT", "raft", 2380, "CHECK", "ttl 1h")
     zone = export(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
     names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
-             "six.user-service", "v1.2.web", "all.all.web", "all.all.user-service")
+             "six.user-service", "v1.2.web", "all.all.web", "all.all.user-service", "peers.web", "peers.blue.web",
+             "all.peers.web", "_raft._tcp.web", "_raft._tcp.peers.web", "peers.user_service")
     z = dns.zone.from_text(zone, origin="example.internal.", relativize=False)
     for name in names:
         for kind in ("A", "AAAA", "SRV", "TXT"):

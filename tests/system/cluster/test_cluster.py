@@ -30,6 +30,15 @@ def test_registration_is_served_by_all_nodes(cluster):
     c.wait_answer("web", ["10.0.0.2"])
 
 
+def test_peers_name_is_complete_at_all_nodes(cluster):
+    c = cluster(nodes=2)
+    for n in range(2):
+        c[n].call("REGISTER", "db", f"10.0.0.{n + 1}", 80, "CHECK", "ttl 1h")
+    for n in range(2):
+        wait_until(lambda: sorted(c[n].ask("peers.db.service.local")) == ["10.0.0.1", "10.0.0.2"], what="replication")
+        assert c[n].ask("db.service.local") == []
+
+
 def info(node):
     return node.redis().info("cluster")
 

@@ -91,6 +91,18 @@ def test_remote_wildcard_does_not_answer_for_a_service_that_is_down(server, zone
         assert not dc1.query(dc1.name("db")).answer
 
 
+def test_peers_names_never_fail_over(clusters):
+    dc1, dc2, _ = clusters.servers
+    dc2.call("REGISTER", "db", "10.2.0.1", 80, "TAG", "v1", "PORT", "raft", 7000)
+    names = [f"{name}.{DOMAIN}" for name in ("peers.v1.db", "_raft._tcp.peers.db", "peers.db")]
+    assert [dc1.ask(name, "SRV") for name in names] == [[], [], []]
+    dc1.call("REGISTER", "db", "10.1.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
+    assert [dc1.ask(name, "SRV") for name in names] == [[], [], [f"0 1 80 a.db.{DOMAIN}."]]
+    assert dc1.ask(f"db.{DOMAIN}") == dc1.ask(f"peers.db.dc2.{DOMAIN}") == ["10.2.0.1"]
+    dc2.call("REGISTER", "peers", "10.2.0.2", 80)  # an ordinary service
+    assert dc1.ask(f"peers.{DOMAIN}") == ["10.2.0.2"] and dc1.ask(f"_peers._tcp.{DOMAIN}", "SRV")
+
+
 def test_http_query_explains_failover(clusters):
     """The endpoint cannot query other clusters, and must not wait for a response that is never built."""
     dc1 = clusters.servers[0]

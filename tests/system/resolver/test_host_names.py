@@ -50,6 +50,15 @@ def listed(s, service):
     return dict(zip(row[::2], row[1::2]))
 
 
+def test_peers_name_has_the_addresses_of_unhealthy_hosts(server):
+    with Upstream(Zone(db=["10.1.0.1", "10.1.0.2"])) as u:
+        s = server(options={"forward.upstreams": u.address})
+        for host in ("db", "missing"):
+            s.call("REGISTER", "db", f"{host}.example", 5432, "ID", host, "CHECK", "ttl 1h")
+        wait_until(lambda: sorted(s.ask(s.name("peers", "db"))) == ["10.1.0.1", "10.1.0.2"], what="the host resolves")
+        assert s.ask(s.name("peers", "db"), "SRV") == ["0 1 5432 db.db.service.local."]
+
+
 def test_host_names_work_with_every_registration_method(server):
     zone = Zone(db=["10.1.0.1", "10.1.0.2", "2001:db8::1"], api="api-1.example", web=["10.1.0.4"], job=["10.1.0.5"])
     zone.names["api-1.example"] = ["10.1.0.3"]

@@ -62,7 +62,12 @@ size_t ref_get_name(const uint8_t *wire, char *out)
 
 /* ── Name existence ── */
 
-enum form { F_SERVICE, F_ID, F_TAG, F_ALIAS, F_TAG_ALIAS, F_PORT, F_END };
+enum form { F_SERVICE, F_ID, F_TAG, F_ALIAS, F_TAG_ALIAS, F_PORT, F_PEERS, F_TAG_PEERS, F_PORT_PEERS, F_END };
+
+static bool ignores_health(enum form form)
+{
+    return form == F_ID || form >= F_PEERS;
+}
 
 /* Lowercases `text` and maps '_' to '-' in the labels below `domain`, leaving the domain itself unchanged. */
 static bool fold_below(const char *text, const char *domain, char out[NAME_CAP])
@@ -103,6 +108,20 @@ static bool instance_name(const struct ref_instance *i, enum form form, int k, c
             return false;
         snprintf(text, sizeof(text), "_%s.%s.%s.%s", i->ports[k].name, i->ports[k].is_udp ? "_udp" : "_tcp", i->service,
                  domain);
+        break;
+    case F_PEERS:
+        snprintf(text, sizeof(text), "peers.%s.%s", i->service, domain);
+        return k == 0 && fold_below(text, domain, out);
+    case F_TAG_PEERS:
+        if (k >= REF_TAGS || i->tags[k][0] == '\0')
+            return false;
+        snprintf(text, sizeof(text), "peers.%s.%s.%s", i->tags[k], i->service, domain);
+        break;
+    case F_PORT_PEERS:
+        if (k >= REF_PORTS || i->ports[k].name[0] == '\0')
+            return false;
+        snprintf(text, sizeof(text), "_%s.%s.peers.%s.%s", i->ports[k].name, i->ports[k].is_udp ? "_udp" : "_tcp",
+                 i->service, domain);
         break;
     case F_END:
         return false;
@@ -147,8 +166,8 @@ static bool has_records_below(const struct ref_model *w, const char *domain, con
             for (int k = 0; instance_name(&w->instances[i], form, k, domain, name); k++) {
                 if (!ref_ends_with(name, loose) || (!or_equal && strcmp(name, loose) == 0) || has_static(w, name, true))
                     continue;
-                bool vanishes =
-                    form != F_ID && w->policy.on_empty == REF_NXDOMAIN && !form_is_served(w, form, domain, name);
+                bool vanishes = !ignores_health(form) && w->policy.on_empty == REF_NXDOMAIN &&
+                                !form_is_served(w, form, domain, name);
                 if (!vanishes)
                     return true;
             }
@@ -236,9 +255,10 @@ static void add_member(struct ref_set *set, const struct ref_instance *i, enum f
 {
     if (type == T_A ? i->has_v4 : type != T_AAAA || i->has_v6) /* Only instances with a record limit the TTL. */
         set->expiry_ms = i->expiry_ms < set->expiry_ms ? i->expiry_ms : set->expiry_ms;
-    bool srv_only = form == F_ALIAS || form == F_TAG_ALIAS || form == F_PORT;
+    bool is_port = form == F_PORT || form == F_PORT_PEERS;
+    bool srv_only = form == F_ALIAS || form == F_TAG_ALIAS || is_port;
     if (type == T_SRV)
-        add_srv(set, i, form == F_PORT ? i->ports[k].number : i->port, domain);
+        add_srv(set, i, is_port ? i->ports[k].number : i->port, domain);
     else if (type == T_A && i->has_v4 && !srv_only)
         add_address(set, i->v4, 4, i->weight);
     else if (type == T_AAAA && i->has_v6 && !srv_only)
@@ -275,7 +295,8 @@ static bool find_form(const struct ref_model *w, enum form form, const char *dom
             for (int k = 0; instance_name(at, form, k, domain, name); k++) {
                 if (strcmp(name, loose) != 0)
                     continue;
-                bool is_included = form == F_ID || at->is_served || (w->policy.on_empty == REF_ALL && served == 0);
+                bool is_included =
+                    ignores_health(form) || at->is_served || (w->policy.on_empty == REF_ALL && served == 0);
                 if (pass == 0) {
                     n++;
                     served += at->is_served;
@@ -296,13 +317,14 @@ static bool find_form(const struct ref_model *w, enum form form, const char *dom
     if (type == T_SRV && set->n > 1)
         /* Relies on glibc's qsort() being a stable merge sort. */
         qsort(set->rrs, set->n, sizeof(set->rrs[0]), by_priority);
-    set->n_expected = is_address && form != F_ID && w->policy.max_answers != 0 && w->policy.max_answers < set->n
-                          ? w->policy.max_answers
-                          : set->n;
+    set->n_expected =
+        is_address && !ignores_health(form) && w->policy.max_answers != 0 && w->policy.max_answers < set->n
+            ? w->policy.max_answers
+            : set->n;
     if (set->n_expected == 1 && set->n > 1 && w->policy.order != REF_FIXED)
         snprintf(set->subset_text, sizeof(set->subset_text), "balanced subset of all.%.*s%s.",
                  (int)(strlen(loose) - strlen(domain)), loose, domain);
-    if (form != F_ID && served == 0) {
+    if (!ignores_health(form) && served == 0) {
         set->ede = starting == n ? 14 : 0;
         snprintf(set->ede_text, sizeof(set->ede_text), starting == n ? "%u starting" : "%u registered, 0 served", n);
     }

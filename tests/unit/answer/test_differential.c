@@ -313,12 +313,16 @@ static void random_name(char out[512])
         "caa.", "hidden_one.", "hidden-one.", "_x._tcp.", "i1.db-1.", "i1.db_1.", "a.b.c.d."};
     const char *domain = domains[random_below(2)];
     const char *service = services[random_below(COUNT(services))], *tag = tags[random_below(COUNT(tags))];
-    switch (random_below(10)) {
+    const char *peers = random_below(3) == 0 ? "peers." : "";
+    switch (random_below(11)) {
+    case 10:
+        snprintf(out, 512, "peers.%s.%s", service, domain);
+        break;
     case 0:
         snprintf(out, 512, "%s%s", plain[random_below(COUNT(plain))], domain);
         break;
     case 1:
-        snprintf(out, 512, "%s.%s.%s", tag, service, domain);
+        snprintf(out, 512, "%s%s.%s.%s", peers, tag, service, domain);
         break;
     case 2:
         snprintf(out, 512, "%s%u.%s.%s", random_below(2) == 0 ? "i" : "node_", random_below(12), service, domain);
@@ -331,8 +335,8 @@ static void random_name(char out[512])
                  domain);
         break;
     case 4:
-        snprintf(out, 512, "_%s.%s.%s.%s", random_below(2) == 0 ? "http" : "metrics",
-                 random_below(2) == 0 ? "_tcp" : "_udp", service, domain);
+        snprintf(out, 512, "_%s.%s.%s%s.%s", random_below(2) == 0 ? "http" : "metrics",
+                 random_below(2) == 0 ? "_tcp" : "_udp", peers, service, domain);
         break;
     case 5:
         snprintf(out, 512, "%s",
