@@ -114,7 +114,8 @@ bool confirm_intercept(void *cluster, const struct event *ev)
     if (x != NULL)
         discard(c, x);
     struct check_state next = i->checks->states[ev->u.probe.check];
-    (void)check_step(&next, spec, ev->u.probe.status, false, 0);
+    const struct check_result result = instance_probe_result(i, ev);
+    (void)check_step(&next, spec, &result, c->checks->time->now_ms);
     if (!is_unreachable || next.status != CHECK_CRITICAL || is_local(i, spec) || is_host_bound(c, ev))
         return false;
     enqueue(c, i, ev, hash);

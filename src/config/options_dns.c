@@ -249,7 +249,7 @@ static const struct option service_options[] = {
      .max = DAY,
      .help = "Maximum time for which this service's failed instances are served in protection mode. "
              "Overrides [dns] protect_time."},
-    {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz interval=10s",
+    {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz",
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
              "the REGISTER command in rollcall-protocol(7)."},
 };

@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libhealth.a
 libhealth_a_SOURCES = \
+	src/health/budget.c \
+	src/health/budget.h \
 	src/health/guard.c \
 	src/health/guard.h \
 	src/health/metrics.c \
@@ -10,6 +12,8 @@ libhealth_a_SOURCES = \
 
 noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \
+	src/health/io/idle.c \
+	src/health/io/idle.h \
 	src/health/io/lookups.h \
 	src/health/io/probe_grpc.c \
 	src/health/io/probe_grpc.h \
@@ -17,6 +21,8 @@ libhealth_io_a_SOURCES = \
 	src/health/io/probe_net.h \
 	src/health/io/probe_script.c \
 	src/health/io/probe_script.h \
+	src/health/io/probe_tcp.c \
+	src/health/io/probe_tcp.h \
 	src/health/io/probe_udp.c \
 	src/health/io/probe_udp.h \
 	src/health/io/prober.c \

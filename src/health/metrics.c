@@ -27,6 +27,8 @@ static const struct metric rows[] = {
     {"probes_later_than_<n>ms", NULL, "Probes that started more than n milliseconds late.", .emit = emit_delays},
     {"probes_late_max_ms", NULL, "Longest delay of a probe.", AT(counts.late_max_ms)},
     {"checks_probed", "rollcall_checks", "Checks that this server probes.", AT(counts.checks)},
+    {"check_interval_ms", NULL, "Interval of checks with default timing, which grows if there are many.",
+     AT(counts.interval_ms)},
     {"probe_connections_max", NULL, "Maximum number of persistent probe connections.", AT(max_connections)},
     {NULL, "rollcall_check_results_total", "Completed probes by result.", METRIC_FAMILY},
     {NULL, "result=not_started", "The probe could not be started.", AT(counts.results[CHECK_NONE])},

@@ -12,6 +12,8 @@
  * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
  * and its result is discarded.
  *
+ * The slots of adaptive checks are also listed by `endpoint`, because checks of one host and port share a connection.
+ *
  * A service's slots wait in the order in which they became due. If a probe cannot be allocated, its
  * slot stays at the head of the queue and is retried after RETRY_MS. If a plan cannot be allocated, the caller must
  * call health_resync. */
@@ -21,20 +23,40 @@
 #include <string.h>
 
 #include "base/fair.h"
+#include "base/hash.h"
 #include "base/must.h"
 #include "base/wheel.h"
+#include "health/budget.h"
 
-#define RETRY_MS     100
-#define FIRST_GAP_US 500 /* spacing of new checks' first probes, so that they do not delay other checks */
-#define FIRST_BURST  64  /* number of first probes that may start in a burst, without spacing */
+#define RETRY_MS      100
+#define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
+#define PACE_BURST    64   /* number of such probes that may start in a burst, without spacing */
+#define REPEAT_MS     100  /* pause before a probe that confirms a result */
+#define RECONNECT_MS  500  /* After a timeout, connection attempts are this far apart; the kernel's are 1 s and more. */
+#define CLOSE_GAP_MS  1000 /* Closed connections cause one probe in this time on average, */
+#define CLOSE_BURST   3    /* and this many in a row, so that a crash just after a reload is noticed too. */
+#define CLOSE_DIVISOR 4    /* They may also add no more than this fraction of the budget. */
+#define BATCH_MS      25   /* Adaptive checks become due on multiples of this, so that they share wakeups. */
 
 const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
+
+struct endpoint {         /* a host and port that adaptive checks probe */
+    struct map_node node; /* in health->endpoints; the hash is the key */
+    struct list slots;
+    uint64_t closes_ms; /* time at which the leaky bucket of closed connections is empty */
+};
 
 struct slot {
     struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
     struct list waiting;
     struct plan *plan;
-    struct active_probe *run; /* the running probe, or NULL */
+    struct active_probe *run;  /* the running probe, or NULL */
+    struct endpoint *endpoint; /* NULL unless the check is adaptive */
+    struct list endpoint_link;
+    enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
+    uint8_t cost;                   /* what the slot has added to the budget */
+    bool had_handshake;             /* The previous probe needed a TLS handshake. */
+    bool is_reconnecting;           /* The next probe confirms a timeout. */
 };
 
 struct plan { /* one instance's probe schedule, stored in instance->checks->health */
@@ -51,7 +73,8 @@ struct active_probe {
     uint64_t probe;
     struct fair_share *share;
     struct slot *slot; /* NULL if the check was removed and the result must be discarded */
-    uint64_t next_ms;  /* due time of the next probe: start time plus the jittered interval */
+    uint64_t start_ms;
+    bool has_handshake;
     uint32_t epoch;
     uint16_t check;
     struct instance_spec *desc, *spec_owner; /* both are counted references */
@@ -63,10 +86,12 @@ struct health {
     struct wheel wheel;
     struct fair_queue queue; /* due slots */
     struct list plans;
-    struct map runs;
+    struct map runs, endpoints;
+    struct probe_budget budget;
     struct active_probe *last; /* last completed probe; the event from health_done points into it */
     struct rng rng;
-    uint64_t first_us; /* pacing clock for the first probes of new checks */
+    uint64_t seed;
+    uint64_t first_us, closed_us; /* pacing clocks for the first probes of new checks, and after closed connections */
     uint64_t last_probe;
     uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
     struct health_counts counts;
@@ -86,7 +111,8 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
     wheel_init(&h->wheel, now_ms);
     list_init(&h->plans);
     h->rng.state = seed;
-    if (map_init(&h->runs) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
+    h->seed = seed;
+    if (map_init(&h->runs) != 0 || map_init(&h->endpoints) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
         health_free(h);
         return ERR_NOMEM;
     }
@@ -113,6 +139,9 @@ void health_free(struct health *h)
         run_free(CONTAINER_OF(n, struct active_probe, node));
     }
     map_fini(&h->runs);
+    MAP_FOR_EACH_SAFE (struct endpoint, endpoint, &h->endpoints, node)
+        free(endpoint);
+    map_fini(&h->endpoints);
     fair_fini(&h->queue);
     run_free(h->last);
     while (!list_is_empty(&h->plans)) {
@@ -129,7 +158,57 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
     h->queue.limit = max_probes;
 }
 
+/* ── endpoints ── */
+
+static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *desc, const struct check_spec *spec)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const char *host = spec->host[0] != '\0' ? spec->host : spec_target(desc, NULL, address);
+    uint16_t port = spec->port != 0 ? spec->port : desc->port;
+    return hash_bytes(host, strlen(host), h->seed + port);
+}
+
+static struct endpoint *endpoint_find(const struct health *h, uint64_t hash)
+{
+    return map_entry(map_first(&h->endpoints, hash), offsetof(struct endpoint, node));
+}
+
+static int endpoint_join(struct health *h, struct slot *s, uint64_t hash)
+{
+    struct endpoint *endpoint = endpoint_find(h, hash);
+    if (endpoint == NULL) {
+        endpoint = calloc(1, sizeof(*endpoint));
+        if (endpoint == NULL)
+            return ERR_NOMEM;
+        list_init(&endpoint->slots);
+        map_insert(&h->endpoints, &endpoint->node, hash);
+    }
+    s->endpoint = endpoint;
+    list_push(&endpoint->slots, &s->endpoint_link);
+    return 0;
+}
+
+static void endpoint_leave(struct health *h, struct slot *s)
+{
+    struct endpoint *endpoint = s->endpoint;
+    if (endpoint == NULL)
+        return;
+    s->endpoint = NULL;
+    list_remove(&s->endpoint_link);
+    if (list_is_empty(&endpoint->slots)) {
+        map_remove(&h->endpoints, &endpoint->node);
+        free(endpoint);
+    }
+}
+
 /* ── slots and plans ── */
+
+static void slot_set_cost(struct health *h, struct slot *s, uint8_t cost)
+{
+    h->budget.cost[s->budget_class] -= s->cost;
+    h->budget.cost[s->budget_class] += cost;
+    s->cost = cost;
+}
 
 /* Returns true if the slot is scheduled, waiting or running, which holds for every check except TTL checks. */
 static bool is_probed(const struct slot *s)
@@ -141,6 +220,8 @@ static bool is_probed(const struct slot *s)
 static void slot_clear(struct health *h, struct slot *s)
 {
     h->counts.checks -= is_probed(s);
+    slot_set_cost(h, s, 0);
+    endpoint_leave(h, s);
     wheel_disarm(&h->wheel, &s->timer);
     if (!list_is_empty(&s->waiting)) {
         fair_remove(s->plan->share, &s->waiting);
@@ -173,13 +254,30 @@ static bool has_probes(const struct instance *i)
     return false;
 }
 
-static uint64_t first_due(struct health *h, uint64_t now_ms)
+/* Returns the due time for one of possibly many probes that should start now, and advances the pacing clock. */
+static uint64_t pace(uint64_t *clock_us, uint64_t now_ms)
 {
-    uint64_t now_us = now_ms * 1000, lead_us = FIRST_BURST * FIRST_GAP_US;
-    if (h->first_us + lead_us < now_us)
-        h->first_us = now_us - lead_us;
-    h->first_us += FIRST_GAP_US;
-    return h->first_us <= now_us ? now_ms : (h->first_us + 999) / 1000;
+    uint64_t now_us = now_ms * 1000, lead_us = PACE_BURST * PACE_GAP_US;
+    if (*clock_us + lead_us < now_us)
+        *clock_us = now_us - lead_us;
+    *clock_us += PACE_GAP_US;
+    if (*clock_us <= now_us)
+        return now_ms;
+    return (*clock_us + 999) / 1000;
+}
+
+/* Schedules the first probe of a check. Returns 0 or ERR_NOMEM. */
+static int slot_begin(struct health *h, struct slot *s, const struct check_spec *spec, uint64_t now_ms)
+{
+    if (spec->type == CHECK_TTL)
+        return 0;
+    wheel_arm(&h->wheel, &s->timer, pace(&h->first_us, now_ms));
+    h->counts.checks++;
+    s->budget_class = budget_class_of(spec);
+    slot_set_cost(h, s, 1);
+    if (!spec->is_adaptive)
+        return 0;
+    return endpoint_join(h, s, endpoint_hash(h, s->plan->instance->desc, spec));
 }
 
 /* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. */
@@ -203,13 +301,15 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
         wheel_entry_init(&plan->slots[k].timer);
         list_init(&plan->slots[k].waiting);
         plan->slots[k].plan = plan;
-        if (i->checks->specs[k].type != CHECK_TTL) {
-            wheel_arm(&h->wheel, &plan->slots[k].timer, first_due(h, now_ms));
-            h->counts.checks++;
-        }
     }
     list_push(&h->plans, &plan->link);
     i->checks->health = plan;
+    for (uint16_t k = 0; k < plan->n_slots; k++) {
+        if (slot_begin(h, &plan->slots[k], &i->checks->specs[k], now_ms) != 0) {
+            plan_remove(h, i);
+            return ERR_NOMEM;
+        }
+    }
     return 0;
 }
 
@@ -247,12 +347,6 @@ int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
 
 /* ── probes ── */
 
-static uint32_t with_jitter(struct rng *rng, uint32_t interval_ms)
-{
-    uint32_t spread = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
-    return interval_ms - spread + rng_below(rng, 2 * spread + 1);
-}
-
 static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t now_ms)
 {
     struct active_probe *run = malloc(sizeof(*run));
@@ -264,7 +358,7 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .probe = ++h->last_probe,
         .share = s->plan->share,
         .slot = s,
-        .next_ms = now_ms + with_jitter(&h->rng, i->checks->specs[check].interval_ms),
+        .start_ms = now_ms,
         .epoch = s->plan->epoch,
         .check = check,
         .desc = spec_ref(i->desc),
@@ -317,7 +411,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.running++;
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
-        count_late(h, late_ms, run->spec->interval_ms);
+        count_late(h, late_ms, budget_interval_ms(&h->budget, run->spec));
         out[n++] = (struct probe_job){
             .probe = run->probe,
             .spec = run->spec,
@@ -325,6 +419,8 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
             .service = run->service,
             .id = run->desc->id,
             .instance = s->plan->instance,
+            .endpoint = endpoint_hash(h, run->desc, run->spec),
+            .connect_timeout_ms = s->is_reconnecting ? RECONNECT_MS : 0,
             .check = run->check,
             .late_ms = late_ms,
             .fills_share = fair_is_full(&h->queue, run->share),
@@ -333,20 +429,73 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     return n;
 }
 
-static struct active_probe *run_take(struct health *h, uint64_t probe)
+static struct active_probe *run_find(const struct health *h, uint64_t probe)
 {
     struct map_node *n = map_first(&h->runs, probe_hash(probe));
     while (n != NULL && CONTAINER_OF(n, struct active_probe, node)->probe != probe)
         n = map_next(n);
-    must(n != NULL);
-    map_remove(&h->runs, n);
-    return CONTAINER_OF(n, struct active_probe, node);
+    return map_entry(n, offsetof(struct active_probe, node));
+}
+
+void health_count_handshake(struct health *h, uint64_t probe)
+{
+    struct active_probe *run = run_find(h, probe);
+    if (run != NULL)
+        run->has_handshake = true;
+}
+
+/* The first probe of a persistent connection needs a handshake too, so only repeated ones count. */
+static void update_cost(struct health *h, struct slot *s, bool has_handshake)
+{
+    bool is_repeated = has_handshake && s->had_handshake;
+    slot_set_cost(h, s, is_repeated ? BUDGET_HANDSHAKE_COST : 1);
+    s->had_handshake = has_handshake;
+}
+
+static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
+{
+    uint32_t interval_ms = budget_interval_ms(&h->budget, run->spec);
+    uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
+    uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
+    if (run->spec->is_adaptive)
+        due_ms -= due_ms % BATCH_MS;
+    return due_ms;
+}
+
+/* Returns whether the result contradicts the check's status, and further probes are needed to change it. Once a failure
+ * is established, the check returns to its interval, even if the service cannot spare the instance yet. */
+static bool needs_confirmation(const struct active_probe *run, struct check_result result, uint64_t now_ms)
+{
+    struct check_state next = run->slot->plan->instance->checks->states[run->check];
+    result.may_fail_fast = true;
+    (void)check_step(&next, run->spec, &result, now_ms);
+    bool has_failed = result.status == CHECK_CRITICAL;
+    bool is_critical = next.status == CHECK_CRITICAL;
+    return has_failed != is_critical;
+}
+
+/* Returns when to probe the check again after the result in `ev`, which may be in the past. */
+static uint64_t next_due_ms(struct health *h, const struct active_probe *run, const struct event *ev, uint64_t now_ms)
+{
+    struct slot *s = run->slot;
+    s->is_reconnecting = false;
+    if (!run->spec->is_adaptive || ev->u.probe.status == CHECK_NONE)
+        return regular_due_ms(h, run);
+    struct check_result result = instance_probe_result(s->plan->instance, ev);
+    if (!needs_confirmation(run, result, now_ms))
+        return regular_due_ms(h, run);
+    s->is_reconnecting = result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    if (s->is_reconnecting)
+        return run->start_ms + RECONNECT_MS;
+    return now_ms + REPEAT_MS;
 }
 
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev)
 {
-    struct active_probe *run = run_take(h, probe);
+    struct active_probe *run = run_find(h, probe);
+    must(run != NULL);
+    map_remove(&h->runs, &run->node);
     run_free(h->last);
     h->last = run;
     fair_finish(&h->queue, run->share);
@@ -358,16 +507,58 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     if (s == NULL)
         return false;
     s->run = NULL;
-    wheel_arm(&h->wheel, &s->timer, run->next_ms > now_ms ? run->next_ms : now_ms);
-    if (status == CHECK_NONE)
-        return false;
     *ev = (struct event){
         .type = EVENT_PROBE_RESULT,
         .service = run->service,
         .id = run->desc->id,
-        .u.probe = {.check = run->check, .epoch = run->epoch, .status = status, .output = output},
+        .u.probe = {.check = run->check,
+                    .epoch = run->epoch,
+                    .status = status,
+                    .output = output,
+                    .duration_ms = (uint32_t)(now_ms - run->start_ms)},
     };
+    update_cost(h, s, run->has_handshake);
+    uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
+    wheel_arm(&h->wheel, &s->timer, due_ms > now_ms ? due_ms : now_ms);
+    return status != CHECK_NONE;
+}
+
+/* ── closed connections ── */
+
+/* Adds a closed connection to the endpoint's leaky bucket, or returns false if the bucket is full. */
+static bool admit_close(const struct health *h, struct endpoint *endpoint, uint64_t now_ms)
+{
+    uint64_t gap_ms = (uint64_t)CLOSE_DIVISOR * budget_min_interval_ms(&h->budget);
+    if (gap_ms < CLOSE_GAP_MS)
+        gap_ms = CLOSE_GAP_MS;
+    if (endpoint->closes_ms < now_ms)
+        endpoint->closes_ms = now_ms;
+    if (endpoint->closes_ms > now_ms + (CLOSE_BURST - 1) * gap_ms)
+        return false;
+    endpoint->closes_ms += gap_ms;
     return true;
+}
+
+/* Moves the slot's next probe forward. Does nothing if a probe is already waiting or running. */
+static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
+{
+    if (!wheel_is_armed(&s->timer))
+        return;
+    uint64_t clock_us = h->closed_us;
+    uint64_t due_ms = pace(&clock_us, now_ms);
+    if (due_ms >= s->timer.deadline_ms)
+        return;
+    h->closed_us = clock_us;
+    wheel_arm(&h->wheel, &s->timer, due_ms);
+}
+
+void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
+{
+    struct endpoint *endpoint = endpoint_find(h, hash);
+    if (endpoint == NULL || !admit_close(h, endpoint, now_ms))
+        return;
+    LIST_FOR_EACH (struct slot, s, &endpoint->slots, endpoint_link)
+        slot_hasten(h, s, now_ms);
 }
 
 uint64_t health_next_ms(const struct health *h)
@@ -380,4 +571,7 @@ uint64_t health_next_ms(const struct health *h)
 void health_counts(const struct health *h, struct health_counts *out)
 {
     *out = h->counts;
+    out->interval_ms = budget_min_interval_ms(&h->budget);
+    if (out->interval_ms < CHECK_ADAPTIVE_INTERVAL_MS)
+        out->interval_ms = CHECK_ADAPTIVE_INTERVAL_MS;
 }

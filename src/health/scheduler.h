@@ -7,7 +7,12 @@
  * A check's first probe is due immediately, but a burst of new checks is paced at two per millisecond so that existing
  * checks stay on schedule. Later probes are due `interval` +- 10 % after the start of the previous one. At most
  * `max_probes` run concurrently, in shares (base/fair.h). Probes of one check never overlap. TTL checks are timed
- * by the registry instead. Control thread only; `now_ms` must be monotonic. */
+ * by the registry instead.
+ *
+ * Checks without an explicit interval slow down to stay within a budget (health/budget.h). An adaptive check is also
+ * probed early: to confirm a result that contradicts its status, and when its target closes a connection.
+ *
+ * Control thread only; `now_ms` must be monotonic. */
 #ifndef HEALTH_SCHEDULER_H
 #define HEALTH_SCHEDULER_H
 
@@ -33,6 +38,9 @@ struct probe_job {
     const struct instance *instance;  /* valid until the registry next changes */
     /* the caller sets this from registry_addresses; valid as long as `instance` */
     const struct host_addresses *resolved;
+    uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed */
+    /* If not 0, the probe times out unless its TCP connection is established within this time. */
+    uint32_t connect_timeout_ms;
     uint16_t check;   /* index among the instance's checks */
     uint64_t late_ms; /* delay between the probe's due time and its start */
     bool fills_share; /* Further probes of this service and token must wait. */
@@ -58,6 +66,12 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
  * its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev);
+/* Notes that a running probe needed a TLS handshake, which counts against the budget if the check's next one does too.
+ * Ignores an unknown probe. */
+void health_count_handshake(struct health *h, uint64_t probe);
+/* Reports that the target closed a connection that a probe with this `endpoint` had opened. The kernel does that when a
+ * process dies, so the adaptive checks of the endpoint become due, at a limited rate. Ignores an unknown endpoint. */
+void health_connection_closed(struct health *h, uint64_t endpoint, uint64_t now_ms);
 /* Returns when to call health_due next: 0 for immediately, or UINT64_MAX if nothing is scheduled. */
 uint64_t health_next_ms(const struct health *h);
 
@@ -68,6 +82,7 @@ struct health_counts {
     uint64_t running;                     /* probes in progress */
     uint64_t waiting;                     /* due probes delayed by the max_probes limit */
     uint64_t checks;                      /* checks currently scheduled */
+    uint64_t interval_ms;                 /* interval of adaptive checks, which grows beyond the budget */
     uint64_t skipped;                     /* whole check intervals missed while due probes waited */
     uint64_t late[HEALTH_LATE_BUCKETS];   /* probes that started more than health_late_ms[i] late */
     uint64_t late_max_ms;                 /* longest delay between a probe's due time and its start */

@@ -416,6 +416,7 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
         return NULL;
     }
     list_push(&g->calls, &c->link);
+    grpc_wire_resume(g);
     if (r->timeout_ms != 0) {
         ev_now_update(g->loop); /* libev's cached time may be stale after a long iteration */
         ev_timer_start(g->loop, &c->deadline);

@@ -72,6 +72,8 @@ int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callback
 void grpc_free(struct grpc *g);
 /* Returns true while the host name is being resolved. The lookup thread keeps running after grpc_free. */
 bool grpc_is_resolving(const struct grpc *g);
+/* Returns true while the TCP handshake is in progress. */
+bool grpc_is_connecting(const struct grpc *g);
 /* Returns true if new calls can be made: the connection is open and the server has not sent GOAWAY. */
 bool grpc_is_ready(const struct grpc *g);
 

@@ -53,6 +53,8 @@ void grpc_end_all(struct grpc *g);
 /* ── grpc_wire.c ── */
 /* Initializes the watchers and starts connecting; must be called first. Returns 0, ERR_NOMEM or ERR_IO. */
 int grpc_wire_start(struct grpc *g, const struct grpc_options *o) MUST_CHECK;
+/* Makes an open connection that may have been idle send its output in this event loop iteration. */
+void grpc_wire_resume(struct grpc *g);
 void grpc_wire_stop(struct grpc *g); /* closes the connection; also required after a failed grpc_wire_start */
 
 #endif

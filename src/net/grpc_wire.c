@@ -2,7 +2,8 @@
  *
  * The client connects, optionally starts TLS and sends the HTTP/2 preface. The connection is open when the server's
  * preface arrives. Each event loop iteration then reads the available input, and a `prepare` watcher writes all its
- * output at once. That watcher has the lowest priority, so it runs after all others that may start calls.
+ * output at once. That watcher has the lowest priority, so it runs after all others that may start calls. It is stopped
+ * while the connection is idle, because health checks can keep thousands of those.
  *
  * A dead host sends nothing, and the kernel of a suspended process still accepts our data. If calls are pending and
  * nothing arrives for a second, the client therefore sends a ping, and closes the connection if there is no reply. gRPC
@@ -164,6 +165,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct grpc *g = io->data;
     g->is_blocked = false; /* A blocked TLS write may be waiting for either readability or writability. */
+    ev_prepare_start(loop, &g->flush);
     receive(g);
     grpc_dispatch(g);
 }
@@ -173,6 +175,17 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
     struct grpc *g = prepare->data;
     if (!g->is_blocked && (g->out.len > 0 || nghttp2_session_want_write(g->h2) != 0))
         flush(g);
+    if (list_is_empty(&g->calls))
+        ev_prepare_stop(loop, prepare);
+}
+
+void grpc_wire_resume(struct grpc *g)
+{
+    if (ev_is_active(&g->flush))
+        return;
+    ev_prepare_start(g->loop, &g->flush);
+    /* If the caller is a prepare watcher, libev has already chosen those that run before the next poll. */
+    ev_feed_event(g->loop, &g->flush, EV_PREPARE);
 }
 
 /* Pings the server if calls are pending and nothing arrives, and fails the connection if the ping times out. */
@@ -243,6 +256,11 @@ int grpc_wire_start(struct grpc *g, const struct grpc_options *o)
 bool grpc_is_resolving(const struct grpc *g)
 {
     return g->dial != NULL && dial_is_resolving(g->dial);
+}
+
+bool grpc_is_connecting(const struct grpc *g)
+{
+    return g->dial != NULL && !dial_is_resolving(g->dial);
 }
 
 void grpc_wire_stop(struct grpc *g)

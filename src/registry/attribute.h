@@ -31,7 +31,7 @@
     MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "add a named port; repeatable", \
         .type = ATTR_MAP, .stored_as = "port", .separator = " ", .is_listed_empty = true) \
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
-        "add a health check, such as \"http://:8080/healthz interval=10s\"; repeatable", \
+        "add a health check, such as \"http://:8080/healthz\"; repeatable", \
         .type = ATTR_LIST, .stored_as = "check") \
     ONE(AUTHOR, author, "AUTHOR local|remote:token", "author", "AUTHOR", \
         "restrict the checks as for the client local:TOKEN or remote:TOKEN (default: set by the server)", \

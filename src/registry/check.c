@@ -11,36 +11,74 @@
 #include "base/must.h"
 #include "base/utf8.h"
 
-static enum check_status next_status(const struct check_state *c, const struct check_spec *spec,
-                                     enum check_status result, bool is_immediate)
+/* Outlasts a pause of 3 s, with time for another connection attempt. Two timeouts of 2 s exceed it despite rounding. */
+#define FAST_TIMEOUTS_MS 3900
+#define FAST_TIMEOUTS    2     /* A single timeout can also mean that this server was suspended. */
+#define SLOW_FAILURE_MS  27000 /* With the wait for the first and the last probe, this amounts to about 30 s. */
+
+static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
+                              const struct check_result *result, uint64_t now_ms)
 {
-    if (is_immediate || c->status == CHECK_NONE)
-        return result;
-    if (result == CHECK_CRITICAL && c->fall >= spec->fall)
+    if (!spec->is_adaptive)
+        return c->fall >= spec->fall;
+    uint64_t failing_ms = now_ms - c->failing_since_ms;
+    if (!result->may_fail_fast)
+        return c->fall >= spec->fall && failing_ms >= SLOW_FAILURE_MS;
+    if (result->kind == FAILURE_TIMEOUT)
+        return c->fall >= FAST_TIMEOUTS && failing_ms >= FAST_TIMEOUTS_MS;
+    return c->fall >= spec->fall;
+}
+
+/* Unlike in Consul, a failure never returns a critical instance to service. */
+static enum check_status status_after_failure(const struct check_state *c, const struct check_spec *spec,
+                                              const struct check_result *result, uint64_t now_ms)
+{
+    if (has_failed_enough(c, spec, result, now_ms))
         return CHECK_CRITICAL;
-    if (result == CHECK_CRITICAL) /* Unlike in Consul, a failure never returns a critical instance to service. */
-        return c->status == CHECK_PASSING && spec->warn_after != 0 && c->fall >= spec->warn_after ? CHECK_WARNING
-                                                                                                  : c->status;
-    if (c->status == CHECK_CRITICAL || spec->is_consul)
-        return c->rise >= spec->rise ? result : c->status;
+    bool is_warning_due = spec->warn_after != 0 && c->fall >= spec->warn_after;
+    if (c->status == CHECK_PASSING && is_warning_due)
+        return CHECK_WARNING;
+    return c->status;
+}
+
+static enum check_status status_after_success(const struct check_state *c, const struct check_spec *spec,
+                                              enum check_status result)
+{
+    bool needs_rise = c->status == CHECK_CRITICAL || spec->is_consul;
+    if (needs_rise && c->rise < spec->rise)
+        return c->status;
     return result;
 }
 
-bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool is_immediate,
+static void count_result(struct check_state *c, const struct check_result *result, uint64_t now_ms)
+{
+    if (result->status != CHECK_CRITICAL) {
+        c->fall = 0;
+        if (c->rise < UINT16_MAX)
+            c->rise++;
+        return;
+    }
+    c->rise = 0;
+    if (c->fall == 0)
+        c->failing_since_ms = now_ms - result->duration_ms;
+    if (c->fall < UINT16_MAX)
+        c->fall++;
+}
+
+bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms)
 {
-    must(result != CHECK_NONE);
-    bool is_success = result != CHECK_CRITICAL;
-    bool is_assumed = spec->initial != CHECK_NONE && c->rise == 0 && c->fall == 0;
-    c->history = c->history << 1 | is_success;
-    if (is_success) {
-        c->fall = 0;
-        c->rise = c->rise < UINT16_MAX ? (uint16_t)(c->rise + 1) : UINT16_MAX;
-    } else {
-        c->rise = 0;
-        c->fall = c->fall < UINT16_MAX ? (uint16_t)(c->fall + 1) : UINT16_MAX;
-    }
-    enum check_status next = next_status(c, spec, result, is_immediate || is_assumed);
+    must(result->status != CHECK_NONE);
+    bool has_results = c->rise > 0 || c->fall > 0;
+    bool is_assumed = spec->initial != CHECK_NONE && !has_results;
+    count_result(c, result, now_ms);
+    enum check_status next;
+    if (result->is_immediate || is_assumed || c->status == CHECK_NONE)
+        next = result->status;
+    else if (result->status == CHECK_CRITICAL)
+        next = status_after_failure(c, spec, result, now_ms);
+    else
+        next = status_after_success(c, spec, result->status);
     if (next == c->status)
         return false;
     /* In Consul, a TTL check is critical from its registration, so the wait for a report counts towards `remove`. */
@@ -111,6 +149,16 @@ bool check_output_is_unreachable(const char *output)
         if (strstr(output, signs[i]) != NULL)
             return true;
     return false;
+}
+
+enum failure_kind check_failure_kind(const char *output)
+{
+    char text[CHECK_OUTPUT_MAX];
+    if (check_output_is_unreachable(output))
+        return FAILURE_TIMEOUT;
+    if (output != NULL && strstr(check_output_public(output, text), "connection refused") != NULL)
+        return FAILURE_REFUSED;
+    return FAILURE_ERROR;
 }
 
 const char *check_status_name(enum check_status s)

@@ -25,15 +25,26 @@ struct check_state {
     uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
     uint64_t expiry_ms;
-    uint64_t history; /* Recent results, the newest in bit 0. A set bit is a success. */
-    char *output;     /* Latest probe output or REPORT note, or NULL. Owned. */
+    uint64_t failing_since_ms; /* If `fall` is not 0, the lease clock time at which the first of those probes began. */
+    char *output;              /* Latest probe output or REPORT note, or NULL. Owned. */
+};
+
+struct check_result {
+    enum check_status status; /* Not CHECK_NONE. */
+    bool is_immediate;        /* A REPORT or an expired TTL check, to which no threshold applies. */
+    /* The remaining members matter only for a failure of an adaptive check. */
+    enum failure_kind kind;
+    uint32_t duration_ms; /* How long the probe took. */
+    bool may_fail_fast;   /* See instance_may_fail_fast. */
 };
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
- * and recovers after `rise` consecutive passing or warning results. These thresholds do not apply to the first result,
- * to changes between passing and warning, or with `is_immediate` (a REPORT or an expired TTL check). With mode=consul,
- * `rise` also applies between passing and warning. */
-bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool is_immediate,
+ * and recovers after `rise` consecutive passing or warning results. These thresholds do not apply to the first result
+ * or to changes between passing and warning. With mode=consul, `rise` also applies between passing and warning.
+ *
+ * An adaptive check repeats a failed probe at once, so the count alone says little. Its timeouts must also last for
+ * about 4 s, and without `may_fail_fast`, any failure must last for about 30 s. */
+bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms);
 
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
@@ -46,6 +57,8 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
 /* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. */
 bool check_output_is_unreachable(const char *output);
+/* Classifies a failed probe by its output, which may be NULL. */
+enum failure_kind check_failure_kind(const char *output);
 
 /* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);

@@ -20,7 +20,7 @@
 #define INVALID_HOST       "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://"
 #define TYPE_USAGE         "http(s)://, tcp://, tls://, udp://, grpc(s)://, script:NAME or \"ttl DURATION\""
 
-enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4 };
+enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4, TCP = 1 << 5 };
 
 static const struct check_type_row {
     const char *name;
@@ -28,14 +28,14 @@ static const struct check_type_row {
     const char *path_usage; /* "" if the target has no path */
     unsigned traits;
 } type_rows[] = {
-    [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | HTTP | TLS | PAYLOAD}, /* TLS after a redirect */
-    [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | HTTP | TLS | PAYLOAD},
-    [CHECK_TCP] = {"tcp", "://", "", PROBED},
+    [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | TCP | HTTP | TLS | PAYLOAD}, /* TLS after a redirect */
+    [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | TCP | HTTP | TLS | PAYLOAD},
+    [CHECK_TCP] = {"tcp", "://", "", PROBED | TCP},
     [CHECK_SCRIPT] = {"script", ":", "", PROBED},
     [CHECK_TTL] = {"ttl", "", "", 0},
-    [CHECK_GRPC] = {"grpc", "://", "[/service]", PROBED | GRPC},
-    [CHECK_GRPCS] = {"grpcs", "://", "[/service]", PROBED | GRPC | TLS},
-    [CHECK_TLS] = {"tls", "://", "", PROBED | TLS},
+    [CHECK_GRPC] = {"grpc", "://", "[/service]", PROBED | TCP | GRPC},
+    [CHECK_GRPCS] = {"grpcs", "://", "[/service]", PROBED | TCP | GRPC | TLS},
+    [CHECK_TLS] = {"tls", "://", "", PROBED | TCP | TLS},
     [CHECK_UDP] = {"udp", "://", "", PROBED | PAYLOAD},
 };
 #define N_TYPES (sizeof(type_rows) / sizeof(type_rows[0]))
@@ -99,7 +99,7 @@ static const struct option_row {
     bool is_secret, is_repeatable;
 } option_rows[] = {
     {"interval", PROBED, VALUE_DURATION, "a duration from 100ms to 24h", CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS,
-     10000, 10000, MEMBER(interval_ms)},
+     CHECK_DEFAULT_INTERVAL_MS, CHECK_DEFAULT_INTERVAL_MS, MEMBER(interval_ms)},
     {"timeout", PROBED, VALUE_DURATION, "a duration from 10ms to 10m", 10, 10 * 60 * 1000, 0, 10000,
      MEMBER(timeout_ms)},
     {"rise", PROBED, VALUE_NUMBER, "a number from 1 to 100", 1, 100, 2, 1, MEMBER(rise)},
@@ -257,6 +257,24 @@ static int parse_option(const struct option_row *row, const char *word, struct c
     return 0;
 }
 
+static bool has_option(const bool seen[N_OPTIONS], const char *key)
+{
+    return seen[find_option(key) - option_rows];
+}
+
+static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
+{
+    s->has_interval = has_option(seen, "interval");
+    bool has_thresholds = has_option(seen, "rise") || has_option(seen, "fall");
+    if (s->has_interval || has_option(seen, "timeout") || has_thresholds)
+        return;
+    if (s->is_consul || !has_traits(s->type, TCP))
+        return;
+    s->is_adaptive = true;
+    s->interval_ms = CHECK_ADAPTIVE_INTERVAL_MS;
+    s->timeout_ms = DEFAULT_TIMEOUT_MS;
+}
+
 /* Parses the options from `word` on, and gives the others their defaults. */
 static int parse_options(const char *word, struct check_spec *s, struct err *e)
 {
@@ -274,6 +292,7 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
     for (size_t i = 0; i < N_OPTIONS; i++)
         if (!seen[i])
             set_option(s, &option_rows[i], s->is_consul ? option_rows[i].consul_fallback : option_rows[i].fallback);
+    choose_timing(s, seen);
     return 0;
 }
 

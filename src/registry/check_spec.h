@@ -25,6 +25,9 @@
 #define CHECK_REMOVE_MAX_MS   (49U * 24 * 3600 * 1000)
 #define CHECK_INTERVAL_MIN_MS 100
 #define CHECK_INTERVAL_MAX_MS (24 * 3600 * 1000)
+/* The interval of an adaptive check. With the 4 s that timeouts must last, a silent instance is removed within 6 s. */
+#define CHECK_ADAPTIVE_INTERVAL_MS 1500
+#define CHECK_DEFAULT_INTERVAL_MS  10000 /* The interval of other checks that set none. */
 
 /* Ordered by increasing severity. The worst check determines the health of the instance. */
 enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
@@ -51,8 +54,8 @@ struct check_spec {
         const char *path;   /* HTTP: the path, starting with '/'. gRPC: the service name, possibly "". */
         const char *script; /* Name of the script of a script check. */
     };
-    uint32_t interval_ms; /* Probe interval (default 10 s). For a TTL check, the maximum time between reports. */
-    uint32_t timeout_ms;  /* Default min(interval, 2 s). For scripts 0, which selects their configured timeout. */
+    uint32_t interval_ms; /* Probe interval. For a TTL check, the maximum time between reports. */
+    uint32_t timeout_ms;  /* Default 2 s, or a shorter explicit interval. For scripts 0: their own timeout. */
     uint32_t remove_ms;   /* Deregisters the instance after it is critical for this long; 0 disables this. */
     uint16_t port;        /* Target port, or 0 for the instance's port. */
     enum check_type type;
@@ -64,6 +67,10 @@ struct check_spec {
     bool is_consul;     /* Selects Consul's defaults and semantics (mode=consul). */
     bool is_insecure;   /* Skips TLS certificate verification (insecure=yes). */
     bool is_redacted;   /* check_redact has replaced a secret, so the check cannot be registered. */
+    bool has_interval;  /* The spec sets `interval`, so the probe budget does not apply. */
+    /* A network check that leaves its timing to the server: it sets none of interval, timeout, rise and fall, and is
+     * neither UDP nor in Consul's mode. See check_step and health/scheduler.h. */
+    bool is_adaptive;
 };
 
 /* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size

@@ -171,11 +171,20 @@ uint64_t remove_due_ms(const struct entry *e)
 
 /* ── results ── */
 
-static void apply_result(struct entry *e, size_t i, enum check_status status, bool is_immediate, char *output,
-                         uint64_t now_ms)
+struct check_result instance_probe_result(const struct instance *i, const struct event *ev)
+{
+    struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
+    if (result.status == CHECK_CRITICAL) {
+        result.kind = check_failure_kind(ev->u.probe.output);
+        result.may_fail_fast = instance_may_fail_fast(i, result.kind);
+    }
+    return result;
+}
+
+static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
-    if (check_step(c, &e->pub.checks->specs[i], status, is_immediate, now_ms) ||
+    if (check_step(c, &e->pub.checks->specs[i], result, now_ms) ||
         strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0)
         e->pub.service->check_changes++;
     free(c->output);
@@ -211,7 +220,8 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
         free(output);
         return rc;
     }
-    apply_result(e, ev->u.probe.check, ev->u.probe.status, false, output, now_ms);
+    const struct check_result result = instance_probe_result(&e->pub, ev);
+    apply_result(e, ev->u.probe.check, &result, output, now_ms);
     if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
         e->pub.checks->states[ev->u.probe.check].is_unconfirmed = ev->u.probe.is_unconfirmed;
     if (e->pending == NULL)
@@ -284,11 +294,12 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check
     int rc = n > 0 ? copy_notes(note, n, &notes) : 0;
     if (rc != 0 || n == 0)
         return rc;
+    const struct check_result result = {.status = status, .is_immediate = true};
     bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
         if (!is_ttl_due(e, i, s))
             continue;
-        apply_result(e, i, status, true, notes[at++], now_ms);
+        apply_result(e, i, &result, notes[at++], now_ms);
         e->pub.checks->states[i].expiry_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
     }
     free(notes);

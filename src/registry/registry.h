@@ -207,9 +207,9 @@ static inline uint32_t service_served_count(const struct service *s)
 {
     return s->n_served + (s->is_protected ? s->n_failed : 0);
 }
-/* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may, unless
- * nothing else could serve the name. Other failures may only if half of the service remains, because overload or a
- * network fault can cause them at every instance. */
+/* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
+ * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
+ * a network fault can cause them at every instance. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
@@ -278,8 +278,9 @@ struct event {
             uint16_t check; /* Index into the instance's checks. */
             uint32_t epoch; /* Value of instance_checks.epoch when the probe started. */
             enum check_status status;
-            const char *output;  /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
-            bool is_unconfirmed; /* See struct check_state. */
+            const char *output;   /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
+            uint32_t duration_ms; /* From the start of the probe until this event is submitted. */
+            bool is_unconfirmed;  /* See struct check_state. */
         } probe;
         struct override_request {
             const char *weight, *priority, *reason; /* Unvalidated. NULL keeps the earlier override. */
@@ -293,6 +294,9 @@ struct event {
         const struct store_update *update;     /* If its revision is 0, the registry assigns one. */
     } u;
 };
+
+/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. */
+struct check_result instance_probe_result(const struct instance *i, const struct event *ev);
 
 /* ── effects ── */
 

@@ -3,7 +3,7 @@
  *     tag blue
  *     meta path=/a=b
  *     port stats 9/udp
- *     check http://:8080/healthz interval=10s
+ *     check http://:8080/healthz
  *     region eu-west-1a
  *     addr office 203.0.113.7
  *

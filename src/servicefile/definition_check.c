@@ -256,7 +256,7 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
         return 0;
     if (!json_is_object(p->value))
         return decoder_error(
-            d, p, "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz interval=10s\"");
+            d, p, "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz\"");
     int rc = fields_decode(d, p, &table, &c);
     if (rc != 0)
         return rc;

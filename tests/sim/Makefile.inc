@@ -4,6 +4,7 @@ sim_tests = \
 	tests/sim/test_cluster_checks \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
+	tests/sim/test_failover \
 	tests/sim/test_region_loss \
 	tests/sim/test_registry \
 	tests/sim/test_registry_random \
@@ -20,6 +21,9 @@ tests_sim_test_registry_random_SOURCES = tests/sim/test_registry_random.c
 tests_sim_test_registry_random_LDADD = $(PURE_LIBS)
 tests_sim_test_registry_shared_SOURCES = tests/sim/test_registry_shared.c tests/sim/shared_store.c tests/sim/shared_store.h
 tests_sim_test_registry_shared_LDADD = $(PURE_LIBS)
+
+tests_sim_test_failover_SOURCES = tests/sim/test_failover.c
+tests_sim_test_failover_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 
 tests_sim_test_region_loss_SOURCES = tests/sim/test_region_loss.c $(dns_fixture)
 tests_sim_test_region_loss_LDADD = $(PURE_LIBS)

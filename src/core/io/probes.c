@@ -58,6 +58,18 @@ static void on_done(void *arg, uint64_t probe, enum check_status status, const c
     core_probe_done(p->env->core, probe, status, output, p->env->time);
 }
 
+static void on_closed(void *arg, uint64_t endpoint)
+{
+    struct probes *p = arg;
+    health_connection_closed(p->health, endpoint, p->env->time->now_ms);
+}
+
+static void on_handshake(void *arg, uint64_t probe)
+{
+    struct probes *p = arg;
+    health_count_handshake(p->health, probe);
+}
+
 static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
@@ -172,6 +184,8 @@ static int start(void *self, struct module_env *env, const void *files, struct e
                                      .max_idle = env->max_probe_connections,
                                      .seed = random_u64(),
                                      .done = on_done,
+                                     .closed = on_closed,
+                                     .handshake = on_handshake,
                                      .arg = p};
     p->env = env;
     p->health = core_deps(env->core)->health;

@@ -1,7 +1,8 @@
 /* Client for grpc.health.v1.
  *
- * Each probe opens a new connection and makes one call. Connections are not reused: a server that accepts no new
- * connections is unhealthy, and verifying an idle connection takes pings, which servers answer by disconnecting.
+ * Each probe makes one call. An adaptive check then keeps the connection, whose end shows that the server has died. It
+ * reconnects twice a minute, because a server that accepts no new connections is unhealthy. Other checks always
+ * reconnect.
  *
  * Every response other than SERVING is critical, including an unknown service or an unimplemented protocol. A local
  * failure (no file descriptors, ports or memory, or an unreadable ca_file) yields CHECK_NONE, which does not affect the
@@ -13,15 +14,18 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/duration.h"
+#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/list.h"
+#include "base/map.h"
+#include "health/io/idle.h"
 #include "health/io/lookups.h"
 #include "net/grpc.h"
 #include "proto/health.pb-c.h"
 
 #define RESPONSE_MAX 4096
-#define MARGIN_MS    1000 /* added to gRPC timeouts so that the probe's own timer fires first */
+#define MARGIN_MS    1000  /* added to gRPC timeouts so that the probe's own timer fires first */
+#define REUSE_MS     30000 /* A connection is reused up to this age, and closed if it is idle for as long. */
 #define PATH         "/grpc.health.v1.Health/Check"
 
 enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
@@ -32,9 +36,22 @@ struct probe_grpc {
     /* TLS contexts, indexed by is_insecure. Created on first use, because loading the trust store takes 10 ms. */
     struct tls *tls[2];
     struct list running;
+    struct map idle; /* connections between probes */
+    struct idle_connections *connections;
     struct lookups *lookups;
+    uint64_t seed;
     probe_done_fn *done;
+    probe_handshake_fn *handshake;
     void *arg;
+};
+
+struct connection {
+    struct map_node node; /* in owner->idle while `probe` is NULL */
+    struct probe_grpc *owner;
+    struct grpc *grpc;
+    struct probe *probe;
+    uint64_t key, endpoint, opened_ms;
+    ev_timer expiry; /* runs while the connection is idle */
 };
 
 struct probe {
@@ -43,17 +60,73 @@ struct probe {
     uint64_t id;
     const struct check_spec *spec;
     struct probe_target target;
-    struct grpc *grpc;
-    ev_timer timeout; /* covers the whole probe: lookup, connect and call */
+    struct connection *connection; /* owned; may be NULL */
+    ev_timer timeout;              /* covers the whole probe: lookup, connect and call */
+    ev_timer connect_timeout;
     size_t len;
     uint8_t request[CHECK_PATH_MAX + 8];
 };
 
+/* ── connections ── */
+
+static void connection_leave_idle(struct connection *c)
+{
+    ev_timer_stop(c->owner->loop, &c->expiry);
+    map_remove(&c->owner->idle, &c->node);
+}
+
+static void connection_free(struct connection *c)
+{
+    if (c == NULL)
+        return;
+    if (c->probe == NULL)
+        connection_leave_idle(c);
+    c->owner->connections->n--;
+    grpc_free(c->grpc);
+    free(c);
+}
+
+static void on_expiry(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    connection_free(timer->data);
+}
+
+/* Takes the connection from a probe whose call has ended, if the next probe can use it. */
+static void keep_connection(struct probe *p)
+{
+    struct connection *c = p->connection;
+    if (!p->spec->is_adaptive || !grpc_is_ready(c->grpc) || idle_is_full(p->owner->connections))
+        return;
+    p->connection = NULL;
+    c->probe = NULL;
+    map_insert(&c->owner->idle, &c->node, c->key);
+    ev_timer_set(&c->expiry, REUSE_MS / 1e3, 0.);
+    ev_timer_start(c->owner->loop, &c->expiry);
+}
+
+/* Returns an idle connection that the probe may use, or NULL. */
+static struct connection *find_connection(const struct probe *p, uint64_t key)
+{
+    const struct probe_target *t = &p->target;
+    struct connection *c = map_entry(map_first(&p->owner->idle, key), offsetof(struct connection, node));
+    if (c == NULL || !p->spec->is_adaptive)
+        return NULL;
+    bool is_denied = target_denial(t, target_address(t, t->host), t->port) != NULL; /* after a reload */
+    bool is_old = clock_mono_ms() - c->opened_ms >= REUSE_MS;
+    if (!is_denied && !is_old && grpc_is_ready(c->grpc))
+        return c;
+    connection_free(c);
+    return NULL;
+}
+
+/* ── results ── */
+
 static void probe_free(struct probe *p)
 {
     ev_timer_stop(p->owner->loop, &p->timeout);
+    ev_timer_stop(p->owner->loop, &p->connect_timeout);
     list_remove(&p->link);
-    grpc_free(p->grpc);
+    connection_free(p->connection);
     free(p);
 }
 
@@ -70,11 +143,17 @@ static void finish(struct probe *p, enum check_status status, const char *output
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe *p = timer->data;
-    char text[64], timeout[DURATION_TEXT_MAX];
-    if (grpc_is_resolving(p->grpc))
+    char text[TARGET_TIMEOUT_MAX];
+    if (grpc_is_resolving(p->connection->grpc))
         lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
-    snprintf(text, sizeof(text), "timeout after %s", duration_format(p->spec->timeout_ms, timeout));
-    finish(p, CHECK_CRITICAL, text);
+    finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
+}
+
+static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct probe *p = timer->data;
+    if (grpc_is_connecting(p->connection->grpc))
+        on_timeout(loop, timer, events);
 }
 
 /* ── health check call ── */
@@ -93,6 +172,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
     struct probe *p = arg;
     char text[ERR_TEXT_MAX];
     int status = end->status == GRPC_OK ? status_of(end) : end->status == GRPC_NOT_FOUND ? SERVICE_UNKNOWN : -1;
+    keep_connection(p);
     if (status == SERVING) {
         finish(p, CHECK_PASSING, "SERVING");
         return;
@@ -109,22 +189,36 @@ static void on_ended(void *arg, const struct grpc_end *end)
     finish(p, CHECK_CRITICAL, text);
 }
 
-static void on_opened(void *arg)
+/* Returns false if out of memory. */
+static bool start_call(struct probe *p)
 {
-    struct probe *p = arg;
-    if (!grpc_is_ready(p->grpc)) { /* the server announced its shutdown during the handshake */
-        finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
-        return;
-    }
     struct grpc_request r = {
         .path = PATH, .message = p->request, .len = p->len, .timeout_ms = p->spec->timeout_ms + MARGIN_MS};
-    if (grpc_call(p->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) == NULL)
+    return grpc_call(p->connection->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) != NULL;
+}
+
+static void on_opened(void *arg)
+{
+    struct connection *c = arg;
+    struct probe *p = c->probe;
+    if (p->spec->type == CHECK_GRPCS)
+        p->owner->handshake(p->owner->arg, p->id);
+    if (!grpc_is_ready(c->grpc)) /* the server announced its shutdown during the handshake */
+        finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
+    else if (!start_call(p))
         finish(p, CHECK_NONE, "out of memory");
 }
 
 static void on_closed(void *arg, int code, const char *reason)
 {
-    finish(arg, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
+    struct connection *c = arg;
+    if (c->probe != NULL) {
+        finish(c->probe, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
+        return;
+    }
+    struct idle_connections *connections = c->owner->connections;
+    connections->closed(connections->arg, c->endpoint);
+    connection_free(c);
 }
 
 /* ── connection setup ── */
@@ -140,6 +234,23 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
     return rc;
 }
 
+/* Probes share a connection only if it meets the same requirements, and if the guard treats them alike. */
+static uint64_t connection_key(const struct probe *p, const struct grpc_options *o)
+{
+    const uint32_t numbers[] = {o->port, p->spec->type, p->spec->is_insecure, p->target.reach};
+    uint64_t key = hash_bytes(numbers, sizeof(numbers), p->owner->seed);
+    key = hash_bytes(o->host, strlen(o->host), key);
+    return hash_bytes(o->server_name, strlen(o->server_name), key);
+}
+
+static int reuse_connection(struct probe *p, struct connection *c, struct err *e)
+{
+    connection_leave_idle(c);
+    c->probe = p;
+    p->connection = c;
+    return start_call(p) ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+}
+
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
 {
     const struct check_spec *spec = job->spec;
@@ -152,11 +263,24 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
                              .server_name = check_option(spec, "sni", sni) > 0 ? sni : p->target.host,
                              .open_ms = spec->timeout_ms + MARGIN_MS,
                              .buffer_max = RESPONSE_MAX};
+    uint64_t key = connection_key(p, &o);
+    struct connection *c = find_connection(p, key);
+    if (c != NULL)
+        return reuse_connection(p, c, e);
     int rc = get_tls(g, spec, &o.tls, e);
     if (rc != 0)
         return rc;
-    struct grpc_callbacks callbacks = {.arg = p, .opened = on_opened, .closed = on_closed};
-    rc = grpc_new(&o, &callbacks, &p->grpc);
+    c = malloc(sizeof(*c));
+    if (c == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    *c = (struct connection){
+        .owner = g, .probe = p, .key = key, .endpoint = job->endpoint, .opened_ms = clock_mono_ms()};
+    ev_init(&c->expiry, on_expiry);
+    c->expiry.data = c;
+    p->connection = c;
+    g->connections->n++;
+    struct grpc_callbacks callbacks = {.arg = c, .opened = on_opened, .closed = on_closed};
+    rc = grpc_new(&o, &callbacks, &c->grpc);
     return rc == 0 ? 0 : err_set(e, rc, "%s", err_string(rc));
 }
 
@@ -175,9 +299,12 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     p->id = job->probe;
     p->spec = job->spec;
     ev_timer_init(&p->timeout, on_timeout, job->spec->timeout_ms / 1e3, 0.);
-    p->timeout.data = p;
+    ev_timer_init(&p->connect_timeout, on_connect_timeout, job->connect_timeout_ms / 1e3, 0.);
+    p->timeout.data = p->connect_timeout.data = p;
     ev_now_update(g->loop); /* libev's cached time may be stale in a long event loop iteration */
     ev_timer_start(g->loop, &p->timeout);
+    if (job->connect_timeout_ms != 0)
+        ev_timer_start(g->loop, &p->connect_timeout);
     list_push(&g->running, &p->link);
     int rc = open_probe(g, job, p, e);
     if (rc != 0)
@@ -195,10 +322,16 @@ int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
     list_init(&g->running);
     g->loop = o->loop;
     g->lookups = o->lookups;
+    g->connections = o->idle;
+    g->seed = o->seed;
     g->done = o->done;
+    g->handshake = o->handshake;
     g->arg = o->arg;
-    if (o->ca_file != NULL && (g->ca_file = strdup(o->ca_file)) == NULL) {
-        free(g);
+    if (o->ca_file != NULL)
+        g->ca_file = strdup(o->ca_file);
+    bool lacks_ca_file = o->ca_file != NULL && g->ca_file == NULL;
+    if (lacks_ca_file || map_init(&g->idle) != 0) {
+        probe_grpc_free(g);
         return ERR_NOMEM;
     }
     *out = g;
@@ -211,6 +344,9 @@ void probe_grpc_free(struct probe_grpc *g)
         return;
     while (!list_is_empty(&g->running))
         probe_free(CONTAINER_OF(g->running.next, struct probe, link));
+    MAP_FOR_EACH_SAFE (struct connection, c, &g->idle, node)
+        connection_free(c);
+    map_fini(&g->idle);
     tls_free(g->tls[0]);
     tls_free(g->tls[1]);
     free(g->ca_file);

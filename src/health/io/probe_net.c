@@ -1,7 +1,7 @@
 /* HTTP, HTTPS, TCP and TLS probes.
  *
- * libcurl provides non-blocking name resolution, TLS and connection reuse. A TCP probe is a CONNECT_ONLY transfer, so
- * all types share one code path and one pool of handles.
+ * libcurl provides non-blocking name resolution, TLS and connection reuse. A TLS probe, or a TCP probe of a host
+ * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.
  *
  * health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer within the
  * probe's timeout.
@@ -17,11 +17,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
-#include "base/duration.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/list.h"
+#include "health/io/idle.h"
 #include "health/io/lookups.h"
 #include "health/io/request.h"
 #include "net/curl_loop.h"
@@ -35,9 +37,12 @@
 
 struct probe_transfer {
     struct list link; /* in net->running or net->idle */
+    struct probe_net *owner;
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
-    uint64_t probe, deadline_ms;
+    uint64_t probe, endpoint, deadline_ms;
+    ev_timer connect_timer;       /* runs only for a job with a connect timeout */
+    int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
     bool has_socket;              /* The guard allowed an address. */
@@ -48,13 +53,14 @@ struct probe_transfer {
 struct probe_net {
     struct ev_loop *loop;
     struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
-    size_t max_idle;
+    struct idle_connections *connections;
     uint64_t seed;
     char *ca_file;
     struct list running, idle;
     size_t n_idle;
     struct lookups *lookups;
     probe_done_fn *done;
+    probe_handshake_fn *handshake;
     void *arg;
 };
 
@@ -72,10 +78,9 @@ static bool is_local_error(CURLcode code, long os_errno)
 
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
-    char timeout[DURATION_TEXT_MAX];
     const char *text = os_errno != 0 ? strerror((int)os_errno) : NULL;
     if (code == CURLE_OPERATION_TIMEDOUT) {
-        snprintf(out, cap, "timeout after %s", duration_format(t->request.spec->timeout_ms, timeout));
+        target_timeout_text(t->request.spec->timeout_ms, out);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
     } else if (code == CURLE_GOT_NOTHING) {
@@ -94,6 +99,12 @@ static void format_error(const struct probe_transfer *t, CURLcode code, long os_
 static bool is_connect_only(const struct check_spec *spec)
 {
     return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
+}
+
+/* Consul reconnects for each probe, and so notices a target that no longer accepts connections. */
+static bool needs_fresh_connection(const struct check_spec *spec)
+{
+    return is_connect_only(spec) || spec->is_consul;
 }
 
 static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
@@ -127,6 +138,7 @@ static void transfer_free(struct probe_transfer *t)
 
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
+    ev_timer_stop(n->loop, &t->connect_timer);
     request_fini(&t->request);
     list_remove(&t->link);
     if (n->n_idle == POOL_MAX) {
@@ -143,10 +155,22 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     if ((t->denial = target_filter(&t->request.target, &at->addr)) != NULL)
         return CURL_SOCKET_BAD;
     t->has_socket = true;
-    int fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
-    if (fd < 0)
+    t->fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
+    if (t->fd < 0) {
         t->open_errno = errno;
-    return fd;
+        return CURL_SOCKET_BAD;
+    }
+    t->owner->connections->n++;
+    if (!needs_fresh_connection(t->request.spec)) /* An adaptive check may reuse the connection of any other. */
+        idle_watch(t->owner->connections, t->fd, t->endpoint);
+    return t->fd;
+}
+
+static int close_socket(void *arg, curl_socket_t fd)
+{
+    struct idle_connections *connections = arg;
+    connections->n--;
+    return close(fd);
 }
 
 /* A reused connection may have been opened by a more privileged check, or before a reload. */
@@ -165,6 +189,8 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, n->connections) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PREREQDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
@@ -185,6 +211,8 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
     return is_set;
 }
 
+static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events);
+
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
     if (n->n_idle > 0) {
@@ -197,6 +225,9 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     if (t == NULL)
         return NULL;
     list_init(&t->link);
+    t->owner = n;
+    ev_init(&t->connect_timer, on_connect_timeout);
+    t->connect_timer.data = t;
     t->easy = curl_easy_init();
     if (t->easy == NULL || !set_common(n, t)) {
         transfer_free(t);
@@ -220,19 +251,21 @@ static int shard_of(struct probe_net *n, const struct probe_request *r, struct c
     bool needs_cache = r->is_tls || target_needs_lookup(&r->target, r->host);
     struct curl_loop **at =
         &n->shards[needs_cache ? hash % CACHING_SHARDS : CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS)];
-    long idle = (long)(n->max_idle / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
+    long idle = (long)(n->connections->max / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
     int rc = *at == NULL ? curl_loop_new(n->loop, idle > SHARD_IDLE_MIN ? idle : SHARD_IDLE_MIN, on_done, n, at) : 0;
     *out = *at;
     return rc;
 }
 
-/* Sends the current request. Consul reconnects for each probe, and so notices a target that no longer accepts
- * connections. A resumed TLS session would likewise hide an expired certificate. Returns 0 or ERR_NOMEM. */
+/* Sends the current request. A fresh connection resumes no TLS session, which would hide an expired certificate.
+ * Returns 0 or ERR_NOMEM. */
 static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {
     struct probe_request *r = &t->request;
     long dns_cache_s = target_needs_lookup(&r->target, r->host) ? DNS_CACHE_S : 0;
-    long connects_only = is_connect_only(r->spec), is_fresh = connects_only || r->spec->is_consul;
+    long connects_only = is_connect_only(r->spec), is_fresh = needs_fresh_connection(r->spec);
+    long closes = is_fresh || idle_is_full(n->connections);
+    t->fd = -1;
     t->denial = NULL;
     t->has_socket = false;
     t->open_errno = 0;
@@ -243,7 +276,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
                   curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
                   curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
                   curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, is_fresh) == CURLE_OK &&
+                  curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
                   curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
                   curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
                   curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
@@ -260,6 +293,7 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
 {
     struct probe_request *r = &t->request;
     uint64_t now_ms = clock_mono_ms();
+    ev_timer_stop(n->loop, &t->connect_timer);
     if (now_ms >= t->deadline_ms)
         return CURLE_OPERATION_TIMEDOUT;
     if (r->n_redirects == r->spec->redirects)
@@ -276,18 +310,52 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
     return rc == 0 && transfer_start(n, t, now_ms) == 0 ? CURLE_OK : CURLE_OUT_OF_MEMORY;
 }
 
+static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
+{
+    char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
+    enum check_status status = evaluate(t, code, http_status, result);
+    uint64_t probe = t->probe;
+    target_output(&t->request.target, result, output);
+    transfer_release(n, t);
+    n->done(n->arg, probe, status, output);
+}
+
+/* CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
+static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct probe_transfer *t = timer->data;
+    struct sockaddr_storage peer;
+    socklen_t len = sizeof(peer);
+    if (t->fd < 0 || getpeername(t->fd, (struct sockaddr *)&peer, &len) == 0)
+        return;
+    curl_loop_remove(t->loop, t->easy);
+    finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+}
+
+/* With a host name, libcurl may try several addresses at once, so no single socket shows the progress. */
+static void limit_connect(struct probe_net *n, struct probe_transfer *t, uint32_t timeout_ms)
+{
+    if (timeout_ms == 0 || target_needs_lookup(&t->request.target, t->request.host))
+        return;
+    ev_timer_set(&t->connect_timer, timeout_ms / 1e3, 0.);
+    ev_timer_start(n->loop, &t->connect_timer);
+}
+
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
     struct probe_transfer *t = NULL;
-    char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
-    curl_off_t looked_up_us = 0, responded_us = 0;
+    curl_off_t looked_up_us = 0, secured_us = 0, responded_us = 0;
     long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
+    curl_easy_getinfo(easy, CURLINFO_APPCONNECT_TIME_T, &secured_us);
     curl_easy_getinfo(easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
     const struct probe_request *r = &t->request;
+    bool has_handshake = secured_us > 0 || code == CURLE_PEER_FAILED_VERIFICATION;
+    if (r->is_tls && t->has_socket && has_handshake)
+        n->handshake(n->arg, t->probe);
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
         lookups_abandon(n->lookups, r->target.client, clock_mono_ms());
     if (r->body.failed)
@@ -300,11 +368,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     const char *location = code == CURLE_OK ? request_location(r, easy, http_status) : NULL;
     if (location != NULL && (code = follow(n, t, http_status, location)) == CURLE_OK)
         return;
-    enum check_status status = evaluate(t, code, http_status, result);
-    uint64_t probe = t->probe;
-    target_output(&r->target, result, output);
-    transfer_release(n, t);
-    n->done(n->arg, probe, status, output);
+    finish(n, t, code, http_status);
 }
 
 int probe_net_start(struct probe_net *n, const struct probe_job *job, const struct probe_target *target, struct err *e)
@@ -315,11 +379,16 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
     t->probe = job->probe;
+    t->endpoint = job->endpoint;
     t->deadline_ms = now_ms + job->spec->timeout_ms;
     t->request = (struct probe_request){.spec = job->spec, .target = *target};
     int rc = request_init(&t->request);
-    if (rc == 0 && (rc = transfer_start(n, t, now_ms)) == 0)
+    if (rc == 0)
+        rc = transfer_start(n, t, now_ms);
+    if (rc == 0) {
+        limit_connect(n, t, job->connect_timeout_ms);
         return 0;
+    }
     transfer_release(n, t);
     return err_set(e, rc, "cannot start the request: %s", rc == ERR_NOMEM ? "out of memory" : "invalid URL");
 }
@@ -334,7 +403,8 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     list_init(&n->running);
     list_init(&n->idle);
     n->loop = o->loop;
-    n->max_idle = o->max_idle;
+    n->connections = o->idle;
+    n->handshake = o->handshake;
     n->seed = o->seed;
     n->lookups = o->lookups;
     n->done = o->done;
@@ -363,6 +433,7 @@ void probe_net_free(struct probe_net *n)
     if (n == NULL)
         return;
     LIST_FOR_EACH (struct probe_transfer, t, &n->running, link) {
+        ev_timer_stop(n->loop, &t->connect_timer);
         curl_loop_remove(t->loop, t->easy);
         request_fini(&t->request);
     }

@@ -13,10 +13,12 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "health/io/idle.h"
 #include "health/io/lookups.h"
 #include "health/io/probe_grpc.h"
 #include "health/io/probe_net.h"
 #include "health/io/probe_script.h"
+#include "health/io/probe_tcp.h"
 #include "health/io/probe_udp.h"
 #include "sys/exec_table.h"
 
@@ -32,7 +34,9 @@ struct prober {
     void *arg;
     struct probe_net *net;
     struct probe_grpc *grpc;
+    struct probe_tcp tcp;
     struct probe_udp udp;
+    struct idle_connections idle;
     const struct guard *guard;
     struct script_runner *runner;
     struct program_table *scripts;
@@ -89,8 +93,11 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
         return start_script(p, job, &target, e);
     if (type == CHECK_TTL)
         return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(type));
-    if (lookups_at_limit(&p->lookups, target.client, clock_mono_ms()) && target_needs_lookup(&target, target.host))
+    bool needs_lookup = target_needs_lookup(&target, target.host);
+    if (needs_lookup && lookups_at_limit(&p->lookups, target.client, clock_mono_ms()))
         return err_set(e, ERR_LIMIT, LOOKUPS_STALLED);
+    if (type == CHECK_TCP && !needs_lookup)
+        return probe_tcp_start(&p->tcp, job, &target, e);
     if (type == CHECK_UDP)
         return probe_udp_start(&p->udp, job, &target, e);
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
@@ -126,7 +133,10 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
     p->udp = (struct probe_udp){.loop = o->loop, .lookups = &p->lookups, .done = o->done, .arg = o->arg};
+    p->tcp = (struct probe_tcp){.loop = o->loop, .done = o->done, .arg = o->arg};
+    idle_init(&p->idle, o);
     list_init(&p->udp.running);
+    list_init(&p->tcp.running);
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
     p->result_timer.data = p;
@@ -135,6 +145,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
                  : prober_set_scripts(p, o->scripts, o->n_scripts, e);
     struct prober_options options = *o;
     options.lookups = &p->lookups;
+    options.idle = &p->idle;
     if (rc == 0 && (script_runner_new(o->loop, o->done, o->arg, &p->runner) != 0 ||
                     probe_net_new(&options, &p->net) != 0 || probe_grpc_new(&options, &p->grpc) != 0))
         rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
@@ -152,7 +163,9 @@ void prober_free(struct prober *p)
         return;
     probe_net_free(p->net);
     probe_grpc_free(p->grpc);
+    probe_tcp_fini(&p->tcp);
     probe_udp_fini(&p->udp);
+    idle_fini(&p->idle);
     script_runner_free(p->runner);
     program_table_free(p->scripts);
     ev_timer_stop(p->loop, &p->result_timer);

@@ -1,8 +1,9 @@
-/* Executes probes: HTTP, HTTPS, TCP and TLS through libcurl, gRPC and UDP through built-in clients, and scripts as
+/* Executes probes: HTTP, HTTPS and TLS through libcurl, TCP, gRPC and UDP through built-in clients, and scripts as
  * child processes.
  *
  *     health_due ──► prober_start ──► probe_net ──► curl_loop ─┐
  *                          ├────────► probe_grpc ──► grpc ─────┼──► prober_options.done ──► health_done
+ *                          ├────────► probe_tcp ──► dial ──────┤
  *                          ├────────► probe_udp ──► dial ──────┤
  *                          └────────► script ──► fork, exec ───┘
  *
@@ -20,6 +21,7 @@
 #include "health/scheduler.h"
 
 struct guard;
+struct idle_connections;
 struct lookups;
 struct prober;
 
@@ -27,6 +29,10 @@ struct prober;
  * during the call. CHECK_NONE means that this host lacked memory, file descriptors or processes, so the instance's
  * health is unknown. */
 typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, const char *output);
+/* Called when a target closes a connection that a probe left open. `endpoint` is that of the probe's job. */
+typedef void probe_closed_fn(void *arg, uint64_t endpoint);
+/* Called before `done` for a probe that performed a TLS handshake. */
+typedef void probe_handshake_fn(void *arg, uint64_t probe);
 
 struct prober_options {
     struct ev_loop *loop;
@@ -35,11 +41,15 @@ struct prober_options {
     const char *ca_file;
     const struct config_script *scripts; /* the [script NAME] sections; the prober copies them */
     size_t n_scripts;
-    size_t max_idle; /* approximate limit on idle HTTP connections; 0 selects a small minimum */
+    size_t max_idle; /* approximate limit on idle connections; 0 selects a small minimum */
     uint64_t seed;   /* random hash seed, so that clients cannot force their targets into one shard */
     probe_done_fn *done;
+    probe_closed_fn *closed;
+    probe_handshake_fn *handshake;
     void *arg;
-    struct lookups *lookups; /* internal: prober_new sets it for probe_net and probe_grpc */
+    /* Internal: prober_new sets these for probe_net and probe_grpc. */
+    struct lookups *lookups;
+    struct idle_connections *idle;
 };
 
 /* Returns 0, ERR_NOMEM, or ERR_BADARG if ca_file is unreadable or prober_set_scripts rejects a script. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/hash.h"
 
 /* Like getaddrinfo, accepts short forms such as 127.1. */
@@ -72,6 +73,13 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
 {
     struct in6_addr a;
     return !parse_address(target_address(t, host), &a);
+}
+
+char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])
+{
+    char duration[DURATION_TEXT_MAX];
+    snprintf(out, TARGET_TIMEOUT_MAX, "timeout after %s", duration_format(timeout_ms, duration));
+    return out;
 }
 
 char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX])

@@ -30,6 +30,10 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
+#define TARGET_TIMEOUT_MAX 64
+/* Writes the output of a probe that timed out, and returns `out`. A shorter connect timeout is reported in the same
+ * words, because it continues a full timeout, and each change of the output wakes up blocking queries. */
+char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX]);
 /* Copies a probe's output to `out`, adds a note if the check's host was replaced, and returns `out`. */
 char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX]);
 

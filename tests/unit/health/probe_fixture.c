@@ -12,6 +12,7 @@
 #include "health/guard.h"
 
 #define WAIT_TIMEOUT_S 30.0
+#define ENDPOINT       77
 
 static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
 {
@@ -26,6 +27,19 @@ static void on_done(void *arg, uint64_t probe, enum check_status status, const c
         ev_break(f->loop, EVBREAK_ALL);
 }
 
+static void on_closed(void *arg, uint64_t endpoint)
+{
+    struct probe_fixture *f = arg;
+    assert_int_equal(endpoint, ENDPOINT);
+    f->n_closed++;
+}
+
+static void on_handshake(void *arg, uint64_t probe)
+{
+    struct probe_fixture *f = arg;
+    f->n_handshakes++;
+}
+
 void fixture_init(struct probe_fixture *f, struct prober_options o)
 {
     *f = (struct probe_fixture){.loop = ev_loop_new(0)};
@@ -37,6 +51,8 @@ void fixture_init(struct probe_fixture *f, struct prober_options o)
     o.guard = &guard;
     o.loop = f->loop;
     o.done = on_done;
+    o.closed = on_closed;
+    o.handshake = on_handshake;
     o.arg = f;
     struct err e;
     if (prober_new(&o, &f->prober, &e) != 0)
@@ -66,7 +82,9 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
                             .desc = f->desc,
                             .service = "web",
                             .id = f->desc->id,
-                            .resolved = f->resolved};
+                            .resolved = f->resolved,
+                            .endpoint = ENDPOINT,
+                            .connect_timeout_ms = f->connect_timeout_ms};
     struct err e;
     f->is_starting = true;
     if (prober_start(f->prober, &job, &e) != 0)
@@ -78,6 +96,18 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
 static void on_timeout(struct ev_loop *loop, ev_timer *t, int revents)
 {
     ev_break(loop, EVBREAK_ALL);
+}
+
+void fixture_wait_closed(struct probe_fixture *f)
+{
+    ev_timer timeout;
+    ev_timer_init(&timeout, on_timeout, WAIT_TIMEOUT_S, 0.);
+    ev_now_update(f->loop);
+    ev_timer_start(f->loop, &timeout);
+    while (f->n_closed == 0 && ev_is_active(&timeout))
+        ev_run(f->loop, EVRUN_ONCE);
+    ev_timer_stop(f->loop, &timeout);
+    assert_int_equal(f->n_closed, 1);
 }
 
 void fixture_wait(struct probe_fixture *f, unsigned n)

@@ -12,6 +12,8 @@ struct probe_fixture {
     bool is_starting; /* Set during prober_start(), which must not deliver a result. */
     uint64_t last_probe;
     unsigned n, n_expected; /* Number of results received, and the number that ends the wait. */
+    unsigned n_closed, n_handshakes;
+    uint32_t connect_timeout_ms; /* Copied into each job. */
     struct fixture_result {
         uint64_t probe;
         enum check_status status;
@@ -31,6 +33,8 @@ void fixture_fini(struct probe_fixture *f);
 uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec);
 /* Runs the event loop until `n` more results have arrived. Fails the test after 30 s. */
 void fixture_wait(struct probe_fixture *f, unsigned n);
+/* Runs the event loop until the prober reports a closed connection. Fails the test after 30 s. */
+void fixture_wait_closed(struct probe_fixture *f);
 /* Runs one probe to completion and returns its result. */
 const struct fixture_result *fixture_probe(struct probe_fixture *f, struct check_spec spec);
 /* Runs one probe and asserts its status and output. */

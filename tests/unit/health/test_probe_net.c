@@ -234,9 +234,41 @@ static void tcp_dropped_syn_times_out(void **state)
     struct check_spec s = tcp(ntohs(at.sin_port));
     s.timeout_ms = 100;
     fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 100ms");
+    /* A connect timeout ends these probes long before the fixture gives up. */
+    f->probes.connect_timeout_ms = 50;
+    s.timeout_ms = 600000;
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
+    s.type = CHECK_HTTP;
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
+    s.type = CHECK_GRPC;
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
     close(full[0]);
     close(full[1]);
     close(fd);
+}
+
+static void connect_timeout_does_not_limit_the_response(void **state)
+{
+    struct fixture *f = *state;
+    struct check_spec s = http("/slow");
+    s.timeout_ms = 300;
+    f->probes.connect_timeout_ms = 50;
+    ev_tstamp start = ev_time();
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 300ms");
+    assert_true(ev_time() - start > 0.25);
+}
+
+static void closed_connection_is_reported(void **state)
+{
+    struct fixture *f = *state;
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
+    assert_int_equal(f->probes.n_closed, 0);
+    assert_int_equal(f->probes.n_handshakes, 0);
+    http_target_free(f->target);
+    f->target = http_target_new(f->probes.loop, AF_INET);
+    fixture_wait_closed(&f->probes);
 }
 
 /* Running out of file descriptors locally must not mark an instance unhealthy. */
@@ -267,7 +299,7 @@ static void prober_free_cancels_probes(void **state)
     /* Teardown frees the running probes; the sanitizers catch errors. */
 }
 
-/* ── host names: a fake getaddrinfo() resolves only here.test, and blocks on slow.test until released ── */
+/* ── host names: a fake getaddrinfo() knows only loopback and here.test; slow.test blocks until released ── */
 
 static sem_t may_answer;
 
@@ -275,17 +307,26 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
 {
     if (strcmp(node, "slow.test") == 0)
         sem_wait(&may_answer);
-    if (strcmp(node, "here.test") != 0)
-        return EAI_NONAME;
     struct {
         struct addrinfo info;
-        struct sockaddr_in at;
-    } *one = calloc(1, sizeof(*one));
-    one->at = (struct sockaddr_in){
-        .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons((uint16_t)atoi(service))};
-    one->info = (struct addrinfo){.ai_family = AF_INET,
+        union {
+            struct sockaddr_in v4;
+            struct sockaddr_in6 v6;
+        } at;
+    } * one;
+    bool is_v6 = strcmp(node, "::1") == 0;
+    if (!is_v6 && strcmp(node, "127.0.0.1") != 0 && strcmp(node, "here.test") != 0)
+        return EAI_NONAME;
+    uint16_t port = htons((uint16_t)atoi(service));
+    one = calloc(1, sizeof(*one));
+    if (is_v6)
+        one->at.v6 = (struct sockaddr_in6){.sin6_family = AF_INET6, .sin6_addr = in6addr_loopback, .sin6_port = port};
+    else
+        one->at.v4 =
+            (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = port};
+    one->info = (struct addrinfo){.ai_family = one->at.v4.sin_family,
                                   .ai_socktype = SOCK_STREAM,
-                                  .ai_addrlen = sizeof(one->at),
+                                  .ai_addrlen = is_v6 ? sizeof(one->at.v6) : sizeof(one->at.v4),
                                   .ai_addr = (struct sockaddr *)&one->at};
     *out = &one->info;
     return 0;
@@ -445,6 +486,7 @@ static void https_verifies_the_certificate(void **state)
     fixture_init(&with_ca, (struct prober_options){.ca_file = server.cert});
     with_ca.desc->port = server.port;
     fixture_expect(&with_ca, s, CHECK_PASSING, "HTTP 200");
+    assert_int_equal(with_ca.n_handshakes, 1);
     /* The certificate is trusted, but the host name does not match. */
     r = fixture_probe(&with_ca, with_host(s, "here.test"));
     assert_int_equal(r->status, CHECK_CRITICAL);
@@ -483,6 +525,8 @@ int main(void)
         TEST(http_over_ipv6),
         TEST(tcp_connects),
         TEST(tcp_dropped_syn_times_out),
+        TEST(connect_timeout_does_not_limit_the_response),
+        TEST(closed_connection_is_reported),
         TEST(fd_exhaustion_gives_no_result),
         TEST(prober_free_cancels_probes),
         TEST(host_names_are_resolved),

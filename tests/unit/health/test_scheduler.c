@@ -612,6 +612,104 @@ static void late_starts_are_counted(void **state)
     assert_int_equal(counts.checks, 0);
 }
 
+/* ── the budget ── */
+
+static void put_many(const char *prefix, unsigned n, const char *check)
+{
+    char id[32];
+    for (unsigned i = 0; i < n; i++) {
+        snprintf(id, sizeof(id), "%s%u", prefix, i);
+        put(id, check);
+    }
+}
+
+static uint64_t interval_in_effect_ms(void)
+{
+    struct health_counts counts;
+    health_counts(f.health, &counts);
+    return counts.interval_ms;
+}
+
+/* Lets every probe pass for `seconds`, and returns the number of probes per second. */
+static unsigned probe_rate(unsigned seconds, bool has_handshakes)
+{
+    struct probe_job jobs[BATCH];
+    unsigned total = 0;
+    for (uint64_t end_ms = f.now_ms + seconds * 1000; f.now_ms < end_ms; f.now_ms += 5) {
+        size_t n = health_due(f.health, f.now_ms, jobs, BATCH);
+        for (size_t i = 0; i < n; i++) {
+            if (has_handshakes)
+                health_count_handshake(f.health, jobs[i].probe);
+            done(jobs[i].probe);
+        }
+        total += (unsigned)n;
+    }
+    return total / seconds;
+}
+
+static void checks_slow_down_beyond_the_budget(void **state)
+{
+    start(1000);
+    put_many("a", 1500, "tcp://");
+    assert_int_equal(interval_in_effect_ms(), 1500);
+    put_many("b", 2500, "tcp://");
+    assert_int_equal(interval_in_effect_ms(), 4000);
+    put_many("c", 5000, "tcp:// fall=5"); /* These take half of the budget at their own 10 s. */
+    assert_int_equal(interval_in_effect_ms(), 8000);
+    put_many("d", 6000, "udp://");
+    assert_int_equal(interval_in_effect_ms(), 15000);
+    probe_rate(15, false);
+    assert_in_range(probe_rate(60, false), 950, 1050);
+    put_many("d", 6000, NULL);
+    put_many("c", 5000, NULL);
+    assert_int_equal(interval_in_effect_ms(), 4000);
+}
+
+static void explicit_intervals_are_outside_the_budget(void **state)
+{
+    start(1000);
+    put_many("a", 3000, "tcp:// interval=1s");
+    assert_int_equal(interval_in_effect_ms(), 1500);
+    put_many("b", 2000, "tcp://");
+    probe_rate(5, false);
+    assert_in_range(probe_rate(10, false), 3900, 4100);
+}
+
+static void repeated_handshakes_cost_more(void **state)
+{
+    start(1000);
+    put_many("a", 500, "https://");
+    probe_rate(1, true);
+    assert_int_equal(interval_in_effect_ms(), 1500);
+    probe_rate(10, true);
+    assert_int_equal(interval_in_effect_ms(), 5000);
+    probe_rate(10, false);
+    assert_int_equal(interval_in_effect_ms(), 1500);
+}
+
+static void closed_connection_hastens_the_checks_of_its_endpoint(void **state)
+{
+    struct probe_job jobs[BATCH];
+    start(10);
+    put("a", "http://:81/a");
+    put("b", "http://10.0.0.1:81/b");
+    put("other", "http://:82/");
+    put("fixed", "http://:81/ interval=10s");
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 4);
+    uint64_t endpoint = jobs[0].endpoint;
+    for (size_t i = 0; i < 4; i++)
+        done(jobs[i].probe);
+    f.now_ms += 100;
+    health_connection_closed(f.health, endpoint, f.now_ms);
+    f.now_ms += WHEEL_TICK_MS;
+    assert_int_equal(health_due(f.health, f.now_ms, jobs, BATCH), 2);
+    assert_true(strlen(jobs[0].id) == 1 && strlen(jobs[1].id) == 1);
+    drop("a");
+    drop("b");
+    health_connection_closed(f.health, endpoint, f.now_ms);
+    assert_null(due());
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -641,6 +739,10 @@ int main(void)
         TEST(new_checks_are_paced),
         TEST(due_checks_are_handled_in_batches),
         TEST(late_starts_are_counted),
+        TEST(checks_slow_down_beyond_the_budget),
+        TEST(explicit_intervals_are_outside_the_budget),
+        TEST(repeated_handshakes_cost_more),
+        TEST(closed_connection_hastens_the_checks_of_its_endpoint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -43,7 +43,8 @@ static void test_rise_and_fall(void **state)
             char r = rows[i].results[n];
             enum check_status before = c.status;
             enum check_status result = (enum check_status)(strchr(letters, r | 0x20) - letters);
-            bool has_changed = check_step(&c, &spec, result, r < 'a', n);
+            bool has_changed =
+                check_step(&c, &spec, &(struct check_result){.status = result, .is_immediate = r < 'a'}, n);
             if (letters[c.status] != rows[i].statuses[n])
                 fail_msg("row %zu, result %zu: %c, expected %c", i, n, letters[c.status], rows[i].statuses[n]);
             assert_int_equal(has_changed, c.status != before);
@@ -53,17 +54,13 @@ static void test_rise_and_fall(void **state)
     }
 }
 
-static void test_history(void **state)
+static void test_counter_saturates(void **state)
 {
     struct check_state c = {0};
     struct check_spec spec = {.rise = 1, .fall = 1};
-    (void)check_step(&c, &spec, CHECK_PASSING, false, 0);
-    (void)check_step(&c, &spec, CHECK_CRITICAL, false, 0);
-    (void)check_step(&c, &spec, CHECK_WARNING, false, 0);
-    assert_int_equal(c.history, 5); /* Binary 101: success, failure, success. */
     for (int i = 0; i < 70000; i++)
-        (void)check_step(&c, &spec, CHECK_PASSING, false, 0);
-    assert_int_equal(c.rise, UINT16_MAX); /* The counter saturates. */
+        (void)check_step(&c, &spec, &(struct check_result){.status = CHECK_PASSING}, 0);
+    assert_int_equal(c.rise, UINT16_MAX);
     assert_string_equal(check_status_name(c.status), "passing");
 }
 
@@ -122,7 +119,7 @@ static void test_silent_consul_ttl_is_critical_since_registration(void **state)
     for (int is_consul = 0; is_consul < 2; is_consul++) {
         struct check_spec spec = {.type = CHECK_TTL, .is_consul = is_consul != 0};
         struct check_state c = {.since_ms = 1};
-        assert_true(check_step(&c, &spec, CHECK_CRITICAL, true, 9));
+        assert_true(check_step(&c, &spec, &(struct check_result){.status = CHECK_CRITICAL, .is_immediate = true}, 9));
         assert_int_equal(c.since_ms, is_consul ? 1 : 9);
     }
 }
@@ -131,7 +128,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rise_and_fall),
-        cmocka_unit_test(test_history),
+        cmocka_unit_test(test_counter_saturates),
         cmocka_unit_test(test_output_is_sanitized),
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),

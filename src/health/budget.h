@@ -1,0 +1,29 @@
+/* The probe budget. Checks without an explicit interval may together cost about 1,000 plain probes a second, which
+ * takes about a tenth of a core. Beyond that, their intervals grow, the shortest first. */
+#ifndef HEALTH_BUDGET_H
+#define HEALTH_BUDGET_H
+
+#include <stdint.h>
+
+#include "registry/check_spec.h"
+
+#define BUDGET_HANDSHAKE_COST 10 /* the cost of a probe with a TLS handshake; any other probe costs 1 */
+
+enum budget_class {
+    BUDGET_EXEMPT,   /* The check sets its interval. */
+    BUDGET_ADAPTIVE, /* CHECK_ADAPTIVE_INTERVAL_MS */
+    BUDGET_DEFAULT,  /* CHECK_DEFAULT_INTERVAL_MS */
+    BUDGET_CLASSES
+};
+
+struct probe_budget {
+    uint64_t cost[BUDGET_CLASSES]; /* of probing every check of a class once; the caller keeps it current */
+};
+
+enum budget_class budget_class_of(const struct check_spec *spec);
+/* Returns the shortest interval that the budget allows, in milliseconds. */
+uint32_t budget_min_interval_ms(const struct probe_budget *b);
+/* Returns the interval in effect for a check, in milliseconds. */
+uint32_t budget_interval_ms(const struct probe_budget *b, const struct check_spec *spec);
+
+#endif

@@ -1,0 +1,23 @@
+/* TCP probes of an IP address. They connect and close at once, because an open connection can block a single-threaded
+ * server. Targets with a host name go to probe_net.h instead, which caches lookups. */
+#ifndef HEALTH_IO_PROBE_TCP_H
+#define HEALTH_IO_PROBE_TCP_H
+
+#include "base/list.h"
+#include "health/io/prober.h"
+#include "health/io/target.h"
+
+struct probe_tcp { /* The caller sets all members, and initialises the list. */
+    struct ev_loop *loop;
+    struct list running;
+    probe_done_fn *done;
+    void *arg;
+};
+
+/* Implements prober_start for CHECK_TCP. The target must not need a lookup. */
+int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const struct probe_target *target,
+                    struct err *e) MUST_CHECK;
+/* Cancels running probes. */
+void probe_tcp_fini(struct probe_tcp *t);
+
+#endif

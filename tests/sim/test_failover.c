@@ -1,0 +1,428 @@
+/* The timing of adaptive checks on virtual time. A real registry and scheduler probe simulated backends over a
+ * network that retransmits like Linux. Each scenario runs with faults at many phases of the probe interval. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "health/scheduler.h"
+
+#define BACKENDS_MAX 200
+#define TICK_MS      5 /* Also the time that the store takes to commit a write. */
+#define RUNS         60
+#define SECOND       1000
+#define FOREVER      (3600 * SECOND)
+#define HTTP         "http://:80/"
+#define TCP          "tcp://:80"
+
+enum fault { NONE, CRASH, HANG, DROP, ERROR_STATUS };
+
+struct backend {
+    char id[8];
+    enum fault fault;
+    uint64_t fault_ms, repair_ms;
+    uint64_t left_ms, returned_ms; /* when the instance last left DNS and returned, or 0 */
+    uint64_t endpoint;
+    bool is_connected, closes_idle;
+    unsigned n_probes;
+    uint64_t probe, result_ms; /* `probe` is 0 unless one is running */
+    const char *failure;
+};
+
+static struct fixture {
+    struct registry *registry;
+    struct health *health;
+    struct registry_options options;
+    struct rng rng;
+    uint64_t now_ms;
+    struct backend backends[BACKENDS_MAX];
+    unsigned n, loss_percent, n_removals, fewest_served;
+    uint64_t tickets[BACKENDS_MAX]; /* uncommitted writes */
+    size_t n_tickets;
+} f;
+
+/* ── the server ── */
+
+static void record_change(const struct effect *x)
+{
+    struct backend *b = &f.backends[atoi(x->u.change.instance->desc->id)];
+    bool was_served = instance_state_is_served(x->u.change.old_state);
+    bool is_served = instance_state_is_served(x->u.change.new_state);
+    if (is_served && !was_served)
+        b->returned_ms = f.now_ms;
+    if (was_served && !is_served) {
+        b->left_ms = f.now_ms;
+        f.n_removals++;
+    }
+    if (x->u.change.service->n_served < f.fewest_served)
+        f.fewest_served = x->u.change.service->n_served;
+}
+
+static void feed(const struct event *ev)
+{
+    struct effects x;
+    effects_init(&x);
+    assert_int_equal(registry_step(f.registry, ev, f.now_ms, &x), 0);
+    for (size_t i = 0; i < x.n; i++) {
+        assert_int_equal(health_effect(f.health, &x.items[i], f.now_ms), 0);
+        if (x.items[i].type == EFFECT_PERSIST)
+            f.tickets[f.n_tickets++] = x.items[i].u.persist.ticket;
+        if (x.items[i].type == EFFECT_CHANGE)
+            record_change(&x.items[i]);
+    }
+    effects_fini(&x);
+}
+
+static void commit_writes(void)
+{
+    while (f.n_tickets > 0) {
+        const struct store_update update = {.kind = UPDATE_DONE, .ticket = f.tickets[--f.n_tickets]};
+        feed(&(struct event){.type = EVENT_STORE, .u.update = &update});
+    }
+}
+
+/* ── the network ── */
+
+static bool has_fault(const struct backend *b, enum fault fault, uint64_t at_ms)
+{
+    return b->fault == fault && at_ms >= b->fault_ms && at_ms < b->repair_ms;
+}
+
+static bool is_lost(const struct backend *b, uint64_t at_ms)
+{
+    bool is_request_lost = rng_below(&f.rng, 100) < f.loss_percent;
+    bool is_reply_lost = rng_below(&f.rng, 100) < f.loss_percent;
+    return has_fault(b, DROP, at_ms) || is_request_lost || is_reply_lost;
+}
+
+/* Returns when a segment that is first sent at `at_ms` is acknowledged. The retransmission timeout doubles. */
+static uint64_t transmit(const struct backend *b, uint64_t at_ms, uint64_t rto_ms)
+{
+    for (; is_lost(b, at_ms); rto_ms *= 2)
+        at_ms += rto_ms;
+    return at_ms;
+}
+
+static void end_probe(struct backend *b, uint64_t at_ms, const char *failure)
+{
+    b->result_ms = at_ms;
+    b->failure = failure;
+}
+
+static void start_probe(const struct probe_job *job)
+{
+    struct backend *b = &f.backends[atoi(job->id)];
+    uint64_t at_ms = f.now_ms, deadline_ms = f.now_ms + job->spec->timeout_ms;
+    uint64_t connect_deadline_ms = job->connect_timeout_ms != 0 ? f.now_ms + job->connect_timeout_ms : deadline_ms;
+    bool must_connect = !b->is_connected;
+    b->probe = job->probe;
+    b->endpoint = job->endpoint;
+    b->is_connected = false;
+    b->n_probes++;
+    if (must_connect)
+        at_ms = transmit(b, at_ms, SECOND);
+    if (at_ms >= connect_deadline_ms) {
+        end_probe(b, connect_deadline_ms, "timeout after 2s");
+    } else if (has_fault(b, CRASH, at_ms)) {
+        end_probe(b, at_ms, "connection refused");
+    } else if (job->spec->type == CHECK_TCP) {
+        end_probe(b, at_ms, NULL);
+    } else {
+        at_ms = transmit(b, has_fault(b, HANG, at_ms) ? b->repair_ms : at_ms, 200);
+        b->is_connected = at_ms < deadline_ms;
+        if (!b->is_connected)
+            end_probe(b, deadline_ms, "timeout after 2s");
+        else
+            end_probe(b, at_ms, has_fault(b, ERROR_STATUS, at_ms) ? "HTTP 503, expected 200" : NULL);
+    }
+}
+
+static void close_connection(struct backend *b)
+{
+    if (!b->is_connected)
+        return;
+    b->is_connected = false;
+    health_connection_closed(f.health, b->endpoint, f.now_ms);
+}
+
+static void step_backend(struct backend *b)
+{
+    struct event ev;
+    if (b->probe != 0 && b->result_ms <= f.now_ms) {
+        enum check_status status = b->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING;
+        assert_true(health_done(f.health, b->probe, status, b->failure, f.now_ms, &ev));
+        b->probe = 0;
+        feed(&ev);
+    }
+    if (b->closes_idle || has_fault(b, CRASH, f.now_ms))
+        close_connection(b);
+}
+
+static void run(uint64_t ms)
+{
+    struct probe_job jobs[BACKENDS_MAX];
+    for (uint64_t end_ms = f.now_ms + ms; f.now_ms < end_ms;) {
+        size_t n = health_due(f.health, f.now_ms, jobs, BACKENDS_MAX);
+        for (size_t k = 0; k < n; k++)
+            start_probe(&jobs[k]);
+        f.now_ms += TICK_MS;
+        commit_writes();
+        for (unsigned k = 0; k < f.n; k++)
+            step_backend(&f.backends[k]);
+    }
+}
+
+/* ── scenarios ── */
+
+static int teardown(void **state)
+{
+    health_free(f.health);
+    registry_free(f.registry);
+    memset(&f, 0, sizeof(f));
+    return 0;
+}
+
+static void register_backend(unsigned k, const char *check)
+{
+    char address[16];
+    struct backend *b = &f.backends[k];
+    snprintf(b->id, sizeof(b->id), "%u", k % BACKENDS_MAX);
+    snprintf(address, sizeof(address), "10.0.0.%u", k % BACKENDS_MAX + 1);
+    const struct spec_input in = {.id = b->id, .address = address, .port = "80", .checks = &check, .n_checks = 1};
+    struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = b->id};
+    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.desc, NULL), 0);
+    feed(&ev);
+    spec_unref(ev.u.reg.desc);
+}
+
+/* Starts with `n` healthy instances, at a phase that depends on the seed. */
+static void begin_with(unsigned seed, unsigned n, const char *check, const struct service_policy *policy)
+{
+    teardown(NULL);
+    f.options = (struct registry_options){
+        .allow_permanent = true, .max_services = 1, .max_instances = BACKENDS_MAX, .limits.checks = 1};
+    f.now_ms = SECOND;
+    f.rng.state = seed;
+    f.n = n;
+    assert_int_equal(registry_new(&f.options, policy, 1, seed, f.now_ms, &f.registry), 0);
+    assert_int_equal(health_new(BACKENDS_MAX * 2, seed, f.now_ms, &f.health), 0);
+    for (unsigned k = 0; k < n; k++)
+        register_backend(k, check);
+    run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
+    f.fewest_served = registry_service(f.registry, "web")->n_served;
+    assert_int_equal(f.fewest_served, n);
+}
+
+static void begin(unsigned seed, unsigned n, const char *check)
+{
+    begin_with(seed, n, check, &(struct service_policy){.ttl_s = 1});
+}
+
+static void inject(unsigned k, enum fault fault, uint64_t ms)
+{
+    f.backends[k].fault = fault;
+    f.backends[k].fault_ms = f.now_ms;
+    f.backends[k].repair_ms = f.now_ms + ms;
+}
+
+static uint64_t time_in_dns_ms(unsigned k)
+{
+    const struct backend *b = &f.backends[k];
+    return b->left_ms >= b->fault_ms ? b->left_ms - b->fault_ms : FOREVER;
+}
+
+/* Fails the first `n_failing` instances at once. Returns how many leave within 6 s; the others must take about 30 s. */
+static unsigned count_fast_removals(unsigned n_failing, enum fault fault)
+{
+    unsigned n_fast = 0;
+    for (unsigned k = 0; k < n_failing; k++)
+        inject(k, fault, FOREVER);
+    run(35 * SECOND);
+    for (unsigned k = 0; k < n_failing; k++)
+        if (time_in_dns_ms(k) <= 6 * SECOND)
+            n_fast++;
+        else
+            assert_in_range(time_in_dns_ms(k), 27 * SECOND, 32 * SECOND);
+    return n_fast;
+}
+
+static void failures_and_recoveries_meet_the_goals(void **state)
+{
+    static const struct {
+        const char *check;
+        enum fault fault;
+        uint64_t limit_ms;
+    } rows[] = {
+        {HTTP, CRASH, 300}, {TCP, CRASH, 2000}, {HTTP, DROP, 5800},
+        {TCP, DROP, 5800},  {HTTP, HANG, 5800}, {HTTP, ERROR_STATUS, 2000},
+    };
+    for (size_t r = 0; r < sizeof(rows) / sizeof(rows[0]); r++) {
+        for (unsigned seed = 0; seed < RUNS; seed++) {
+            begin(seed, 4, rows[r].check);
+            inject(0, rows[r].fault, 8 * SECOND + rng_below(&f.rng, 2 * SECOND));
+            run(14 * SECOND);
+            const struct backend *b = &f.backends[0];
+            assert_in_range(time_in_dns_ms(0), 1, rows[r].limit_ms);
+            assert_in_range(b->returned_ms, b->repair_ms, b->repair_ms + 2 * SECOND);
+            assert_int_equal(f.n_removals, 1);
+        }
+    }
+}
+
+static void pause_of_three_seconds_removes_nothing(void **state)
+{
+    for (unsigned seed = 0; seed < 5 * RUNS; seed++) {
+        begin(seed, 4, seed % 2 == 0 ? HTTP : TCP);
+        inject(0, HANG, 3 * SECOND);
+        inject(1, DROP, 3 * SECOND);
+        run(10 * SECOND);
+        assert_int_equal(f.n_removals, 0);
+    }
+}
+
+/* Each backend also pauses and reloads once a minute. */
+static void packet_loss_removes_nothing(void **state)
+{
+    static const char *const checks[] = {HTTP, TCP};
+    for (unsigned seed = 0; seed < 2; seed++) {
+        begin(seed, BACKENDS_MAX, checks[seed]);
+        f.loss_percent = 2;
+        for (unsigned k = 0; k < 10 * BACKENDS_MAX; k++) {
+            inject(k % BACKENDS_MAX, HANG, 3 * SECOND);
+            close_connection(&f.backends[(k + BACKENDS_MAX / 2) % BACKENDS_MAX]);
+            run(60 * SECOND / BACKENDS_MAX);
+        }
+        assert_int_equal(f.n_removals, 0);
+    }
+}
+
+static void suspension_of_the_server_removes_nothing(void **state)
+{
+    begin(0, 4, HTTP);
+    while (health_next_ms(f.health) > f.now_ms + 2 * TICK_MS)
+        run(TICK_MS);
+    for (unsigned k = 0; k < 4; k++)
+        inject(k, HANG, 3 * SECOND);
+    run(SECOND);
+    f.now_ms += 60 * SECOND; /* The running probes time out when the server resumes. */
+    run(10 * SECOND);
+    assert_int_equal(f.n_removals, 0);
+}
+
+static void crash_just_after_a_reload_is_noticed(void **state)
+{
+    begin(0, 4, HTTP);
+    close_connection(&f.backends[0]);
+    run(100);
+    inject(0, CRASH, FOREVER);
+    run(SECOND);
+    assert_in_range(time_in_dns_ms(0), 1, 300);
+}
+
+static void closed_connections_cause_few_probes(void **state)
+{
+    begin(0, 2, HTTP);
+    f.backends[0].closes_idle = true;
+    f.backends[0].n_probes = f.backends[1].n_probes = 0;
+    run(60 * SECOND);
+    assert_in_range(f.backends[1].n_probes, 38, 43);
+    assert_in_range(f.backends[0].n_probes, 43, 105);
+    assert_int_equal(f.n_removals, 0);
+}
+
+static void half_of_the_service_remains(void **state)
+{
+    static const enum fault faults[] = {HANG, DROP, ERROR_STATUS};
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        unsigned n = 1 + seed % 7;
+        begin(seed, n, HTTP);
+        assert_int_equal(count_fast_removals(n, faults[seed % 3]), n / 2);
+    }
+}
+
+static void overload_of_twenty_seconds_keeps_half(void **state)
+{
+    begin(0, 100, HTTP);
+    for (unsigned k = 0; k < f.n; k++)
+        inject(k, HANG, 20 * SECOND);
+    run(40 * SECOND);
+    assert_int_equal(f.fewest_served, 50);
+    assert_int_equal(registry_service(f.registry, "web")->n_served, 100);
+}
+
+static void last_instance_stays_even_if_it_refuses(void **state)
+{
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        unsigned n = 1 + seed % 5;
+        begin(seed, n, seed % 2 == 0 ? HTTP : TCP);
+        assert_int_equal(count_fast_removals(n, CRASH), n - 1);
+    }
+}
+
+static void last_instance_leaves_once_another_returns(void **state)
+{
+    begin(0, 2, HTTP);
+    inject(0, CRASH, 10 * SECOND);
+    run(SECOND);
+    inject(1, CRASH, FOREVER);
+    run(20 * SECOND);
+    assert_in_range(f.backends[1].left_ms, f.backends[0].returned_ms, f.backends[0].returned_ms + 2 * SECOND);
+    assert_int_equal(f.fewest_served, 1);
+}
+
+static void last_instance_leaves_if_another_cluster_takes_over(void **state)
+{
+    const struct service_policy policy = {.ttl_s = 1, .failover = {1}};
+    begin_with(0, 1, HTTP, &policy);
+    assert_int_equal(count_fast_removals(1, CRASH), 1);
+    begin_with(0, 1, HTTP, &policy);
+    assert_int_equal(count_fast_removals(1, HANG), 0);
+}
+
+static void established_failure_is_probed_at_the_interval(void **state)
+{
+    begin(0, 2, HTTP);
+    inject(0, CRASH, FOREVER);
+    inject(1, CRASH, FOREVER);
+    run(SECOND);
+    f.backends[0].n_probes = f.backends[1].n_probes = 0;
+    run(15 * SECOND);
+    assert_in_range(f.backends[0].n_probes, 9, 11);
+    assert_in_range(f.backends[1].n_probes, 9, 11);
+}
+
+static void explicit_settings_keep_fixed_timing(void **state)
+{
+    static const char *const checks[] = {HTTP " interval=10s", HTTP " timeout=2s", HTTP " rise=2", HTTP " fall=3",
+                                         HTTP " mode=consul fall=3"};
+    for (unsigned seed = 0; seed < sizeof(checks) / sizeof(checks[0]); seed++) {
+        begin(seed, 4, checks[seed]);
+        inject(0, CRASH, FOREVER);
+        run(35 * SECOND);
+        assert_in_range(time_in_dns_ms(0), 18 * SECOND, 33 * SECOND);
+    }
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_teardown(name, teardown)
+    const struct CMUnitTest tests[] = {
+        TEST(failures_and_recoveries_meet_the_goals),
+        TEST(pause_of_three_seconds_removes_nothing),
+        TEST(packet_loss_removes_nothing),
+        TEST(suspension_of_the_server_removes_nothing),
+        TEST(crash_just_after_a_reload_is_noticed),
+        TEST(closed_connections_cause_few_probes),
+        TEST(half_of_the_service_remains),
+        TEST(overload_of_twenty_seconds_keeps_half),
+        TEST(last_instance_stays_even_if_it_refuses),
+        TEST(last_instance_leaves_once_another_returns),
+        TEST(last_instance_leaves_if_another_cluster_takes_over),
+        TEST(established_failure_is_probed_at_the_interval),
+        TEST(explicit_settings_keep_fixed_timing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
