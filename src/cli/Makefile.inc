@@ -43,6 +43,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \
 	src/cli/doctor/lookup.c \
+	src/cli/doctor/ports.c \
 	src/cli/doctor/search.c \
 	src/cli/doctor/server.c \
 	src/cli/doctor/shares.c \

@@ -5,6 +5,7 @@
 
 #include "base/duration.h"
 #include "base/nearest.h"
+#include "registry/port_set.h"
 
 #define ROWS_MAX       1000  /* registered instances listed, and likewise expired ones */
 #define CANDIDATES_MAX 10000 /* names compared with a mistyped one */
@@ -166,6 +167,22 @@ static int look_up(struct explanation *x, const char *text, struct dns_name *nam
     return publish_lookup(x->rq->publisher, name, &x->match);
 }
 
+/* Warns about different ports, unless the name has no address records of instances. */
+static void write_warnings(struct explanation *x, const struct dns_name *name)
+{
+    bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';
+    json_open(x->j, "warnings", '[');
+    if (x->match.service != NULL && !x->match.is_static && !is_srv_only) {
+        struct port_set ports = {.n = 0};
+        const struct instance *i;
+        for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL;)
+            port_set_add(&ports, i->desc->port);
+        if (port_set_warning(&ports, x->match.service->name, x->text))
+            json_text(x->j, NULL, x->text);
+    }
+    json_close(x->j, ']');
+}
+
 int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct json *j,
                  struct err *e)
 {
@@ -192,6 +209,7 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
         if (notes[i] != NULL)
             json_text(j, NULL, notes[i]);
     json_close(j, ']');
+    write_warnings(&x, &name);
     json_close(j, '}');
     return j->out->failed ? err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM)) : 0;
 }

@@ -23,6 +23,8 @@ libregistry_a_SOURCES = \
 	src/registry/override/override.c \
 	src/registry/override/override.h \
 	src/registry/policy.c \
+	src/registry/port_set.c \
+	src/registry/port_set.h \
 	src/registry/private.h \
 	src/registry/protection.c \
 	src/registry/proxy.c \

@@ -382,6 +382,7 @@ int cli_cmd_explain(struct cli *cli, struct args *a)
     if (root == NULL)
         buf_printf(&out, "%s\n", r.text);
     write_sentences(json_object_get(root, "explanation"), "", &out);
+    write_sentences(json_object_get(root, "warnings"), "", &out);
     write_sentences(json_object_get(root, "instances"), "  ", &out);
     json_decref(root);
     reply_fini(&r);

@@ -123,6 +123,7 @@ void doctor_nscd(struct doctor *d);       /* warns if nscd caches host lookups *
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
 void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
 void doctor_lookup(struct doctor *d);     /* compares the result of getaddrinfo with the server's response */
+void doctor_ports(struct doctor *d);      /* warns if the name's instances have different ports */
 void doctor_balance(struct doctor *d);    /* compares the results of many lookups with the weights */
 
 #endif

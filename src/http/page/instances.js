@@ -19,11 +19,12 @@ let rows = new Map()
 const title = h("h2", {tabindex: "-1"})
 const summary = h("p", {class: "summary"})
 const spillover = h("div", {class: "spillover"}) // regions that send part of their traffic to other regions
+const warnings = h("div", {class: "warnings"})
 const search = h("input", {type: "search", placeholder: "Search instances", "aria-label": "Search instances", autocomplete: "off", oninput: () => draw()})
 const list = h("ul", {class: "instances"})
 const expired = h("ul", {class: "expired"})
 const more = h("p", {class: "more"})
-section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), spillover, list, expired, more)
+section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), warnings, spillover, list, expired, more)
 
 // ── actions ──
 
@@ -162,6 +163,7 @@ function draw() {
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
   setText(summary, service.registered === 0 ? service.explanation.join(" ") : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  warnings.replaceChildren(...service.warnings.map((text) => h("p", {}, text)))
   spillover.replaceChildren(...service.regions.map(spillover_line).filter(Boolean))
   expired.replaceChildren(...service.expired.slice(-EXPIRED_MAX).reverse().map((i) => h("li", {}, i.text)))
   search.hidden = service.instances.length < 8
@@ -180,9 +182,10 @@ export async function refresh() {
     const requested = name
     try {
       const found = await get(`/v1/services/${encodeURIComponent(requested)}`)
-      const {explanation, instances} = await get(`/v1/explain/${encodeURIComponent(requested)}`)
+      const explained = await get(`/v1/explain/${encodeURIComponent(requested)}`)
       if (requested !== name) continue
-      service = {...found, explanation, expired: instances.filter((i) => ["expired", "removed"].includes(i.state))}
+      service = {...found, explanation: explained.explanation, warnings: explained.warnings,
+                 expired: explained.instances.filter((i) => ["expired", "removed"].includes(i.state))}
       assign_shares(service.instances)
       fetched_at = performance.now()
       draw()

@@ -39,7 +39,7 @@ async function run() {
     box.replaceChildren(
       h("p", {class: "rcode", "data-state": state}, h("b", {}, a.answers > 0 || a.status !== "NOERROR" ? a.status : "NODATA"),
         h("button", {type: "button", onclick: close, "aria-label": "Close the response"}, "Close")),
-      h("ul", {}, ...[...a.explanation, ...excluded.map((i) => i.text)].map((w) => h("li", {}, w))),
+      h("ul", {}, ...[...a.explanation, ...a.warnings, ...excluded.map((i) => i.text)].map((w) => h("li", {}, w))),
       ...messages(a.text).filter(Boolean))
   } catch (error) {
     box.replaceChildren(h("p", {class: "rcode", "data-state": "critical"}, error.message))

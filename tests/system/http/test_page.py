@@ -60,6 +60,19 @@ def test_service_of_a_drained_host_stays_listed(page):
     b.wait(lambda: "expired during a drain" in str(b.texts(".expired li")) and rows(b) == ["web\ndown"])
 
 
+def test_different_ports_are_pointed_out(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.5", 80)
+    page.call("REGISTER", "web", "10.0.0.5", 81, "ID", "b")
+    b.wait(lambda: rows(b))
+    b.click("#services [role=option]")
+    b.wait(lambda: "different ports (80, 81)" in str(b.texts(".warnings p")))
+    b.type("#name", "\n")
+    b.wait(lambda: "different ports (80, 81)" in str(b.texts("#answer li")))
+    page.call("DEREGISTER", "web", "b")
+    b.wait(lambda: b.texts(".warnings p") == [])
+
+
 def test_instance_appears_turns_red_and_leaves(page):
     b = page.page
     assert b.texts("#overview h2") == ["No services are registered"]

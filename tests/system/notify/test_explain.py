@@ -53,6 +53,43 @@ def test_every_instance_is_explained(server):
     assert s.cli("explain", "a..b", check=False).returncode == 1 and ask(s, "GET", "/v1/explain/a..b")[0] == 400
 
 
+def test_different_ports_cause_a_warning(server):
+    s = server()
+
+    def warnings(name):
+        found = json.loads(ask(s, "GET", f"/v1/explain/{name}")[2])["warnings"]
+        assert [line for line in explain(s, name) if "different ports" in line] == found
+        return [re.search(r"\((.*)\).*--format haproxy web`", text).group(1) for text in found]
+
+    for n, port in enumerate((80, 80, 0)):
+        s.call("REGISTER", "web", f"10.0.0.{n}", port, "TAG", "v1", "PORT", "metrics", 9100 + n)
+    assert warnings("web") == []
+    s.call("REGISTER", "web", "10.0.0.9", 81, "ID", "a", "CHECK", "ttl 1h")  # It will be served once it passes.
+    assert warnings("web") == warnings("all.web") == warnings("peers.web") == ["80, 81"]
+    for name in ("v1.web", "a.web", "_web._tcp", "_metrics._tcp.web", "nothing"):
+        assert warnings(name) == [], name
+    for port in range(65531, 65536):
+        s.call("REGISTER", "web", "10.0.0.9", port)
+    assert warnings("web") == ["80, 81, 65531, 65532 and others"]
+
+
+def test_doctor_warns_about_different_ports(server):
+    s = server()
+
+    def findings(*args):
+        found = json.loads(s.cli("--json", "doctor", "--root", s.folder, *args, check=False).stdout)
+        return [(f["state"], f["message"]) for f in found if f["check"] == "ports"]
+
+    for address in ("10.0.0.1", "10.0.0.2"):
+        s.call("REGISTER", "web", address, 80, "TAG", "v1")
+    assert findings("web") == []
+    s.call("REGISTER", "web", "10.0.0.2", 81)
+    for args in ([], ["web"], ["--dns", f"127.0.0.1:{s.dns.port}", "web"]):
+        (state, message), = findings(*args)
+        assert state == "warning" and re.match(r"web.service.local: .* ports \(8., 8.\).*haproxy web`", message)
+    assert findings("v1.web") == findings("_web._tcp") == []
+
+
 def test_overrides_and_host_drains(server):
     s = server()
     for one in "ab":

@@ -1,0 +1,27 @@
+/* Warns if the instances of the name have different ports. The check reads SRV records, so it also works on a host that
+ * has only DNS access to the server. */
+#include "cli/doctor/doctor.h"
+
+#include <ldns/ldns.h>
+
+#include "registry/port_set.h"
+
+void doctor_ports(struct doctor *d)
+{
+    const struct dns_query q = {.name = d->service, .type = DNS_SRV, .is_tcp = true};
+    struct dns_response r;
+    bool has_addresses = d->service[0] != '\0' && d->service[0] != '_';
+    if (!has_addresses || doctor_query(d, q, &r, NULL) != 0)
+        return; /* The other checks report why. */
+    struct port_set ports = {.n = 0};
+    const ldns_rr_list *answer = ldns_pkt_answer(r.packet);
+    for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
+        const ldns_rr *rr = ldns_rr_list_rr(answer, i);
+        if (ldns_rr_get_type(rr) == LDNS_RR_TYPE_SRV && ldns_rr_rd_count(rr) == 4)
+            port_set_add(&ports, ldns_rdf2native_int16(ldns_rr_rdf(rr, 2)));
+    }
+    dns_response_fini(&r);
+    char service[DOCTOR_NAME_MAX], warning[PORT_SET_TEXT_MAX];
+    if (port_set_warning(&ports, doctor_service_label(d, service), warning))
+        doctor_report(d, DOCTOR_WARNING, "%s: %s", d->service, warning);
+}
