@@ -12,6 +12,7 @@ from statistics import median
 import dns_question
 import machine
 import names
+import processes
 import report
 import servers
 import tools
@@ -183,7 +184,7 @@ class Bench:
             self.progress.step("cluster: node startup", 3)
             node = self.node(NODES + n)
             answers = dns_question.ask(node.port, name)
-            self.starts.append(machine.process_seconds(node.pid))
+            self.starts.append(processes.cpu_seconds(node.pid))
             if answers != names.PER_SERVICE:
                 raise machine.Failure(f"{name}: unexpected number of answer records after startup: {answers}")
             node.stop()

@@ -8,6 +8,7 @@ from statistics import median
 
 import machine
 import names
+import processes
 import report
 import servers
 import tools
@@ -62,7 +63,7 @@ class Bench:
                           self.etcd.endpoints])
         for _ in range(self.args.pairs):
             server = self.start("load", **{"etcd.import": IMPORT, "store.type": "memory"})
-            self.loads.append(machine.process_seconds(server.pid))
+            self.loads.append(processes.cpu_seconds(server.pid))
             if server.info()["import_instances"] != str(count):
                 raise machine.Failure("the initial import is incomplete")
             server.stop()
@@ -74,11 +75,11 @@ class Bench:
         server = self.start("export", **{"etcd.export": "plain:/svc"})
         begin = time.monotonic()
         finish(load(self.args.build, server.registry, "register", 0, count, 0, 0, "TTL", "10m"))
-        registered, cpu = time.monotonic(), machine.process_seconds(server.pid)
+        registered, cpu = time.monotonic(), processes.cpu_seconds(server.pid)
         servers.wait_for("the export", lambda: server.info()["export_keys"] == str(count)
                          and server.info()["export_pending"] == "0", 120)
         self.export_s, self.register_s = time.monotonic() - begin, registered - begin
-        self.export_cpu_s = machine.process_seconds(server.pid) - cpu
+        self.export_cpu_s = processes.cpu_seconds(server.pid) - cpu
 
     def run(self):
         self.progress.plan(15 + 2 * self.args.pairs * self.args.seconds)

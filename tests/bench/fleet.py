@@ -14,6 +14,7 @@ import cluster
 import dns_question
 import machine
 import names
+import processes
 import report
 import servers
 from etcd_server import Etcd
@@ -78,9 +79,9 @@ class Bench:
 
     def counters(self):
         total = collections.Counter(seconds=time.monotonic(), revisions=self.etcd.revision())
-        total["node CPU"] = sum(machine.process_seconds(node.pid) for node in self.nodes) / len(self.nodes)
+        total["node CPU"] = sum(processes.cpu_seconds(node.pid) for node in self.nodes) / len(self.nodes)
         for member in self.etcd.members:
-            total["etcd CPU"] += machine.process_seconds(member.process.pid)
+            total["etcd CPU"] += processes.cpu_seconds(member.process.pid)
             with urllib.request.urlopen(member.health_url + "/metrics", timeout=30) as response:
                 page = response.read().decode()
             for key, metric in ETCD_METRICS.items():

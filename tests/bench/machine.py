@@ -46,14 +46,10 @@ def on_load_core():
 
 def cpu_by_thread(pid):
     """Returns {thread ID: CPU seconds}, with nanosecond resolution."""
-    times = {}
-    for task in os.listdir(f"/proc/{pid}/task"):
-        try:
-            with open(f"/proc/{pid}/task/{task}/schedstat", encoding="ascii") as f:
-                times[int(task)] = int(f.read().split()[0]) / 1e9
-        except (FileNotFoundError, ProcessLookupError):
-            pass  # a thread that has just ended
-    return times
+    def read_seconds(tid):
+        with open(f"/proc/{pid}/task/{tid}/schedstat", encoding="ascii") as f:
+            return int(f.read().split()[0]) / 1e9
+    return processes.map_threads(pid, read_seconds)
 
 
 def cpu_seconds(pid):
@@ -72,12 +68,7 @@ def settled_seconds(pid):
 
 def is_running(pid):
     """Returns whether any thread of the process is runnable."""
-    for task in os.listdir(f"/proc/{pid}/task"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            with open(f"/proc/{pid}/task/{task}/stat", "rb") as f:
-                if f.read().rsplit(b") ", 1)[1].startswith(b"R"):
-                    return True
-    return False
+    return any(processes.map_threads(pid, processes.is_runnable).values())
 
 
 def busiest_thread(pid):
@@ -94,13 +85,6 @@ def thread_seconds(pid, name):
 def spread(pid):
     """Allows all threads of the process to run on both benchmark cores."""
     processes.map_threads(pid, lambda tid: os.sched_setaffinity(tid, {SERVER_CORE, LOAD_CORE}))
-
-
-def process_seconds(pid):
-    """CPU time of a process since it began, threads that have ended included; to a hundredth of a second."""
-    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
-        fields = f.read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def worker_seconds(before, after, pid):

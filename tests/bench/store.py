@@ -17,6 +17,7 @@ from statistics import median
 import dns_question
 import machine
 import names
+import processes
 import report
 import servers
 from servers import finish, load
@@ -152,7 +153,7 @@ class Bench:
         server = self.server(path)
         name = f"{names.service(self.args.large - 1)}.{names.DOMAIN}"
         answers = dns_question.ask(server.port, name)
-        self.starts[key].append(machine.process_seconds(server.pid))
+        self.starts[key].append(processes.cpu_seconds(server.pid))
         self.ready[key].append(time.monotonic() - begin)
         if answers != names.PER_SERVICE:
             raise machine.Failure(f"{name}: unexpected number of answer records after startup: {answers}")

@@ -220,17 +220,27 @@ static int poll_sources(struct query_view *v, bool is_last)
     return status;
 }
 
+/* Adds the nodes of the server's cluster, if it has one, to `cluster`. */
+static int fetch_nodes(struct cli *cli, struct cluster_summary *cluster)
+{
+    struct reply info;
+    int status = cli_request(cli, (const char *const[]){"INFO"}, 1, REPLY_TEXT, &info);
+    if (status != CLI_OK)
+        return status;
+    cluster_summary_parse(cluster, info.text);
+    reply_fini(&info);
+    return CLI_OK;
+}
+
 static int find_sources(struct query_view *v)
 {
     struct cluster_summary cluster;
-    struct reply info = {.type = REPLY_NULL};
-    int status = v->is_local ? CLI_OK : cli_request(v->cli, (const char *const[]){"INFO"}, 1, REPLY_TEXT, &info);
-    if (status != CLI_OK)
-        return status;
     cluster_summary_init(&cluster);
-    if (!v->is_local)
-        cluster_summary_parse(&cluster, info.text);
-    reply_fini(&info);
+    if (!v->is_local) {
+        int status = fetch_nodes(v->cli, &cluster);
+        if (status != CLI_OK)
+            return status;
+    }
     v->sources = calloc(cluster.nodes.n + 1, sizeof(*v->sources));
     v->n_sources = v->sources != NULL;
     for (size_t i = 0; v->sources != NULL && i < cluster.nodes.n; i++) {

@@ -9,6 +9,7 @@ import time
 import pytest
 from cli_process import CliProcess
 from ports import free_port
+from processes import children
 from waiting import lasts, sometimes, wait_until
 
 SERVE = """
@@ -219,8 +220,3 @@ def test_command_service_and_port_are_required(server):
     assert done.returncode == 2 and 'missing -- before the command "true"' in done.stderr
     assert s.cli("run", "--service", "web", "--", "true", check=False).returncode == 2
     assert s.cli("run", "--service", "web", "--port", "80", "--", check=False).returncode == 2
-
-
-def children(pid):
-    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
-        return [int(x) for x in f.read().split()]

@@ -9,6 +9,7 @@ import tempfile
 
 import pytest
 
+from processes import children
 from waiting import TIMEOUT_S, wait_until
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
@@ -104,17 +105,13 @@ def test_signals_during_startup_are_deferred(server, number, event):
     s.wait_ready().wait_log(f"event={event}")
 
 
-def children(pid):
-    return subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, check=False).stdout.split()
-
-
 def start_as_pid_1(server, *through, **kw):
     """Returns the server and the ID that its PID 1 has outside the namespace."""
     unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
     if subprocess.run([*unshare, "true"], check=False).returncode != 0:
         pytest.skip("PID namespaces are not permitted")
     s = server(through=[*unshare, *through], **kw)
-    return s, int(children(s.pid)[0])
+    return s, children(s.pid)[0]
 
 
 def test_pid_1_reaps_orphans_and_forwards_signals(server):

@@ -4,7 +4,7 @@ import os
 import signal
 
 from listing import check, instance, state
-from processes import is_alive
+from processes import children, is_alive
 from waiting import TIMEOUT_S, wait_until
 
 
@@ -39,11 +39,6 @@ def read(s, name):
             return f.read()
     except FileNotFoundError:
         return ""
-
-
-def children(pid):
-    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
-        return f.read().split()
 
 
 def test_exit_status_decides(server):
