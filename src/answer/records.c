@@ -12,9 +12,10 @@
 #include "dns/srv_weights.h"
 #include "dns/wire.h"
 
-#define SRV_FIXED     6   /* Priority, weight and port. */
-#define PTR_BYTES_MAX 400 /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
-#define NO_PRIORITY   (UINT16_MAX + 1U)
+#define SRV_FIXED        6   /* Priority, weight and port. */
+#define PTR_BYTES_MAX    400 /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
+#define BALANCED_ANSWERS 8   /* The default of max_answers for balanced responses. */
+#define NO_PRIORITY      (UINT16_MAX + 1U)
 
 /* ── members ── */
 
@@ -112,7 +113,13 @@ add_address(struct records *b, struct dedupe seen, const uint8_t *address, size_
     }
 }
 
-/* With `answer = balanced`, all but the lowest priority value that has an address of the type are standby. */
+/* Returns true if all but the lowest priority value that has an address of the type are standby. */
+static bool has_standby(const struct records *b)
+{
+    return b->answer == ANSWER_AUTO || b->answer == ANSWER_BALANCED;
+}
+
+/* Only all.NAME and peers.NAME have the standby addresses, which follow the others. */
 static void add_addresses(struct records *b, struct template_set_source *set)
 {
     size_t n_by_host = 0, cap = 16;
@@ -128,32 +135,44 @@ static void add_addresses(struct records *b, struct template_set_source *set)
     if (!template_source_reserve(b->source, n_max, n_max * sizeof(struct balance_address)))
         return;
     memset(seen.slots, 0, cap * sizeof(uint32_t));
-    bool has_standby = b->list->answer == ANSWER_BALANCED;
     uint16_t active = 0;
     for (size_t i = 0; i < b->n; i++) {
         const struct member *m = b->members[i];
         struct host_addresses scratch;
         const struct host_addresses *a = addresses_of(b, m, &scratch);
         uint32_t n = b->type == DNS_A ? a->n_v4 : a->n_v6;
-        active = b->source->n_rrs == 0 ? m->priority : active;
+        if (b->source->n_rrs == 0)
+            active = m->priority;
+        bool is_standby = m->priority > active && has_standby(b);
+        if (is_standby && !b->is_all_name) {
+            b->has_all_active = true;
+            break;
+        }
         const struct template_rr value = {.weight = n_by_host > 0 && n > 0 ? member_weight(m) * HOST_WEIGHT_UNIT / n
                                                                            : member_weight(m),
-                                          .priority = has_standby && m->priority > active};
+                                          .priority = is_standby};
         for (unsigned k = 0; k < n && b->type == DNS_A; k++)
             add_address(b, seen, a->v4[k], sizeof(a->v4[k]), value);
         for (unsigned k = 0; k < n && b->type == DNS_AAAA; k++)
             add_address(b, seen, a->v6[k], sizeof(a->v6[k]), value);
     }
     set->n = b->source->n_rrs;
+    set->max_answers = b->max_answers;
+    set->may_omit = b->answer == ANSWER_AUTO && !b->is_all_name;
+}
+
+/* Dual-stack clients would prefer a standby instance with IPv6 to an active one without it. */
+static bool is_ipv6_standby(const struct records *b, const struct template_set_source *set, uint8_t region)
+{
+    if (b->type != DNS_AAAA || set->n == 0 || !has_standby(b) || b->is_all_name)
+        return false;
+    return active_priority(b, region, MEMBER_V6) > active_priority(b, region, MEMBER_V4);
 }
 
 static void balance_addresses(struct records *b, struct template_set_source *set, uint8_t region)
 {
     const struct member_name *name = b->sel->name;
-    /* Dual-stack clients would prefer a standby instance with IPv6 to an active one without it. */
-    set->is_standby = b->type == DNS_AAAA && b->list->answer == ANSWER_BALANCED && set->n > 0 &&
-                      active_priority(b, region, MEMBER_V6) > active_priority(b, region, MEMBER_V4);
-    if (set->n < 2)
+    if (set->n < 2 || b->is_all_name)
         return;
     char text[2 * DNS_NAME_TEXT_MAX], *at = stpcpy(text, "balanced subset of all.");
     if (name != name->service)
@@ -250,6 +269,34 @@ static void fill_pointer(struct records *b)
 
 /* ── names ── */
 
+/* Sets b->answer and b->max_answers to the options of the service. */
+static void use_answer_mode(struct records *b, enum answer_mode mode)
+{
+    b->answer = mode;
+    b->max_answers = b->list->max_answers;
+    if (mode == ANSWER_ONE)
+        b->max_answers = 1;
+    else if (mode == ANSWER_BALANCED && b->max_answers == 0)
+        b->max_answers = BALANCED_ANSWERS;
+}
+
+/* Decides which of the members that pass b->filter are in a response. */
+static void choose_answer_mode(struct records *b)
+{
+    b->is_all_name = node_has_role(b->sel->node, NODE_COMPLETE);
+    if (b->type == DNS_SRV) {
+        b->answer = ANSWER_ALL;
+        b->max_answers = 0;
+    } else if (b->is_all_name) {
+        b->answer = b->list->answer;
+        b->max_answers = 0;
+    } else if (b->list->answer == ANSWER_AUTO && member_list_is_weighted(b->list, b->filter)) {
+        use_answer_mode(b, ANSWER_BALANCED);
+    } else {
+        use_answer_mode(b, b->list->answer);
+    }
+}
+
 /* Adds the RRset of b->members to the empty source. */
 static struct template_set_source *add_set(struct records *b)
 {
@@ -258,36 +305,33 @@ static struct template_set_source *add_set(struct records *b)
     set->order = list->order;
     for (size_t i = 0; i < b->n; i++)
         limit_expiry(b->source, atomic_load_explicit(&b->members[i]->expiry_ms, memory_order_relaxed));
-    if (b->type == DNS_SRV) {
+    if (b->type == DNS_SRV)
         add_srv(b, set);
-    } else if (b->type == DNS_TXT) {
+    else if (b->type == DNS_TXT)
         add_txt(b->source, b->members[0]->spec);
-    } else {
-        set->max_answers = list->answer == ANSWER_ONE ? 1 : list->answer == ANSWER_ALL ? 0 : list->max_answers;
+    else
         add_addresses(b, set);
-    }
     return set;
 }
 
 /* Adds the RRset from a window that is long enough to fill a response, although members may share addresses. */
 static struct template_set_source *add_window(struct records *b)
 {
-    const struct member_list *list = b->list;
-    bool is_complete = b->type == DNS_SRV || list->answer == ANSWER_ALL || node_has_role(b->sel->node, NODE_COMPLETE) ||
-                       list->max_answers == 0;
+    bool is_complete = b->max_answers == 0;
     size_t rr_len = RR_FIXED + (b->type == DNS_SRV ? SRV_FIXED + 4U + b->domain->apex.len : b->type == DNS_A ? 4 : 16);
     size_t room = (b->resp->rq->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX) / rr_len + 1;
-    size_t wanted = is_complete ? SIZE_MAX : list->max_answers, needed = wanted < room ? wanted : room;
+    size_t wanted = is_complete ? SIZE_MAX : b->max_answers, needed = wanted < room ? wanted : room;
     const struct member_window before = b->window;
     for (size_t limit = needed >= WINDOW_MIN ? needed + 1 : WINDOW_MIN;; limit *= 8) {
         template_source_reset(b->source);
         b->window = before;
-        int rc = window_gather(b, limit, b->type == DNS_SRV || list->answer == ANSWER_BALANCED);
+        int rc = window_gather(b, limit, b->type == DNS_SRV || has_standby(b));
         struct template_set_source *set = add_set(b);
         b->source->failed |= rc != 0;
         b->window.is_udp_only = !b->resp->rq->is_tcp && wanted > room;
         /* Further addresses in a subset are only fallbacks, which do not justify reading more members. */
-        if (!b->is_partial || set->n >= (is_complete ? needed : 1) || b->source->failed)
+        bool has_enough = b->has_all_active || set->n >= (is_complete ? needed : 1);
+        if (!b->is_partial || has_enough || b->source->failed)
             return set;
     }
 }
@@ -358,10 +402,14 @@ static void fill_members(struct records *b)
         region = 0;
     bool lacks_v4 = region != 0 && b->type == DNS_A && active_priority(b, region, MEMBER_V4) == NO_PRIORITY;
     b->filter = (struct member_filter){list->states, families, lacks_v4 ? 0 : region};
-    bool has_type = is_member_type(b->type);
-    struct template_set_source *set = has_type ? add_window(b) : NULL;
-    if (has_type && b->type != DNS_SRV && (list->answer == ANSWER_BALANCED || list->answer == ANSWER_ONE))
-        balance_addresses(b, set, region);
+    if (is_member_type(b->type)) {
+        choose_answer_mode(b);
+        struct template_set_source *set = add_window(b);
+        if (is_ipv6_standby(b, set, region))
+            set->n = 0;
+        if (b->answer == ANSWER_BALANCED || b->answer == ANSWER_ONE)
+            balance_addresses(b, set, region);
+    }
     limit_expiry_by_spillover(b);
     s->has_records = s->n_rrs > 0 || active_priority(b, region, MEMBER_ANY_FAMILY) != NO_PRIORITY;
     uint32_t n_served = member_list_served(list);
@@ -378,6 +426,7 @@ static void fill_peers(struct records *b)
 {
     struct template_source *s = b->source;
     b->filter = (struct member_filter){.states = MEMBER_ANY_STATE, .families = families_of(b->type)};
+    choose_answer_mode(b);
     if (is_member_type(b->type))
         (void)add_window(b);
     struct member_cursor at = {.list = b->list};
@@ -424,6 +473,7 @@ void records_fill(struct records *b)
     }
     b->members = &only; /* An instance name is not balanced, because all its addresses lead to the same instance. */
     b->n = 1;
+    use_answer_mode(b, b->list->answer);
     if (is_member_type(b->type) || b->type == DNS_TXT)
         (void)add_set(b);
     b->members = NULL;

@@ -17,6 +17,10 @@ struct records {
     const struct snapshot_domain *domain;
     const struct member_list *list;
     struct member_filter filter;
+    enum answer_mode answer; /* The mode of this RRset. ANSWER_AUTO means that it is not balanced. */
+    uint32_t max_answers;    /* Records per response, or 0 for no limit. */
+    bool is_all_name;        /* all.NAME or peers.NAME, where the mode only decides if standby addresses come last. */
+    bool has_all_active;     /* The addresses ended at a standby member, so a longer window would add none. */
     const struct member **members; /* The members that get records. */
     size_t n;
     uint32_t ttl_s;

@@ -74,9 +74,7 @@ struct selection {
     /* With a target, the list whose plan chose it, and the name's version at that time. */
     const struct member_list *list;
     uint64_t version;
-    uint8_t client, target; /* The client's region, and the region whose instances it receives; 0 for none and all. */
-    uint32_t n_answers;     /* Like `shape`, copied from the RRset unless the name asks for all records. */
-    uint8_t shape;
+    uint8_t client, target;  /* The client's region, and the region whose instances it receives; 0 for none and all. */
     uint32_t rotation_index; /* This and `first` are not set for TEMPLATE_BALANCED. */
     uint32_t first;          /* Index in the first priority group of the record that starts the answer. */
 };

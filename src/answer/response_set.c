@@ -5,7 +5,8 @@
  * same order as the answer records.
  *
  * Additional records that do not fit are silently omitted. The answer section is truncated at a record boundary. Over
- * UDP this sets TC; over TCP the client gets the rotating subset that fits in 64 KiB. */
+ * UDP this sets TC, except for a service's addresses with ANSWER_AUTO. Without TC, and over TCP, the client gets the
+ * rotating window of records that fits. */
 #include "answer/response.h"
 
 #include <string.h>
@@ -68,16 +69,8 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
         sel->set = template_find(sel->tmpl, DNS_CNAME);
     if (sel->set == NULL)
         return;
-    sel->shape = sel->set->shape;
-    sel->n_answers = sel->set->n_answers;
-    if (node_has_role(sel->node, NODE_COMPLETE)) {
-        sel->shape = TEMPLATE_RUNS;
-        sel->n_answers = sel->set->n;
-    } else if (sel->shape == TEMPLATE_BALANCED) {
+    if (sel->set->shape == TEMPLATE_BALANCED) {
         prefetch_lines(template_at(sel->tmpl, sel->set->balance), 2 * RECORD_LINES); /* The ring follows. */
-        return;
-    } else if (sel->shape == TEMPLATE_STANDBY) {
-        sel->set = NULL;
         return;
     }
     sel->rotation_index = next_rotation(r, sel);
@@ -114,10 +107,10 @@ static uint32_t put_groups(struct response *resp, const struct selection *sel)
     const struct template_group *g = template_groups(sel->tmpl, set);
     uint32_t written = 0;
     for (uint32_t i = 0; i < set->n_groups; i++, g++) {
-        uint32_t count = sel->n_answers - written < g->n ? sel->n_answers - written : g->n;
+        uint32_t count = set->n_answers - written < g->n ? set->n_answers - written : g->n;
         uint32_t n = put_run(resp, sel, g, template_group_first(sel->tmpl, g, sel->rotation_index), count);
         written += n;
-        if (n < count || written == sel->n_answers)
+        if (n < count || written == set->n_answers)
             break;
     }
     return written;
@@ -139,13 +132,13 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
     const struct template_group *g = template_groups(sel->tmpl, set);
     uint32_t n = 1, rotation = sel->rotation_index;
     chosen[0] = (uint16_t)template_group_first(sel->tmpl, g, rotation);
-    for (uint32_t step = 0; step < 4 * sel->n_answers && n < sel->n_answers; step++) {
+    for (uint32_t step = 0; step < 4 * set->n_answers && n < set->n_answers; step++) {
         rotation = set->order == ORDER_RANDOM ? (uint32_t)(rng_u64(&resp->reader->rng) >> 32) : rotation + 1;
         uint16_t i = (uint16_t)template_group_first(sel->tmpl, g, rotation);
         if (!is_chosen(chosen, n, i))
             chosen[n++] = i;
     }
-    for (uint32_t i = chosen[0]; n < sel->n_answers; i++)
+    for (uint32_t i = chosen[0]; n < set->n_answers; i++)
         if (!is_chosen(chosen, n, (uint16_t)(i % g->n)))
             chosen[n++] = (uint16_t)(i % g->n);
     return n;
@@ -185,21 +178,21 @@ static uint32_t put_compressed(struct response *resp, const struct selection *se
 /* Writes answer records when a single memcpy is not enough. Returns the number written. */
 __attribute__((noinline)) static uint32_t put_answers_slow(struct response *resp, const struct selection *sel)
 {
-    if (sel->shape == TEMPLATE_COMPRESSED)
+    if (sel->set->shape == TEMPLATE_COMPRESSED)
         return put_compressed(resp, sel);
-    return sel->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
+    return sel->set->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
 }
 
 static inline uint32_t put_answers(struct response *resp, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
-    size_t rr_len = set->rr_len, len = rr_len * sel->n_answers;
-    if (sel->shape != TEMPLATE_RUN || len > response_room(resp))
+    size_t rr_len = set->rr_len, len = rr_len * set->n_answers;
+    if (set->shape != TEMPLATE_RUN || len > response_room(resp))
         return put_answers_slow(resp, sel);
     const uint8_t *ring = template_at(sel->tmpl, template_groups(sel->tmpl, set)->ring);
     memcpy(resp->at, ring + rr_len * sel->first, len);
     resp->at += len;
-    return sel->n_answers;
+    return set->n_answers;
 }
 
 __attribute__((noinline)) static void patch_records(uint8_t *at, const uint8_t *end, uint16_t owner, uint32_t ttl_s)
@@ -336,18 +329,27 @@ __attribute__((noinline)) static void put_extras(struct response *resp, size_t a
 
 /* ── public interface ── */
 
+/* Decides whether the client must retry over TCP, after only `written` records of the RRset have fit. */
+static bool needs_tc(const struct response *resp, const struct selection *sel, uint32_t written)
+{
+    if (resp->rq->is_tcp)
+        return false;
+    return !sel->set->may_omit || written == 0;
+}
+
 bool response_put_set(struct response *resp, const struct selection *sel, uint16_t owner)
 {
     const struct template_set *set = sel->set;
     uint32_t ttl_s = effective_ttl(resp, sel);
     uint8_t *start = resp->at;
-    uint32_t n = sel->n_answers;
-    uint32_t written = sel->shape == TEMPLATE_BALANCED ? response_put_balanced(resp, sel, &n) : put_answers(resp, sel);
+    uint32_t n = set->n_answers;
+    uint32_t written = set->shape == TEMPLATE_BALANCED ? response_put_balanced(resp, sel, &n) : put_answers(resp, sel);
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
     if (written < n) {
-        resp->flags |= resp->rq->is_tcp ? 0 : DNS_TC;
+        if (needs_tc(resp, sel, written))
+            resp->flags |= DNS_TC;
         return false;
     }
     if (set->target_at == 0)

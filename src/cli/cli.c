@@ -244,6 +244,17 @@ int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_t
     return status == CLI_OK ? cli_expect(out, type, 0) : status;
 }
 
+void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
+{
+    const char *const argv[] = {command, service};
+    struct client c;
+    struct err e;
+    client_init(&c, &cli->client);
+    if (client_open(&c, &e) != 0 || client_call(&c, argv, 1 + (service != NULL), out, &e) != 0)
+        *out = (struct reply){.type = REPLY_NULL};
+    client_close(&c);
+}
+
 /* ── output ── */
 
 int cli_print(struct buf *out)

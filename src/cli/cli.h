@@ -54,6 +54,8 @@ int cli_fail_err(const struct err *e);
 
 /* Connects, sends one request and disconnects. On CLI_OK, `out` has the given type, and the caller must free it. */
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
+/* Fetches details that the command can do without: `out` is REPLY_NULL if the request fails. `service` may be NULL. */
+void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);
 /* Sends a request on an open connection. An error reply is printed and yields CLI_REFUSED; the caller frees others. */
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out);
 /* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply and

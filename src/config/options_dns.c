@@ -10,7 +10,6 @@
 #define REGION_AT(field, count)                                                                                        \
     .offset = offsetof(struct config_region, field), .count_offset = offsetof(struct config_region, count)
 
-static const char *const answer_words[] = {"subset", "all", "one", "balanced", NULL};
 static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
@@ -106,13 +105,16 @@ static const struct option dns_options[] = {
     {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "1s", .max = DAY,
      .help = "Time for which clients may cache NXDOMAIN and NODATA responses. "
              "If a zone file has an SOA record, its TTL and its minimum field also limit this time."},
-    {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
-     .help = "Maximum number of addresses in a response when answer is balanced or subset."},
-    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "balanced", .words = answer_words,
-     .help = "Which of a service's addresses an A or AAAA response contains. With balanced, it has up to max_answers "
-             "addresses of the lowest priority value, chosen so that connections follow the weights even if the client "
-             "sorts them or a cache shuffles them. The other values ignore priorities: subset (up to max_answers), "
-             "all, or one. Responses for all.NAME and SRV responses always contain all records that fit."},
+    {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "0", .max = 4096,
+     .help = "Maximum number of addresses in an A or AAAA response for a service. With 0, a balanced response has up "
+             "to 8, and the others have no limit."},
+    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "auto", .words = answer_mode_names,
+     .help = "Which of a service's addresses an A or AAAA response contains. With balanced, it has only addresses of "
+             "the lowest priority value that keep connections in line with the weights, even if the client sorts them "
+             "or a cache shuffles them; proxies and gRPC then need the name all.NAME. With auto, it has every address "
+             "of the lowest priority value, or over UDP as many as fit, but is balanced if those instances have "
+             "unequal weights. Weights in Consul's format do not cause that. The values all and one ignore priorities, "
+             "and all sets TC if the addresses do not fit. The command rollcall set overrides this option."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
      .help = "Order of the instances in a response, for load balancing: rotate (weighted round robin), random "
              "(weighted random), or fixed (the same order every time)."},
@@ -229,10 +231,9 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
 static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .sample = "10s", .min = SECOND, .max = DAY,
      .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
-    {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .min = 1, .max = 4096,
-     .help = "Maximum number of addresses in a response for this service when answer is balanced or subset. "
-             "Overrides [dns] max_answers."},
-    {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "subset", .words = answer_words,
+    {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .max = 4096,
+     .help = "Maximum number of addresses in a response for this service. Overrides [dns] max_answers."},
+    {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "balanced", .words = answer_mode_names,
      .help = "Which of this service's addresses an A or AAAA response contains. "
              "Overrides [dns] answer."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .sample = "random", .words = order_words,

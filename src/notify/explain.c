@@ -151,6 +151,17 @@ static void describe(struct explanation *x)
         suggest(x);
 }
 
+static void describe_balancing(struct explanation *x, const char *name)
+{
+    enum answer_mode mode = service_answer_mode(x->service);
+    if (mode == ANSWER_AUTO)
+        SENTENCE(x, "The weights are unequal, so A and AAAA responses omit addresses to keep the shares.");
+    else
+        SENTENCE(x, "With answer = %s, A and AAAA responses omit addresses to keep the shares.",
+                 answer_mode_names[mode]);
+    SENTENCE(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
+}
+
 /* Appends the first domain to a single label, an SRV alias, or a name that ends with a known service. */
 static int look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
@@ -196,13 +207,17 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
         x.service = x.match.service != NULL ? x.match.service : registry_service(rq->registry, x.match.owner);
     if (!explain_may_read(rq->client, x.service, &x.match))
         return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"", access_name(rq->client), text);
-    json_text(j, "name", dns_name_text(name.wire, x.text));
+    char full_name[DNS_NAME_TEXT_MAX];
+    json_text(j, "name", dns_name_text(name.wire, full_name));
+    json_bool(j, "balanced", x.match.is_balanced);
     write_instances(&x);
     json_open(j, "explanation", '[');
     for (const struct instance **i = x.match.at_address; i < x.match.at_address + x.match.n_at_address; i++)
         SENTENCE(&x, "The instance %s of %s is registered at this address.", (*i)->desc->id, (*i)->service->name);
     if (x.match.n_at_address == 0)
         describe(&x);
+    if (x.match.is_balanced)
+        describe_balancing(&x, full_name);
     if (x.n > ROWS_MAX || x.n_expired > ROWS_MAX)
         SENTENCE(&x, "At most %d registered and %d expired instances are listed.", ROWS_MAX, ROWS_MAX);
     for (size_t i = 0; i < 2; i++)

@@ -162,6 +162,26 @@ enum command_outcome command_drain(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* An instance may have the ID "answer" or "reset", so the number of arguments must match too. */
+static bool is_service_override(const struct command_call *call)
+{
+    if (call->argc == 3)
+        return command_is(&call->argv[2], "RESET");
+    return call->argc == 4 && command_is(&call->argv[2], "ANSWER") && !command_is(&call->argv[3], "RESET");
+}
+
+/* Returns the member of the request that a keyword sets, or NULL. */
+static const char **override_setting(struct override_request *q, const struct resp_arg *keyword)
+{
+    if (command_is(keyword, "WEIGHT"))
+        return &q->weight;
+    if (command_is(keyword, "PRIORITY"))
+        return &q->priority;
+    if (command_is(keyword, "ANSWER"))
+        return &q->answer;
+    return NULL;
+}
+
 enum command_outcome command_override(struct command_call *call)
 {
     struct override_request q = {0};
@@ -171,16 +191,20 @@ enum command_outcome command_override(struct command_call *call)
     if (!command_authorize(call, RIGHT_WRITE, call->argv[1].text))
         return COMMAND_REPLIED;
     if (call->argc == 2)
-        return command_bad_arg(call, 1, "followed by an instance id");
-    for (size_t i = 3; i < call->argc; i++) {
-        const struct resp_arg *a = &call->argv[i];
-        const char **value = command_is(a, "WEIGHT") ? &q.weight : command_is(a, "PRIORITY") ? &q.priority : NULL;
+        return command_bad_arg(call, 1, "followed by an instance id, ANSWER mode or RESET");
+    bool has_id = !is_service_override(call);
+    for (size_t i = 2U + has_id; i < call->argc; i++) {
+        const char **value = override_setting(&q, &call->argv[i]);
         if (value != NULL && *value == NULL && i + 1 < call->argc)
             *value = call->argv[++i].text;
-        else if (!(q.is_off = command_is(a, "RESET")))
+        else if (command_is(&call->argv[i], "RESET"))
+            q.is_off = true;
+        else
             return command_bad_arg(call, i, "WEIGHT n, PRIORITY n or RESET, each at most once");
     }
     init_event(call, EVENT_OVERRIDE);
+    if (!has_id)
+        call->event.id = NULL;
     call->event.u.override = q;
     return COMMAND_EVENT;
 }

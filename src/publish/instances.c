@@ -27,10 +27,14 @@ static uint16_t srv_weight_of(const struct instance *i)
 static struct member *member_for(const struct publisher *p, struct pub_name *head, struct instance *i)
 {
     const struct host_addresses *resolved = registry_addresses(p->registry, i);
-    struct member_extra extra = {.weight = instance_weight(i), .srv_weight = srv_weight_of(i)};
+    struct member_extra extra;
+    memset(&extra, 0, sizeof(extra)); /* It is compared with memcmp. */
+    extra.weight = instance_weight(i);
+    extra.srv_weight = srv_weight_of(i);
+    extra.is_weight_overridden = i->has_override && instance_override(i, "weight", 0) != 0;
     if (resolved != NULL)
         extra.addresses = *resolved;
-    bool has_extra = resolved != NULL || extra.weight != i->desc->weight || extra.srv_weight != i->desc->weight;
+    bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->desc->weight;
     size_t extra_size = has_extra ? sizeof(extra) : 0;
     struct member *m = i->publish;
     if (m != NULL && m->spec == i->desc && m->order == i->order && m->priority == instance_priority(i) &&

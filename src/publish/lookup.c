@@ -98,6 +98,20 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
     return relative_text(text, name, d->apex.len) ? find_parts(p, split_text(text)) : NULL;
 }
 
+static bool is_balanced(const struct service *s, const struct member_list *list)
+{
+    enum answer_mode mode = service_answer_mode(s);
+    if (mode != ANSWER_AUTO)
+        return mode != ANSWER_ALL;
+    struct member_filter filter = {.states = list->states, .families = MEMBER_ANY_FAMILY};
+    if (list->plan == NULL)
+        return member_list_is_weighted(list, filter);
+    for (filter.region = 1; filter.region <= list->plan->regions->n; filter.region++)
+        if (member_list_is_weighted(list, filter))
+            return true;
+    return false;
+}
+
 static void lookup_service(const struct publisher *p, struct name_parts parts, struct publish_lookup *out)
 {
     const struct service *s = parts.service != NULL ? registry_service(p->registry, parts.service) : NULL;
@@ -137,7 +151,10 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     char copy[DNS_NAME_MAX];
     const char *last = cut_label(strcpy(copy, text));
     strcpy(out->owner, last == NULL ? copy : copy[0] == '_' && last[0] == '_' ? copy + 1 : last);
+    bool is_plain = !is_static && text[0] != '_' && strncmp(text, "all.", 4) != 0;
     lookup_service(p, split_text(text), out);
+    if (is_plain && !out->is_peers && out->at.list != NULL)
+        out->is_balanced = is_balanced(out->service, out->at.list);
     return 0;
 }
 

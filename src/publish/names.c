@@ -138,7 +138,7 @@ static void set_policy(struct member_list *list, const struct service *s)
     list->ttl_s = policy->ttl_s;
     memcpy(list->failover, policy->failover, sizeof(list->failover));
     list->max_answers = policy->max_answers;
-    list->answer = policy->answer;
+    list->answer = service_answer_mode(s);
     list->order = policy->order;
     list->is_hidden = s->is_hidden;
     list->states = MEMBER_HEALTHY | (s->is_protected ? MEMBER_FAILED : 0);

@@ -130,6 +130,7 @@ struct publish_lookup {
     const char *label;             /* The tag, instance id or port name that selects instances, or "". */
     bool is_id;                    /* The name is that of one instance, which is returned whatever its state. */
     bool is_peers;                 /* The name returns all its instances, whatever their state. */
+    bool is_balanced;              /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;      /* The name is in a local domain; static zone data defines it. */
     bool may_be_covered;           /* Its domain has wildcards, delegations or DNAME records. */
     char owner[DNS_NAME_MAX];      /* The normalised service that would own the name, registered or not, or "". */

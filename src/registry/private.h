@@ -104,6 +104,7 @@ struct service_entry {
     struct list link;   /* In the registry->order list. */
     uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
     bool is_override_dirty;
+    bool is_answer_dirty; /* The override of the answer mode has changed, and overrides_apply must report that. */
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
     struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
     struct fair_share *share;          /* Of the token that created the service, or NULL. */

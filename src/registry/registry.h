@@ -65,7 +65,15 @@ static inline bool instance_state_is_served(enum instance_state s)
     return s == STATE_PASSING || s == STATE_WARNING;
 }
 
-enum answer_mode { ANSWER_FEW, ANSWER_ALL, ANSWER_ONE, ANSWER_BALANCED };
+/* Which addresses an A or AAAA response has. */
+enum answer_mode {
+    ANSWER_AUTO,     /* All that fit of the lowest priority value, or ANSWER_BALANCED if their weights are unequal. */
+    ANSWER_ALL,      /* Those of every priority. TC is set if they do not fit. */
+    ANSWER_ONE,      /* One, of any priority. */
+    ANSWER_BALANCED, /* Those of the lowest priority value that keep the shares (answer/db/balance.h). */
+};
+extern const char *const answer_mode_names[]; /* Indexed by the enum, and terminated by NULL. */
+
 enum answer_order { ORDER_ROTATE, ORDER_RANDOM, ORDER_FIXED };
 enum on_empty { ON_EMPTY_NODATA, ON_EMPTY_NXDOMAIN, ON_EMPTY_ALL };
 
@@ -74,7 +82,7 @@ enum on_empty { ON_EMPTY_NODATA, ON_EMPTY_NXDOMAIN, ON_EMPTY_ALL };
 
 struct service_policy {
     uint32_t ttl_s;
-    uint16_t max_answers;
+    uint16_t max_answers;       /* Addresses per response, or 0 for the default of the answer mode. */
     uint16_t protect_threshold; /* Protection mode starts below this percentage of healthy instances; 0 disables it. */
     enum answer_mode answer;
     enum answer_order order;
@@ -192,6 +200,9 @@ struct service {
     void *publish;          /* Private to the publisher. */
 };
 
+/* Returns the answer mode in effect: an operator's override, or else that of the policy. */
+enum answer_mode service_answer_mode(const struct service *s);
+
 /* Returns whether the instance is passing or warning and has an address. */
 static inline bool instance_is_healthy(const struct instance *i)
 {
@@ -235,7 +246,7 @@ enum event_type {
     EVENT_DEREGISTER,
     EVENT_DRAIN,
     EVENT_REPORT,
-    EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. If `service` is NULL, `id` is a host to drain. */
+    EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
@@ -283,7 +294,7 @@ struct event {
             bool is_unconfirmed;  /* See struct check_state. */
         } probe;
         struct override_request {
-            const char *weight, *priority, *reason; /* Unvalidated. NULL keeps the earlier override. */
+            const char *weight, *priority, *answer, *reason; /* Unvalidated. NULL keeps the earlier override. */
             bool is_off;
         } override;
         enum instance_state overlay;

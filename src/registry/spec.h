@@ -36,7 +36,7 @@
 #define META_TAGGED         "consul-address-"   /* + name: a tagged address, as "PORT ADDRESS" */
 #define META_NO_ADDRESS     "consul-no-address" /* the registration had neither an address nor a port */
 #define META_TAG_OVERRIDE   "consul-tag-override"
-#define META_WARNING_WEIGHT "consul-warning-weight"
+#define META_WARNING_WEIGHT "consul-warning-weight" /* also marks the instance's weight as one of Consul's Weights */
 #define META_ZONE           "consul-zone"
 /* These keys end with the number of a check, from 1. */
 #define META_CHECK     "consul-check-" /* the CheckID, unless it is the default */

@@ -151,7 +151,11 @@ static int store_single(struct decoder *d, const struct field_value *v, void *ta
 /* Consul's Go client sends a weight of 0 in a catalog registration without weights, so treat 0 as unset. */
 static int store_weight(struct decoder *d, const struct field_value *v, void *target)
 {
-    return d->is_lenient && json_pos_is_empty(&v->pos) ? 0 : store_single(d, v, target);
+    struct definition *def = target;
+    if (d->is_lenient && json_pos_is_empty(&v->pos))
+        return 0;
+    def->has_passing_weight = true;
+    return store_single(d, v, def);
 }
 
 static int store_check(struct decoder *d, const struct field_value *v, void *target)
@@ -342,14 +346,27 @@ static const struct field service_rows[] = {
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
 
+/* Records Consul's weights unless both have the default value of 1. */
+static int add_warning_weight(struct decoder *d, struct definition *def)
+{
+    const char *warning = def->warning_weight.text;
+    if (!def->has_passing_weight) {
+        if (warning == NULL || d->is_lenient)
+            return 0;
+        return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+    }
+    if (warning == NULL)
+        warning = "1";
+    if (strcmp(def->first[ATTRIBUTE_WEIGHT]->value, "1") == 0 && strcmp(warning, "1") == 0)
+        return 0;
+    return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+}
+
 int definition_decode(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     static const struct field_table table = {"a service", service_rows, FIELD_COUNT(service_rows)};
     int rc = fields_decode(d, p, &table, def);
-    const char *warning = def->warning_weight.text;
-    const struct definition_item *passing = def->first[ATTRIBUTE_WEIGHT];
-    if (rc != 0 || warning == NULL ||
-        (passing == NULL ? d->is_lenient : strcmp(passing->value, "1") == 0 && strcmp(warning, "1") == 0))
+    if (rc != 0)
         return rc;
-    return definition_add(d, def, ATTRIBUTE_META, META_WARNING_WEIGHT, warning);
+    return add_warning_weight(d, def);
 }

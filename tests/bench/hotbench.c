@@ -133,13 +133,12 @@ static void populate_regions(const struct row *row)
 
 static void populate(const struct row *row)
 {
-    dns_fixture_init(
-        &fixture, &(struct dns_fixture_options){.regions = regions(row),
-                                                .policy = {.ttl_s = 5,
-                                                           .max_answers = 8,
-                                                           .answer = row->client != NULL ? ANSWER_BALANCED : ANSWER_ALL,
-                                                           .order = ORDER_ROTATE,
-                                                           .on_empty = ON_EMPTY_NODATA}});
+    dns_fixture_init(&fixture, &(struct dns_fixture_options){
+                                   .regions = regions(row),
+                                   .policy = {.ttl_s = 5,
+                                              .answer = row->client != NULL ? ANSWER_BALANCED : ANSWER_AUTO,
+                                              .order = ORDER_ROTATE,
+                                              .on_empty = ON_EMPTY_NODATA}});
     const struct balance_source host[] = {{balance_address((uint8_t[]){127, 0, 0, 1}, 4), 8, false},
                                           {balance_address((uint8_t[]){10, 0, 0, 13}, 4), 24, false}};
     must(answer_db_set_host(fixture.answer_db, host, 2) == 0);

@@ -19,7 +19,7 @@ TITLE = "Scale"
 DEFAULTS = {"services": 100000, "seconds": 15.0}
 QUICK = {"services": 200, "seconds": 0.5}
 STABLE = 1000          # unchanging services that the generator queries
-ADDRESSES = 8          # addresses per response with dns.answer = subset
+ADDRESSES = 8          # addresses per response with dns.max_answers
 QUERIES_PER_S = 5000
 LEASE = "90s"           # long enough that no lease expires between phases
 RENEW_SHARE = 0.03     # fraction of the instances renewed per second
@@ -40,7 +40,7 @@ class Bench:
 
     def start(self):
         begin = time.monotonic()
-        self.server = servers.Rollcalld(self.args.build, {"dns.answer": "subset",
+        self.server = servers.Rollcalld(self.args.build, {"dns.max_answers": ADDRESSES,
                                                           "registry.session_grace": f"{self.grace_s * 1000:.0f}ms"})
         self.facts.append(("startup with an empty registry", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
         stable = STABLE * names.PER_SERVICE

@@ -6,8 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CHUNK_MAX  256
-#define WALK_AHEAD 6 /* Prefetch distance in slots. */
+#define CHUNK_MAX    256
+#define WALK_AHEAD   6    /* Prefetch distance in slots. */
+#define COMPARED_MAX 1024 /* Most members whose weights a worker compares. */
 
 struct member_chunk {
     union {
@@ -105,6 +106,44 @@ member_slot member_find(const struct member_list *list, uint64_t key)
     return list != NULL ? slot_with_key(member_seek(list, key), key) : 0;
 }
 
+/* ── weights ── */
+
+/* In Consul, weights affect only SRV records, so a definition in its format does not ask for fewer addresses. */
+static bool asks_for_balancing(const struct member *m)
+{
+    if (m->has_extra && m->extra->is_weight_overridden)
+        return true;
+    return m->spec->weight != 1 && spec_meta(m->spec, META_WARNING_WEIGHT) == NULL;
+}
+
+/* For a given sum, the sum of the squares is smallest if all terms are equal. The list must not be empty. */
+static bool are_weights_equal(const struct member_list *list)
+{
+    uint64_t sum = list->weight;
+    return sum % list->n == 0 && list->weight_squares == sum / list->n * sum;
+}
+
+bool member_list_is_weighted(const struct member_list *list, struct member_filter filter)
+{
+    if (list->n_weighted == 0 || are_weights_equal(list) || list->order == ORDER_FIXED)
+        return false;
+    struct member_cursor at = {.list = list};
+    member_slot slot = member_next(&at, filter);
+    const struct member *first = slot_member(slot);
+    bool is_unequal = false;
+    bool is_asked_for = false;
+    for (unsigned n = 0; slot != 0 && slot_member(slot)->priority == first->priority; n++) {
+        if (n == COMPARED_MAX)
+            return true; /* Reading every member would take too long, so the totals decide. */
+        is_unequal |= member_weight(slot_member(slot)) != member_weight(first);
+        is_asked_for |= asks_for_balancing(slot_member(slot));
+        if (is_unequal && is_asked_for)
+            return true;
+        slot = member_next(&at, filter);
+    }
+    return false;
+}
+
 /* ── editing ── */
 
 static size_t list_size(size_t n_chunks)
@@ -135,7 +174,11 @@ static void count_slot(struct member_list *list, member_slot slot, int sign)
     list->n_failed += (flags & MEMBER_FAILED) != 0 ? (uint32_t)sign : 0;
     list->n_starting += (flags & MEMBER_STARTING) != 0 ? (uint32_t)sign : 0;
     list->n_regional += (flags & MEMBER_REGIONAL) != 0 ? (uint32_t)sign : 0;
-    list->weight += (uint64_t)(sign * member_weight(slot_member(slot)));
+    int64_t weight = member_weight(slot_member(slot));
+    list->weight += (uint64_t)(sign * weight);
+    list->weight_squares += (uint64_t)(sign * weight * weight);
+    if (asks_for_balancing(slot_member(slot)))
+        list->n_weighted += (uint32_t)sign;
 }
 
 struct edit { /* The new contents of the n_chunks chunks that start at `first`. */

@@ -23,6 +23,7 @@
  * of a host name. */
 struct member_extra {
     uint16_t weight, srv_weight;
+    bool is_weight_overridden;
     struct host_addresses addresses;
 };
 
@@ -111,7 +112,9 @@ struct member_list {
     uint8_t states;                                                /* The member_flag states that are in responses. */
     uint8_t is_hidden : 1, is_nxdomain : 1, answer : 2, order : 2; /* is_nxdomain: see struct response_template. */
     uint32_t n, n_healthy, n_failed, n_starting, n_regional;
+    uint32_t n_weighted;                 /* Members whose weight asks for balancing; see member_list_is_weighted. */
     uint64_t n_chunks : 24, weight : 40; /* `weight` is the sum of the members' weights. */
+    uint64_t weight_squares;             /* The sum of their squares, which shows whether they are all equal. */
     struct member_chunk *chunks[];
 };
 
@@ -154,6 +157,9 @@ struct member_cursor { /* Start with only `list` set. */
 member_slot member_next(struct member_cursor *at, struct member_filter filter);
 /* Like member_next, but stores up to `max` members in `out`. Returns their number. */
 size_t member_collect(struct member_cursor *at, struct member_filter filter, const struct member **out, size_t max);
+/* Returns true if ANSWER_AUTO balances the members that pass the filter and have the lowest priority value. Their
+ * weights must be unequal, and at least one must be an override or be registered in a format other than Consul's. */
+bool member_list_is_weighted(const struct member_list *list, struct member_filter filter);
 /* Returns the slot of the member with this key, or 0. `list` may be NULL. */
 member_slot member_find(const struct member_list *list, uint64_t key);
 

@@ -235,6 +235,7 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         .type = source->type,
         .order = source->order,
         .target_at = source->target_at,
+        .may_omit = source->may_omit,
         .rr_len = (uint16_t)plan->rr_len,
         .n_groups = (uint16_t)plan->n_groups,
         .ttl_s = source->ttl_s,
@@ -263,8 +264,6 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         memcpy(layout->words, p->source->bytes.data + source->balance, source->balance_len);
         layout->words += balance_words(source);
     }
-    if (source->is_standby)
-        set->shape = TEMPLATE_STANDBY;
 }
 
 static int template_fill(const struct template_plan *p, size_t offset, void **block, size_t *size)

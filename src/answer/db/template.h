@@ -2,7 +2,7 @@
  * one with all RRsets for each static name. For a registered name, each worker builds its own for the queried type.
  *
  *     template ──► RRsets by type
- *                   RRset ──► groups (SRV: one per priority, lowest first; balanced: active, standby; others: one)
+ *                   RRset ──► groups (SRV: one per priority, lowest first; all.NAME: active, standby; others: one)
  *                              group: ring   a b c a b c    the records twice, so any rotation is one memcpy
  *                                     at     0 . . . . end  record offsets (absent if all have the same length)
  *                                     extra                 each record's additional records, also twice
@@ -49,7 +49,6 @@ enum template_shape {
     TEMPLATE_PICKED,     /* Records are selected individually, by weight or at random. */
     TEMPLATE_COMPRESSED, /* Records are written individually, with their names compressed. */
     TEMPLATE_BALANCED,   /* Records of the first group are selected for each client (answer/db/balance.h). */
-    TEMPLATE_STANDBY,    /* The RRset exists only under all.NAME. */
 };
 
 struct template_set {
@@ -57,6 +56,7 @@ struct template_set {
     uint8_t order;         /* An enum answer_order. */
     uint8_t shape;         /* An enum template_shape. */
     uint8_t target_at;     /* Offset of the target name (SRV, MX, NS) within a record, or 0 if none. */
+    bool may_omit;         /* Records that do not fit in the response are left out without TC. */
     uint16_t rr_len;       /* Length of each record in bytes, or 0 if the lengths differ. */
     uint16_t n_groups;     /* Number of priority groups; at least 1. */
     uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
@@ -137,7 +137,7 @@ struct template_rr {
 struct template_set_source {
     uint16_t type;
     uint8_t order, target_at;
-    bool is_standby; /* Selects TEMPLATE_STANDBY. */
+    bool may_omit; /* Copied to struct template_set. */
     uint32_t ttl_s;
     uint32_t max_answers;        /* Maximum number of records per response, or 0 for all. */
     size_t first, n;             /* The RRset's slice of template_source.rrs, sorted by priority. */

@@ -125,9 +125,7 @@ void template_source_balance(struct template_source *s, struct template_set_sour
     if (s->failed || set->n < 2)
         return;
     struct template_rr *rrs = s->rrs + set->first;
-    uint32_t n = 1;
-    while (n < set->n && n < WRR_MEMBERS && rrs[n].priority == rrs[0].priority)
-        n++;
+    uint32_t n = set->n < WRR_MEMBERS ? (uint32_t)set->n : WRR_MEMBERS;
     uint32_t limit = n < BALANCE_MAX ? n : BALANCE_MAX;
     if (set->max_answers == 0 || set->max_answers > limit)
         set->max_answers = limit;

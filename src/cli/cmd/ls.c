@@ -197,18 +197,6 @@ static void cell_region(struct screen_table *t, const struct reply *i, bool has_
     screen_cell(t, text);
 }
 
-/* Errors are ignored, because older servers lack these commands. `service` may be NULL. */
-static void fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
-{
-    const char *const argv[] = {command, service};
-    struct client c;
-    struct err e;
-    client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0 || client_call(&c, argv, 1 + (service != NULL), out, &e) != 0)
-        *out = (struct reply){.type = REPLY_NULL};
-    client_close(&c);
-}
-
 static void write_regions(const struct reply *regions, struct buf *out)
 {
     struct screen_table t;
@@ -250,7 +238,7 @@ static void write_instances(const struct cli *cli, const char *service, const st
     static const char *const headers[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
     const size_t n_headers = sizeof(headers) / sizeof(headers[0]);
     bool is_regional = has_region(list);
-    fetch_optional(cli, "REGIONS", service, &regions);
+    cli_fetch_optional(cli, "REGIONS", service, &regions);
     screen_table_init(&t, n_headers + is_regional + is_cluster, screen_has_color());
     for (size_t i = 0; i < n_headers; i++)
         screen_cell(&t, headers[i]);
@@ -283,12 +271,12 @@ static void write_instances(const struct cli *cli, const char *service, const st
 /* Writes the instances of a host, or the overrides. */
 static void write_matches(const struct reply *list, bool is_host, struct buf *out)
 {
-    static const char *const headers[][6] = {{"SERVICE", "ID", "WEIGHT", "PRIORITY", "HOST", "REASON"},
+    static const char *const headers[][7] = {{"SERVICE", "ID", "WEIGHT", "PRIORITY", "ANSWER", "HOST", "REASON"},
                                              {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON"}};
-    static const char *const fields[][6] = {{"service", "id", "weight", "priority", "host", "reason"},
+    static const char *const fields[][7] = {{"service", "id", "weight", "priority", "answer", "host", "reason"},
                                             {"service", "id", "address", "port", "state", "host_drain"}};
     struct screen_table t;
-    screen_table_init(&t, 6, screen_has_color());
+    screen_table_init(&t, is_host ? 6 : 7, screen_has_color());
     for (size_t k = 0; k < t.n_columns; k++)
         screen_cell(&t, headers[is_host][k]);
     for (size_t i = 0; i < list->n; i++)
@@ -312,7 +300,7 @@ static void trim_nulls(struct reply *list)
 static void append_expired(const struct cli *cli, struct reply *list)
 {
     struct reply down, *items;
-    fetch_optional(cli, "EXPLAIN", NULL, &down);
+    cli_fetch_optional(cli, "EXPLAIN", NULL, &down);
     if (down.n > 0 && (items = realloc(list->items, (list->n + down.n) * sizeof(*items))) != NULL)
         for (list->items = items; down.n > 0;)
             items[list->n++] = down.items[--down.n];

@@ -1,33 +1,79 @@
-/* rollcall set: overrides the weight or priority of an instance. The server validates the options. */
+/* rollcall set: overrides the weight or priority of an instance, or the answer mode of a service. The server validates
+ * the values. */
+#include <jansson.h>
 #include <stdio.h>
 
 #include "cli/cmd/table.h"
 
+enum { KEY_WEIGHT = 1, KEY_PRIORITY, KEY_ANSWER, KEY_RESET, KEY_END };
+
+/* The options have the names of the protocol's keywords. */
 const struct arg_row set_options[] = {
-    {1, 0, "weight", "N", "relative load balancing weight, 1 to 65535"},
-    {2, 0, "priority", "N", "priority, 0 to 65535, lowest first"},
-    {3, 0, "reset", NULL, "return to the registered values"},
+    {KEY_WEIGHT, 0, "weight", "N", "relative load balancing weight, 1 to 65535"},
+    {KEY_PRIORITY, 0, "priority", "N", "priority, 0 to 65535, lowest first"},
+    {KEY_ANSWER, 0, "answer", "MODE", "addresses in the service's responses: auto, balanced, all or one"},
+    {KEY_RESET, 0, "reset", NULL, "return to the registered or configured values"},
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Says which name to use if the service's responses are now balanced. */
+static void print_result(const struct cli *cli, const char *service, const char *result)
+{
+    struct reply r;
+    json_t *root = NULL;
+    cli_fetch_optional(cli, "EXPLAIN", service, &r);
+    if (r.type == REPLY_TEXT)
+        root = json_loads(r.text, 0, NULL);
+    const char *name = json_string_value(json_object_get(root, "name"));
+    bool is_balanced = name != NULL && json_is_true(json_object_get(root, "balanced"));
+    if (cli->is_json && is_balanced)
+        printf("{\"override\":\"%s\",\"balanced\":true}\n", result);
+    else if (cli->is_json)
+        printf("{\"override\":\"%s\"}\n", result);
+    else
+        printf("override %s\n", result);
+    if (is_balanced && !cli->is_json)
+        printf(
+            "Balanced responses omit addresses. Proxies, gRPC and other clients that need them all must use all.%s\n",
+            name);
+    json_decref(root);
+    reply_fini(&r);
+}
+
 int cli_cmd_set(struct cli *cli, struct args *a)
 {
-    const char *argv[7] = {"OVERRIDE"};
-    size_t n = 3;
-    struct reply r;
-    for (const struct arg_row *row; (row = cli_next_option(cli, a)) != NULL;) {
-        if (n > 5)
-            return cli_usage(cli, "too many options");
-        argv[n++] = row->name; /* The options have the names of the protocol's keywords. */
-        if (row->value != NULL)
-            argv[n++] = a->value;
-    }
-    if (cli_check_operands(cli, a, 2, 2) != CLI_OK)
+    const char *values[KEY_END] = {NULL};
+    bool is_reset = false;
+    for (const struct arg_row *row; (row = cli_next_option(cli, a)) != NULL;)
+        if (row->key == KEY_RESET)
+            is_reset = true;
+        else if (values[row->key] != NULL)
+            return cli_usage(cli, "--%s may be given only once", row->name);
+        else
+            values[row->key] = a->value;
+    if (cli_check_operands(cli, a, 1, 2) != CLI_OK)
         return CLI_USAGE;
-    argv[1] = a->operands[0];
-    argv[2] = a->operands[1];
+    bool has_id = a->n_operands == 2;
+    if (!has_id && (values[KEY_WEIGHT] != NULL || values[KEY_PRIORITY] != NULL))
+        return cli_usage(cli, "missing instance ID");
+    if (!has_id && is_reset == (values[KEY_ANSWER] != NULL))
+        return cli_usage(cli, "without an instance ID, give either --answer or --reset");
+
+    const char *argv[3 + 2 * KEY_END] = {"OVERRIDE", a->operands[0]};
+    size_t n = 2;
+    if (has_id)
+        argv[n++] = a->operands[1];
+    for (const struct arg_row *row = set_options; row->name != NULL; row++) {
+        if (values[row->key] != NULL) {
+            argv[n++] = row->name;
+            argv[n++] = values[row->key];
+        }
+    }
+    if (is_reset)
+        argv[n++] = "RESET";
+    struct reply r;
     int status = cli_request(cli, argv, n, REPLY_NUMBER, &r);
     if (status == CLI_OK)
-        printf(cli->is_json ? "{\"override\":\"%s\"}\n" : "override %s\n", n > 4 ? "set" : "reset");
+        print_result(cli, a->operands[0], is_reset ? "reset" : "set");
     return status;
 }

@@ -15,8 +15,11 @@ const struct cli_command cli_commands[] = {
      "remove an instance or host from DNS responses but keep it registered",
      "Prints the number of seconds until all cached responses that contain the instance have expired.\n", drain_options,
      cli_cmd_drain},
-    {"set", "[--weight N] [--priority N] [--reset] SERVICE ID", "override the weight or priority of an instance",
-     "The override lasts until --reset, even if the instance registers again.\n", set_options, cli_cmd_set},
+    {"set", "[--weight N] [--priority N] [--answer MODE] [--reset] SERVICE [ID]",
+     "override the weight or priority of an instance, or how a service is balanced",
+     "The override lasts until --reset, even if the instance registers again. --answer is for a whole service, and\n"
+     "--reset without an ID undoes only that.\n",
+     set_options, cli_cmd_set},
     {"report", "[--check CHECK] SERVICE ID passing|warning|critical [NOTE]",
      "report the health of an instance that has a ttl check", NULL, report_options, cli_cmd_report},
     {"explain", "NAME", "show why a service or a name is or is not in DNS", NULL, NULL, cli_cmd_explain},

@@ -18,7 +18,7 @@ struct balance {
     struct doctor *d;
     uint16_t type;         /* DNS_A or DNS_AAAA, whichever the C library prefers */
     size_t n_other_family; /* instances that have only addresses of the other type */
-    bool is_narrowed;      /* a response showed that `answer` is balanced or one */
+    bool is_narrowed;      /* a response showed that load balancing omits addresses */
     bool is_cached;        /* a response was not authoritative */
     bool is_indirect;      /* rollcalld itself can be sampled only through a cache, which drops the EDE */
     uint32_t ttl_s;        /* the largest TTL seen */
@@ -142,6 +142,17 @@ static void advise_option(struct doctor *d, const char *lines)
     buf_printf(&d->advice, "[service %s]\n%s\n", doctor_service_label(d, service), lines);
 }
 
+static void advise_answer(struct doctor *d, const char *mode)
+{
+    char service[DOCTOR_NAME_MAX];
+    buf_printf(&d->advice, "# Then: rollcall set %s --answer %s\n", doctor_service_label(d, service), mode);
+    buf_printf(&d->advice,
+               "The command below evens out the shares by omitting addresses. Clients that need them all must\n"
+               "use all.%s first: proxies such as nginx, gRPC, database drivers that\n"
+               "look for the primary, and cluster members that look for each other.\n",
+               d->service);
+}
+
 /* Samples the name server around a round of lookups. Warns and returns true if addresses are reordered. */
 static bool check_reordering(struct balance *b)
 {
@@ -161,10 +172,12 @@ static bool check_reordering(struct balance *b)
     else
         return false;
     bool is_hidden = b->is_cached && (b->is_narrowed || !doctor_is_loopback(server));
-    advise_option(b->d,
-                  is_hidden || b->is_narrowed
-                      ? "# If instances have different priorities, use max_answers = 1 instead.\nanswer = one"
-                      : "# This replaces all or subset. If the skew remains, use answer = one.\nanswer = balanced");
+    if (is_hidden || b->is_narrowed) {
+        advise_answer(b->d, "one");
+        buf_puts(&b->d->advice, "If instances have different priorities, use balanced with max_answers = 1 instead.\n");
+    } else {
+        advise_answer(b->d, "balanced");
+    }
     doctor_report(b->d, DOCTOR_WARNING, "lookups do not follow the weights: %s%s", cause,
                   is_hidden ? ", and a cache hides this host's address from rollcalld" : "");
     return true;

@@ -6,13 +6,14 @@
 #include "http/http.h"
 
 typedef enum http_outcome api_handler(struct http_call *call);
-api_handler api_events;                                                                    /* events.c */
-api_handler api_services, api_service, api_drain, api_deregister, api_host, api_overrides; /* services.c */
-api_handler api_history, api_queries;                                                      /* history.c */
-api_handler api_query, api_explain;                                                        /* query.c */
-api_handler api_targets, api_endpoints;                                                    /* discovery.c */
-api_handler api_metrics, api_alive, api_ready, api_server;                                 /* status.c */
-extern const struct metric_table service_metrics;                                          /* status.c */
+api_handler api_events; /* events.c */
+api_handler api_services, api_service, api_drain, api_deregister, api_host, api_overrides,
+    api_set_answer;                                        /* services.c */
+api_handler api_history, api_queries;                      /* history.c */
+api_handler api_query, api_explain;                        /* query.c */
+api_handler api_targets, api_endpoints;                    /* discovery.c */
+api_handler api_metrics, api_alive, api_ready, api_server; /* status.c */
+extern const struct metric_table service_metrics;          /* status.c */
 
 /* Writes the JSON member "states": the number of instances in each state. `s` may be NULL. */
 void api_write_states(struct json *j, const struct service *s);

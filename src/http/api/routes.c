@@ -9,6 +9,8 @@ const struct http_route http_api_routes[] = {
      .help = "Lists all services with their instance counts by state."},
     {HTTP_GET, "/v1/services/:service", RIGHT_READ, api_service, .can_wait = true,
      .help = "Returns a service's instances, checks, leases and routing by region."},
+    {HTTP_PUT, "/v1/services/:service", RIGHT_WRITE, api_set_answer, .query = "answer reset",
+     .help = "Overrides a service's answer mode, or removes that override (reset=yes)."},
     {HTTP_PUT, "/v1/instances/:service/:id", RIGHT_WRITE, api_drain, .query = "drain weight priority reset",
      .help = "Drains an instance (drain=yes or no), or overrides its weight and priority."},
     {HTTP_PUT, "/v1/hosts/:host", RIGHT_CUSTOM, api_drain, .query = "drain reason",

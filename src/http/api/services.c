@@ -295,6 +295,27 @@ static enum http_outcome modify(struct http_call *call, struct event ev)
     return HTTP_RESPONDED;
 }
 
+/* Returns true if a parameter is repeated or is not in `known`, which ends with NULL. */
+static bool has_other_params(struct http_call *call, const char *const *known)
+{
+    size_t n_unused = call->request->target.n_params;
+    for (const char *const *name = known; *name != NULL; name++)
+        n_unused -= http_param(call, *name) != NULL;
+    return n_unused > 0;
+}
+
+enum http_outcome api_set_answer(struct http_call *call)
+{
+    static const char *const known[] = {"answer", "reset", "token", "pretty", NULL};
+    if (has_other_params(call, known))
+        return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
+    const char *reset = http_param(call, "reset");
+    if (reset != NULL && strcmp(reset, "yes") != 0)
+        return http_fail(call, 400, "invalid reset parameter: expected reset=yes");
+    const struct override_request q = {.answer = http_param(call, "answer"), .is_off = reset != NULL};
+    return modify(call, (struct event){.type = EVENT_OVERRIDE, .service = call->args[0], .u.override = q});
+}
+
 enum http_outcome api_drain(struct http_call *call)
 {
     const char *drain = http_param(call, "drain");
@@ -302,12 +323,10 @@ enum http_outcome api_drain(struct http_call *call)
     bool is_host = call->route->right == RIGHT_CUSTOM;
     struct event ev = {.type = EVENT_OVERRIDE, .service = is_host ? NULL : call->args[0], .id = call->args[!is_host]};
     const char *reset = http_param(call, "reset");
-    const struct override_request q = {http_param(call, "weight"), http_param(call, "priority"), NULL, reset != NULL};
+    const struct override_request q = {
+        .weight = http_param(call, "weight"), .priority = http_param(call, "priority"), .is_off = reset != NULL};
     const char *known[] = {"drain", "weight", "priority", "reset", "token", "pretty", is_host ? "reason" : NULL, NULL};
-    size_t n_unused = call->request->target.n_params;
-    for (const char **name = known; *name != NULL; name++)
-        n_unused -= http_param(call, *name) != NULL;
-    if (n_unused > 0)
+    if (has_other_params(call, known))
         return http_fail(call, 400, "unknown or repeated parameter: expected one of %s", call->route->query);
     if (q.weight != NULL || q.priority != NULL || reset != NULL) {
         if (is_host || drain != NULL || (reset != NULL && strcmp(reset, "yes") != 0))

@@ -59,7 +59,7 @@ static const char *field(const struct instance_spec *record, const char *key)
     return value != NULL ? value : "";
 }
 
-/* A target is a folded service name and instance ID, or "" and a canonical host. */
+/* A target is a folded service name and either an instance ID or "", or else "" and a canonical host. */
 static char *record_id(const char *service, const char *name, char out[INSTANCE_ID_MAX + 1])
 {
     char text[FOLDED_MAX + ADDRESS_TEXT_MAX];
@@ -111,6 +111,26 @@ uint16_t instance_override(const struct instance *i, const char *key, uint16_t r
     return n >= 0 ? (uint16_t)n : registered;
 }
 
+/* Returns the enum answer_mode with this name, or -1. */
+static int parse_answer(const char *text)
+{
+    for (int mode = 0; answer_mode_names[mode] != NULL; mode++)
+        if (strcasecmp(text, answer_mode_names[mode]) == 0)
+            return mode;
+    return -1;
+}
+
+enum answer_mode service_answer_mode(const struct service *s)
+{
+    const struct registry *r = ((const struct service_entry *)s)->registry;
+    if (r->n_overrides == 0)
+        return s->policy.answer;
+    int mode = parse_answer(field(find_record(r, s->folded, ""), "answer"));
+    if (mode < 0)
+        return s->policy.answer;
+    return (enum answer_mode)mode;
+}
+
 char *override_text(const struct instance_spec *record, char out[OVERRIDE_TEXT_MAX])
 {
     out[0] = '\0';
@@ -149,70 +169,137 @@ static bool has_used_share(const struct registry *r, const char *token)
     return 2 * s->n_entries - n_others >= max;
 }
 
-/* Writes the record with the items of `meta` that have a value; the first two are the target. */
-static int put_record(struct registry *r, struct event *put, struct meta meta[4], uint64_t now_ms, struct effects *out,
-                      struct err *x)
+#define RECORD_ITEMS 4 /* The target and the settings of an instance. */
+
+/* A validated request. */
+struct record_input {
+    char service[FOLDED_MAX]; /* With `name`, the target as record_id takes it. */
+    char name[ADDRESS_TEXT_MAX];
+    struct meta meta[RECORD_ITEMS]; /* An item without a value keeps that of the earlier record. */
+    size_t n_meta;
+};
+
+static void add_item(struct record_input *in, const char *key, const char *value)
 {
-    static const struct spec_limits limits = {.meta = 4, .meta_bytes = OVERRIDE_TEXT_MAX};
-    struct spec_input in = {.id = put->id, .address = RECORD_ADDRESS, .port = "0", .meta = meta};
-    char author[sizeof("remote:") + ACTOR_MAX] = "remote:";
-    if (put->actor != NULL && strcmp(meta[0].key, "service") == 0)
-        in.author = strncat(author, put->actor, strcspn(put->actor, " "));
-    in.weight = meta[2].value; /* This makes spec_new validate the numbers. */
-    in.priority = meta[3].value;
-    for (size_t k = 0; k < 4; k++) {
-        if (meta[k].value == NULL && put->u.reg.base != NULL)
-            meta[k].value = spec_meta(put->u.reg.base, meta[k].key);
-        if (meta[k].value != NULL)
-            meta[in.n_meta++] = meta[k];
+    in->meta[in->n_meta++] = (struct meta){key, value};
+}
+
+static int read_host(const struct event *ev, struct record_input *in, struct err *x)
+{
+    const char *reason = ev->u.override.reason;
+    struct override_host host;
+    if (override_host_parse(ev->id, &host, x) != 0)
+        return ERR_BADARG;
+    if (reason != NULL && strlen(reason) > OVERRIDE_REASON_MAX)
+        return err_set(x, ERR_BADARG, "the reason exceeds %d bytes", OVERRIDE_REASON_MAX);
+    add_item(in, "host", strcpy(in->name, host.text));
+    add_item(in, "reason", reason);
+    return 0;
+}
+
+static int read_service(const struct registry *r, const struct event *ev, struct record_input *in, struct err *x)
+{
+    const struct override_request *q = &ev->u.override;
+    if (service_name_check(ev->service, x) != 0)
+        return ERR_BADARG;
+    if (q->weight != NULL || q->priority != NULL)
+        return err_set(x, ERR_BADARG, "invalid override: a weight or a priority needs an instance ID");
+    bool has_setting = q->answer != NULL;
+    if (q->is_off == has_setting)
+        return err_set(x, ERR_BADARG, "invalid override: give either an answer mode or reset");
+    add_item(in, "service", label_fold(ev->service, in->service));
+    if (has_setting) {
+        int mode = parse_answer(q->answer);
+        if (mode < 0)
+            return err_set(x, ERR_BADARG, "invalid answer \"%.32s\": expected auto, balanced, all or one", q->answer);
+        add_item(in, "answer", answer_mode_names[mode]);
     }
-    int rc = spec_new(&in, &limits, &put->u.reg.desc, x);
-    if (rc != 0)
-        return rc;
-    const char *token = spec_token(put->u.reg.desc);
-    if (put->u.reg.base == NULL && has_used_share(r, token))
-        rc = err_set(x, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", token);
-    else
-        rc = register_event(r, put, now_ms, out);
-    spec_unref(put->u.reg.desc);
-    return rc;
+    bool exists = !service_name_is_internal(in->service) && registry_service(r, in->service) != NULL;
+    if (!exists && find_record(r, in->service, "") == NULL)
+        return err_set(x, ERR_NOLEASE, "no service \"%s\"", ev->service);
+    return 0;
+}
+
+static int read_instance(const struct registry *r, const struct event *ev, struct record_input *in, struct err *x)
+{
+    const struct override_request *q = &ev->u.override;
+    if (service_name_check(ev->service, x) != 0 || instance_id_check(ev->id, x) != 0)
+        return ERR_BADARG;
+    if (q->answer != NULL)
+        return err_set(x, ERR_BADARG, "invalid override: the answer mode is for a whole service; omit the instance ID");
+    bool has_setting = q->weight != NULL || q->priority != NULL;
+    if (q->is_off == has_setting)
+        return err_set(x, ERR_BADARG, "invalid override: give a weight, a priority or both, or only reset");
+    add_item(in, "service", label_fold(ev->service, in->service));
+    add_item(in, "id", label_fold(ev->id, in->name));
+    add_item(in, "weight", q->weight);
+    add_item(in, "priority", q->priority);
+    bool exists = !service_name_is_internal(in->service) && registry_find(r, in->service, ev->id) != NULL;
+    if (!exists && find_record(r, in->service, in->name) == NULL)
+        return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", ev->id, ev->service);
+    return 0;
+}
+
+static int read_request(const struct registry *r, const struct event *ev, struct record_input *in, struct err *x)
+{
+    if (ev->service == NULL)
+        return read_host(ev, in, x);
+    if (ev->id == NULL)
+        return read_service(r, ev, in, x);
+    return read_instance(r, ev, in, x);
+}
+
+/* Builds the record with this ID from the request and the earlier record, which may be NULL. */
+static int record_new(const struct event *ev, const struct record_input *request, const char *id,
+                      const struct instance_spec *old, struct instance_spec **out, struct err *x)
+{
+    static const struct spec_limits limits = {.meta = RECORD_ITEMS, .meta_bytes = OVERRIDE_TEXT_MAX};
+    struct meta meta[RECORD_ITEMS];
+    struct spec_input in = {.id = id, .address = RECORD_ADDRESS, .port = "0", .meta = meta};
+    char author[sizeof("remote:") + ACTOR_MAX] = "remote:";
+    if (ev->actor != NULL && ev->service != NULL)
+        in.author = strncat(author, ev->actor, strcspn(ev->actor, " "));
+    in.weight = ev->u.override.weight; /* This makes spec_new validate the numbers. */
+    in.priority = ev->u.override.priority;
+    for (size_t k = 0; k < request->n_meta; k++) {
+        struct meta item = request->meta[k];
+        if (item.value == NULL && old != NULL)
+            item.value = spec_meta(old, item.key);
+        if (item.value != NULL)
+            meta[in.n_meta++] = item;
+    }
+    return spec_new(&in, &limits, out, x);
 }
 
 static int write_record(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out, struct err *x)
 {
-    const struct override_request *q = &ev->u.override;
-    char service[FOLDED_MAX] = "", id[INSTANCE_ID_MAX + 1];
-    struct override_host name;
-    bool is_host = ev->service == NULL;
-    if (is_host ? override_host_parse(ev->id, &name, x) != 0
-                : service_name_check(ev->service, x) != 0 || instance_id_check(ev->id, x) != 0)
-        return ERR_BADARG;
-    if (!is_host && q->is_off == (q->weight != NULL || q->priority != NULL))
-        return err_set(x, ERR_BADARG, "invalid override: give a weight, a priority or both, or only reset");
-    if (q->reason != NULL && strlen(q->reason) > OVERRIDE_REASON_MAX)
-        return err_set(x, ERR_BADARG, "the reason exceeds %d bytes", OVERRIDE_REASON_MAX);
-    if (!is_host) {
-        label_fold(ev->service, service);
-        label_fold(ev->id, name.text);
-    }
-    struct instance_spec *old = find_record(r, service, name.text);
-    struct event write = {.type = q->is_off ? EVENT_DEREGISTER : EVENT_REGISTER,
-                          .request = ev->request,
-                          .service = OVERRIDE_SERVICE,
-                          .id = record_id(service, name.text, id),
-                          .actor = ev->actor};
-    if (old == NULL && !is_host && (service_name_is_internal(service) || registry_find(r, service, ev->id) == NULL))
-        return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", ev->id, ev->service);
+    struct record_input in = {.n_meta = 0};
+    int rc = read_request(r, ev, &in, x);
+    if (rc != 0)
+        return rc;
+    char id[INSTANCE_ID_MAX + 1];
+    record_id(in.service, in.name, id);
+    struct instance_spec *old = find_record(r, in.service, in.name);
     if (old == NULL && registry_find(r, OVERRIDE_SERVICE, id) != NULL)
         return err_set(x, ERR_BADARG, "the record %s of " OVERRIDE_SERVICE " belongs to another override", id);
-    if (q->is_off)
+
+    struct event write = {.request = ev->request, .service = OVERRIDE_SERVICE, .id = id, .actor = ev->actor};
+    if (ev->u.override.is_off) {
+        write.type = EVENT_DEREGISTER;
         return request_submit(r, &write, OP_DEREGISTER, entry_lookup(r, OVERRIDE_SERVICE, id, 0), now_ms, out);
+    }
+    write.type = EVENT_REGISTER;
     write.u.reg.base = old;
-    struct meta meta[] = {{is_host ? "host" : "service", is_host ? name.text : service},
-                          {is_host ? "reason" : "id", is_host ? q->reason : name.text},
-                          {"weight", q->weight},
-                          {"priority", q->priority}};
-    return put_record(r, &write, meta, now_ms, out, x);
+    rc = record_new(ev, &in, id, old, &write.u.reg.desc, x);
+    if (rc != 0)
+        return rc;
+    const char *token = spec_token(write.u.reg.desc);
+    if (old == NULL && has_used_share(r, token))
+        rc = err_set(x, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", token);
+    else
+        rc = register_event(r, &write, now_ms, out);
+    spec_unref(write.u.reg.desc);
+    return rc;
 }
 
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
@@ -250,6 +337,11 @@ static void mark_target(struct registry *r, const struct instance_spec *record)
     struct entry *e = entry_lookup(r, field(record, "service"), field(record, "id"), 0);
     if (e != NULL)
         e->is_override_dirty = service_of(e)->is_override_dirty = r->is_override_dirty = true;
+    struct service_entry *s = service_find(r, field(record, "service"));
+    if (s != NULL && field(record, "id")[0] == '\0') {
+        s->is_answer_dirty = true;
+        r->is_override_dirty = true;
+    }
     if (field(record, "host")[0] == '\0')
         return;
     /* One host is compared directly. After several changes, every instance needs a lookup. */
@@ -290,11 +382,23 @@ int override_refresh(struct registry *r, struct entry *e, const char *actor, uin
     return 0;
 }
 
+static int report_answer(struct registry *r, struct service_entry *s, struct effects *out)
+{
+    if (effects_reserve(out, 1, 0) != 0)
+        return ERR_NOMEM;
+    if (service_exists(&s->pub))
+        service_changed(r, s, CHANGE_POLICY, out);
+    s->is_answer_dirty = false;
+    return 0;
+}
+
 int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
 {
     if (!r->is_override_dirty)
         return 0;
     LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
+        if (s->is_answer_dirty && report_answer(r, s, out) != 0)
+            return ERR_NOMEM;
         if (s->pub.is_internal || (r->n_dirty_hosts == 0 && !s->is_override_dirty))
             continue;
         LIST_FOR_EACH (struct instance, i, &s->pub.ordered, link) {

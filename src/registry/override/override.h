@@ -1,8 +1,13 @@
-/* Overrides are operator settings that outlive registrations: an instance's weight and priority, or a host drain.
+/* Overrides are operator settings that outlive registrations. Each is a record: a permanent instance of
+ * OVERRIDE_SERVICE with one of these sets of metadata.
  *
- * Each is a record: a permanent instance of OVERRIDE_SERVICE with the metadata service, id, weight and priority, or
- * host and reason. Records are therefore committed, replicated and audited like other registrations. Each node derives
- * their effect, which is never stored (docs/design/registry.md). */
+ *     target                settings
+ *     service and id        weight, priority
+ *     service               answer
+ *     host (it is drained)  reason
+ *
+ * Records are therefore committed, replicated and audited like other registrations. Each node derives their effect,
+ * which is never stored (docs/design/registry.md). */
 #ifndef REGISTRY_OVERRIDE_OVERRIDE_H
 #define REGISTRY_OVERRIDE_OVERRIDE_H
 
@@ -25,7 +30,7 @@ bool override_host_has(const struct override_host *h, const struct instance *i);
 int override_number(const struct meta *item);
 char *override_text(const struct instance_spec *record, char out[OVERRIDE_TEXT_MAX]); /* Formats "key=value ...". */
 
-/* Applies the changed records to the instances. registry_step does so itself, except while a replica is loading.
+/* Applies the changed records to their targets. registry_step does so itself, except while a replica is loading.
  * `actor` may be NULL. After ERR_NOMEM, execute the effects and call it again. */
 int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out);
 

@@ -17,7 +17,7 @@ static void dns_fixture_fail(const char *message, int line)
 }
 
 static const struct service_policy default_policy = {
-    .ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA};
+    .ttl_s = 5, .max_answers = 8, .answer = ANSWER_ALL, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA};
 
 static const struct registry_options registry_defaults = {
     .lease_default_ms = 30000,

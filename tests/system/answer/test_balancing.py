@@ -71,9 +71,10 @@ def test_update_keeps_the_rotation_index(server):
     assert set(seen.values()) == {10}
 
 
-@pytest.mark.parametrize("mode,count", [("one", 1), ("all", 20), ("subset", 8), ("balanced", 8)])
-def test_answer_modes(server, mode, count):
-    s = server(config=f"[service web]\nanswer = {mode}\n")
+@pytest.mark.parametrize("mode,limit,count", [("auto", 0, 20), ("one", 0, 1), ("all", 0, 20), ("balanced", 0, 8),
+                                              ("auto", 3, 3), ("all", 8, 8), ("balanced", 12, 12)])
+def test_answer_modes(server, mode, limit, count):
+    s = server(config=f"[service web]\nanswer = {mode}\nmax_answers = {limit}\n")
     for i in range(20):
         s.call("REGISTER", "web", f"127.1.0.{i + 1}", 80)  # these sort alike on every host
     assert len(s.ask("web.service.local")) == count
@@ -81,7 +82,7 @@ def test_answer_modes(server, mode, count):
 
 
 def test_narrowed_response_names_the_complete_set(server):
-    s = server()
+    s = server(options={"dns.answer": "balanced"})
     for i in range(200):
         s.call("REGISTER", "web", f"127.0.0.{i + 1}", 80, "TAG", "v1.2" if i < 20 else "old")
     for name, count in (("web.service.local", 200), ("v1.2.web.service.local", 20)):
@@ -93,7 +94,7 @@ def test_narrowed_response_names_the_complete_set(server):
 @pytest.mark.parametrize("listen", ["0.0.0.0:0", "127.0.0.1:0, 127.0.0.2:0, 127.0.0.3:0"])
 def test_copies_of_a_query_receive_the_same_address(server, listen):
     """musl sends each query to all name servers from one socket, and any of the responses may arrive first."""
-    s = server(dns=listen, options={"server.workers": 1})
+    s = server(dns=listen, options={"server.workers": 1, "dns.answer": "balanced"})
     for i in (1, 2, 3):
         s.call("REGISTER", "web", f"198.51.100.{i}", 80)
     ports = [int(address.rsplit(":", 1)[1]) for address in s.ready["dns"]] * 3
@@ -118,7 +119,8 @@ def test_local_clients_stay_balanced_when_the_host_joins_a_subnet(server, tmp_pa
         host.run("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth1")
         host.run("ip", "address", "add", "fd00::20/64", "dev", "eth0")  # glibc sorts only on a host with IPv6
         with host:
-            s = server(dns="127.0.0.1:53", options={"server.workers": 1}, through=host.wrapper)
+            s = server(dns="127.0.0.1:53", options={"server.workers": 1, "dns.answer": "balanced"},
+                       through=host.wrapper)
             for address in addresses:
                 s.call("REGISTER", "web", address, 80)
 

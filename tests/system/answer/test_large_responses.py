@@ -64,7 +64,7 @@ def test_rrset_over_64_kib_returns_rotating_subsets(server, rdtype):
 
 @pytest.mark.extended
 def test_rotation_over_five_thousand_addresses(server):
-    s = server(options={"server.workers": 1})
+    s = server(options={"server.workers": 1, "dns.answer": "balanced"})
     register(s, "huge", 5000)
     seen = [address for _ in range(625) for address in s.ask("huge.service.local")]
     assert len(seen) == 5000

@@ -21,6 +21,7 @@ def lan(tmp_path):
 
 def start(lan, server, host, **options):
     """With a TTL above its timeout, the doctor does not wait for a cached response to expire."""
+    options = {"answer": "balanced", **options}
     lan.start_server(server, host, {"dns.ttl": "10m", **{f"dns.{key}": value for key, value in options.items()}})
 
 
@@ -41,7 +42,8 @@ def column(found, key):
 
 
 def assert_warning(found, cause, fix):
-    assert found["state"] == "warning" and cause in found["message"] and found["lines"].endswith(f"{fix}\n"), found
+    assert found["state"] == "warning" and cause in found["message"], found
+    assert found.get("lines", found.get("command")).rstrip("\n").endswith(fix), found
 
 
 @pytest.mark.parametrize("weights", [NEIGHBOURS, {"fd00::5": 9, "fd00::21": 1}])
@@ -86,8 +88,8 @@ def test_large_service_in_random_order(server, lan):
 
 
 def test_spillover_is_not_a_skew(server, lan):
-    lan.start_server(server, lan.client, {"dns.region": "eu", "region eu.subnets": "10.0.0.0/24",
-                                          "region us.subnets": "10.1.0.0/16"})
+    lan.start_server(server, lan.client, {"dns.answer": "balanced", "dns.region": "eu",
+                                          "region eu.subnets": "10.0.0.0/24", "region us.subnets": "10.1.0.0/16"})
     lan.register({"10.0.0.21": 1, **WEIGHTED}, "web")
     name = lan.register({"10.0.0.22": 1, "10.0.0.23": 1}, "web", "CHECK", "ttl 1h")
     for instance in ("10-0-0-22-80", "10-0-0-23-80"):
@@ -99,12 +101,16 @@ def test_spillover_is_not_a_skew(server, lan):
     assert found["state"] == "ok" and len(found["shares"]) == 3, found
 
 
-@pytest.mark.parametrize("answer", ["subset", pytest.param("all", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("answer", ["auto", pytest.param("all", marks=pytest.mark.soak)])
 def test_sorting(server, lan, answer):
     start(lan, server, lan.client, answer=answer)
     found = finding(lan, lan.register(NEIGHBOURS, "web"))
-    assert_warning(found, "the C library sorts", "answer = balanced")
-    assert found["lines"].startswith("[service web]\n") and column(found, "observed")["10.0.0.21"] == 100
+    assert_warning(found, "the C library sorts", "rollcall set web --answer balanced")
+    assert column(found, "observed")["10.0.0.21"] == 100
+    assert all(text in found["advice"] for text in ("all.web.service.local", "nginx", "gRPC"))
+    with lan.client:
+        lan.server.cli(*found["command"].split()[1:])
+    assert finding(lan, "web.service.local")["message"].endswith("lookups follow the weights")
 
 
 def test_fixed_order(server, lan):
@@ -137,15 +143,16 @@ def test_expiring_responses_raise_no_false_alarm(server, lan, cache):
 
 
 def test_shuffling_cache(server, lan):
-    start(lan, server, lan.client, answer="subset")
+    start(lan, server, lan.client, answer="all")
     lan.start_cache("dnsmasq", lan.client)
-    assert_warning(finding(lan, lan.register({"10.1.0.5": 99, "10.1.0.6": 1})), "a cache shuffles", "answer = balanced")
+    assert_warning(finding(lan, lan.register({"10.1.0.5": 99, "10.1.0.6": 1})), "a cache shuffles",
+                   "--answer balanced")
 
 
 def test_client_behind_a_cache_on_another_host(server, lan):
     lan.start_server(server, lan.remote, {"dns.ttl": "10m", "service repaired.answer": "one"})
     lan.start_cache("unbound", lan.remote)
-    assert_warning(finding(lan, lan.register(NEIGHBOURS)), "a cache hides this host's address", "answer = one")
+    assert_warning(finding(lan, lan.register(NEIGHBOURS)), "a cache hides this host's address", "--answer one")
     assert finding(lan, lan.register(NEIGHBOURS, "repaired"))["state"] == "ok"
 
 
@@ -156,7 +163,7 @@ def test_only_the_remote_cache_is_known(server, lan, cache):
     lan.start_cache(cache, lan.remote)
     lan.register(WEIGHTED, "web", "PRIORITY", 1)
     found = finding(lan, lan.register(NEIGHBOURS, "web"), knows_server=False)
-    assert_warning(found, "a cache hides this host's address", "answer = one")
+    assert_warning(found, "a cache hides this host's address", "--answer one")
     assert column(found, "configured") == dict.fromkeys(NEIGHBOURS, 25)
     assert finding(lan, lan.register(WEIGHTED), knows_server=False)["state"] == "ok"
 

@@ -1,6 +1,6 @@
-"""With default settings, the connections that backends accept follow the weights, whichever way a client resolves the
-name. `make check` runs a sample and `make soak` the rest. With -s, the tests print the results in the load balancing
-guide. ROLLCALL_SEED repeats the random address plans of an earlier run."""
+"""With balanced responses, the connections that backends accept follow the weights, whichever way a client resolves
+the name. `make check` runs a sample and `make soak` the rest. With -s, the tests print the results in the load
+balancing guide. ROLLCALL_SEED repeats the random address plans of an earlier run."""
 
 import contextlib
 import ipaddress
@@ -84,6 +84,9 @@ def lan(tmp_path):
 def assert_shares(lan, programs, client, weights, connections=CONNECTIONS):
     """Allows 2 percentage points, or behind a cache four standard deviations of a sample of FILLS responses."""
     name, process = lan.register(weights), programs.process(lan.client, client)
+    if len(set(weights.values())) == 1:  # unequal weights are balanced by default
+        with lan.server_host:
+            lan.server.cli("set", name.split(".")[0], "--answer", "balanced")
     with Backends(lan.remote, weights) as backends:
         if lan.cache is None:
             backends.serve(process, name, connections)
@@ -150,15 +153,17 @@ def test_musl_with_two_addresses_of_one_server(server, lan, programs):
 @pytest.mark.parametrize("client", [case([client], client == "glibc") for client in ("glibc", "musl", "go", "java")])
 def test_failed_connections_before_a_crash_is_detected(server, lan, programs, client):
     """The first backend of each plan refuses connections. Java's Socket tries only the first address."""
-    plans = {  # name: (weights, share of failed connections by default, if the client tries all addresses)
+    plans = {  # name: (weights, share of failed connections when balanced, if the client tries all addresses)
         "routed": ({f"10.1.0.{n}": 1 for n in (5, 6, 7, 8)}, 0),
         "paired": ({f"10.0.0.{n}": 1 for n in (22, 21, 23, 24)}, 0),
         "nearest": (PLANS["neighbours"], 0.25),
         "weighted": ({"10.1.0.5": 9, "10.1.0.6": 1}, 0.8),
     }
-    lan.start_server(server, lan.client, {f"service {plan}-subset.answer": "subset" for plan in plans})
+    lan.start_server(server, lan.client, {**{f"service {plan}.answer": "balanced" for plan in plans},
+                                          "service weighted-complete.answer": "all"})
     for plan, (weights, share) in plans.items():
-        for service, limit in ((plan, share + 4 * math.sqrt(share * (1 - share) / CONNECTIONS)), (f"{plan}-subset", 0)):
+        limits = {plan: share + 4 * math.sqrt(share * (1 - share) / CONNECTIONS), f"{plan}-complete": 0}
+        for service, limit in limits.items():
             with Backends(lan.remote, list(weights)[1:]) as backends:
                 backends.serve(programs.process(lan.client, client), lan.register(weights, service), CONNECTIONS)
             print(f"\nfailed: {client} {service} {backends.n_failed} of {CONNECTIONS}")

@@ -127,7 +127,7 @@ def test_dig_falls_back_to_tcp(daemon):
 
 
 def test_max_answers_does_not_set_tc(server):
-    s = server()
+    s = server(options={"dns.max_answers": 8})
     for i in range(30):
         s.call("REGISTER", "big", f"10.1.0.{i + 1}", 80)
     answer = s.query("big.service.local", "A")

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from certificates import reload
 from http_client import ask, register
 from ports import free_port
 from waiting import wait_until
@@ -65,6 +66,85 @@ def test_overrides_survive(server, tmp_path, event):
         assert "state=maintenance" in s.cli("events", "--count", 1, "web").stdout
     assert served(s) == {"a": (2, 7)} and s.ask("blue.web.service.local", "A") == ["10.0.0.1"]
     undo(s)
+
+
+def fill_for_balancing(s):
+    for n in range(1, 13):
+        add(s, f"i{n}", f"198.51.100.{n}", "TAG", "blue")
+
+
+def is_balanced(s):
+    sizes = {len(s.ask(f"{name}.service.local")) for name in ("web", "blue.web")}
+    assert sizes == {12} or max(sizes) <= 8
+    assert json.loads(s.call("EXPLAIN", "web"))["balanced"] == (sizes != {12})
+    assert len(s.ask("all.web.service.local")) == 12
+    return sizes != {12}
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("event", ["registration", "reload", "crash", "upgrade", "restore"])
+def test_answer_mode_survives(server, tmp_path, event):
+    s = server(options={"store.type": "sqlite", "store.path": str(tmp_path / "db")}, dns=f"127.0.0.1:{free_port()}",
+               config="")
+    fill_for_balancing(s)
+    assert not is_balanced(s)
+    assert "must use all.web.service.local" in s.cli("set", "WEB", "--answer", "balanced").stdout
+    assert is_balanced(s)
+    if event == "registration":
+        for n in range(1, 13):
+            s.call("DEREGISTER", "web", f"i{n}")
+        fill_for_balancing(s)
+    elif event == "reload":
+        s.write("rollcalld.conf", "[service web]\nanswer = all\n")
+        reload(s)
+    elif event == "crash":
+        s.kill()
+        s.restart()
+    elif event == "upgrade":
+        s.replace()
+    else:
+        s.cli("backup", tmp_path / "backup")
+        s = server()
+        s.cli("restore", tmp_path / "backup")
+    assert is_balanced(s) and ls(s, "--overrides") == [{"service": "web", "answer": "balanced"}]
+    assert s.cli("set", "web", "--reset").stdout == "override reset\n"
+    assert not is_balanced(s) and ls(s, "--overrides") == []
+
+
+def test_answer_mode_in_every_interface(server):
+    s = server(options={"dns.answer": "balanced"})
+    fill_for_balancing(s)
+    assert ask(s, "PUT", "/v1/services/web?answer=auto")[0] == 200 and not is_balanced(s)
+    assert json.loads(ask(s, "GET", "/v1/overrides")[2]) == [{"service": "web", "answer": "auto"}]
+    assert "auto" in s.cli("ls", "--overrides").stdout and "answer=auto" in s.cli("events").stdout
+    assert json.loads(ask(s, "PUT", "/v1/services/web?reset=yes")[2]) == {"removed": True} and is_balanced(s)
+    assert s.call("OVERRIDE", "web", "ANSWER", "One") == 0 and len(s.ask("web.service.local")) == 1
+    assert [s.call("OVERRIDE", "web", "RESET") for _ in range(2)] == [1, 0]
+    assert json.loads(s.cli("set", "--json", "web", "--answer", "one").stdout) == {"override": "set", "balanced": True}
+
+
+@pytest.mark.parametrize("name", ["answer", "reset"])
+def test_instance_ids_that_are_keywords(server, name):
+    s = server()
+    add(s, name, "10.0.0.1")
+    s.cli("set", "web", "--answer", "all")
+    s.cli("set", "web", name, "--weight", 2)
+    s.cli("set", "web", name, "--reset")
+    assert ls(s, "--overrides") == [{"service": "web", "answer": "all"}]
+
+
+def test_answer_mode_applies_at_all_nodes(cluster):
+    c = cluster(nodes=2)
+    fill_for_balancing(c[0])
+    c[1].cli("set", "web", "--answer", "balanced")
+    wait_until(lambda: ls(c[0], "--overrides"))
+    assert is_balanced(c[0]) and is_balanced(c[1])
+    c[1].stop()
+    c[1].start()
+    assert is_balanced(c[1])
+    c[0].cli("set", "web", "--reset")
+    wait_until(lambda: not ls(c[1], "--overrides"))
+    assert not is_balanced(c[0]) and not is_balanced(c[1])
 
 
 def test_every_view_shows_overrides(server):
@@ -162,11 +242,17 @@ def test_invalid_input_changes_nothing(server):
                                          "10.0.0.l", "1O.0.0.1x")),
                           ("drain --host 10.0.0.1 --reason " + "x" * 201, "200 bytes"),
                           ("register Rollcall.Overrides 10.0.0.1 80 --ttl 0 --meta host=10.0.0.1", "is reserved"),
+                          ("set web --answer even", "expected auto, balanced"), ("set wbe --answer all", '"wbe"'),
+                          ("set web a --answer all", "whole service"), ("set web --weight 2", "missing instance ID"),
+                          ("set web", "--answer or --reset"), ("set web --answer all --reset", "--answer or --reset"),
+                          ("set rollcall.overrides --answer all", "no service"),
                           ("drain web a --reason x", "requires --host")):
         done = s.cli(*line.split(), check=False)
         assert done.returncode in (1, 2) and message in done.stderr, line
     for path in ("instances/web/a?weight=0", "instances/web/a?weight=2&drain=yes", "instances/web/a?reset=no",
                  "instances/web/a?weight=2&priorty=1", "instances/web/a?drain=yes&reason=x",
+                 "services/web", "services/web?answer=", "services/web?answer=all&reset=yes", "services/web?reset=no",
+                 "services/web?answer=all&weight=2", "instances/web/a?answer=all",
                  "hosts/10.0.0?drain=yes", "hosts/10.0.0.1", "hosts/10.0.0.1?weight=2", "agent/maintenance"):
         assert ask(s, "PUT", f"/v1/{path}")[0] == 400, path
     assert ask(s, "PUT", "/v1/instances/web/x?weight=2")[0] == 404

@@ -18,7 +18,7 @@ static struct dns_fixture fixture;
 static unsigned firsts[65536]; /* How often each instance was listed first, by instance number. */
 static unsigned seen[65536];
 
-static const struct service_policy rotate = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE};
+static const struct service_policy rotate = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_ALL, .order = ORDER_ROTATE};
 
 /* Registers instance i. Its number is encoded in the low two bytes of both addresses, and its port is i + 1. */
 static void add(unsigned i, unsigned weight, unsigned priority)
@@ -270,6 +270,7 @@ static void answer_mode_sets_record_count(void **state)
     assert_int_equal(test_header_parse(fixture.packet).an, 5);
     dns_fixture_fini(&fixture);
     policy.answer = ANSWER_ALL;
+    policy.max_answers = 0;
     setup(&policy);
     add_equal(30);
     query_times(DNS_A, 1);

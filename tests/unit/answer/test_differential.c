@@ -465,9 +465,7 @@ static void run_scenario(unsigned n_initial, unsigned n_rounds, unsigned n_queri
     add_default_apex(domains[1]);
     struct service_policy policy = {.ttl_s = model.policy.ttl_s,
                                     .max_answers = (uint16_t)model.policy.max_answers,
-                                    .answer = model.policy.max_answers == 0   ? ANSWER_ALL
-                                              : model.policy.max_answers == 1 ? ANSWER_ONE
-                                                                              : ANSWER_FEW,
+                                    .answer = model.policy.max_answers == 1 ? ANSWER_ONE : ANSWER_ALL,
                                     .order = model.policy.order == REF_ROTATE   ? ORDER_ROTATE
                                              : model.policy.order == REF_RANDOM ? ORDER_RANDOM
                                                                                 : ORDER_FIXED,

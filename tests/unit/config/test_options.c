@@ -50,8 +50,8 @@ static void dns_options_match_the_specification(void **state)
         {"ttl", "1s", NULL, "1", "24h", "0", "86401", "10s", RELOADS},
         {"ttl_min", "1s", NULL, "1", "5", "0", "500ms", "2s", RELOADS},
         {"negative_ttl", "1s", NULL, "0", "1d", "-1", "86401", "10s", RELOADS},
-        {"max_answers", "8", NULL, "1", "4096", "0", "4097", "3", RELOADS},
-        {"answer", "balanced", NULL, "all", "One", "", "some", "all", RELOADS},
+        {"max_answers", "0", NULL, "0", "4096", NULL, "4097", "3", RELOADS},
+        {"answer", "auto", NULL, "all", "One", "", "some", "all", RELOADS},
         {"order", "rotate", NULL, "random", "fixed", "", "shuffle", "fixed", RELOADS},
         {"on_empty", "nodata", NULL, "nxdomain", "all", "", "servfail", "all", RELOADS},
         {"failover", "", NULL, NULL, NULL, "dc2.service.local", ".", NULL, RELOADS},
@@ -121,8 +121,8 @@ static void service_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
         {"ttl", NULL, NULL, "1", "1d", "0", "25h", "7s", RELOADS},
-        {"max_answers", NULL, NULL, "1", "4096", "0", "4097", "3", RELOADS},
-        {"answer", NULL, NULL, "subset", "all", "", "some", "all", RELOADS},
+        {"max_answers", NULL, NULL, "0", "4096", NULL, "4097", "3", RELOADS},
+        {"answer", NULL, NULL, "balanced", "all", "", "some", "all", RELOADS},
         {"order", NULL, NULL, "rotate", "fixed", "", "some", "fixed", RELOADS},
         {"on_empty", NULL, NULL, "nodata", "all", "", "some", "all", RELOADS},
         {"failover", NULL, NULL, "", NULL, "dc2.service.local", NULL, NULL, RELOADS},
@@ -184,8 +184,8 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->dns.policy.ttl_s, 1);
     assert_int_equal(c->dns.ttl_min_s, 1);
     assert_int_equal(c->dns.negative_ttl_s, 1);
-    assert_int_equal(c->dns.policy.max_answers, 8);
-    assert_int_equal(c->dns.policy.answer, ANSWER_BALANCED);
+    assert_int_equal(c->dns.policy.max_answers, 0);
+    assert_int_equal(c->dns.policy.answer, ANSWER_AUTO);
     assert_int_equal(c->dns.policy.order, ORDER_ROTATE);
     assert_int_equal(c->dns.policy.on_empty, ON_EMPTY_NODATA);
     assert_null(c->dns.policy.check);

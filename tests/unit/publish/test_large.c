@@ -129,7 +129,7 @@ static void test_equal_weights_rotate_over_all_windows(void **state)
 {
     enum { N = 3000, CYCLES = 10 };
     for (int k = 0; k < 4; k++) {
-        setup(k % 2 == 0 ? ANSWER_BALANCED : ANSWER_FEW, ORDER_ROTATE);
+        setup(k % 2 == 0 ? ANSWER_BALANCED : ANSWER_ALL, ORDER_ROTATE);
         for (unsigned i = 0; i < N; i++)
             add(i, i * 7 % N, (struct test_instance){0});
         count_firsts(N * CYCLES, k < 2 ? 0 : 97);
@@ -271,7 +271,7 @@ static void test_complete_responses_are_not_cut_to_a_window(void **state)
 
 static void test_fixed_order_keeps_the_first_window(void **state)
 {
-    setup(ANSWER_FEW, ORDER_FIXED);
+    setup(ANSWER_ALL, ORDER_FIXED);
     for (unsigned i = 0; i < 2000; i++)
         add(i, i, (struct test_instance){0});
     count_firsts(3000, 0);

@@ -14,7 +14,7 @@
 
 static struct dns_fixture f;
 
-static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE};
+static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_ALL, .order = ORDER_ROTATE};
 
 static void setup(void)
 {

@@ -21,7 +21,7 @@ static struct dns_fixture f;
 /* A macro, because clang does not accept a const struct in a static initializer. */
 #define POLICY                                                                                                         \
     {                                                                                                                  \
-        .ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE                                      \
+        .ttl_s = 5, .max_answers = 8, .answer = ANSWER_ALL, .order = ORDER_ROTATE                                      \
     }
 static const struct service_policy policy = POLICY;
 

@@ -112,7 +112,7 @@ static const char consul_file[] =
 
 static void consul_definitions_are_read(void **state)
 {
-    accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 consul-id=r1 "
+    accepts(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 consul-warning-weight=1 consul-id=r1 "
                          "(https://:5000/h interval=90s timeout=1500ms insecure=yes mode=consul) "
                          "(tcp://10.0.0.7:8000 fall=4 mode=consul) (ttl 90s)\n");
     accepts("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
