@@ -43,7 +43,7 @@ endif
 
 # Tests against programs from conda-forge, which are installed in PEERS unless they are already there.
 PEERS = $(abs_builddir)/peers
-EXTRA_DIST += tests/system/interop
+EXTRA_DIST += tests/lib/peers tests/system/interop
 .PHONY: check-interop
 check-interop: rollcalld rollcall
 	$(srcdir)/tests/system/interop "$(PEERS)"

@@ -38,6 +38,8 @@ endif
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \
 	tests/bench/chart.svg \
+	tests/bench/failover/Requester.java \
+	tests/bench/failover/requester.js \
 	tests/bench/instructions \
 	tests/bench/instructions.budget \
 	tests/bench/run
@@ -62,6 +64,12 @@ bench-cluster: rollcalld $(bench_tools)
 
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
+
+# Requires root. The PID namespace ends all programs of the benchmark if it is killed.
+.PHONY: bench-failover
+bench-failover: rollcalld
+	$(srcdir)/tests/lib/peers "$(PEERS)" consul
+	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) failover
 
 .PHONY: bench-paths
 bench-paths: rollcalld $(bench_tools)

@@ -7,7 +7,7 @@ import statistics
 HEAD = """# Benchmark results
 
 Written by `make bench` (query paths, answers, forwarding, renewals), `make bench-checks`, `make bench-scale`,
-`make bench-store`, `make bench-cluster` and `make bench-http`; each replaces its own sections.
+`make bench-store`, `make bench-cluster`, `make bench-http` and `make bench-failover`; each replaces its own sections.
 The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
 
 "4.95 (4.45 to 5.39)" is a median with its quartiles. "A x 10" is a response with ten A records. "echo" is a UDP echo
@@ -15,7 +15,7 @@ server that sends packets of the same size, which is the lower bound for a name 
 project's own load generators have a resolution of 3 to 6 %.
 """
 ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Large cluster",
-         "Import and export", "HTTP", "Control thread")
+         "Import and export", "HTTP", "Control thread", "Failover")
 
 
 def quartiles(values):

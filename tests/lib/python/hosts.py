@@ -85,24 +85,22 @@ class Namespace:
         os.close(self.fd)
 
 
-class Host(Namespace):
-    """A simulated host with `address` on the bridge and a private loopback interface."""
-
-    def __init__(self, number):
-        super().__init__()
-        self.number, self.address = number, f"{NETWORK}{number + 1}"
-
-
 class Hosts:
+    """Each host is a Namespace with a `number`, an `address` on the bridge and a private loopback interface."""
+
     def __init__(self, count=3):
         self.hub = Namespace()
-        self.hosts = [Host(n) for n in range(count)]
+        self.hosts = []
         self.hub.run("ip", "link", "add", "hub", "type", "bridge")
         self.hub.run("ip", "link", "set", "hub", "up")
-        for host in self.hosts:
-            self._plug_in(host)
+        for _ in range(count):
+            self.add(Namespace())
 
-    def _plug_in(self, host):
+    def add(self, host):
+        """Connects a namespace as the next host. close() closes it."""
+        host.number = len(self.hosts)
+        host.address = f"{NETWORK}{host.number + 1}"
+        self.hosts.append(host)
         port = self.port(host.number)
         self.hub.run("ip", "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns",
                      f"/proc/self/fd/{host.fd}", pass_fds=[host.fd])

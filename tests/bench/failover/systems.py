@@ -1,0 +1,152 @@
+"""The service discovery systems that watch the backends at the same time.
+
+A system has one service for each type of check. It offers the same operations as the others:
+
+    register(host, check, is_new)   `is_new` is true if the registration is the event of the trial
+    drain()                         begins a planned stop of the subject
+    name(check)                     the DNS name of the service
+    name_servers                    the hosts that answer queries"""
+
+import json
+import urllib.request
+
+import servers
+from etcd_server import Etcd
+from rollcall_server import Server
+
+from .network import start_logged
+
+OURS, CLUSTER = "rollcall", "rollcall cluster"
+CONSUL_INTERVALS = {"Consul 10 s": "10s", "Consul 2 s": "2s"}
+HTTP, HTTPS, GRPC, TCP = CHECKS = ("HTTP", "HTTPS", "gRPC", "TCP")
+
+
+class Rollcall:
+    """A standalone rollcalld with default settings."""
+    title, domain = OURS, "service.local"
+    SPECS = {HTTP: "http://:80/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:80"}
+
+    def __init__(self, network, cleanup):
+        self.network, self.cleanup = network, cleanup
+        self.nodes = {}
+        self.start()
+        self.name_servers = list(self.nodes)
+
+    def start(self):
+        self.start_node(self.network.rollcall_host, {})
+
+    def start_node(self, host, options):
+        options = {"registry.insecure": "yes", "registry.lease_default": None, "server.sandbox": None,
+                   "forward.upstreams": "", **options}
+        node = Server(dev=False, dns=f"{host.address}:53", registry=f"{host.address}:5380", http="", options=options,
+                      through=host.wrapper)
+        self.cleanup.callback(node.clean)
+        with host:
+            node.start()
+        host.started.append(node.process)
+        self.nodes[host] = node
+
+    def call(self, backend, *words):
+        """Sends a command to the node on the backend's host, or else to the last node."""
+        host = self.name_servers[-1]
+        if backend in self.nodes:
+            host = backend
+        with host:
+            return self.nodes[host].call(*words)
+
+    def register(self, host, check, is_new):
+        self.call(host, "REGISTER", check.lower(), host.address, 80, "ID", host.number, "TTL", "1h",
+                  "CHECK", self.SPECS[check])
+
+    def drain(self):
+        """Returns the seconds for which `rollcall drain --wait` would wait."""
+        return self.call(self.network.subject, "DRAIN", HTTP.lower(), self.network.subject.number)
+
+    def name(self, check):
+        return f"{check.lower()}.{self.domain}"
+
+
+class RollcallCluster(Rollcall):
+    """Three nodes on backend hosts. The subject's node owns the subject's instances, and dies with its host."""
+    title = CLUSTER
+
+    def start(self):
+        etcd = Etcd(hosts=[self.network.rollcall_host])
+        self.cleanup.callback(etcd.clean)
+        etcd.start()
+        for host in self.network.backends[:3]:
+            self.start_node(host, {"store.type": "etcd", "etcd.endpoints": etcd.endpoints,
+                                   "etcd.node": f"node{host.number}"})
+
+
+class ConsulAgents:
+    """Consul's usual layout: a server, and on each backend host an agent that runs the checks and takes part in gossip.
+    `-dev` is not used, because it shortens the gossip timers."""
+
+    def __init__(self, network):
+        self.network = network
+        server = network.consul_host
+        self.start(server, {"server": True, "bootstrap": True, "addresses": {"dns": server.address},
+                            "ports": {"dns": 53}, "performance": {"raft_multiplier": 1}})
+
+    def join(self):
+        """Starts the agents, when the server has elected itself."""
+        server = self.network.consul_host
+        servers.wait_for("the Consul server", lambda: self.poll(server, "status/leader"))
+        for host in self.network.backends:
+            # With retry_join, an agent's first synchronization fails, and it withholds check results for 15 s or more.
+            self.start(host, {"start_join": [server.address]})
+        for host in self.network.backends:
+            servers.wait_for("a Consul agent", lambda h=host: self.poll(h, "status/leader"))
+
+    @staticmethod
+    def start(host, settings):
+        config = {"node_name": f"host{host.number}", "bind_addr": host.address, "disable_update_check": True,
+                  "data_dir": str(host.folder / "consul"), **settings}
+        start_logged(host, "consul", "agent", "-config-file", host.write("consul.json", json.dumps(config)))
+
+    @staticmethod
+    def request(host, method, path, body=None):
+        request = urllib.request.Request(f"http://127.0.0.1:8500/v1/{path}", body, method=method)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with host, opener.open(request, timeout=servers.READY_SECONDS) as response:
+            return response.read()
+
+    def poll(self, host, path):
+        try:
+            return json.loads(self.request(host, "GET", path))
+        except OSError:
+            return None
+
+
+class Consul:
+    """The services with one check interval. All other settings are Consul's defaults, such as a timeout of 10 s."""
+    domain = "service.consul"
+
+    def __init__(self, agents, title):
+        self.agents, self.title, self.interval = agents, title, CONSUL_INTERVALS[title]
+        self.name_servers = [agents.network.consul_host]
+
+    def service(self, check):
+        return f"{check.lower()}{self.interval}"
+
+    def register(self, host, check, is_new):
+        targets = {HTTP: {"HTTP": f"http://{host.address}/"},
+                   HTTPS: {"HTTP": f"https://{host.address}/", "TLSSkipVerify": True},
+                   GRPC: {"GRPC": f"{host.address}:50051"},
+                   TCP: {"TCP": f"{host.address}:80"}}
+        definition = {"Interval": self.interval, **targets[check]}
+        if not is_new:
+            # Waiting for the first probe would put the event at the same point of the interval in every trial.
+            definition["Status"] = "passing"
+        service = {"Name": self.service(check), "Address": host.address, "Port": 80, "Check": definition}
+        self.agents.request(host, "PUT", "agent/service/register", json.dumps(service).encode())
+
+    def drain(self):
+        """Does what `consul maint -enable -service` does. Consul has no waiting time of its own."""
+        path = f"agent/service/maintenance/{self.service(HTTP)}?enable=true"
+        self.agents.request(self.agents.network.subject, "PUT", path)
+        return 0
+
+    def name(self, check):
+        return f"{self.service(check)}.{self.domain}"
