@@ -1,19 +1,25 @@
-"""Measures the scheduling delay and CPU cost of 10,000 HTTP health checks at a ten-second interval. Each check has its
-own loopback address. tests/bench/target serves all of them with keep-alive."""
+"""Measures the scheduling delay and CPU cost of 10,000 health checks with default settings, and what happens when all
+of them fail at once. Each check has its own loopback address. tests/bench/target serves all of them with keep-alive."""
 
 import os
+import signal
 import subprocess
 import time
 
+import dns_question
 import machine
 import report
 import servers
 
 TITLE = "Checks"
-DEFAULTS = {"seconds": 60.0, "services": 1000}
+DEFAULTS = {"seconds": 30.0, "services": 1000}
 QUICK = {"seconds": 1.0, "services": 5}
 LATE_MS = 200      # The goal is that 99 % of the probes start within this delay.
 SETTLE_SECONDS = 120
+CPU_GOAL = 0.15
+LEASE_S = 5        # of the instances that are renewed once a second while the checks fail
+# (check type, what happens to the targets, the signal for that)
+CASES = (("http", "crash", signal.SIGKILL), ("http", "hang", signal.SIGSTOP), ("tcp", "crash", signal.SIGKILL))
 
 
 class Target:
@@ -22,15 +28,10 @@ class Target:
                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.pid = self.process.pid
         self.port = int(self.process.stdout.readline())
-        self.connections = self.requests = None
 
     def stop(self):
-        """Stops the target and reads the connection and request counts that it prints on exit."""
-        if self.process.poll() is None:
-            self.process.stdin.close()
-            self.connections, self.requests = map(int, self.process.stdout.readline().split())
-        machine.stop(self.process)
-        self.process.stdout.close()
+        self.process.kill()
+        self.process.communicate()
 
 
 def late_steps(info):
@@ -39,67 +40,100 @@ def late_steps(info):
     return [int(key[len(prefix):-len(suffix)]) for key in info if key.startswith(prefix)]
 
 
-def settle(server, count, interval_s, progress):
-    """Waits until all instances pass, plus one interval, to exclude the initial burst of probes."""
-    progress.step("the initial health checks", 2 * interval_s)
+def wait(progress, what, seconds):
+    progress.step(what, seconds)
+    time.sleep(seconds)
+
+
+def measure_steady(server, count, args, progress):
+    """Measures after one interval of passing checks, to exclude the initial burst of probes."""
     servers.wait_for("the initial health checks", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
-    time.sleep(interval_s)
+    interval_s = int(server.info()["check_interval_ms"]) / 1000
+    wait(progress, "the initial health checks", 0 if args.quick else interval_s)
+    before, cpu, start = server.info(), machine.cpu_seconds(server.pid), time.monotonic()
+    wait(progress, f"{count:,} checks every {interval_s:g} s", args.seconds)
+    after, took = server.info(), time.monotonic() - start
+    grown = {key: int(after[key]) - int(before[key]) for key in after if key.startswith("probes_")}
+    return {"interval": interval_s, "seconds": took, "cpu": (machine.cpu_seconds(server.pid) - cpu) / took,
+            "grown": grown, "steps": late_steps(after)}
 
 
-def measure(args, folder, progress):
-    del folder
-    count, interval_s = args.services * 10, 1 if args.quick else 10
+def measure_failure(server, count, args, fail, progress):
+    """Calls `fail` while as many other instances renew short leases and a client sends queries."""
+    seconds = 1 if args.quick else 45
+    progress.step("all checks fail", seconds)
+    servers.finish(servers.load(args.build, server.registry, "register", count, count, 0, 0, "TTL", f"{LEASE_S}s"))
+    renewals = servers.load(args.build, server.registry, "renew", count, count, count, seconds)
+    name, queries, lost = f"svc-{count // 10:06}.service.local", 0, 0
+    fail()
+    while renewals.poll() is None:
+        queries += 10
+        try:
+            lost += dns_question.ask_many(server.port, [name] * 10).count(0)
+        except TimeoutError:
+            lost += 10
+        time.sleep(0.01)
+    info = server.info()
+    return {"renewals": servers.finish(renewals, may_fail=True), "queries": queries, "lost": lost,
+            "expired": int(info["expiries_total"]), "critical": int(info["state_critical"])}
+
+
+def measure(case, count, args, progress):
+    kind, _, number = case
     target, server = Target(args.build), None
-    progress.plan(args.seconds + 2 * interval_s)
     try:
+        # Fewer client connections leave a descriptor for each check, even with a low open file limit.
         server = servers.Rollcalld(args.build, {"registry.clients": 100, "dns.tcp_clients": 10})
-        check = f'"http://:{target.port}/ interval={interval_s}s timeout=2s"'
         servers.finish(servers.load(args.build, server.registry, "target", 0, count, 0, 0, target.port, "TTL", "24h",
-                                    "CHECK", check))
-        settle(server, count, interval_s, progress)
-        before, cpu = server.info(), machine.cpu_seconds(server.pid)
-        start = time.monotonic()
-        while (left := start + args.seconds - time.monotonic()) > 0:
-            progress.step(f"{count:,} checks every {interval_s} s", min(5, left))
-            time.sleep(min(5, left))
-        after, took = server.info(), time.monotonic() - start
-        cpu = machine.cpu_seconds(server.pid) - cpu
+                                    "CHECK", f"{kind}://"))
+        steady = measure_steady(server, count, args, progress)
+        return steady | measure_failure(server, count, args, lambda: target.process.send_signal(number), progress)
     finally:
         if server is not None:
             server.stop()
         target.stop()
-    grown = {key: int(after[key]) - int(before[key]) for key in after
-             if key.startswith("probes_") and after[key].lstrip("-").isdigit()}
-    state = {key: int(after[key]) for key in ("state_passing", "state_critical", "probes_late_max_ms")}
-    return {"count": count, "interval": interval_s, "seconds": took, "cpu": cpu / took, "grown": grown, "state": state,
-            "steps": late_steps(after), "connections": target.connections, "requests": target.requests,
-            "total": int(after["probes_started"])}
 
 
-def text(seen):
+def steady_row(kind, seen):
     grown, started = seen["grown"], max(1, seen["grown"]["probes_started"])
     late = [f"{grown[f'probes_later_than_{ms}ms'] * 100 / started:.3f} %" for ms in seen["steps"]]
-    share = grown[f"probes_later_than_{LATE_MS}ms"] * 100 / started
-    each = seen["count"] * seen["seconds"] / seen["interval"]
+    return (kind, f"{seen['interval']:g} s", f"{started / seen['seconds']:,.0f}", *late, grown["probes_skipped"],
+            f"{seen['cpu'] * 100:.1f} % of a core", f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")
+
+
+def failure_row(kind, fault, seen):
+    renewals = seen["renewals"]
+    return (kind, fault, f"{seen['critical']:,}", f"{renewals['requests']:,}", f"{renewals['longest_ms']:.0f} ms",
+            seen["expired"], f"{seen['queries']:,}", seen["lost"])
+
+
+def goals_of(results):
+    def late_percent(seen):
+        return seen["grown"][f"probes_later_than_{LATE_MS}ms"] * 100 / max(1, seen["grown"]["probes_started"])
+
     goals = report.Goals()
-    goals.at_most(f"checks that start more than {LATE_MS} ms late, in percent (p99)", share, 1.0)
-    goals.at_most("checks skipped", grown["probes_skipped"], 0, "{:.0f}")
-    goals.at_most("CPU, in cores", seen["cpu"], 0.5)
-    return "\n\n".join([
-        f"{seen['count']:,} instances with an HTTP check every {seen['interval']} s, each at its own address with "
-        f"keep-alive. Measured for {seen['seconds']:.0f} s after the initial probes. The server has one core, the "
-        "targets another.",
-        report.table(("probes started", "expected", *(f"later than {ms} ms" for ms in seen["steps"]),
-                      "maximum delay since startup",
-                      "skipped", "server CPU", "CPU per check"),
-                     [(f"{started:,}", f"{each:,.0f}", *late, f"{seen['state']['probes_late_max_ms']} ms",
-                       grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core",
-                       f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")]),
-        f"Passing at the end: {seen['state']['state_passing']:,}, critical: {seen['state']['state_critical']}. The "
-        f"targets received {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} "
-        "connections.", "### Health check goals", goals.text()])
+    goals.at_most(f"checks that start more than {LATE_MS} ms late, in percent", max(map(late_percent, results)), 1.0)
+    goals.at_most("checks skipped", sum(seen["grown"]["probes_skipped"] for seen in results), 0, "{:.0f}")
+    goals.at_most("CPU, in cores", max(seen["cpu"] for seen in results), CPU_GOAL)
+    goals.at_most("leases lost", sum(seen["expired"] + seen["renewals"]["errors"] for seen in results), 0, "{:.0f}")
+    goals.at_most("queries lost", sum(seen["lost"] for seen in results), 0, "{:.0f}")
+    return goals
 
 
 def run(args, folder, progress):
     """Runs the benchmark and returns its report section."""
-    return text(measure(args, folder, progress))
+    del folder
+    count, cases = args.services * 10, CASES[:1] if args.quick else CASES
+    progress.plan(len(cases) * (args.seconds + 60))
+    results = [measure(case, count, args, progress) for case in cases]
+    steps = [f"later than {ms} ms" for ms in results[0]["steps"]]
+    return "\n\n".join([
+        f"{count:,} instances with a default check, each at its own address. Measured for {args.seconds:.0f} s after "
+        "the initial probes. The server has one core, the targets another.",
+        report.table(("check", "interval", "probes per second", *steps, "skipped", "server CPU", "CPU per probe"),
+                     [steady_row(case[0], seen) for case, seen in zip(cases, results)]),
+        f"All targets then fail at once, while {count:,} other instances renew a lease of {LEASE_S} s once a second.",
+        report.table(("check", "fault", "critical at the end", "renewals", "slowest renewal", "expired leases",
+                      "queries", "lost queries"),
+                     [failure_row(*case[:2], seen) for case, seen in zip(cases, results)]),
+        "### Health check goals", goals_of(results).text()])

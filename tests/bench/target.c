@@ -1,7 +1,7 @@
 /* Target server for the benchmark of 10,000 HTTP health checks. It listens on all loopback addresses, responds to every
  * request with status 200, and keeps connections open.
  *
- * The program prints its port at startup. When standard input closes, it prints "CONNECTIONS REQUESTS" and exits. */
+ * The program prints its port at startup. It exits when standard input closes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -19,8 +19,6 @@
 
 #define EVENTS  256
 #define BACKLOG 4096
-
-static uint64_t connections, requests;
 
 static void die(const char *context)
 {
@@ -52,7 +50,7 @@ static void watch(int epoll, int fd)
 
 static void accept_all(int epoll, int listener)
 {
-    for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0; connections++)
+    for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0;)
         watch(epoll, fd);
     if (errno != EAGAIN && errno != ECONNABORTED)
         die("target: accept");
@@ -69,7 +67,6 @@ static void respond(int fd)
             close(fd);
         return;
     }
-    requests++;
     if (send(fd, ok, sizeof(ok) - 1, MSG_NOSIGNAL) < 0)
         close(fd);
 }
@@ -87,10 +84,8 @@ int main(void)
         struct epoll_event events[EVENTS];
         int n = epoll_wait(epoll, events, EVENTS, -1);
         for (int i = 0; i < n; i++) {
-            if (events[i].data.fd == STDIN_FILENO) {
-                printf("%llu %llu\n", (unsigned long long)connections, (unsigned long long)requests);
+            if (events[i].data.fd == STDIN_FILENO)
                 return 0;
-            }
             if (events[i].data.fd == listener)
                 accept_all(epoll, listener);
             else

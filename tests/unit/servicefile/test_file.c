@@ -338,7 +338,7 @@ static void invalid_checks_are_rejected(void **state)
 {
     rejects(ONE("\"check\": 1"),
             "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"udp\", \"grpc\" "
-            "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
+            "or \"ttl\", or a string such as \"http://:8080/healthz\"");
     rejects(CHECK("\"interval\": \"1s\""),
             "web.json:3: services[0].check: \"http\", \"tcp\", \"udp\", \"grpc\" or \"ttl\" is missing");
     rejects(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),

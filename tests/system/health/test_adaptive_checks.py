@@ -1,0 +1,118 @@
+"""Checks with default timing against real processes. tests/sim/test_failover.c tests the timing rules themselves."""
+
+import signal
+import socket
+import time
+
+import pytest
+
+from backend import Backend
+from certificates import Authority
+from listing import check, state
+from waiting import lasts, sometimes, wait_until
+
+SOONER_THAN_THE_INTERVAL_S = 1.0
+
+
+def register(s, port, spec):
+    """Registers the instance "a". A second one without a check lets the service spare it."""
+    s.call("REGISTER", "web", "127.0.0.2", port, "ID", "spare", "TTL", "1h")
+    s.call("REGISTER", "web", "127.0.0.1", port, "ID", "a", "TTL", "1h", "CHECK", spec)
+    wait_until(lambda: is_served(s))
+
+
+def is_served(s):
+    return "127.0.0.1" in s.ask("all.web.service.local")
+
+
+def health(s):
+    return {key: int(value) for key, value in s.call("INFO", "health").items()}
+
+
+def wait_for_a_probe(s):
+    before = health(s)["probes_started"]
+    wait_until(lambda: health(s)["probes_started"] > before and health(s)["probes_running"] == 0)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https", "grpc", "grpcs"])
+def test_crash_is_noticed_before_the_next_regular_probe(server, tmp_path, scheme):
+    authority = Authority(tmp_path, "ca")
+    certificate = authority.issue(tmp_path / "backend") if scheme.endswith("s") else ()
+    s = server(options={"health.ca_file": authority.pem})
+    with Backend(scheme.rstrip("s"), certificate) as backend:
+        register(s, backend.port, f"{scheme}://")
+
+        def crash_and_restart():
+            wait_for_a_probe(s)
+            backend.stop()
+            is_quick = not lasts(lambda: is_served(s), SOONER_THAN_THE_INTERVAL_S)
+            wait_until(lambda: not is_served(s))
+            assert check(s, "web", "a") == ("critical", "connection refused")
+            backend.start()
+            wait_until(lambda: is_served(s))
+            return is_quick
+
+        sometimes(crash_and_restart)
+
+
+@pytest.mark.parametrize("scheme", ["http", "grpc"])
+def test_pause_is_tolerated_and_hang_is_not(server, scheme):
+    s = server()
+    with Backend(scheme) as backend:
+        register(s, backend.port, f"{scheme}://")
+
+        def hang_and_resume():
+            backend.signal(signal.SIGSTOP)
+            is_timely = lasts(lambda: is_served(s), 3.5) and not lasts(lambda: is_served(s), 5)
+            backend.signal(signal.SIGCONT)
+            wait_until(lambda: check(s, "web", "a")[1] != "timeout after 2s" and is_served(s))
+            return is_timely
+
+        sometimes(hang_and_resume)
+
+
+def test_last_instance_stays_in_dns(server):
+    s = server()
+    with Backend("http") as backend:
+        register(s, backend.port, "http://")
+        s.call("DEREGISTER", "web", "spare")
+    began = time.monotonic()
+    wait_until(lambda: check(s, "web", "a")[1] == "connection refused")
+    for _ in range(3):
+        wait_for_a_probe(s)
+    assert is_served(s) or time.monotonic() - began > 25
+    s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
+    wait_until(lambda: state(s, "web", "a") == "critical")
+
+
+def test_tcp_check_holds_no_connection(server):
+    s = server()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        register(s, listener.getsockname()[1], "tcp://")
+        connection, _ = listener.accept()
+        with connection:
+            assert connection.recv(1) == b""
+    wait_until(lambda: not is_served(s))
+
+
+def test_idle_connection_does_not_delay_a_graceful_grpc_stop(server):
+    grpc_health = pytest.importorskip("grpc_health", reason="apt-get install python3-grpcio")
+    s = server()
+    with grpc_health.HealthTarget() as target:
+        register(s, target.port, "grpc://")
+        wait_for_a_probe(s)
+        assert len(target.peers) == 1, "the second probe used a new connection"
+        assert target.server.stop(grace=3600).wait(20)
+    wait_until(lambda: not is_served(s))
+
+
+def test_status_shows_the_interval_in_effect(server):
+    s = server()
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        assert health(s)["check_interval_ms"] == 1500
+        for n in range(250):
+            checks = [word for k in range(8) for word in ("CHECK", f"http:///{k}")]
+            s.call("REGISTER", "web", "127.0.0.1", unused.getsockname()[1], "ID", f"i{n}", *checks)
+        lines = s.cli("status", "health").stdout.splitlines()
+        assert ["check_interval_ms", "2000"] in [line.split() for line in lines]
