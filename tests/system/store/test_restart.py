@@ -30,6 +30,8 @@ def age(server, seconds):
     """Backdates the stored timestamps to simulate downtime."""
     with contextlib.closing(sqlite3.connect(server.path("registry.db"))) as db, db:
         db.execute("UPDATE server SET alive_ms = alive_ms - ?1, boot_ms = boot_ms - ?1", (seconds * 1000,))
+        # On a machine that has just started, a long downtime includes a reboot.
+        db.execute("UPDATE server SET boot_id = '' WHERE boot_ms < 0")
 
 
 def restart(server, after_s=0, kill=False):
