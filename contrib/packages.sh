@@ -30,15 +30,18 @@ packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
 packages_resolvers="bind9 dnsmasq-base systemd-resolved network-manager libnss-mdns avahi-daemon"
 # Third-party programs used by the tests. They are unpacked because installing them starts servers.
-packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers"
+packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
+    postgresql patroni python3-etcd"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
 
-# Prints the libraries that apt would install with the packages of the list $1. Their names differ between releases.
+# Prints the libraries, the Python modules and the PostgreSQL server that apt would install with the packages of the
+# list $1. Their names differ between releases.
 # The C library is left out, because it works only with its own dynamic loader.
 packages_libraries() {
     echo "$1" | xargs apt-get install --simulate --no-install-recommends |
-        awk '$1 == "Inst" && $2 ~ /^lib|-libs$/ && $2 !~ /^lib(c6|c-|js-)|-(dev|perl)$/ { print $2 }'
+        awk '$1 == "Inst" && $2 ~ /^lib|-libs$|^python3-|^postgresql-[0-9]+$/ &&
+            $2 !~ /^lib(c6|c-|js-)|-(dev|perl)$/ { print $2 }'
 }
 
 # Downloads the packages of the list $2 and their libraries, and unpacks them into the directory $1. Does not need root.

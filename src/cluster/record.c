@@ -29,23 +29,15 @@ struct record_header {
 #define NUMBER(member) offsetof(struct record_header, member), true
 
 static const struct record_field rows[] = {
-    {"owner", TEXT(owner)},
-    {"state", TEXT(state)},
-    {"why", TEXT(reason)},
-    {"draining", NUMBER(is_draining)},
-    {"passed", NUMBER(has_passed)},
-    {"service", TEXT(service)},
-    {"id", TEXT(in.id)},
-    {"address", TEXT(in.address)},
-    {"port", TEXT(in.port)},
-    {"weight", TEXT(in.weight)},
-    {"priority", TEXT(in.priority)},
-    {"author", TEXT(in.author)},
-    {"node", TEXT(in.node)},
-    {"bound", TEXT(in.bound)},
-    {"client", TEXT(in.client)},
-    {"lease_ms", NUMBER(lease_ms)},
-    {"held_until_ms", NUMBER(held_until_ms)},
+    {"owner", TEXT(owner)},         {"state", TEXT(state)},
+    {"why", TEXT(reason)},          {"draining", NUMBER(is_draining)},
+    {"passed", NUMBER(has_passed)}, {"check_tags", TEXT(in.check_tags)},
+    {"service", TEXT(service)},     {"id", TEXT(in.id)},
+    {"address", TEXT(in.address)},  {"port", TEXT(in.port)},
+    {"weight", TEXT(in.weight)},    {"priority", TEXT(in.priority)},
+    {"author", TEXT(in.author)},    {"node", TEXT(in.node)},
+    {"bound", TEXT(in.bound)},      {"client", TEXT(in.client)},
+    {"lease_ms", NUMBER(lease_ms)}, {"held_until_ms", NUMBER(held_until_ms)},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -87,6 +79,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     }
     const struct instance_spec *d = op->desc;
     char address[ADDRESS_TEXT_MAX], port[8], weight[8], priority[8], reason[CHECKS_REASON_MAX];
+    char tags[CHECK_TAGS_SIZE];
     h.owner = owner;
     h.state = instance_state_name(op->state);
     h.reason = op->checks != NULL ? checks_reason(op->checks, reason) : NULL;
@@ -94,6 +87,8 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
         h.reason = NODE_DOWN_REASON;
     h.is_draining = op->is_draining;
     h.has_passed = op->has_passed;
+    if (d->n_check_tags > 0)
+        h.in.check_tags = spec_check_tags(d, tags);
     h.in.address = spec_address(d, address);
     h.in.port = number_unless(d->port, -1, port); /* Always written, even 0, because the parser requires it. */
     h.in.weight = number_unless(d->weight, 1, weight);
@@ -103,7 +98,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
         if ((IN_HEADER & 1U << id) != 0)
             attribute_add(&h.in, NULL, id, NULL, attribute_text(d, id));
     fields_format(rows, N_ROWS, &h, out);
-    if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
+    if (spec_n_registered_tags(d) + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
         buf_putc(out, '\n');
         spec_text_write_except(d, IN_HEADER, out);
     }

@@ -153,6 +153,7 @@ static void save_static_health(struct core *c, const struct effect *change)
         .kind = STORE_HEALTH,
         .service = i->service->name,
         .id = i->desc->id,
+        .desc = i->desc,
         .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
         .is_draining = i->is_draining,
         .revision = change->u.change.revision,

@@ -80,19 +80,21 @@ void server_store_close(struct server *s)
 /* The stored health state of a static instance, held until the service files have been loaded. */
 struct saved_health_entry {
     struct list link;
-    struct store_record record; /* record.service and record.id point into `names` */
+    struct store_record record; /* Its strings point into `names`. */
     char names[];
 };
 
 static int push_saved_health(struct server *s, const struct store_record *rec)
 {
     size_t service = strlen(rec->service) + 1, id = strlen(rec->id) + 1;
-    struct saved_health_entry *n = malloc(sizeof(*n) + service + id);
+    size_t tags = strlen(rec->check_tags) + 1;
+    struct saved_health_entry *n = malloc(sizeof(*n) + service + id + tags);
     if (n == NULL)
         return ERR_NOMEM;
     n->record = *rec;
     n->record.service = memcpy(n->names, rec->service, service);
     n->record.id = memcpy(n->names + service, rec->id, id);
+    n->record.check_tags = memcpy(n->names + service + id, rec->check_tags, tags);
     list_init(&n->link);
     list_push(&s->saved_health, &n->link);
     return 0;

@@ -12,7 +12,8 @@
  * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
  * and its result is discarded.
  *
- * The slots of adaptive checks are also listed by `endpoint`, because checks of one host and port share a connection.
+ * Slots that one event makes due together form a `slot_group`: the adaptive checks of one host and port, which share a
+ * connection, and the checks that decide the same tag in one service.
  *
  * A service's slots wait in the order in which they became due. If a probe cannot be allocated, its
  * slot stays at the head of the queue and is retried after RETRY_MS. If a plan cannot be allocated, the caller must
@@ -33,26 +34,31 @@
 #define PACE_BURST    64   /* number of such probes that may start in a burst, without spacing */
 #define REPEAT_MS     100  /* pause before a probe that confirms a result */
 #define RECONNECT_MS  500  /* After a timeout, connection attempts are this far apart; the kernel's are 1 s and more. */
-#define CLOSE_GAP_MS  1000 /* Closed connections cause one probe in this time on average, */
-#define CLOSE_BURST   3    /* and this many in a row, so that a crash just after a reload is noticed too. */
-#define CLOSE_DIVISOR 4    /* They may also add no more than this fraction of the budget. */
+#define EARLY_GAP_MS  1000 /* Events cause one early probe of a group in this time on average, */
+#define EARLY_BURST   3    /* and this many in a row, so that a crash just after a reload is noticed too. */
+#define EARLY_DIVISOR 4    /* They may also add no more than this fraction of the budget. */
 #define BATCH_MS      25   /* Adaptive checks become due on multiples of this, so that they share wakeups. */
 
 const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
 
-struct endpoint {         /* a host and port that adaptive checks probe */
-    struct map_node node; /* in health->endpoints; the hash is the key */
-    struct list slots;
-    uint64_t closes_ms; /* time at which the leaky bucket of closed connections is empty */
+struct slot_group {
+    struct map_node node; /* in health->groups; the key is the result of endpoint_hash or tag_hash */
+    struct list members;
+    uint64_t events_ms; /* time at which the leaky bucket of events is empty */
+};
+
+struct group_member {
+    struct slot_group *group; /* NULL if the slot has no such group */
+    struct list link;
 };
 
 struct slot {
     struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
     struct list waiting;
     struct plan *plan;
-    struct active_probe *run;  /* the running probe, or NULL */
-    struct endpoint *endpoint; /* NULL unless the check is adaptive */
-    struct list endpoint_link;
+    struct active_probe *run; /* the running probe, or NULL */
+    struct group_member by_endpoint, by_tag;
+    uint64_t contested_ms;          /* when another instance gained this check's tag; 0 once probes have settled it */
     enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
     uint8_t cost;                   /* what the slot has added to the budget */
     bool had_handshake;             /* The previous probe needed a TLS handshake. */
@@ -86,12 +92,12 @@ struct health {
     struct wheel wheel;
     struct fair_queue queue; /* due slots */
     struct list plans;
-    struct map runs, endpoints;
+    struct map runs, groups;
     struct probe_budget budget;
     struct active_probe *last; /* last completed probe; the event from health_done points into it */
     struct rng rng;
     uint64_t seed;
-    uint64_t first_us, closed_us; /* pacing clocks for the first probes of new checks, and after closed connections */
+    uint64_t first_us, early_us; /* pacing clocks for the first probes of new checks, and for early probes */
     uint64_t last_probe;
     uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
     struct health_counts counts;
@@ -112,7 +118,7 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
     list_init(&h->plans);
     h->rng.state = seed;
     h->seed = seed;
-    if (map_init(&h->runs) != 0 || map_init(&h->endpoints) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
+    if (map_init(&h->runs) != 0 || map_init(&h->groups) != 0 || fair_init(&h->queue, max_probes, seed) != 0) {
         health_free(h);
         return ERR_NOMEM;
     }
@@ -139,9 +145,9 @@ void health_free(struct health *h)
         run_free(CONTAINER_OF(n, struct active_probe, node));
     }
     map_fini(&h->runs);
-    MAP_FOR_EACH_SAFE (struct endpoint, endpoint, &h->endpoints, node)
-        free(endpoint);
-    map_fini(&h->endpoints);
+    MAP_FOR_EACH_SAFE (struct slot_group, group, &h->groups, node)
+        free(group);
+    map_fini(&h->groups);
     fair_fini(&h->queue);
     run_free(h->last);
     while (!list_is_empty(&h->plans)) {
@@ -158,7 +164,7 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
     h->queue.limit = max_probes;
 }
 
-/* ── endpoints ── */
+/* ── groups ── */
 
 static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *desc, const struct check_spec *spec)
 {
@@ -168,36 +174,43 @@ static uint64_t endpoint_hash(const struct health *h, const struct instance_spec
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
-static struct endpoint *endpoint_find(const struct health *h, uint64_t hash)
+static uint64_t tag_hash(const struct health *h, const struct service *service, const char *tag)
 {
-    return map_entry(map_first(&h->endpoints, hash), offsetof(struct endpoint, node));
+    char folded[TAG_NAME_MAX + 1];
+    uint64_t service_hash = hash_bytes(service->folded, strlen(service->folded), h->seed);
+    return hash_bytes(label_fold(tag, folded), strlen(tag), service_hash);
 }
 
-static int endpoint_join(struct health *h, struct slot *s, uint64_t hash)
+static struct slot_group *group_find(const struct health *h, uint64_t hash)
 {
-    struct endpoint *endpoint = endpoint_find(h, hash);
-    if (endpoint == NULL) {
-        endpoint = calloc(1, sizeof(*endpoint));
-        if (endpoint == NULL)
+    return map_entry(map_first(&h->groups, hash), offsetof(struct slot_group, node));
+}
+
+static int group_join(struct health *h, struct group_member *member, uint64_t hash)
+{
+    struct slot_group *group = group_find(h, hash);
+    if (group == NULL) {
+        group = calloc(1, sizeof(*group));
+        if (group == NULL)
             return ERR_NOMEM;
-        list_init(&endpoint->slots);
-        map_insert(&h->endpoints, &endpoint->node, hash);
+        list_init(&group->members);
+        map_insert(&h->groups, &group->node, hash);
     }
-    s->endpoint = endpoint;
-    list_push(&endpoint->slots, &s->endpoint_link);
+    member->group = group;
+    list_push(&group->members, &member->link);
     return 0;
 }
 
-static void endpoint_leave(struct health *h, struct slot *s)
+static void group_leave(struct health *h, struct group_member *member)
 {
-    struct endpoint *endpoint = s->endpoint;
-    if (endpoint == NULL)
+    struct slot_group *group = member->group;
+    if (group == NULL)
         return;
-    s->endpoint = NULL;
-    list_remove(&s->endpoint_link);
-    if (list_is_empty(&endpoint->slots)) {
-        map_remove(&h->endpoints, &endpoint->node);
-        free(endpoint);
+    member->group = NULL;
+    list_remove(&member->link);
+    if (list_is_empty(&group->members)) {
+        map_remove(&h->groups, &group->node);
+        free(group);
     }
 }
 
@@ -221,7 +234,8 @@ static void slot_clear(struct health *h, struct slot *s)
 {
     h->counts.checks -= is_probed(s);
     slot_set_cost(h, s, 0);
-    endpoint_leave(h, s);
+    group_leave(h, &s->by_endpoint);
+    group_leave(h, &s->by_tag);
     wheel_disarm(&h->wheel, &s->timer);
     if (!list_is_empty(&s->waiting)) {
         fair_remove(s->plan->share, &s->waiting);
@@ -275,16 +289,28 @@ static int slot_begin(struct health *h, struct slot *s, const struct check_spec 
     h->counts.checks++;
     s->budget_class = budget_class_of(spec);
     slot_set_cost(h, s, 1);
-    if (!spec->is_adaptive)
-        return 0;
-    return endpoint_join(h, s, endpoint_hash(h, s->plan->instance->desc, spec));
+    const struct instance *i = s->plan->instance;
+    char tag[CHECK_SPEC_TEXT_MAX];
+    int rc = 0;
+    if (spec->is_adaptive)
+        rc = group_join(h, &s->by_endpoint, endpoint_hash(h, i->desc, spec));
+    if (rc == 0 && spec->has_tag)
+        rc = group_join(h, &s->by_tag, tag_hash(h, i->service, check_tag(spec, tag)));
+    return rc;
+}
+
+/* Returns false if the instance's checks have changed, and the effect that reports it has yet to arrive. */
+static bool is_current(const struct plan *plan)
+{
+    const struct instance_checks *checks = plan->instance->checks;
+    return checks->n > 0 && checks->epoch == plan->epoch;
 }
 
 /* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. */
 static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 {
     const struct plan *old = i->checks != NULL ? i->checks->health : NULL;
-    if (old != NULL && i->checks->n > 0 && old->epoch == i->checks->epoch)
+    if (old != NULL && is_current(old))
         return 0;
     plan_remove(h, i);
     if (!has_probes(i))
@@ -322,6 +348,72 @@ static int service_sync(struct health *h, struct service *s, uint64_t now_ms)
     return rc;
 }
 
+/* ── early probes ── */
+
+/* Adds an event to the group's leaky bucket, or returns false if the bucket is full. */
+static bool admit_event(const struct health *h, struct slot_group *group, uint64_t now_ms)
+{
+    uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(&h->budget);
+    if (gap_ms < EARLY_GAP_MS)
+        gap_ms = EARLY_GAP_MS;
+    if (group->events_ms < now_ms)
+        group->events_ms = now_ms;
+    if (group->events_ms > now_ms + (EARLY_BURST - 1) * gap_ms)
+        return false;
+    group->events_ms += gap_ms;
+    return true;
+}
+
+/* Moves the slot's next probe forward. Does nothing if a probe is already waiting or running. */
+static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
+{
+    if (!wheel_is_armed(&s->timer))
+        return;
+    uint64_t clock_us = h->early_us;
+    uint64_t due_ms = pace(&clock_us, now_ms);
+    if (due_ms >= s->timer.deadline_ms)
+        return;
+    h->early_us = clock_us;
+    wheel_arm(&h->wheel, &s->timer, due_ms);
+}
+
+void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
+{
+    struct slot_group *group = group_find(h, hash);
+    if (group == NULL || !admit_event(h, group, now_ms))
+        return;
+    LIST_FOR_EACH (struct slot, s, &group->members, by_endpoint.link)
+        slot_hasten(h, s, now_ms);
+}
+
+/* A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the others. */
+static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
+{
+    struct slot_group *group = group_find(h, tag_hash(h, new_holder->service, tag));
+    if (group == NULL || !admit_event(h, group, now_ms))
+        return;
+    LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {
+        const struct instance *i = s->plan->instance;
+        if (i == new_holder || !is_current(s->plan))
+            continue;
+        if (i->checks->states[s - s->plan->slots].status != CHECK_PASSING)
+            continue;
+        s->contested_ms = now_ms;
+        slot_hasten(h, s, now_ms);
+    }
+}
+
+/* Every node sees the change, and probes the holders that it owns. */
+static void contest_new_tags(struct health *h, const struct effect *x, uint64_t now_ms)
+{
+    const struct instance_spec *before = x->u.change.old_desc, *after = x->u.change.new_desc;
+    for (size_t k = spec_n_registered_tags(after); k < after->n_tags; k++)
+        if (before == NULL || !spec_has_check_tag(before, after->more->tags[k]))
+            contest_tag(h, x->u.change.instance, after->more->tags[k], now_ms);
+}
+
+/* ── registry changes ── */
+
 int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
 {
     if (x->type != EFFECT_CHANGE)
@@ -333,6 +425,7 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
         plan_remove(h, i);
         return 0;
     }
+    contest_new_tags(h, x, now_ms);
     return plan_sync(h, i, now_ms);
 }
 
@@ -479,12 +572,17 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
 {
     struct slot *s = run->slot;
     s->is_reconnecting = false;
-    if (!run->spec->is_adaptive || ev->u.probe.status == CHECK_NONE)
+    if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
+        return now_ms;
+    bool confirms_at_once = run->spec->is_adaptive || s->contested_ms != 0;
+    if (!confirms_at_once || ev->u.probe.status == CHECK_NONE)
         return regular_due_ms(h, run);
     struct check_result result = instance_probe_result(s->plan->instance, ev);
-    if (!needs_confirmation(run, result, now_ms))
+    if (!needs_confirmation(run, result, now_ms)) {
+        s->contested_ms = 0;
         return regular_due_ms(h, run);
-    s->is_reconnecting = result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    }
+    s->is_reconnecting = run->spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
     if (s->is_reconnecting)
         return run->start_ms + RECONNECT_MS;
     return now_ms + REPEAT_MS;
@@ -521,44 +619,6 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
     wheel_arm(&h->wheel, &s->timer, due_ms > now_ms ? due_ms : now_ms);
     return status != CHECK_NONE;
-}
-
-/* ── closed connections ── */
-
-/* Adds a closed connection to the endpoint's leaky bucket, or returns false if the bucket is full. */
-static bool admit_close(const struct health *h, struct endpoint *endpoint, uint64_t now_ms)
-{
-    uint64_t gap_ms = (uint64_t)CLOSE_DIVISOR * budget_min_interval_ms(&h->budget);
-    if (gap_ms < CLOSE_GAP_MS)
-        gap_ms = CLOSE_GAP_MS;
-    if (endpoint->closes_ms < now_ms)
-        endpoint->closes_ms = now_ms;
-    if (endpoint->closes_ms > now_ms + (CLOSE_BURST - 1) * gap_ms)
-        return false;
-    endpoint->closes_ms += gap_ms;
-    return true;
-}
-
-/* Moves the slot's next probe forward. Does nothing if a probe is already waiting or running. */
-static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
-{
-    if (!wheel_is_armed(&s->timer))
-        return;
-    uint64_t clock_us = h->closed_us;
-    uint64_t due_ms = pace(&clock_us, now_ms);
-    if (due_ms >= s->timer.deadline_ms)
-        return;
-    h->closed_us = clock_us;
-    wheel_arm(&h->wheel, &s->timer, due_ms);
-}
-
-void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
-{
-    struct endpoint *endpoint = endpoint_find(h, hash);
-    if (endpoint == NULL || !admit_close(h, endpoint, now_ms))
-        return;
-    LIST_FOR_EACH (struct slot, s, &endpoint->slots, endpoint_link)
-        slot_hasten(h, s, now_ms);
 }
 
 uint64_t health_next_ms(const struct health *h)

@@ -10,7 +10,8 @@
  * by the registry instead.
  *
  * Checks without an explicit interval slow down to stay within a budget (health/budget.h). An adaptive check is also
- * probed early: to confirm a result that contradicts its status, and when its target closes a connection.
+ * probed early: to confirm a result that contradicts its status, and when its target closes a connection. When an
+ * instance gains a check tag, the other holders are probed early too, and their failures are confirmed at once.
  *
  * Control thread only; `now_ms` must be monotonic. */
 #ifndef HEALTH_SCHEDULER_H

@@ -78,8 +78,10 @@ static void write_checks(struct resp_writer *w, const struct listing *l, const s
     for (size_t n = 0; n < n_checks; n++) {
         const struct check_state *c = is_local ? &i->checks->states[n] : &unknown;
         const struct check_spec *spec = &(is_local ? i->checks->specs : i->desc->more->checks)[n];
-        resp_map(w, 5);
+        resp_map(w, spec->has_tag ? 6 : 5);
         resp_field_text(w, "check", shows_secrets ? spec->text : check_redact(spec, text));
+        if (spec->has_tag)
+            resp_field_text(w, "tag", check_tag(spec, text));
         resp_field_text(w, "from", i->desc->n_checks > 0 ? "instance" : "service");
         resp_field_text(w, "status", check_status_name(c->status));
         resp_field_int(w, "since", since_s(now_ms, c->since_ms));
@@ -100,7 +102,7 @@ static void write_ports(struct resp_writer *w, const struct instance_spec *d)
 
 static void write_items(struct resp_writer *w, const struct instance_spec *d, enum attribute_id id)
 {
-    size_t n = attribute_count(d, id);
+    size_t n = attribute_count_shown(d, id);
     if (attribute_table[id].type == ATTR_MAP)
         resp_map(w, n);
     else if (attribute_table[id].type == ATTR_LIST)
@@ -112,6 +114,13 @@ static void write_items(struct resp_writer *w, const struct instance_spec *d, en
             resp_text(w, item.key);
         resp_text(w, item.value);
     }
+}
+
+void listing_write_check_tags(struct resp_writer *w, const struct instance_spec *d)
+{
+    resp_array(w, d->n_check_tags);
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        resp_text(w, d->more->tags[k]);
 }
 
 /* Checks are listed separately, with their state. */
@@ -174,6 +183,8 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
 
     ATTRIBUTE_FOREACH (id)
         n_fields += is_listed(d, id);
+    if (d->n_check_tags > 0)
+        n_fields++;
     resp_map(w, n_fields + l->lists_host + 2U * i->has_override + i->is_host_drained);
     if (l->lists_host)
         resp_field_text(w, "service", i->service->name);
@@ -188,6 +199,10 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
             write_attribute(w, d, id);
         if (id == ATTRIBUTE_REGION && region != NULL)
             resp_field_text(w, "in_region", region);
+    }
+    if (d->n_check_tags > 0) {
+        resp_text(w, "check_tags");
+        listing_write_check_tags(w, d);
     }
     resp_field_int(w, "lease", (d->lease_ms + MS_PER_S - 1) / MS_PER_S);
     resp_field_int(w, "lease_ms", d->lease_ms);

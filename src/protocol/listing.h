@@ -28,4 +28,7 @@ void listing_free(struct listing *l); /* call before freeing the registry; accep
 /* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);
 
+/* Writes an instance's check tags as an array. */
+void listing_write_check_tags(struct resp_writer *w, const struct instance_spec *d);
+
 #endif

@@ -12,6 +12,7 @@
 #include "base/array.h"
 #include "base/json.h"
 #include "notify/alert_event.h"
+#include "protocol/listing.h"
 
 #define SCAN_MAX     4096 /* changes and subscriptions examined per call, since most may concern other services */
 #define FRAME_FIELDS 10
@@ -174,7 +175,7 @@ static void write_frame(struct resp_writer *w, const char *type, const char *kin
 {
     char address[ADDRESS_TEXT_MAX];
 
-    resp_push(w, FRAME_FIELDS);
+    resp_push(w, change_shows_check_tags(c) ? FRAME_FIELDS + 1 : FRAME_FIELDS);
     resp_text(w, type);
     resp_int(w, c->revision);
     resp_text(w, kind);
@@ -185,6 +186,8 @@ static void write_frame(struct resp_writer *w, const char *type, const char *kin
     resp_text(w, spec_address(c->desc, address));
     resp_int(w, c->desc->port);
     resp_int(w, c->wall_us);
+    if (change_shows_check_tags(c))
+        listing_write_check_tags(w, c->desc);
 }
 
 static void write_live(struct resp_writer *w, uint64_t revision)
@@ -203,7 +206,7 @@ static void write_json(struct buf *out, const struct change *c)
     json_close(&j, '}');
 }
 
-#define JSON_MAX 1024 /* bytes; enough for one change, whose names and address have bounded lengths */
+#define JSON_MAX 2048 /* bytes; enough for one change, whose names, address and check tags have bounded lengths */
 
 static bool channel_matches(const struct subscription *c, const char *folded)
 {

@@ -95,13 +95,15 @@ static bool is_own_address(const struct publisher *p, const struct instance_spec
 }
 
 /* Returns whether another host could not notice that the instance has failed: a script runs on the host of the owner,
- * and an instance with neither a check nor a lease has only its node as a sign of life. */
+ * and an instance with neither a health check nor a lease has only its node as a sign of life. */
 static bool depends_on_host(const struct instance_spec *d, const struct check_spec *fallback)
 {
     for (size_t k = 0; k < d->n_checks; k++)
         if (d->more->checks[k].type == CHECK_SCRIPT)
             return true;
-    return d->n_checks == 0 && (fallback != NULL ? fallback->type == CHECK_SCRIPT : d->lease_ms == 0);
+    if (d->n_checks == 0 && fallback != NULL && fallback->type == CHECK_SCRIPT)
+        return true;
+    return d->lease_ms == 0 && !spec_has_health_check(d, fallback);
 }
 
 bool pub_place(const struct publisher *p, const char *service, const struct instance_spec *d, struct spec_input *in)

@@ -10,6 +10,7 @@ libregistry_a_SOURCES = \
 	src/registry/check.h \
 	src/registry/check_spec.c \
 	src/registry/check_spec.h \
+	src/registry/check_tags.c \
 	src/registry/checks.c \
 	src/registry/cursor.c \
 	src/registry/effects.c \

@@ -50,7 +50,7 @@ size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
 {
     switch (id) {
     case ATTRIBUTE_TAG:
-        return d->n_tags;
+        return spec_n_registered_tags(d);
     case ATTRIBUTE_META:
         return d->n_meta;
     case ATTRIBUTE_PORT:
@@ -62,6 +62,13 @@ size_t attribute_count(const struct instance_spec *d, enum attribute_id id)
     default:
         return attribute_table[id].member != 0 || (spec_extra(d)->present & 1U << id) != 0;
     }
+}
+
+size_t attribute_count_shown(const struct instance_spec *d, enum attribute_id id)
+{
+    if (id == ATTRIBUTE_TAG)
+        return d->n_tags;
+    return attribute_count(d, id);
 }
 
 void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out)

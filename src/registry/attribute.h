@@ -101,7 +101,9 @@ struct attribute_item {
 };
 /* Returns the number of items, which is 0 or 1 for a single value. */
 size_t attribute_count(const struct instance_spec *d, enum attribute_id id);
-/* Gets the i-th value of an attribute. `i` must be less than attribute_count. */
+/* Like attribute_count, but includes the check tags, which are shown like registered tags. */
+size_t attribute_count_shown(const struct instance_spec *d, enum attribute_id id);
+/* Gets the i-th value of an attribute. `i` must be less than attribute_count_shown. */
 void attribute_get(const struct instance_spec *d, enum attribute_id id, size_t i, struct attribute_item *out);
 
 /* Storage for the repeatable attributes of an input. The caller owns the arrays and must make them large enough. */

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "registry/spec_text.h"
+
 struct changelog {
     struct change *ring; /* owned, `cap` entries */
     uint32_t cap, first, n;
@@ -151,4 +153,6 @@ void change_json(struct json *j, const char *kind, const struct change *c)
     json_text(j, "address", spec_address(c->desc, address));
     json_uint(j, "port", c->desc->port);
     json_uint(j, "time_us", c->wall_us);
+    if (change_shows_check_tags(c))
+        check_tags_json(j, c->desc);
 }

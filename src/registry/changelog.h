@@ -22,6 +22,11 @@ struct change {
 
 /* Describes an existing instance as a change, for a watcher's snapshot. The result points into the instance. */
 struct change change_present(const struct instance *i, uint64_t wall_us);
+/* Watchers get the check tags if the instance has any, or has just lost the last one. */
+static inline bool change_shows_check_tags(const struct change *c)
+{
+    return c->kind == CHANGE_TAGS || c->desc->n_check_tags > 0;
+}
 /* Writes a change as members of an open JSON object. `kind` is the result of change_kind_name, or "present". */
 void change_json(struct json *j, const char *kind, const struct change *c);
 

@@ -12,6 +12,7 @@
 #include "base/must.h"
 #include "base/quote.h"
 #include "registry/address.h"
+#include "registry/spec.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
 #define DIGITS             "0123456789"
@@ -121,6 +122,7 @@ static const struct option_row {
     {"remove", 0, VALUE_DURATION, "a duration from 1s to 49d", 1000, CHECK_REMOVE_MAX_MS, MEMBER(remove_ms)},
     {"initial", 0, VALUE_WORD, "passing, warning or critical", MEMBER(initial),
      .words = {"passing", "warning", "critical"}},
+    {"tag", 0, VALUE_STRING, "a tag that is valid in a DNS name, such as primary", .is_valid = tag_is_name},
     {"mode", 0, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
 };
 #define N_OPTIONS (sizeof(option_rows) / sizeof(option_rows[0]))
@@ -187,6 +189,12 @@ size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_
 {
     const char *cursor = s->text;
     return check_option_next(&cursor, key, out);
+}
+
+char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
+{
+    (void)check_option(s, "tag", out);
+    return out;
 }
 
 static bool parse_decimal(const char *text, uint64_t *out)
@@ -292,7 +300,22 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
     for (size_t i = 0; i < N_OPTIONS; i++)
         if (!seen[i])
             set_option(s, &option_rows[i], s->is_consul ? option_rows[i].consul_fallback : option_rows[i].fallback);
+    s->has_tag = has_option(seen, "tag");
     choose_timing(s, seen);
+    return 0;
+}
+
+/* A tag follows only real results, and its check has no health to act on. */
+static int verify_tag_options(const struct check_spec *s, struct err *e)
+{
+    static const char *const health_options[] = {"remove", "initial", "warn", "warn_after"};
+    char value[CHECK_SPEC_TEXT_MAX];
+    for (size_t i = 0; i < sizeof(health_options) / sizeof(health_options[0]); i++)
+        if (check_option(s, health_options[i], value) > 0)
+            return err_set(e, ERR_BADARG,
+                           "check: %s cannot be combined with tag, because a check with a tag does not affect health; "
+                           "add a second check for that",
+                           health_options[i]);
     return 0;
 }
 
@@ -300,6 +323,8 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
 static int verify_options(const struct check_spec *s, struct err *e)
 {
     char value[CHECK_SPEC_TEXT_MAX];
+    if (s->has_tag && verify_tag_options(s, e) != 0)
+        return ERR_BADARG;
     if (s->warn_after > s->fall)
         return err_set(
             e, ERR_BADARG,

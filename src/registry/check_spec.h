@@ -71,6 +71,7 @@ struct check_spec {
     /* A network check that leaves its timing to the server: it sets none of interval, timeout, rise and fall, and is
      * neither UDP nor in Consul's mode. See check_step and health/scheduler.h. */
     bool is_adaptive;
+    bool has_tag; /* The check decides a tag (check_tag) instead of the instance's health. */
 };
 
 /* Size of the string buffer for check_spec_parse. CHECK_STRINGS_MAX is enough for any input, and check_strings_size
@@ -94,6 +95,8 @@ int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUS
 size_t check_option_next(const char **cursor, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
 /* Like check_option_next, for an option that is not repeatable. */
 size_t check_option(const struct check_spec *s, const char *key, char out[CHECK_SPEC_TEXT_MAX]);
+/* Decodes the `tag` option, or "" if the check has none. Returns `out`. */
+char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX]);
 /* Returns whether a valid set of HTTP statuses, such as "2xx,301", contains `status`. */
 bool check_statuses_contain(const char *set, unsigned status);
 /* Returns the length of the "user:password@" at the start of a URL's authority, or 0 if there is none. */

@@ -74,7 +74,7 @@ void checks_restore(struct instance_checks *checks, enum instance_state state)
     static const enum check_status statuses[STATE_LOST + 1] = {
         [STATE_PASSING] = CHECK_PASSING, [STATE_WARNING] = CHECK_WARNING, [STATE_CRITICAL] = CHECK_CRITICAL};
     for (size_t i = 0; checks != NULL && i < checks->n; i++)
-        if (!checks->states[i].is_external)
+        if (!checks->states[i].is_external && !checks->specs[i].has_tag)
             checks->states[i].status = statuses[state];
 }
 
@@ -90,6 +90,8 @@ enum instance_state health_state(const struct instance_checks *checks)
 {
     enum instance_state worst = STATE_PASSING;
     for (size_t i = 0; checks != NULL && i < checks->n; i++) {
+        if (checks->specs[i].has_tag)
+            continue;
         enum instance_state one = check_health(&checks->states[i]);
         if (one == STATE_STARTING)
             return STATE_STARTING;
@@ -103,7 +105,7 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
     if (e->pub.owner != NULL && e->pub.owner->is_down)
         return STATE_CRITICAL;
     if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
-        return e->pub.desc->n_checks > 0 || service_of(e)->check_owner != NULL ? STATE_STARTING : STATE_PASSING;
+        return spec_has_health_check(e->pub.desc, e->pub.service->policy.check) ? STATE_STARTING : STATE_PASSING;
     enum instance_state state = health_state(e->pub.checks);
     return state != STATE_STARTING && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
 }
@@ -120,7 +122,10 @@ enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
     const struct entry *e = entry_of(i);
     if (i->is_draining || i->state == STATE_LOST)
         return i->state;
-    return checks_due_ms(e) <= now_ms ? STATE_CRITICAL : entry_health(e, now_ms); /* No timer runs during a pause. */
+    for (size_t k = 0; k < instance_n_checks(i); k++) /* No timer runs during a pause. */
+        if (!i->checks->specs[k].has_tag && i->checks->states[k].expiry_ms <= now_ms)
+            return STATE_CRITICAL;
+    return entry_health(e, now_ms);
 }
 
 bool instance_is_movable(struct instance *i, uint64_t now_ms)
@@ -176,7 +181,7 @@ struct check_result instance_probe_result(const struct instance *i, const struct
     struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
     if (result.status == CHECK_CRITICAL) {
         result.kind = check_failure_kind(ev->u.probe.output);
-        result.may_fail_fast = instance_may_fail_fast(i, result.kind);
+        result.may_fail_fast = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
     }
     return result;
 }
@@ -235,28 +240,16 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 struct ttl_selection {
     size_t first, end;
     uint64_t until_ms;
+    bool skips_tags;
 };
 
 static bool is_ttl_due(const struct entry *e, size_t i, struct ttl_selection s)
 {
     const struct check_state *c = &e->pub.checks->states[i];
+    if (s.skips_tags && e->pub.checks->specs[i].has_tag)
+        return false;
     return i >= s.first && i < s.end && e->pub.checks->specs[i].type == CHECK_TTL && !c->is_external &&
            c->expiry_ms <= s.until_ms;
-}
-
-/* A CheckID takes precedence over a number. */
-static struct ttl_selection select_reported(const struct entry *e, const char *check)
-{
-    struct ttl_selection s = {0, check == NULL ? SIZE_MAX : 0, UINT64_MAX};
-    char text[CHECK_ID_SIZE];
-    for (size_t i = 0; check != NULL && i < instance_n_checks(&e->pub); i++) {
-        const char *id = spec_check_id(e->pub.desc, i, text);
-        bool has_id = id != NULL && strcmp(id, check) == 0;
-        *decimal_put(text, (uint16_t)(i + 1)) = '\0';
-        if (has_id || (s.end == 0 && strcmp(text, check) == 0))
-            s = (struct ttl_selection){i, i + 1, UINT64_MAX};
-    }
-    return s;
 }
 
 static size_t count_ttl_due(const struct entry *e, struct ttl_selection s)
@@ -265,6 +258,39 @@ static size_t count_ttl_due(const struct entry *e, struct ttl_selection s)
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
         n += is_ttl_due(e, i, s);
     return n;
+}
+
+static struct ttl_selection select_one(size_t i)
+{
+    return (struct ttl_selection){.first = i, .end = i + 1, .until_ms = UINT64_MAX};
+}
+
+/* A heartbeat must not also claim a tag, so a tag check is selected only if it is the instance's only TTL check. */
+static struct ttl_selection select_unnamed(const struct entry *e)
+{
+    struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX};
+    s.skips_tags = count_ttl_due(e, s) > 1;
+    return s;
+}
+
+/* A CheckID takes precedence over a number or a tag. */
+static struct ttl_selection select_reported(const struct entry *e, const char *check)
+{
+    struct ttl_selection s = {.end = 0};
+    char text[CHECK_ID_SIZE], tag[CHECK_SPEC_TEXT_MAX];
+    if (check == NULL)
+        return select_unnamed(e);
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        const struct check_spec *spec = &e->pub.checks->specs[i];
+        const char *id = spec_check_id(e->pub.desc, i, text);
+        bool has_id = id != NULL && strcmp(id, check) == 0;
+        bool has_tag = spec->has_tag && label_equal(check_tag(spec, tag), check);
+        *decimal_put(text, (uint16_t)(i + 1)) = '\0';
+        bool has_other_name = has_tag || strcmp(text, check) == 0;
+        if (has_id || (s.end == 0 && has_other_name))
+            s = select_one(i);
+    }
+    return s;
 }
 
 /* Allocates an array with `n` copies of the note. On ERR_NOMEM, nothing remains allocated. */
@@ -306,15 +332,25 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check
     return 0;
 }
 
+/* Returns the index of the first health check with the worst status, or -1. */
+static int find_worst(const struct instance_checks *checks)
+{
+    int worst = -1;
+    for (int i = 0; checks != NULL && i < checks->n; i++) {
+        bool is_worse = worst < 0 || checks->states[i].status > checks->states[worst].status;
+        if (is_worse && !checks->specs[i].has_tag)
+            worst = i;
+    }
+    return worst;
+}
+
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
 {
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
-    uint16_t worst = 0;
+    int worst = find_worst(checks);
     out[0] = '\0';
-    if (checks == NULL || checks->n == 0)
+    if (worst < 0)
         return out;
-    for (uint16_t i = 1; i < checks->n; i++)
-        worst = checks->states[i].status > checks->states[worst].status ? i : worst;
     const char *output =
         checks->states[worst].output != NULL ? check_output_public(checks->states[worst].output, text) : "";
     (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", check_label(&checks->specs[worst], label),
@@ -326,13 +362,33 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
 
 int checks_expire(struct entry *e, uint64_t now_ms)
 {
-    const struct ttl_selection due = {0, SIZE_MAX, now_ms};
+    const struct ttl_selection due = {.end = SIZE_MAX, .until_ms = now_ms};
     return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
 }
 
 int report_apply(const struct op *op, uint64_t now_ms)
 {
     return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
+}
+
+/* Like report_apply, and sets op->desc if the report changes the check tags. ERR_NOMEM changes nothing. */
+static int report_apply_with_tags(struct registry *r, struct op *op, struct ttl_selection reported, uint64_t now_ms)
+{
+    const struct instance *i = &op->entry->pub;
+    char tags[CHECK_TAGS_SIZE] = "";
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        enum check_status status = is_ttl_due(op->entry, k, reported) ? op->status : i->checks->states[k].status;
+        if (status == CHECK_PASSING)
+            check_tags_add(tags, i->desc, &i->checks->specs[k]);
+    }
+    int rc = check_tags_prepare(r, op, tags);
+    if (rc == 0)
+        rc = report_apply(op, now_ms);
+    if (rc != 0) {
+        spec_unref(op->desc);
+        op->desc = NULL;
+    }
+    return rc;
 }
 
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -343,20 +399,24 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
     } else if (op->check != NULL && count_ttl_due(e, reported) == 0) {
+        reply_error(
+            r, out, op->request, ERR_BADARG,
+            "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID, its tag or its position, counted from 1",
+            e->pub.desc->id, op->check);
+    } else if (count_ttl_due(e, reported) == 0 && reported.skips_tags) {
         reply_error(r, out, op->request, ERR_BADARG,
-                    "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID or its position, counted from 1",
-                    e->pub.desc->id, op->check);
+                    "instance \"%s\" has several ttl checks with a tag; select one by its tag", e->pub.desc->id);
     } else if (count_ttl_due(e, reported) == 0) {
         reply_error(r, out, op->request, ERR_BADARG,
                     "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
                     e->pub.desc->id);
     } else {
-        int rc = report_apply(op, now_ms);
+        int rc = report_apply_with_tags(r, op, reported, now_ms);
         if (rc != 0)
             return rc;
         op->state = flap_next_state(r, e, now_ms);
         op->is_draining = e->pub.is_draining;
-        if (op->state != instance_stored_state(&e->pub)) {
+        if (op->desc != NULL || op->state != instance_stored_state(&e->pub)) {
             op_write_state(r, op, now_ms, out);
             return 0;
         }

@@ -12,16 +12,29 @@
 #define LABEL_MAX   63 /* RFC 1035 section 2.3.4 */
 #define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */
 
+static inline char fold_char(char c)
+{
+    if (c >= 'A' && c <= 'Z')
+        return (char)(c - 'A' + 'a');
+    return c == '_' ? '-' : c;
+}
+
 char *label_fold(const char *in, char *out)
 {
     char *at = out;
     for (; *in != '\0'; in++, at++)
-        if (*in >= 'A' && *in <= 'Z')
-            *at = (char)(*in - 'A' + 'a');
-        else
-            *at = *in == '_' ? '-' : *in;
+        *at = fold_char(*in);
     *at = '\0';
     return out;
+}
+
+bool label_equal(const char *a, const char *b)
+{
+    while (*a != '\0' && fold_char(*a) == fold_char(*b)) {
+        a++;
+        b++;
+    }
+    return *a == '\0' && *b == '\0';
 }
 
 /* Returns whether `s` is 1 to `max` letters and digits. Characters from `inner` are allowed except at the ends. */

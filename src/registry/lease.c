@@ -122,7 +122,7 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
         uint64_t end = later(e->pub.deadline_ms, now_ms); /* End of the re-registration block. */
         return e->is_static_dirty ? clock_earlier(e->retry_ms, end) : end;
     }
-    if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub))
+    if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || check_tags_are_outdated(e))
         /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
         return clock_earlier(now_ms, e->pub.deadline_ms);
     uint64_t end = instance_state_end_ms(&e->pub);

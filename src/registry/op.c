@@ -111,8 +111,6 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->actor = op->actor[0] != '\0' ? op->actor : NULL;
     to->note = op->note;
     to->check = op->check;
-    if (op->kind == STORE_STATE)
-        to->desc = i->desc;
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
         to->checks = i->checks;
 }
@@ -132,11 +130,11 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     op->is_leaving = takes_out_of_dns(op, kind);
     if (op->is_leaving)
         e->pub.service->n_leaving++;
-    const struct instance_spec *d = op->desc != NULL ? op->desc : e->pub.desc;
+    struct instance_spec *d = op->desc != NULL ? op->desc : e->pub.desc;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     to->service = e->pub.service->name;
     to->id = d != NULL ? d->id : e->folded;
-    to->desc = kind == STORE_PUT ? op->desc : NULL;
+    to->desc = kind == STORE_PUT || kind == STORE_STATE ? d : NULL;
     to->state = (uint8_t)op->state;
     to->is_draining = op->is_draining;
     to->hold_ms = op->hold_ms;
@@ -309,6 +307,8 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
         *cause = OP_REMOVE;
     else if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || (e->is_unsaved && may_retry))
         *cause = OP_STATE;
+    else if (check_tags_are_outdated(e))
+        *cause = OP_STATE;
     else
         return false;
     return true;
@@ -321,12 +321,16 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     int rc = 0;
     if (r->is_paused || entry_due_ms(e, now_ms) > now_ms)
         return 0;
+    bool has_expired_check = checks_due_ms(e) <= now_ms;
     if (*spare == NULL)
         rc = op_new(OP_STATE, e, NULL, spare);
     if (rc == 0)
         rc = checks_expire(e, now_ms);
     if (rc != 0 || !find_due_change(e, now_ms, &cause))
         return rc;
+    char tags[CHECK_TAGS_SIZE];
+    if (cause == OP_STATE && check_tags_prepare(r, *spare, instance_checked_tags(&e->pub, tags)) != 0)
+        return has_expired_check ? 0 : ERR_NOMEM; /* ERR_NOMEM means that nothing changed. The timer retries both. */
     struct op *op = *spare;
     *spare = NULL;
     op->cause = cause;

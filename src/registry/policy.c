@@ -207,6 +207,7 @@ static void replace_check(struct registry *r, struct entry *e, struct instance_s
     checks_replace(e, checks);
     check_begin(&checks->states[0], &checks->specs[0], now_ms);
     checks_restore(checks, health);
+    check_tags_resume(e);
 }
 
 static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t now_ms)

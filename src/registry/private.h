@@ -56,7 +56,7 @@ struct op {
     bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
-    struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
+    struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
     struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
     bool no_takeover;               /* For REGISTER: see struct event. */
@@ -380,7 +380,7 @@ int session_closed_event(struct registry *r, const struct event *ev, uint64_t no
 
 /* ── checks.c: instance health ── */
 enum instance_state check_health(const struct check_state *c); /* Maps a check's status to an instance state. */
-/* Returns STATE_STARTING if any check has no result yet, otherwise the worst state. No checks means passing. */
+/* Returns STATE_STARTING if a health check has no result yet, otherwise the worst state. No checks means passing. */
 enum instance_state health_state(const struct instance_checks *checks);
 /* Returns the state that results from the entry's health checks and flap suppression. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
@@ -405,13 +405,29 @@ void checks_replace(struct entry *e, struct instance_checks *checks);
 void checks_clear(struct instance_checks *checks);
 void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 
-/* Sets every check to match `state` if that is passing, warning or critical, else to CHECK_NONE. Accepts NULL. */
+/* Sets each health check to match `state` if that is passing, warning or critical, else to CHECK_NONE. Accepts NULL. */
 void checks_restore(struct instance_checks *checks, enum instance_state state);
 
 /* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
 void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
 /* Returns the kind of change to report for a delete with this cause. */
 enum change_kind removal_kind(enum op_cause cause);
+
+/* ── check_tags.c: tags that follow a check. `tags` is a list separated by commas. ── */
+/* Appends the tag of a passing check, if it has one, to the check tags for `d`. */
+void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
+/* Returns whether the checks of a locally owned instance call for other check tags than its spec has. */
+bool check_tags_are_outdated(const struct entry *e);
+/* Sets op->desc for a state write if the instance's check tags differ from `tags`. Returns 0 or ERR_NOMEM. */
+int check_tags_prepare(struct registry *r, struct op *op, const char *tags) MUST_CHECK;
+/* Replaces the entry's spec with one that differs only in its check tags. */
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *desc);
+/* Makes the checks of `tags` passing, and resets the other tag checks. Accepts NULL for `checks`. */
+void check_tags_restore(struct instance_checks *checks, const char *tags);
+/* Like check_tags_restore with the entry's current tags, which then last until the checks say otherwise. */
+void check_tags_resume(struct entry *e);
+/* Returns the kind of change to report for a write that installs `after`. `before` may be NULL. */
+enum change_kind change_kind_between(const struct instance_spec *before, const struct instance_spec *after);
 
 /* ── proxy.c: request handling in a cluster ── */
 /* Applies the cluster rules before an operation starts. Returns 1 if it took ownership of `op`, 0 if the operation

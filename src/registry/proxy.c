@@ -202,10 +202,12 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     op->request = must_restart ? 0 : request;
     op_apply(r, op, update, now_ms, out);
     op->request = request;
-    if (is_put && update->owner != NULL)
+    if (is_put && update->owner != NULL) {
         entry_hand_over(r, e, update->owner);
-    else if (is_takeover)
+    } else if (is_takeover) {
         checks_restore(e->pub.checks, op->state);
+        check_tags_resume(e);
+    }
     if (is_takeover && e->pub.checks != NULL)
         e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
     e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;

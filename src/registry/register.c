@@ -131,6 +131,8 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
         return STATE_DRAINING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
         struct check_state c;
+        if (owner->more->checks[i].has_tag)
+            continue;
         (void)inherit_check(e, owner, i, now_ms, &c);
         enum instance_state one = check_health(&c);
         if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
@@ -140,6 +142,26 @@ static enum instance_state state_with(const struct entry *e, struct instance_spe
         state = one > state ? one : state;
     }
     return owner != NULL && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
+}
+
+/* Lists the check tags that the entry would have if `desc` were installed now. Returns `out`. */
+static char *check_tags_with(const struct entry *e, struct instance_spec *desc, uint64_t now_ms,
+                             char out[CHECK_TAGS_SIZE])
+{
+    const struct instance_spec *owner = owner_for(e, desc);
+    /* Another node runs the checks, so they have no local state. */
+    if (e->pub.owner != NULL && spec_same_checks(e->pub.desc, desc))
+        return spec_check_tags(e->pub.desc, out);
+    out[0] = '\0';
+    for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
+        struct check_state c;
+        if (!owner->more->checks[i].has_tag)
+            continue;
+        (void)inherit_check(e, owner, i, now_ms, &c);
+        if (c.status == CHECK_PASSING)
+            check_tags_add(out, desc, &owner->more->checks[i]);
+    }
+    return out;
 }
 
 /* Returns whether the endpoint and checks are unchanged, so that the results of running probes remain valid. */
@@ -328,7 +350,14 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
-    int rc = checks_alloc(op->desc, &op->checks);
+    struct instance_spec *tagged;
+    char tags[CHECK_TAGS_SIZE];
+    int rc = spec_with_check_tags(op->desc, check_tags_with(e, op->desc, now_ms, tags), &tagged);
+    if (rc != 0)
+        return rc;
+    spec_unref(op->desc);
+    op->desc = tagged;
+    rc = checks_alloc(op->desc, &op->checks);
     if (rc != 0)
         return rc;
     op->state = op->cause == OP_ADOPT ? instance_own_state(&e->pub) : state_with(e, op->desc, now_ms);
@@ -444,7 +473,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     }
     struct instance_spec *old_desc = e->pub.desc;
     enum instance_state old_state = e->pub.state;
-    bool is_same = old_desc != NULL && spec_equal(old_desc, op->desc);
+    enum change_kind kind = change_kind_between(old_desc, op->desc);
     entry_install(r, e, op->desc, op->checks, now_ms);
     op->checks = NULL;
     if (old_desc == NULL)
@@ -459,15 +488,10 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
     entry_set_state(r, e, op->state);
     revision_advance(r, update->revision);
-    change_add(r, out, e,
-               old_desc == NULL ? CHANGE_REGISTERED
-               : is_same        ? CHANGE_STATE
-                                : CHANGE_REPLACED,
-               old_state)
-        ->u.change.old_desc = old_desc;
+    change_add(r, out, e, kind, old_state)->u.change.old_desc = old_desc;
     protection_update(r, service_of(e), false, now_ms, out);
     r->counts.registers += op->cause == OP_REGISTER;
     r->counts.renews += op->cause == OP_RENEW;
-    r->counts.state_changes += is_same && op->state != old_state;
+    r->counts.state_changes += kind == CHANGE_STATE && op->state != old_state;
     reply_registered(r, op, now_ms, out);
 }

@@ -212,11 +212,16 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
 
 /* ── restoring from a store ── */
 
+static bool is_recent(const struct registry *r, const struct instance_spec *d, const struct store_record *rec)
+{
+    uint32_t lease_ms = d->lease_ms != 0 ? d->lease_ms : r->options.lease_default_ms;
+    return rec->downtime_ms < lease_ms;
+}
+
 /* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
-    uint32_t lease_ms = e->pub.desc->lease_ms != 0 ? e->pub.desc->lease_ms : r->options.lease_default_ms;
-    bool is_healthy = rec->downtime_ms < lease_ms && instance_state_is_served((enum instance_state)rec->state);
+    bool is_healthy = is_recent(r, e->pub.desc, rec) && instance_state_is_served((enum instance_state)rec->state);
     /* A check's initial status must not revive an instance that has failed since its registration. */
     checks_restore(e->pub.checks, is_healthy ? (enum instance_state)rec->state : STATE_STARTING);
 }
@@ -225,14 +230,25 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
                          struct effects *out)
 {
     struct instance_checks *checks;
+    struct instance_spec *desc = NULL;
+    char tags[CHECK_TAGS_SIZE] = "";
+    if (is_recent(r, rec->desc, rec)) /* After a long downtime, another instance may have taken over a role. */
+        spec_check_tags(rec->desc, tags);
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
-        rc = checks_alloc(rec->desc, &checks);
-    if (rc != 0)
+        rc = spec_with_check_tags(rec->desc, tags, &desc);
+    if (rc == 0)
+        rc = checks_alloc(desc, &checks);
+    if (rc != 0) {
+        spec_unref(desc);
         return rc;
-    entry_install(r, e, rec->desc, checks, now_ms);
+    }
+    entry_install(r, e, desc, checks, now_ms);
+    e->is_unsaved = desc != rec->desc;
+    spec_unref(desc);
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
+    check_tags_resume(e);
     entry_append(r, e, now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     entry_set_state(r, e, entry_desired_state(e, now_ms));
@@ -278,6 +294,8 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
         return rc;
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
+    if (is_recent(r, e->pub.desc, rec))
+        check_tags_restore(e->pub.checks, rec->check_tags);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }
 
@@ -346,7 +364,7 @@ const char *change_kind_name(enum change_kind k)
 {
     static const char *const names[] = {"registered",       "replaced", "state",  "deregistered",
                                         "expired",          "removed",  "policy", "protection_started",
-                                        "protection_ended", "resolved"};
+                                        "protection_ended", "resolved", "tags"};
     must((size_t)k < sizeof(names) / sizeof(names[0]));
     return names[k];
 }

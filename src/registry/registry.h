@@ -126,7 +126,7 @@ struct instance_checks {
 };
 
 #define CHECKS_REASON_MAX 160
-/* Formats the worst check and its output as one line, or "" if `checks` is NULL or empty. Returns `out`. */
+/* Formats the worst health check and its output as one line, or "" if there is none. Accepts NULL. Returns `out`. */
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX]);
 
 /* The public part of an instance, embedded in struct entry (registry/private.h). It is read-only outside the registry,
@@ -180,6 +180,8 @@ static inline uint16_t instance_priority(const struct instance *i)
 /* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
 bool instance_is_movable(struct instance *i, uint64_t now_ms);
+/* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
+char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);
 
 struct service {
     struct map_node node; /* In registry->services, keyed by normalized name. */
@@ -331,6 +333,7 @@ enum change_kind {
     CHANGE_PROTECTION_STARTED, /* The service entered protection mode. */
     CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */
     CHANGE_RESOLVED,           /* The host name has new addresses. Sets is_quiet and keeps the revision. */
+    CHANGE_TAGS,               /* The check tags have changed, and possibly the state as well. */
 };
 const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
 

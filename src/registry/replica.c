@@ -75,7 +75,7 @@ void replica_finish_write(struct registry *r, struct effects *out, size_t from)
 struct replica_update {
     const struct store_record *rec;
     struct entry *entry;
-    bool is_same;                   /* The instance spec is unchanged. */
+    enum change_kind kind;          /* How the record's spec differs from the entry's. */
     bool starts_lease;              /* A local lease starts: the instance is newly owned, replaced or revived. */
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
@@ -85,7 +85,9 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
     struct entry *e = c->entry;
     if (c->starts_lease) {
         entry_install(r, e, c->rec->desc, c->checks, now_ms);
-    } else if (!c->is_same) {
+    } else if (c->kind == CHANGE_TAGS) {
+        check_tags_install(r, e, c->rec->desc);
+    } else if (c->kind != CHANGE_STATE) {
         r->dead_desc = e->pub.desc;
         e->pub.desc = spec_ref(c->rec->desc);
         resolved_spec_changed(r, e, r->dead_desc);
@@ -103,11 +105,14 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
         entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-        if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE))
+        if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE)) {
             checks_restore(e->pub.checks,
                            c->rec->has_failed_since ? STATE_CRITICAL : (enum instance_state)c->rec->state);
+            check_tags_resume(e);
+        }
     } else if (was_down && instance_n_checks(&e->pub) > 0) { /* A suspended process has only outdated results. */
         checks_restore(e->pub.checks, STATE_STARTING);
+        check_tags_restore(e->pub.checks, "");
         e->pub.checks->epoch = ++r->next_epoch;
     }
     entry_set_owner(e, c->rec->owner);
@@ -134,8 +139,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     entry_set_state(r, e, (enum instance_state)c->rec->state);
     if (c->rec->has_failed_since)
         set_overlay(r, e, STATE_CRITICAL);
-    enum change_kind kind = old_desc == NULL ? CHANGE_REGISTERED : c->is_same ? CHANGE_STATE : CHANGE_REPLACED;
-    struct effect *change = change_add(r, out, e, kind, old);
+    struct effect *change = change_add(r, out, e, c->kind, old);
     change->u.change.old_desc = old_desc;
     change->u.change.reason = c->rec->health_reason;
     protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
@@ -172,9 +176,10 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     *out = (struct replica_update){.rec = rec, .entry = e};
     if (rec->desc == NULL)
         return 0;
-    out->is_same = i->desc != NULL && spec_equal(i->desc, rec->desc);
-    out->starts_lease = rec->owner == NULL &&
-                        (!out->is_same || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
+    out->kind = change_kind_between(i->desc, rec->desc);
+    bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
+    out->starts_lease =
+        rec->owner == NULL && (is_new_spec || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
     return out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
 }
 

@@ -199,6 +199,23 @@ static int fill_tags(struct spec_builder *f, struct err *e)
     return 0;
 }
 
+static int fill_check_tags(struct spec_builder *f, struct err *e)
+{
+    if (f->in->check_tags == NULL || f->in->check_tags[0] == '\0')
+        return 0;
+    if (strlen(f->in->check_tags) >= CHECK_TAGS_SIZE)
+        return err_set(e, ERR_BADARG, "invalid check tags: more than %d bytes", CHECK_TAGS_SIZE - 1);
+    char *rest = copy_string(f, f->in->check_tags);
+    while (rest != NULL) {
+        const char *tag = strsep(&rest, ",");
+        if (!tag_is_name(tag) || f->d->n_check_tags == UINT8_MAX)
+            return err_set(e, ERR_BADARG, "invalid check tag \"%.64s\": expected a DNS name", tag);
+        f->tags[f->d->n_tags++] = tag;
+        f->d->n_check_tags++;
+    }
+    return 0;
+}
+
 /* RFC 6763 section 6.4: a key is printable ASCII without '='. */
 static bool is_meta_key(const char *key)
 {
@@ -301,6 +318,28 @@ static int fill_checks(struct spec_builder *f, struct err *e)
     return 0;
 }
 
+/* Each tag must have one source. */
+static int verify_tag_checks(const struct spec_builder *f, struct err *e)
+{
+    char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];
+    size_t size = 0;
+    for (size_t i = 0; i < f->d->n_checks; i++) {
+        if (!f->checks[i].has_tag)
+            continue;
+        size += strlen(check_tag(&f->checks[i], tag)) + 1;
+        if (size >= CHECK_TAGS_SIZE)
+            return err_set(e, ERR_LIMIT, "the tags of the checks have more than %d bytes in total",
+                           CHECK_TAGS_SIZE - 1);
+        if (spec_has_registered_tag(f->d, tag))
+            return err_set(e, ERR_BADARG, "tag \"%.64s\" follows a check, so it cannot also be a fixed tag; remove one",
+                           tag);
+        for (size_t j = 0; j < i; j++)
+            if (label_equal(check_tag(&f->checks[j], other), tag))
+                return err_set(e, ERR_BADARG, "two checks have tag=%.64s; a tag can follow only one check", tag);
+    }
+    return 0;
+}
+
 static int fill_region_address(struct spec_builder *f, const struct region_input *in, struct err *e)
 {
     struct region_address *all = f->region_addresses, *out = &all[f->extra->n_addresses];
@@ -390,6 +429,17 @@ static int check_limits(const struct spec_input *in, const struct spec_limits *l
     return 0;
 }
 
+static size_t count_check_tags(const struct spec_input *in)
+{
+    if (in->check_tags == NULL || in->check_tags[0] == '\0')
+        return 0;
+    size_t n = 1;
+    for (const char *at = in->check_tags; *at != '\0'; at++)
+        if (*at == ',')
+            n++;
+    return n;
+}
+
 /* Returns an upper bound for the size of the spec's strings. */
 static size_t string_bytes(const struct spec_input *in, const char *host)
 {
@@ -398,6 +448,8 @@ static size_t string_bytes(const struct spec_input *in, const char *host)
         n += strlen(in->region_addresses[i].region) + 1;
     for (size_t i = 0; i < in->n_tags; i++)
         n += strlen(in->tags[i]) + 1;
+    if (count_check_tags(in) > 0)
+        n += strlen(in->check_tags) + 1;
     for (size_t i = 0; i < in->n_meta; i++)
         n += strlen(in->meta[i].key) + strlen(in->meta[i].value) + 2;
     for (size_t i = 0; i < in->n_checks; i++)
@@ -424,7 +476,7 @@ static int fill_begin(struct spec_builder *f, const struct spec_head *h, const s
     size_t meta = checks + in->n_checks * sizeof(struct check_spec);
     size_t addresses = meta + in->n_meta * sizeof(struct meta);
     size_t tags = addresses + in->n_region_addresses * sizeof(struct region_address);
-    size_t ports = tags + in->n_tags * sizeof(char *);
+    size_t ports = tags + (in->n_tags + count_check_tags(in)) * sizeof(char *);
     size_t strings = ports + in->n_ports * sizeof(struct named_port);
     size_t size = strings + h->value_bytes + string_bytes(in, h->address.host);
     _Static_assert(sizeof(struct check_spec) % 8 == 0, "arrays must stay aligned");
@@ -473,11 +525,15 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
         return err_set(e, rc, "out of memory");
     rc = fill_tags(&f, e);
     if (rc == 0)
+        rc = fill_check_tags(&f, e);
+    if (rc == 0)
         rc = fill_meta(&f, e);
     if (rc == 0)
         rc = fill_ports(&f, e);
     if (rc == 0)
         rc = fill_checks(&f, e);
+    if (rc == 0)
+        rc = verify_tag_checks(&f, e);
     for (size_t i = 0; rc == 0 && !limits->is_stored && i < in->n_checks; i++)
         rc = check_verify_target(&f.checks[i], f.d->port != 0, e);
     if (rc == 0 && f.extra != NULL)

@@ -17,11 +17,12 @@
 #define NODE_NAME_MAX    63
 #define INSTANCE_ID_MAX  63
 /* Only tags that are valid DNS names (tag_is_name) can be queried in DNS. Other tags appear only in the APIs. */
-#define TAG_MAX        4096
-#define TAGS_BYTES_MAX 65536 /* Maximum total size of an instance's tags. */
-#define META_KEY_MAX   255
-#define META_VALUE_MAX 4096
-#define META_PAIR_MAX  255 /* TXT records omit a longer "key=value", which does not fit in a character-string. */
+#define TAG_MAX         4096
+#define TAGS_BYTES_MAX  65536 /* Maximum total size of an instance's tags. */
+#define CHECK_TAGS_SIZE 512   /* Buffer size for all check tags of an instance, separated by commas. */
+#define META_KEY_MAX    255
+#define META_VALUE_MAX  4096
+#define META_PAIR_MAX   255 /* TXT records omit a longer "key=value", which does not fit in a character-string. */
 /* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
  * long as that key does (etcdsync/import.h). */
 #define META_ETCD_KEY        "etcd-key"
@@ -71,7 +72,7 @@ struct spec_more {
         uint8_t v6[16];
         const char *host; /* Host name, if has_host is set. registry_addresses returns its addresses. */
     };
-    const char *const *tags; /* As registered, including duplicates. */
+    const char *const *tags; /* As registered, including duplicates, and then the check tags. */
     const struct meta *meta;
     const struct named_port *ports;
     const struct check_spec *checks;
@@ -93,6 +94,7 @@ struct instance_spec {
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
     uint8_t v4[4];
+    uint8_t n_check_tags; /* How many of the n_tags come from a passing check with `tag=`. */
     uint16_t n_tags, n_meta, n_ports, n_checks;
     char id[]; /* Instance ID in its original case: letters, digits and hyphens. */
 };
@@ -118,6 +120,7 @@ struct spec_input {
     bool is_from_agent;  /* For publish_spec_new: registered through /v1/agent, so the node is always recorded. */
     const char *const *tags;
     size_t n_tags;
+    const char *check_tags; /* Separated by commas, or NULL. Only for a stored or listed instance. */
     const struct meta *meta;
     size_t n_meta;
     const struct port_input *ports; /* number may end in "/udp" or "/tcp" */
@@ -142,7 +145,8 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
 /* Adds a reference and returns `d`. */
 struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
-/* Compare all fields, with or without the lease duration and the author. The order of list items is significant. */
+/* Compare all fields except the check tags, with or without the lease duration and the author. The order of list items
+ * is significant. */
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
@@ -179,6 +183,22 @@ char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_
  * if it is NULL, the spec's own address or host name is used. Returns `out`. */
 char *spec_target(const struct instance_spec *d, const struct host_addresses *resolved, char out[ADDRESS_TEXT_MAX]);
 
+/* Check tags (check_tags.c) are the tags that an instance has because a check with `tag=` passes. They are not part of
+ * the registration, so ATTRIBUTE_TAG omits them. In these functions, `tags` is a list separated by commas. */
+static inline size_t spec_n_registered_tags(const struct instance_spec *d)
+{
+    return (size_t)d->n_tags - d->n_check_tags;
+}
+char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE]); /* Returns `out`. */
+bool spec_check_tags_are(const struct instance_spec *d, const char *tags);
+bool spec_has_check_tag(const struct instance_spec *d, const char *tag);
+bool spec_has_registered_tag(const struct instance_spec *d, const char *tag); /* Compares like DNS names. */
+/* Gives the caller a reference to a spec that equals `d` and has these check tags. Returns 0, ERR_BADARG or
+ * ERR_NOMEM. */
+int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
+/* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
+bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
+
 /* The author of an instance is "remote:TOKEN" or "local:TOKEN", with the name of the token that registered it. It is
  * NULL for an administrator, a service file or an earlier version. It determines what the checks may probe. */
 enum probe_reach { REACH_NETWORK, REACH_LOOPBACK, REACH_SERVERS }; /* Each includes the previous ones. */
@@ -195,6 +215,7 @@ char *decimal_put(char *out, uint16_t n);
 
 /* Normalizes (folds) a label to lower case, with '_' as '-'. `out` needs strlen(in) + 1 bytes. Returns `out`. */
 char *label_fold(const char *in, char *out);
+bool label_equal(const char *a, const char *b); /* Compares two labels as if they were normalized. */
 /* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-', '_' and '.' inside. */
 int service_name_check(const char *name, struct err *e) MUST_CHECK;
 /* Returns false for a name with a dot. In DNS, the service primary.db would capture the tag primary of db. */

@@ -143,7 +143,7 @@ int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struc
 void attribute_json(struct json *j, const struct instance_spec *d, enum attribute_id id)
 {
     const struct attribute *a = &attribute_table[id];
-    size_t n = attribute_count(d, id);
+    size_t n = attribute_count_shown(d, id);
     if (a->is_repeatable) {
         json_open(j, a->name, a->type == ATTR_MAP ? '{' : '[');
         for (size_t i = 0; i < n; i++) {
@@ -161,4 +161,12 @@ void attribute_json(struct json *j, const struct instance_spec *d, enum attribut
     } else {
         json_text(j, a->name, attribute_text(d, id));
     }
+}
+
+void check_tags_json(struct json *j, const struct instance_spec *d)
+{
+    json_open(j, "check_tags", '[');
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        json_text(j, NULL, d->more->tags[k]);
+    json_close(j, ']');
 }

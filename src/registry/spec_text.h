@@ -33,5 +33,7 @@ struct spec_text {
  * validated later, by spec_new. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struct err *e) MUST_CHECK;
 void spec_text_fini(struct spec_text *t);
+/* Writes the member "check_tags" of an open JSON object. */
+void check_tags_json(struct json *j, const struct instance_spec *d);
 
 #endif

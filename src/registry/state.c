@@ -59,15 +59,20 @@ void state_apply(struct registry *r, struct op *op, const struct store_update *u
                     "cannot write the change to the store; nothing has changed, try again");
         return;
     }
+    bool is_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
     e->is_unsaved = !ok;
     e->retry_ms = ok ? 0 : now_ms + RETRY_MS;
-    if (op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining) {
+    if (op->desc != NULL || is_new_state) {
+        struct instance_spec *old_desc = e->pub.desc;
+        if (op->desc != NULL)
+            check_tags_install(r, e, op->desc);
         e->pub.is_draining = op->is_draining;
         entry_set_state(r, e, op->state);
         revision_advance(r, update->revision);
-        change_add(r, out, e, CHANGE_STATE, old);
+        change_add(r, out, e, change_kind_between(old_desc, e->pub.desc), old)->u.change.old_desc = old_desc;
         protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
-        r->counts.state_changes++;
+        if (is_new_state)
+            r->counts.state_changes++;
     }
     if (op->cause == OP_DRAIN)
         reply_drained(r, op->request, e, now_ms, out);

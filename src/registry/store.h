@@ -37,8 +37,8 @@ enum store_op_kind {
     STORE_PUT, /* Writes an instance's spec, state and draining flag. */
     /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
     STORE_DELETE,
-    STORE_STATE,  /* Writes only the state and the draining flag. */
-    STORE_HEALTH, /* Saves the state and draining flag of a static instance; STATE_NONE deletes them. */
+    STORE_STATE,  /* Writes only the state, the draining flag and the check tags. */
+    STORE_HEALTH, /* Saves the same for a static instance; STATE_NONE deletes them. */
     /* The remaining operations exist only in a cluster and write nothing. */
     STORE_PROXY, /* Proxies a RENEW or REPORT to the node that owns the instance. */
     STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
@@ -70,7 +70,7 @@ struct store_op {
     uint64_t ticket; /* Caller's ID, echoed in the result; 0 if the result is not needed. */
     enum store_op_kind kind;
     const char *service, *id; /* In their original spelling. */
-    /* Set for STORE_PUT and, in a cluster, STORE_STATE. The store takes a reference if it needs it after `submit`. */
+    /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *desc;
     uint8_t state; /* enum instance_state */
     bool is_draining;
@@ -98,6 +98,7 @@ struct store_record {
     const char *service, *id;   /* In their original spelling. */
     struct instance_spec *desc; /* NULL unless the record is a registered instance. */
     bool is_saved_health;
+    const char *check_tags; /* For saved health: see spec_check_tags. */
     uint8_t state;
     bool is_draining;
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster

@@ -123,9 +123,10 @@ static const struct field check_rows[] = {
     {"method", FIELD_STRING, store_option, .option = "method", .fallback = "GET"},
     {"header", FIELD_ANY, store_option, .option = "header"},
     {"body", FIELD_STRING, store_option, .option = "body"},
-    {"expect", FIELD_NUMBER, store_option, .option = "expect"}, /* Consul lacks this field and the next two. */
+    {"expect", FIELD_NUMBER, store_option, .option = "expect"}, /* Consul lacks this field and the next three. */
     {"warn", FIELD_NUMBER, store_option, .option = "warn"},
     {"match", FIELD_STRING, store_option, .option = "match"},
+    {"tag", FIELD_STRING, store_option, .option = "tag"},
     {"disable_redirects", FIELD_FLAG, store_no_redirects, .option = "redirects"},
     {"output_max_size", FIELD_NUMBER, store_output_size, .option = "excerpt"},
     {"tls_server_name", FIELD_STRING, store_option, .option = "sni"},
@@ -255,8 +256,8 @@ int definition_decode_check(struct decoder *d, const struct json_pos *p, struct 
     if (out->spec != NULL)
         return 0;
     if (!json_is_object(p->value))
-        return decoder_error(
-            d, p, "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz\"");
+        return decoder_error(d, p,
+                             "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz\"");
     int rc = fields_decode(d, p, &table, &c);
     if (rc != 0)
         return rc;

@@ -143,7 +143,7 @@ static void on_persist(const struct effect *x)
     expect(c->n_pending == 0);
     expect(m->n_ops < sizeof(m->ops) / sizeof(m->ops[0]));
     expect(m->n_ops == 0 || x->u.persist.ticket > m->ops[m->n_ops - 1].op.ticket);
-    expect((x->u.persist.desc != NULL) == (x->u.persist.kind == STORE_PUT));
+    expect((x->u.persist.desc != NULL) == (x->u.persist.kind == STORE_PUT || x->u.persist.kind == STORE_STATE));
     c->n_pending++;
     m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .instance = c};
 }

@@ -148,6 +148,27 @@ static void cell_formatted(struct screen_table *t, void (*write)(const struct re
     buf_fini(&text);
 }
 
+static bool has_tag(const struct reply *instance, const char *tag)
+{
+    const struct reply *tags = reply_field(instance, "tags");
+    for (size_t k = 0; tags != NULL && k < tags->n; k++)
+        if (tags->items[k].type == REPLY_TEXT && strcmp(tags->items[k].text, tag) == 0)
+            return true;
+    return false;
+}
+
+/* A check with a tag is not called critical, because failing is its normal state on a standby. */
+static const char *check_summary(const struct reply *instance, const struct reply *check)
+{
+    const char *tag = reply_field_text(check, "tag", "");
+    const char *status = reply_field_text(check, "status", "");
+    if (tag[0] != '\0')
+        return has_tag(instance, tag) ? "tagged" : "untagged";
+    if (strcmp(status, "none") == 0)
+        return "starting";
+    return status;
+}
+
 /* Writes a table of check results and host name resolution errors. */
 static void write_checks(const struct reply *list, struct buf *out)
 {
@@ -163,9 +184,8 @@ static void write_checks(const struct reply *list, struct buf *out)
             screen_cell(&t, reason);
         }
         for (size_t k = 0; checks != NULL && k < checks->n; k++) {
-            const char *status = reply_field_text(&checks->items[k], "status", "");
             screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
-            screen_cell(&t, strcmp(status, "none") == 0 ? "starting" : status);
+            screen_cell(&t, check_summary(&list->items[i], &checks->items[k]));
             screen_cell(&t, reply_field_text(&checks->items[k], "check", "?"));
             screen_cell(&t, reply_field_text(&checks->items[k], "output", ""));
         }

@@ -18,7 +18,12 @@ const struct arg_row watch_options[] = {
 };
 
 /* Positions of the fields in a WATCH frame. */
-enum { AT_TYPE, AT_REVISION, AT_KIND, AT_SERVICE, AT_ID, AT_OLD, AT_NEW, AT_ADDRESS, AT_PORT, AT_TIME };
+enum { AT_TYPE, AT_REVISION, AT_KIND, AT_SERVICE, AT_ID, AT_OLD, AT_NEW, AT_ADDRESS, AT_PORT, AT_TIME, AT_CHECK_TAGS };
+
+static bool has_check_tags(const struct reply *f)
+{
+    return f->n > AT_CHECK_TAGS && f->items[AT_CHECK_TAGS].type == REPLY_LIST;
+}
 
 static void write_json(const struct reply *f, struct buf *out)
 {
@@ -30,6 +35,10 @@ static void write_json(const struct reply *f, struct buf *out)
         json_name(&j, names[i]);
         json_value(&j, &f->items[i]);
     }
+    if (has_check_tags(f)) {
+        json_name(&j, "check_tags");
+        json_value(&j, &f->items[AT_CHECK_TAGS]);
+    }
     json_line_end(&j);
 }
 
@@ -39,6 +48,15 @@ static void write_state(const char *state, bool has_color, struct buf *out)
     buf_puts(out, color);
     screen_text(out, state);
     buf_puts(out, color[0] != '\0' ? SCREEN_RESET : "");
+}
+
+static void write_check_tags(const struct reply *tags, struct buf *out)
+{
+    buf_puts(out, tags->n > 0 ? "  tagged" : "  untagged");
+    for (size_t i = 0; i < tags->n; i++) {
+        buf_putc(out, ' ');
+        screen_text(out, tags->items[i].type == REPLY_TEXT ? tags->items[i].text : "?");
+    }
 }
 
 /* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". */
@@ -59,6 +77,8 @@ static void write_text(const struct reply *f, struct buf *out)
         buf_puts(out, " -> ");
     }
     write_state(strcmp(new, "none") == 0 ? "removed" : new, has_color, out);
+    if (has_check_tags(f))
+        write_check_tags(&f->items[AT_CHECK_TAGS], out);
     buf_putc(out, '\n');
 }
 

@@ -27,7 +27,7 @@ struct catalog_scratch {
     struct region_input region_addresses[ITEMS_MAX];
     char numbers[ITEMS_MAX][NUMBER_TEXT_MAX]; /* formatted numbers of the named ports */
     char port[NUMBER_TEXT_MAX], values[N_REGISTER_OPTIONS][NUMBER_TEXT_MAX];
-    char address[ADDRESS_TEXT_MAX];
+    char address[ADDRESS_TEXT_MAX], check_tags[CHECK_TAGS_SIZE];
 };
 
 static const struct spec_limits no_limits = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
@@ -96,6 +96,20 @@ static void collect_attribute(struct catalog_scratch *p, enum attribute_id id, c
         attribute_add(&p->in, NULL, id, NULL, ATTRIBUTE_FLAG_SET);
 }
 
+/* LIST repeats the check tags at the end of the tags. A backup must not make them registered tags. */
+static void collect_check_tags(struct catalog_scratch *p, const struct reply *list)
+{
+    if (list == NULL || list->type != REPLY_LIST || list->n > p->in.n_tags)
+        return;
+    p->in.n_tags -= list->n;
+    p->in.check_tags = p->check_tags;
+    p->check_tags[0] = '\0';
+    for (size_t i = 0; i < list->n; i++) {
+        size_t len = strlen(p->check_tags);
+        snprintf(p->check_tags + len, sizeof(p->check_tags) - len, "%s%s", i > 0 ? "," : "", text_of(&list->items[i]));
+    }
+}
+
 static const char *first_with(const struct reply *list, bool has_colon)
 {
     for (size_t i = 0; list->type == REPLY_LIST && i < list->n; i++)
@@ -126,6 +140,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+    collect_check_tags(p, reply_field(map, "check_tags"));
     if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
         collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));
         collect_attribute(p, ATTRIBUTE_PRIORITY, reply_field(map, "override_priority"));

@@ -37,6 +37,24 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : effect_health_reason(x, out);
 }
 
+static void log_state(const struct effect *x, struct actor_fields by)
+{
+    char reason[CHECKS_REASON_MAX];
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
+              x->u.change.new_desc->id, "old", instance_state_name(x->u.change.old_state), "new",
+              instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
+}
+
+static void log_tags(const struct effect *x, struct actor_fields by)
+{
+    char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->u.change.service->name, "id",
+              x->u.change.new_desc->id, "old", spec_check_tags(x->u.change.old_desc, before), "new",
+              spec_check_tags(x->u.change.new_desc, after), ACTOR_LOG(by), NULL);
+    if (x->u.change.old_state != x->u.change.new_state)
+        log_state(x, by);
+}
+
 static void log_policy(const struct effect *x)
 {
     const struct service *s = x->u.change.service;
@@ -79,7 +97,7 @@ void core_log_change(void *arg, const struct effect *x)
         return;
     const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
-    char text[OVERRIDE_TEXT_MAX], reason[CHECKS_REASON_MAX];
+    char text[OVERRIDE_TEXT_MAX];
     const struct actor_fields by = actor_split(x->u.change.actor);
     if (s->is_internal && d != NULL) {
         log_event(LOG_LEVEL_INFO, "override", "change", kind, "value", override_text(d, text), ACTOR_LOG(by), NULL);
@@ -94,9 +112,10 @@ void core_log_change(void *arg, const struct effect *x)
         log_protection(x->u.change.kind, x->u.change.service);
         break;
     case CHANGE_STATE:
-        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "old",
-                  instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state),
-                  "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
+        log_state(x, by);
+        break;
+    case CHANGE_TAGS:
+        log_tags(x, by);
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:

@@ -82,8 +82,11 @@ static void write_checks(struct json *j, const struct http_call *call, const str
     json_open(j, "checks", '[');
     for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->desc->n_checks); k++) {
         const struct check_state *c = is_local ? &i->checks->states[k] : &unknown;
+        const struct check_spec *spec = is_local ? &i->checks->specs[k] : &i->desc->more->checks[k];
         json_open(j, NULL, '{');
-        json_text(j, "check", check_redact(&(is_local ? i->checks->specs : i->desc->more->checks)[k], text));
+        json_text(j, "check", check_redact(spec, text));
+        if (spec->has_tag)
+            json_text(j, "tag", check_tag(spec, text));
         json_text(j, "from", i->desc->n_checks > 0 ? "instance" : "service");
         json_text(j, "status", check_status_name(c->status));
         json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
@@ -164,6 +167,8 @@ static void write_instance(struct http_call *call, struct json *j, struct instan
             write_ports(j, i->desc);
         else if (id != ATTRIBUTE_CHECK)
             attribute_json(j, i->desc, id);
+    if (i->desc->n_check_tags > 0)
+        check_tags_json(j, i->desc);
     write_checks(j, call, i, now_ms);
     json_close(j, '}');
 }

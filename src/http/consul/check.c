@@ -5,9 +5,12 @@
 
 #include <stdio.h>
 
-/* A check without a result takes the instance's status: critical, unless saved health was restored after a restart. */
+/* A check without a result takes the instance's status: critical, unless saved health was restored after a restart.
+ * A check with a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
 static enum check_status status_at(const struct instance *i, uint16_t k)
 {
+    if (http_check_spec(i, k)->has_tag)
+        return CHECK_PASSING;
     enum check_status status = k < instance_n_checks(i) ? i->checks->states[k].status
                                                         : check_status_parse(spec_check_meta(i->desc, META_RESULT, k));
     return status != CHECK_NONE ? status : consul_instance_status(i);

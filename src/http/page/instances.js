@@ -65,8 +65,16 @@ function new_row() {
   return row
 }
 
-function check_line(c) {
-  return h("p", {"data-state": c.status}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, c.status === "none" ? "no result yet" : c.status),
+// A check with a tag is not shown as critical, because failing is its normal state on a standby.
+function check_summary(c, tags) {
+  if (c.tag && tags.includes(c.tag)) return {state: "passing", word: `tagged ${c.tag}`}
+  if (c.tag) return {state: "none", word: `not tagged ${c.tag}`}
+  return {state: c.status, word: c.status === "none" ? "no result yet" : c.status}
+}
+
+function check_line(c, tags) {
+  const {state, word} = check_summary(c, tags)
+  return h("p", {"data-state": state}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, word),
            c.output ? h("span", {class: "output"}, c.output) : null)
 }
 
@@ -138,7 +146,7 @@ function fill(row, i) {
   row.deregister.disabled = Boolean(i.file)
   if (before !== now) {
     row.tags.replaceChildren(...i.tags.map((t) => h("span", {}, t)))
-    row.checks.replaceChildren(...i.checks.map(check_line))
+    row.checks.replaceChildren(...i.checks.map((c) => check_line(c, i.tags)))
   }
   draw_lease(row)
 }

@@ -75,10 +75,16 @@ function update_counts(c) {
   draw_soon(!s || c.registered === 0)
 }
 
+function change_text(c) {
+  if (c.kind === "state") return `${c.old} → ${c.new}`
+  if (c.kind === "tags") return c.check_tags.length > 0 ? `tagged ${c.check_tags.join(", ")}` : "untagged"
+  return c.new === "none" ? c.kind : `${c.kind}, ${c.new}`
+}
+
 function change_row(c) {
   return h("li", {"data-state": c.new === "none" ? "gone" : c.new},
     h("time", {}, clock(c.time_us)), h("a", {href: `#/${encodeURIComponent(c.service)}`}, c.service), h("code", {}, c.id),
-    h("span", {}, c.kind === "state" ? `${c.old} → ${c.new}` : c.new === "none" ? c.kind : `${c.kind}, ${c.new}`))
+    h("span", {}, change_text(c)))
 }
 
 function draw_changes() {

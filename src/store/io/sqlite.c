@@ -345,7 +345,10 @@ static const char *copy_string(char **at, const char *text)
 /* Copies the operation and its strings into one allocation. `attributes` may be "". Returns NULL if out of memory. */
 static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *attributes)
 {
-    size_t size = strlen(op->service) + strlen(op->id) + strlen(address) + strlen(attributes) + 4;
+    char tags[CHECK_TAGS_SIZE] = "";
+    if (op->desc != NULL)
+        spec_check_tags(op->desc, tags);
+    size_t size = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes) + 5;
     struct sqlite_write *w = malloc(sizeof(*w) + size);
     if (w == NULL)
         return NULL;
@@ -360,6 +363,7 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
         .is_best_effort = op->is_forced,
         .service = copy_string(&at, op->service),
         .id = copy_string(&at, op->id),
+        .check_tags = copy_string(&at, tags),
         .address = copy_string(&at, address),
         .attributes = attributes[0] != '\0' ? copy_string(&at, attributes) : NULL,
     };

@@ -25,7 +25,7 @@ static int os_error(const char *path, struct err *e)
 
 static int insert_row(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *text)
 {
-    char address[ADDRESS_TEXT_MAX];
+    char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
     const struct instance_spec *d = row->desc;
     buf_reset(text);
     spec_text_write(d, text);
@@ -39,6 +39,7 @@ static int insert_row(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct
     sqlite3_bind_text(s, 8, instance_state_name((enum instance_state)row->state), -1, SQLITE_STATIC);
     sqlite3_bind_int(s, 9, row->is_draining);
     sqlite3_bind_text(s, 10, text->len > 0 ? buf_cstr(text) : NULL, -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 11, spec_check_tags(d, tags), -1, SQLITE_STATIC);
     if (text->failed)
         return SQLITE_NOMEM;
     (void)sqlite3_step(s); /* sqlite3_reset repeats the error. */
@@ -56,7 +57,8 @@ static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sql
              (int64_t)c->source, c->wall_ms, (int64_t)c->revision);
     int rc = sqlite3_exec(db, begin, NULL, NULL, NULL);
     if (rc == SQLITE_OK)
-        rc = sqlite3_prepare_v2(db, "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", -1, &s, NULL);
+        rc = sqlite3_prepare_v2(db, "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", -1, &s,
+                                NULL);
     for (size_t i = 0; i < n && rc == SQLITE_OK; i++)
         rc = insert_row(s, &rows[i], &text);
     sqlite3_finalize(s);

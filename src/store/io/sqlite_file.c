@@ -52,15 +52,16 @@ enum statement {
 };
 
 static const char *const statement_sql[N_STATEMENTS] = {
-    [S_PUT] = "INSERT INTO instance (service, id, address, port, weight, priority, lease_ms, state, draining, more) "
-              "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (" SQL_NAME
+    [S_PUT] = "INSERT INTO instance (service, id, address, port, weight, priority, lease_ms, state, draining, "
+              "check_tags, more) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11) ON CONFLICT (" SQL_NAME
               ") DO UPDATE SET service = ?1, id = ?2, address = ?3, port = ?4, weight = ?5, priority = ?6, lease_ms = "
-              "?7, state = ?8, draining = ?9, more = ?10",
+              "?7, state = ?8, draining = ?9, check_tags = ?10, more = ?11",
     [S_DELETE] = "DELETE FROM instance" SQL_WHERE_NAMED,
-    [S_STATE] = "UPDATE instance SET state = ?3, draining = ?4" SQL_WHERE_NAMED,
+    [S_STATE] = "UPDATE instance SET state = ?3, draining = ?4, check_tags = ?5" SQL_WHERE_NAMED,
     [S_HOLD] = "INSERT OR REPLACE INTO hold (service, id, until_ms) VALUES (?1, ?2, ?3)",
     [S_UNHOLD] = "DELETE FROM hold" SQL_WHERE_NAMED,
-    [S_STATIC_PUT] = "INSERT OR REPLACE INTO placed (service, id, state, draining) VALUES (?1, ?2, ?3, ?4)",
+    [S_STATIC_PUT] =
+        "INSERT OR REPLACE INTO placed (service, id, state, draining, check_tags) VALUES (?1, ?2, ?3, ?4, ?5)",
     [S_STATIC_DELETE] = "DELETE FROM placed" SQL_WHERE_NAMED,
     [S_KV_PUT] = "INSERT OR REPLACE INTO kept (key, value) VALUES (?1, ?2)",
     [S_KV_DELETE] = "DELETE FROM kept WHERE key = ?1",
@@ -401,6 +402,7 @@ static void bind_state(sqlite3_stmt *s, int column, const struct sqlite_write *w
 {
     sqlite3_bind_text(s, column, instance_state_name((enum instance_state)w->state), -1, SQLITE_STATIC);
     sqlite3_bind_int(s, column + 1, w->is_draining);
+    sqlite3_bind_text(s, column + 2, w->check_tags, -1, SQLITE_STATIC);
 }
 
 static int delete_hold(struct sqlite_file *f, const struct sqlite_write *w)
@@ -420,7 +422,7 @@ static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
     sqlite3_bind_int(s, 6, w->priority);
     sqlite3_bind_int64(s, 7, w->lease_ms);
     bind_state(s, 8, w);
-    sqlite3_bind_text(s, 10, w->attributes, -1, SQLITE_STATIC); /* A NULL pointer binds SQL NULL. */
+    sqlite3_bind_text(s, 11, w->attributes, -1, SQLITE_STATIC); /* A NULL pointer binds SQL NULL. */
     int rc = run(f, S_PUT);
     return rc == SQLITE_OK ? delete_hold(f, w) : rc;
 }

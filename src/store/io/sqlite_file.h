@@ -3,9 +3,10 @@
  * The tables are meant to be readable by operators (`sqlite3 -readonly FILE 'SELECT * FROM instance'`):
  *
  *     instance   seq (registration order), service, id, address, port, weight, priority, lease_ms (0 if permanent),
- *                state, draining, more (tags, metadata, ports and checks as in registry/spec_text.h, or NULL)
+ *                state, draining, more (tags, metadata, ports and checks as in registry/spec_text.h, or NULL),
+ *                check_tags (the tags of passing checks, separated by commas)
  *     hold       service, id, until_ms (wall clock): IDs blocked from re-registration by DEREGISTER ... HOLD
- *     placed     service, id, state, draining: health of static instances, which are not in `instance`
+ *     placed     service, id, state, draining, check_tags: health of static instances, which are not in `instance`
  *     server     one row, the last heartbeat: alive_ms (wall clock), boot_id, boot_ms (monotonic clock), and a
  *                revision higher than any issued so far
  *     registry   one row: id, the random registry ID generated when the file was created
@@ -36,9 +37,10 @@ struct sqlite_write {
     bool is_abandoned;   /* already reported as failed, because the disk hung during the commit */
     uint16_t port, weight, priority;
     uint32_t lease_ms;
-    const char *service, *id; /* These strings, `address` and `attributes` point into `bytes`. */
-    const char *address;      /* used only by STORE_PUT */
-    const char *attributes;   /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
+    const char *service, *id; /* All strings point into `bytes`. */
+    const char *check_tags;
+    const char *address;    /* used only by STORE_PUT */
+    const char *attributes; /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
     char bytes[];
 };
 

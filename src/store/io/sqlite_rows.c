@@ -63,6 +63,7 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
         .weight = text_at(row, 4),
         .priority = text_at(row, 5),
         .lease_ms = (uint32_t)lease_ms,
+        .check_tags = text_at(row, 10),
     };
     rec->service = text_at(row, 0);
     rec->id = in.id;
@@ -129,6 +130,7 @@ static int read_static_state(struct loader *l, struct store_record *rec, struct 
     rec->id = text_at(l->row, 1);
     rec->is_saved_health = true;
     rec->is_draining = sqlite3_column_int(l->row, 3) != 0;
+    rec->check_tags = text_at(l->row, 4);
     rec->downtime_ms = l->from->downtime_ms;
     return read_state((const char *)sqlite3_column_text(l->row, 2), &rec->state, e);
 }
@@ -138,14 +140,14 @@ int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct 
 {
     struct loader l = {.from = from};
     int rc = load_rows(&l, "instance",
-                       "SELECT service, id, address, port, weight, priority, lease_ms, state, draining, more FROM "
-                       "instance ORDER BY seq",
+                       "SELECT service, id, address, port, weight, priority, lease_ms, state, draining, more, "
+                       "check_tags FROM instance ORDER BY seq",
                        read_instance, each, arg, e);
     if (rc == 0)
         rc = load_rows(&l, "hold", "SELECT service, id, until_ms FROM hold ORDER BY rowid", read_hold, each, arg, e);
     if (rc == 0)
-        rc =
-            load_rows(&l, "placed", "SELECT service, id, state, draining FROM placed", read_static_state, each, arg, e);
+        rc = load_rows(&l, "placed", "SELECT service, id, state, draining, check_tags FROM placed", read_static_state,
+                       each, arg, e);
     spec_text_fini(&l.text);
     buf_fini(&l.attributes);
     return rc;

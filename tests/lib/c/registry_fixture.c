@@ -108,6 +108,9 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
                    instance_state_name(x->u.change.new_state));
     else if (x->u.change.kind == CHANGE_POLICY)
         buf_printf(&w->out, "%s", x->u.change.service->is_hidden ? " hidden" : "");
+    char tags[CHECK_TAGS_SIZE];
+    if (d != NULL && d->n_check_tags > 0)
+        buf_printf(&w->out, " [%s]", spec_check_tags(d, tags));
     buf_printf(&w->out, "%s%s%s, revision %" PRIu64 "\n", x->u.change.is_quiet ? ", quietly" : "",
                x->u.change.is_removed ? ", gone" : "", x->u.change.is_service_removed ? ", service gone" : "",
                x->u.change.revision);
@@ -295,6 +298,7 @@ struct instance_spec *script_spec(struct registry_fixture *w, const struct words
     struct instance_spec *d;
     struct err e;
     struct spec_input in = parse_spec_input(a, &lists, &w->options);
+    in.check_tags = script_option(a, "check_tags", 0);
     if (spec_new(&in, &w->options.limits, &d, &e) == 0)
         return d;
     buf_printf(&w->out, "             -%s %s\n", err_prefix(e.code), e.text);
@@ -345,9 +349,11 @@ static void do_restore(struct registry_fixture *w, const struct words *a)
 
 static void do_restore_health(struct registry_fixture *w, const struct words *a)
 {
+    const char *tags = script_option(a, "check_tags", 0);
     struct store_record saved = {.service = a->at[1],
                                  .id = a->at[2],
                                  .is_saved_health = true,
+                                 .check_tags = tags != NULL ? tags : "",
                                  .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                  .is_draining = script_option(a, "draining", 0) != NULL,
                                  .downtime_ms = script_ms(script_option(a, "away", 0))};
@@ -375,6 +381,7 @@ static void do_write(struct registry_fixture *w, const struct words *a)
         ev.type = EVENT_REPORT;
         ev.u.report.status = parse_status(a->at[3]);
         ev.u.report.note = a->n > 4 ? a->at[4] : NULL;
+        ev.u.report.check = script_option(a, "check", 0);
     }
     script_step(w, &ev);
 }

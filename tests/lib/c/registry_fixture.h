@@ -8,16 +8,16 @@
  * Commands (quote a value that contains spaces, as in key="two words"):
  *     at T                       advances the clock to T
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
- *                                         session= imported=yes]
+ *                                         session= imported=yes check_tags=a,b]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
- *     report SERVICE ID STATUS [note] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
+ *     report SERVICE ID STATUS [note check=] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations
  *     commit N | refuse N        commits or fails the next N queued operations
  *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
  *                                loads a stored record, as at startup after a downtime of `away`
  *     add-static SERVICE ID ADDRESS PORT file=NAME [register options] | remove-static SERVICE ID
  *                                adds or removes a static (file-defined) instance
- *     restore-health SERVICE ID state=STATE away=T [draining=]
+ *     restore-health SERVICE ID state=STATE away=T [draining= check_tags=]
  *                                restores a saved health state
  *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME...
  *     options key=value...

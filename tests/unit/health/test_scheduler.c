@@ -710,6 +710,110 @@ static void closed_connection_hastens_the_checks_of_its_endpoint(void **state)
     assert_null(due());
 }
 
+/* ── check tags ── */
+
+static void finish(uint64_t probe, enum check_status status)
+{
+    struct event ev;
+    assert_true(health_done(f.health, probe, status, "HTTP 503", f.now_ms, &ev));
+    feed(&ev);
+}
+
+static bool is_primary(const char *id)
+{
+    return spec_has_check_tag(registry_find(f.registry, "web", id)->desc, "primary");
+}
+
+static void report_rival(enum check_status status)
+{
+    feed(&(struct event){
+        .type = EVENT_REPORT, .request = 1, .service = "web", .id = "rival", .u.report.status = status});
+}
+
+/* Registers a holder of the tag, and a rival that can claim it with a report. */
+static void start_with_primary(const char *check)
+{
+    start(10);
+    put("old", check);
+    finish(must_start(), CHECK_PASSING);
+    put("rival", "ttl 1h tag=primary");
+    assert_true(is_primary("old"));
+    f.now_ms += 100;
+}
+
+static void new_holder_hastens_only_the_holders_of_its_tag(void **state)
+{
+    uint64_t probe;
+    start_with_primary("tcp:// tag=primary interval=1h");
+    put("standby", "tcp:// tag=primary interval=1h");
+    wait_due(50, &probe);
+    finish(probe, CHECK_CRITICAL);
+    put("other", "tcp:// tag=replica interval=1h");
+    wait_due(50, &probe);
+    finish(probe, CHECK_PASSING);
+    report_rival(CHECK_PASSING);
+    for (int n_failures = 0; n_failures < 3; n_failures++) {
+        assert_true(is_primary("old"));
+        wait_due(150, &probe);
+        finish(probe, CHECK_CRITICAL);
+    }
+    assert_false(is_primary("old"));
+    f.now_ms += 60000;
+    assert_null(due());
+}
+
+static void holder_that_passes_keeps_its_tag_and_its_timing(void **state)
+{
+    uint64_t probe;
+    start_with_primary("tcp:// tag=primary interval=10s");
+    report_rival(CHECK_PASSING);
+    wait_due(50, &probe);
+    finish(probe, CHECK_PASSING);
+    assert_true(wait_due(11100, &probe) >= 9000);
+    finish(probe, CHECK_CRITICAL);
+    assert_true(wait_due(11100, &probe) >= 9000);
+    assert_true(is_primary("old"));
+}
+
+static void probe_from_before_the_claim_is_repeated(void **state)
+{
+    uint64_t probe;
+    start_with_primary("tcp:// tag=primary interval=10s");
+    wait_due(11100, &probe);
+    f.now_ms += 10;
+    report_rival(CHECK_PASSING);
+    finish(probe, CHECK_PASSING);
+    wait_due(50, &probe);
+}
+
+static void flapping_rival_causes_few_probes(void **state)
+{
+    unsigned n_probes = 0;
+    start_with_primary("tcp:// tag=primary interval=1h");
+    for (uint64_t end_ms = f.now_ms + 10000; f.now_ms < end_ms;) {
+        report_rival(CHECK_PASSING);
+        report_rival(CHECK_CRITICAL);
+        f.now_ms += 50;
+        for (const struct probe_job *job = due(); job != NULL; job = due(), n_probes++)
+            finish(job->probe, CHECK_PASSING);
+    }
+    assert_in_range(n_probes, 10, 13);
+}
+
+/* A health check of the only instance would have to fail for 30 s. */
+static void last_instance_loses_its_tag_quickly(void **state)
+{
+    uint64_t probe;
+    start(10);
+    put("old", "http:// tag=primary");
+    finish(must_start(), CHECK_PASSING);
+    for (int n_failures = 0; n_failures < 3; n_failures++) {
+        wait_due(n_failures == 0 ? 1700 : 150, &probe);
+        finish(probe, CHECK_CRITICAL);
+    }
+    assert_false(is_primary("old"));
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -743,6 +847,11 @@ int main(void)
         TEST(explicit_intervals_are_outside_the_budget),
         TEST(repeated_handshakes_cost_more),
         TEST(closed_connection_hastens_the_checks_of_its_endpoint),
+        TEST(new_holder_hastens_only_the_holders_of_its_tag),
+        TEST(holder_that_passes_keeps_its_tag_and_its_timing),
+        TEST(probe_from_before_the_claim_is_repeated),
+        TEST(flapping_rival_causes_few_probes),
+        TEST(last_instance_loses_its_tag_quickly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -374,7 +374,7 @@ static void invalid_checks_are_rejected(void **state)
             "or more");
     rejects(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
             "web.json:3: services[0].check: check: unknown option \"interval\" for ttl checks; valid options are "
-            "remove, initial, mode, each as key=value");
+            "remove, initial, tag, mode, each as key=value");
 }
 
 /* ── truncated and oversized files ── */

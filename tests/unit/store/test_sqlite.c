@@ -261,7 +261,8 @@ static void test_older_schema_is_migrated(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "DROP TABLE placed; DROP TABLE registry; DROP TABLE kept; PRAGMA user_version = 1");
+    sql(f, "DROP TABLE placed; DROP TABLE registry; DROP TABLE kept; ALTER TABLE instance DROP COLUMN check_tags; "
+           "PRAGMA user_version = 1");
     open_store(f);
     assert_int_equal(load(f).n, 1);
     close_store(f);
