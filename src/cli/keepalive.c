@@ -1,4 +1,5 @@
-/* Sends REGISTER once, then RENEW every third of the lease, so that two renewals may be lost.
+/* Sends REGISTER once, then RENEW every third of the lease, so that two renewals may be lost. With a
+ * RENEW_TIMEOUT, it renews at least four times in that period, which leaves time for a failover.
  *
  * After NOLEASE (a server restart or a deregistration), the client registers again. Connection failures, UNAVAILABLE
  * and LIMIT are retried with backoff. With several cluster nodes, the first two also cause a failover to the next node,
@@ -6,9 +7,11 @@
  * Afterwards it is retried on a new connection, for which the client reads its token and CA files again. */
 #include "cli/keepalive.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/io/clock.h"
 #include "cli/json.h"
 #include "cli/screen.h"
@@ -81,12 +84,25 @@ static void print_registered(const struct keepalive *k, int64_t lease_s, int64_t
     buf_fini(&out);
 }
 
+static uint64_t renew_interval_ms(const struct registration *r, uint64_t lease_s)
+{
+    if (lease_s == 0)
+        return PERMANENT_RENEW_MS;
+    uint64_t interval_ms = lease_s * 1000 / 3;
+    uint64_t timeout_s = 0;
+    if (r->renew_timeout != NULL)
+        timeout_s = strtoull(r->renew_timeout, NULL, 10); /* The server has validated it. */
+    if (timeout_s == 0)
+        return interval_ms;
+    return clock_earlier(interval_ms, timeout_s * 1000 / 4);
+}
+
 static void on_registered(struct keepalive *k, struct reply *r)
 {
     bool is_new = !k->is_registered;
     snprintf(k->id, sizeof(k->id), "%s", r->items[0].text);
     k->has_lease = r->items[1].number > 0;
-    k->renew_ms = k->has_lease ? (uint64_t)r->items[1].number * 1000 / 3 : PERMANENT_RENEW_MS;
+    k->renew_ms = renew_interval_ms(k->registration, (uint64_t)r->items[1].number);
     k->is_registered = true;
     k->backoff.ms = 0;
     k->next_ms = clock_mono_ms() + k->renew_ms;

@@ -3,14 +3,20 @@
 
 #include <string.h>
 
+#define RENEW_TIMEOUT_DEFAULT "10"
+
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value)
 {
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
         return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
-    if (r->n_options + 3 > CLIENT_ARGS_MAX)
+    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX) /* This option, and that of registration_keep. */
         return cli_usage(cli, "too many options");
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
+        r->renew_timeout = value;
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK))
+        r->has_check = true;
     r->options[r->n_options++] = a->keyword;
     if (value != NULL)
         r->options[r->n_options++] = value;
@@ -19,6 +25,15 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         r->options[r->n_options++] = equals + 1;
     }
     return CLI_OK;
+}
+
+void registration_keep(struct registration *r)
+{
+    if (r->renew_timeout != NULL || r->has_check)
+        return;
+    r->renew_timeout = RENEW_TIMEOUT_DEFAULT;
+    r->options[r->n_options++] = attribute_table[ATTRIBUTE_RENEW_TIMEOUT].keyword;
+    r->options[r->n_options++] = r->renew_timeout;
 }
 
 size_t registration_argv(const struct registration *r, const char **argv)

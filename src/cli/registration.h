@@ -22,6 +22,8 @@
 
 struct registration {
     const char *service, *address, *port;
+    const char *renew_timeout; /* the value of --renew-timeout, or NULL */
+    bool has_check;
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };
@@ -29,6 +31,8 @@ struct registration {
 /* Adds an option from REGISTRATION_ROWS, splitting NAME=VALUE in place. Prints an error and returns CLI_USAGE if it is
  * invalid. */
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
+/* Adds the default RENEW_TIMEOUT, for a client that keeps renewing. Call it once, after all options. */
+void registration_keep(struct registration *r);
 /* Fills `argv`, which needs CLIENT_ARGS_MAX + 4 slots, with the REGISTER request. Returns the argument count. */
 size_t registration_argv(const struct registration *r, const char **argv);
 

@@ -12,6 +12,7 @@ libcluster_a_SOURCES = \
 	src/cluster/fields.c \
 	src/cluster/fields.h \
 	src/cluster/freshness.c \
+	src/cluster/heartbeat.c \
 	src/cluster/history.c \
 	src/cluster/keys.c \
 	src/cluster/kv.c \

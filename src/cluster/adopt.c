@@ -59,13 +59,12 @@ static bool should_adopt(const struct cluster *c, const struct node *owner, cons
     return owner == c->self ? k->is_lost : has_waited_for_rank(c, owner, k->path);
 }
 
-/* Returns true if this node ranks first for `path` by rendezvous hashing over the live nodes other than `owner`. */
-static bool ranks_first(const struct cluster *c, const struct node *owner, const char *path)
+bool adopt_ranks_first(const struct cluster *c, const struct node *owner, const char *path)
 {
     size_t len = strlen(path);
     uint64_t own = weight(c->self, path, len);
     LIST_FOR_EACH (const struct node, n, &c->nodes, link)
-        if (n->mod != 0 && n != owner && n != c->self && weight(n, path, len) > own)
+        if (node_is_working_peer(c, n) && n != owner && weight(n, path, len) > own)
             return false;
     return true;
 }
@@ -81,7 +80,7 @@ static void rebalance_imported(struct cluster *c, struct node *n)
         struct key *k = CONTAINER_OF(n->keys.next, struct key, link);
         list_remove(&k->link);
         list_push(&n->keys, &k->link);
-        if (k->is_imported && write_find(c, k->path) == NULL && ranks_first(c, n, k->path)) {
+        if (k->is_imported && write_find(c, k->path) == NULL && adopt_ranks_first(c, n, k->path)) {
             (void)!updates_add_orphan(c, k->path); /* If out of memory, the next attempt picks another instance. */
             c->rebalance_ms = due_in(c, REBALANCE_MS);
             return;

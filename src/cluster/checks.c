@@ -20,6 +20,7 @@ static int start(struct cluster *c, struct core *core, const struct loop_time *t
     h->registry = core_deps(core)->registry;
     h->time = time;
     list_init(&h->running);
+    list_init(&h->confirmed);
     core_set_confirmer(core, (struct core_confirmer){c, confirm_intercept, confirm_probe_done});
     return 0;
 }
@@ -59,8 +60,10 @@ void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_
     if (c->checks == NULL && start(c, core, time) != 0)
         return;
     confirm_begin(c);
-    if (c->is_ready && !c->has_left)
-        overlay_begin(c);
+    if (!c->is_ready || c->has_left)
+        return;
+    heartbeat_begin(c);
+    overlay_begin(c);
 }
 
 void cluster_receive(struct cluster *c, const struct proxy_request *q)
@@ -72,7 +75,9 @@ void cluster_receive(struct cluster *c, const struct proxy_request *q)
         confirm_probe(c, from, q);
     else if (q->kind == PEER_VERDICT)
         confirm_verdict(c, q);
-    else
+    else if (q->kind == PEER_FAILED)
+        heartbeat_receive(c, q);
+    else if (q->kind != PEER_PING)
         overlay_receive(c, from, q);
 }
 
@@ -80,7 +85,7 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct cluster *c = arg;
     c->checks->n_unanswered--;
-    if (code != ERR_UNAVAILABLE)
+    if (peer_has_replied(code))
         c->checks->reached_ms = c->now_ms;
 }
 
@@ -98,9 +103,9 @@ unsigned checks_send_to_some(struct cluster *c, struct proxy_request q)
 {
     unsigned n_left = 0, n_sent = 0;
     LIST_FOR_EACH (const struct node, n, &c->nodes, link)
-        n_left += n != c->self && n->mod != 0;
+        n_left += node_is_working_peer(c, n);
     LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
-        if (n != c->self && n->mod != 0 && rng_below(&c->rng, n_left--) < CONFIRMERS - n_sent) {
+        if (node_is_working_peer(c, n) && rng_below(&c->rng, n_left--) < CONFIRMERS - n_sent) {
             checks_send(c, n, q);
             n_sent++;
         }
@@ -127,7 +132,7 @@ bool checks_may_remove(struct cluster *c)
         if (h->reached_ms < h->pinged_ms)
             h->removable_ms = c->now_ms + SETTLE_SESSIONS * (uint64_t)c->options.session_ms;
         h->pinged_ms = c->now_ms;
-        (void)checks_send_to_some(c, (struct proxy_request){.service = "", .id = ""});
+        (void)checks_send_to_some(c, (struct proxy_request){.kind = PEER_PING, .service = "", .id = ""});
     }
     return false;
 }

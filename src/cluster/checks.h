@@ -1,5 +1,6 @@
-/* Health checking across nodes: confirmation (confirm.c), the overlay (overlay.c) and their messages (checks.c). See
- * "Health checks" in docs/design/lease-protocol.md. Private to the cluster; times are on its clock. */
+/* Health checking across nodes: confirmation (confirm.c), failure detection (heartbeat.c), the overlay (overlay.c) and
+ * their messages (checks.c). See "Health checks" in docs/design/lease-protocol.md. Private to the cluster; times are on
+ * its clock. */
 #ifndef CLUSTER_CHECKS_H
 #define CLUSTER_CHECKS_H
 
@@ -29,14 +30,16 @@ struct cluster_checks {
 
     struct map confirmations;
     struct fair_queue queue, peer_slots; /* Hanging checks of one client must not delay those of others. */
-    struct list running;
+    struct list running, confirmed;      /* `confirmed` is in order of expiry. */
     uint64_t batch_ms, serial, alert_until_ms;
     struct peer_probe probes[PEER_PROBES_MAX];
+
+    bool has_unresponsive_owner;
 
     struct map results;
     struct registry_cursor cursor;
     bool is_scanning, is_refresh, was_behind;
-    bool has_survivor, is_applied; /* The cursor's service has a healthy instance; the scan saw an overlaid state. */
+    bool has_survivor, is_applied; /* The cursor's service has a healthy instance; the scan has something to undo. */
     uint64_t scan_ms, refresh_ms;  /* When the next scan is due, and the next one that repeats all messages. */
     uint64_t newest_revision;      /* The latest instance write that any node is known to have. */
     uint64_t behind_until_ms;      /* The latest node.behind_until_ms. */
@@ -44,7 +47,7 @@ struct cluster_checks {
 };
 
 void checks_send(struct cluster *c, const struct node *to, struct proxy_request q);
-/* Sends a message to up to CONFIRMERS random live peers, and returns their number. */
+/* Sends a message to up to CONFIRMERS random working peers, and returns their number. */
 unsigned checks_send_to_some(struct cluster *c, struct proxy_request q);
 
 bool confirm_intercept(void *cluster, const struct event *result); /* These two implement struct core_confirmer. */
@@ -53,6 +56,10 @@ void confirm_probe(struct cluster *c, struct node *from, const struct proxy_requ
 void confirm_verdict(struct cluster *c, const struct proxy_request *q);
 void confirm_begin(struct cluster *c);
 
+void heartbeat_receive(struct cluster *c, const struct proxy_request *q); /* Handles PEER_FAILED. */
+void heartbeat_begin(struct cluster *c);
+
+void overlay_scan_now(struct cluster *c); /* Starts the next scan without the usual delay. */
 void overlay_receive(struct cluster *c, struct node *from, const struct proxy_request *q);
 /* Returns true, and records the result, if the snapshot has a failure of the instance that is more recent than `r`. */
 bool overlay_restore(struct cluster *c, const char *path, const struct store_record *r);

@@ -4,6 +4,10 @@
  * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. Any
  * other kind of result from the owner's own probes cancels the confirmation.
  *
+ * An adaptive check has no time for that. The peers are asked at its first timeout and probe while the owner retries,
+ * so their failures are usually known when the deciding result arrives. An early success is ignored, because a single
+ * timeout may be a lost packet.
+ *
  * Every further failure is confirmed again, because only the peers can see a recovery while the owner is cut off. */
 #include "cluster/checks.h"
 
@@ -14,8 +18,12 @@
 
 #define BATCH_MS   100 /* Also gives the peers time to receive an instance that has just registered. */
 #define BATCH_MAX  100
-#define TRANSIT_MS 500 /* Allowance for the request and the verdict, in addition to the probe's timeout. */
+#define TRANSIT_MS 500  /* Allowance for the request and the verdict, in addition to the probe's timeout. */
+#define CONNECT_MS 1500 /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
+#define EARLY_MS   3000 /* Lifetime of an early verdict. */
 #define ALERT_MS   300000
+
+enum stage { STAGE_QUEUED, STAGE_RUNNING, STAGE_CONFIRMED };
 
 struct confirmation {
     struct map_node node; /* In checks->confirmations. The hash is the check's fingerprint. */
@@ -25,7 +33,9 @@ struct confirmation {
     uint64_t serial, due_ms;
     uint32_t timeout_ms;
     unsigned n_awaited;
-    bool may_move, is_running;
+    enum stage stage;
+    bool may_move;
+    bool is_early; /* No result is withheld yet. */
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1], output[];
 };
 
@@ -64,17 +74,25 @@ static struct confirmation *find(const struct cluster *c, uint64_t hash)
     return map_entry(map_first(&c->checks->confirmations, hash), offsetof(struct confirmation, node));
 }
 
+static void leave_queue(struct cluster *c, struct confirmation *x)
+{
+    fair_remove(x->share, &x->link);
+    if (x->stage == STAGE_RUNNING)
+        fair_finish(&c->checks->queue, x->share);
+    fair_put(&c->checks->queue, x->share);
+}
+
 static void discard(struct cluster *c, struct confirmation *x)
 {
     map_remove(&c->checks->confirmations, &x->node);
-    fair_remove(x->share, &x->link);
-    if (x->is_running)
-        fair_finish(&c->checks->queue, x->share);
-    fair_put(&c->checks->queue, x->share);
+    if (x->stage == STAGE_CONFIRMED)
+        list_remove(&x->link);
+    else
+        leave_queue(c, x);
     free(x);
 }
 
-static void enqueue(struct cluster *c, struct instance *i, const struct event *ev, uint64_t hash)
+static void enqueue(struct cluster *c, struct instance *i, const struct event *ev, uint64_t hash, bool is_early)
 {
     struct cluster_checks *h = c->checks;
     struct confirmation *x = calloc(1, sizeof(*x) + strlen(ev->u.probe.output) + 1);
@@ -89,6 +107,7 @@ static void enqueue(struct cluster *c, struct instance *i, const struct event *e
     x->result.id = strcpy(x->id, ev->id);
     x->result.u.probe.output = strcpy(x->output, ev->u.probe.output);
     x->serial = ++h->serial;
+    x->is_early = is_early;
     x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
     x->may_move = instance_is_movable(i, h->time->now_ms);
     for (uint16_t k = 0; k < i->checks->n; k++)
@@ -109,22 +128,43 @@ bool confirm_intercept(void *cluster, const struct event *ev)
     const struct check_spec *spec = &i->checks->specs[ev->u.probe.check];
     uint64_t hash = fingerprint(i, spec, ev->u.probe.check);
     struct confirmation *x = find(c, hash);
-    if (x != NULL && is_unreachable && x->result.u.probe.epoch == ev->u.probe.epoch)
-        return true;
-    if (x != NULL)
+    if (x != NULL && (!is_unreachable || x->result.u.probe.epoch != ev->u.probe.epoch)) {
         discard(c, x);
+        x = NULL;
+    }
+    if (!is_unreachable || is_local(i, spec) || is_host_bound(c, ev))
+        return false;
     struct check_state next = i->checks->states[ev->u.probe.check];
     const struct check_result result = instance_probe_result(i, ev);
     (void)check_step(&next, spec, &result, c->checks->time->now_ms);
-    if (!is_unreachable || next.status != CHECK_CRITICAL || is_local(i, spec) || is_host_bound(c, ev))
+    bool is_deciding = next.status == CHECK_CRITICAL;
+    if (x == NULL) {
+        bool decides_soon = spec->is_adaptive && result.may_fail_fast;
+        if (is_deciding || decides_soon)
+            enqueue(c, i, ev, hash, !is_deciding);
+        return is_deciding;
+    }
+    if (!is_deciding)
         return false;
-    enqueue(c, i, ev, hash);
+    if (x->stage == STAGE_CONFIRMED) {
+        discard(c, x);
+        return false;
+    }
+    x->is_early = false; /* Its copy of an earlier timeout stands for this one. */
     return true;
 }
 
 static void finish(struct cluster *c, struct confirmation *x)
 {
-    core_event(c->checks->core, &x->result, c->checks->time);
+    if (x->is_early && !x->result.u.probe.is_unconfirmed) {
+        leave_queue(c, x);
+        x->stage = STAGE_CONFIRMED;
+        x->due_ms = c->now_ms + EARLY_MS;
+        list_push(&c->checks->confirmed, &x->link);
+        return;
+    }
+    if (!x->is_early)
+        core_event(c->checks->core, &x->result, c->checks->time);
     discard(c, x);
 }
 
@@ -132,12 +172,16 @@ void confirm_verdict(struct cluster *c, const struct proxy_request *q)
 {
     char output[CHECK_OUTPUT_MAX];
     struct confirmation *x = find(c, q->value);
-    if (x == NULL || x->serial != q->serial || !x->is_running)
+    if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
         return;
     if (q->status == CHECK_NONE || q->status == CHECK_CRITICAL) {
         x->result.u.probe.is_unconfirmed &= q->status == CHECK_NONE;
         if (--x->n_awaited == 0)
             finish(c, x);
+        return;
+    }
+    if (x->is_early) {
+        discard(c, x);
         return;
     }
     (void)snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can", c->self->name,
@@ -158,12 +202,14 @@ void confirm_verdict(struct cluster *c, const struct proxy_request *q)
 static void start(struct cluster *c, struct confirmation *x)
 {
     struct proxy_request q = {.service = x->service, .id = x->id, .serial = x->serial, .value = x->node.hash};
-    q.kind = x->may_move ? PEER_TAKE : PEER_PROBE;
+    q.kind = PEER_PROBE;
+    if (x->may_move && !x->is_early)
+        q.kind = PEER_TAKE;
     x->n_awaited = checks_send_to_some(c, q);
     x->result.u.probe.is_unconfirmed = x->n_awaited > 0; /* Without live peers, checks_may_remove decides alone. */
     x->due_ms = c->now_ms + (x->n_awaited > 0 ? x->timeout_ms + TRANSIT_MS : 0);
     c->counts.confirmations++;
-    x->is_running = true;
+    x->stage = STAGE_RUNNING;
     fair_start(x->share, &x->link);
     list_push(&c->checks->running, &x->link);
 }
@@ -180,6 +226,11 @@ void confirm_begin(struct cluster *c)
     LIST_FOR_EACH_SAFE (struct confirmation, x, &h->running, link)
         if (x->due_ms <= c->now_ms)
             finish(c, x);
+    LIST_FOR_EACH_SAFE (struct confirmation, x, &h->confirmed, link) {
+        if (x->due_ms > c->now_ms)
+            break;
+        discard(c, x);
+    }
     for (size_t n = 0; n < BATCH_MAX && (next = fair_peek(&h->queue)) != NULL; n++)
         start(c, CONTAINER_OF(next, struct confirmation, link));
 }
@@ -228,6 +279,8 @@ void confirm_probe(struct cluster *c, struct node *from, const struct proxy_requ
     struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .spec = p->spec, .desc = p->desc, .instance = i};
     job.service = strcpy(p->service, i->service->name);
     job.id = p->desc->id;
+    if (spec->is_adaptive)
+        job.connect_timeout_ms = CONNECT_MS;
     core_start_probe(c->checks->core, &job);
 }
 

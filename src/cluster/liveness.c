@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define PING_MS        1000    /* Timeout of a ping. */
 #define PINGS          6       /* Average number of opportunities to ping in a grace period. */
 #define DEAD_LISTED_MS 3600000 /* How long a dead node without instances stays in the node list, for operators. */
 
@@ -46,9 +45,21 @@ bool node_is_listed(const struct cluster *c, const struct node *n)
     return n->mod != 0 || n == c->self || n->n_keys > 0 || c->now_ms - n->dead_ms < DEAD_LISTED_MS;
 }
 
+bool node_is_working_peer(const struct cluster *c, const struct node *n)
+{
+    return n != c->self && n->mod != 0 && !n->heartbeat.is_unresponsive;
+}
+
+void node_ping(struct cluster *c, const struct node *n, peer_done_fn *done, void *arg)
+{
+    const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};
+    const struct proxy_request q = {.kind = PEER_PING, .service = "", .id = "", .from = c->self->name};
+    c->deps.peers->vtable->request(c->deps.peers, &to, &q, PING_MS, done, arg);
+}
+
 static void on_ping_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
-    ((struct node *)arg)->was_reached |= code != ERR_UNAVAILABLE;
+    ((struct node *)arg)->was_reached |= peer_has_replied(code);
 }
 
 static void ping(struct cluster *c, struct node *n)
@@ -63,10 +74,8 @@ static void ping(struct cluster *c, struct node *n)
     if (!is_due(c, n->ping_ms))
         return;
     n->ping_ms = due_in(c, jitter(c, interval_ms));
-    const struct peer_address to = {.node = n->name, .address = n->address, .token = n->token};
-    const struct proxy_request invalid = {.service = "", .id = ""}; /* Even a paused node replies with an error. */
     if (c->now_ms >= n->grace_from_ms + interval_ms) /* One peer's success spares the others their pings. */
-        c->deps.peers->vtable->request(c->deps.peers, &to, &invalid, PING_MS, on_ping_reply, n);
+        node_ping(c, n, on_ping_reply, n);
 }
 
 void liveness_begin(struct cluster *c)

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "cluster/fields.h"
 
 #define PROXY_MS     1000 /* Timeout of a request proxied to the lease owner, during which the client waits. */
@@ -51,6 +52,7 @@ struct node *node_find_or_add(struct cluster *c, const char *name)
     *n = (struct node){.dead_ms = c->now_ms, .grace_from_ms = c->now_ms};
     memcpy(n->name, name, len + 1);
     n->owner.name = n->name;
+    n->ring_position = hash_bytes(name, len, 0); /* Fixed seed, so that all nodes agree. */
     list_init(&n->link);
     list_init(&n->keys);
     if (!list_is_empty(&c->nodes))
@@ -121,6 +123,9 @@ static int node_joined(struct cluster *c, struct node *n, const struct etcd_kv *
         cluster_log(c, LOG_LEVEL_INFO, "node_joined", n->name, v->address);
         n->joined_ms = c->now_ms;
     }
+    /* Two processes reject each other until both have read the node keys, so the first ping waits for an interval. */
+    if (n->token == NULL || strcmp(n->token, token) != 0)
+        n->heartbeat.sent_ms = c->now_ms;
     clear_key(n);
     node_set_host(c, n, address);
     n->address = address;
@@ -197,9 +202,9 @@ int nodes_proxy(struct cluster *c, const struct store_op *op)
         on_proxy_reply(i, ERR_UNAVAILABLE, 0, "the node that owns this lease has left the cluster");
         return 0;
     }
-    if (!i->is_bound && should_take_over(c, n)) {
-        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE,
-                      "the node that owns this lease has too many leases; rebalancing");
+    bool follows_client = op->prefers_takeover && cluster_can_write(c);
+    if (!i->is_bound && (follows_client || should_take_over(c, n))) {
+        item_complete(c, i, UPDATE_FAILED, ERR_UNAVAILABLE, "this node takes over the lease");
         return 0;
     }
     list_push(&c->proxied, &i->link);

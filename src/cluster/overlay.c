@@ -1,8 +1,12 @@
-/* Applies check results that etcd cannot deliver, because it accepts no writes or this node cannot read it.
+/* Applies check results that etcd cannot deliver, because it accepts no writes, this node cannot read it, or the owner
+ * of the instance has failed and still has its session.
  *
  * A periodic scan of the registry sends the results of this node's instances to its peers, and makes each instance's
  * state follow the latest result. A result is void once the replica has a newer write of its instance. Messages are
- * repeated every REFRESH_MS, which also repairs allocation failures. No scan runs while all nodes can use etcd. */
+ * repeated every REFRESH_MS, which also repairs allocation failures. No scan runs while all nodes are healthy.
+ *
+ * The scan also makes this node stand in for an unresponsive owner: it runs the checks of the instances that it would
+ * adopt, and sends their results in the same way. */
 #include "cluster/checks.h"
 
 #include <stdlib.h>
@@ -17,6 +21,9 @@ struct overlay_result {
     struct map_node node;           /* In checks->results, by path. */
     uint64_t revision, received_ms; /* `revision` is that of the instance in the owner's replica. */
     enum check_status status;
+    bool is_from_stand_in;
+    bool is_fast_failure; /* It applies only if instance_may_fail_fast allows `kind`. */
+    enum failure_kind kind;
     char path[];
 };
 
@@ -40,6 +47,22 @@ static const struct overlay_result *find_valid(const struct cluster *c, const st
     return r != NULL && !is_newer(i->revision, r->revision) ? r : NULL;
 }
 
+static const struct node *owner_of(const struct cluster *c, const struct instance *i)
+{
+    return i->owner != NULL ? CONTAINER_OF(i->owner, struct node, owner) : c->self;
+}
+
+static void discard(struct cluster *c, struct overlay_result *r)
+{
+    map_remove(&c->checks->results, &r->node);
+    free(r);
+}
+
+void overlay_scan_now(struct cluster *c)
+{
+    c->checks->scan_ms = c->now_ms;
+}
+
 static void record(struct cluster *c, const struct proxy_request *q)
 {
     char path[RECORD_PATH_MAX];
@@ -50,6 +73,9 @@ static void record(struct cluster *c, const struct proxy_request *q)
         return;
     r->revision = q->value;
     r->status = q->status;
+    r->is_fast_failure = q->serial != 0;
+    r->kind = (enum failure_kind)(q->serial - 1);
+    r->is_from_stand_in = q->kind == PEER_STAND_IN;
     r->received_ms = c->now_ms;
     (void)due_in(c, SCAN_MS);
 }
@@ -98,7 +124,7 @@ void overlay_receive(struct cluster *c, struct node *from, const struct proxy_re
         from->behind_revision = q->value;
         from->behind_until_ms = c->checks->behind_until_ms = c->now_ms + 3 * REFRESH_MS;
         cluster_wake(c);
-    } else if (i != NULL) {
+    } else if (i != NULL && (q->kind != PEER_STAND_IN || owner_of(c, i)->heartbeat.has_failed)) {
         record(c, q);
     }
 }
@@ -114,13 +140,69 @@ static enum instance_state state_with(const struct instance *i, enum check_statu
     return status == CHECK_PASSING ? STATE_PASSING : STATE_WARNING;
 }
 
+static bool is_bound(const struct cluster *c, const struct instance *i)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(i->service->name, i->desc->id, path);
+    const struct key *k = key_find(c, path);
+    return k != NULL && k->binding != KEY_MOVABLE;
+}
+
+/* The senders of results do not know of each other's, so each node decides itself what a service can spare. */
 static enum instance_state latest_state(const struct cluster *c, const struct instance *i)
 {
     const struct overlay_result *r = find_valid(c, i);
-    return state_with(i, r != NULL ? r->status : CHECK_NONE);
+    bool is_on_silent_host = owner_of(c, i)->heartbeat.is_silent && is_bound(c, i);
+    if (is_on_silent_host && instance_may_fail_fast(i, FAILURE_TIMEOUT))
+        return state_with(i, CHECK_CRITICAL);
+    if (r == NULL)
+        return instance_stored_state(i);
+    if (r->is_fast_failure && !instance_may_fail_fast(i, r->kind))
+        return i->state;
+    return state_with(i, r->status);
 }
 
-/* Records the result of a local instance if etcd lacks it, and sends it to the nodes that cannot get it from etcd. */
+static bool has_adaptive_check(const struct instance *i)
+{
+    if (i->desc->n_checks == 0)
+        return i->service->policy.check != NULL && i->service->policy.check->is_adaptive;
+    for (uint16_t k = 0; k < i->desc->n_checks; k++)
+        if (i->desc->more->checks[k].is_adaptive)
+            return true;
+    return false;
+}
+
+static bool should_stand_in(const struct cluster *c, const struct instance *i)
+{
+    char path[RECORD_PATH_MAX];
+    const struct node *owner = owner_of(c, i);
+    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL;
+    if (!owner->heartbeat.is_unresponsive || !follows_checks)
+        return false;
+    if (!has_adaptive_check(i) || is_bound(c, i))
+        return false;
+    (void)record_path(i->service->name, i->desc->id, path);
+    return adopt_ranks_first(c, owner, path);
+}
+
+/* Starts or stops the checks of another node's instance. When its owner is back, only the owner's results count. */
+static void update_stand_in(struct cluster *c, struct instance *i)
+{
+    char path[RECORD_PATH_MAX];
+    struct cluster_checks *h = c->checks;
+    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->desc->id};
+    ev.u.stands_in = should_stand_in(c, i);
+    if (ev.u.stands_in != (instance_n_checks(i) > 0))
+        core_event(h->core, &ev, h->time);
+    h->is_applied |= instance_n_checks(i) > 0;
+    if (h->results.len == 0 || owner_of(c, i)->heartbeat.has_failed)
+        return;
+    struct overlay_result *r = find(c, i->service->name, i->desc->id, path);
+    if (r != NULL && r->is_from_stand_in)
+        discard(c, r);
+}
+
+/* Records the result of local checks if etcd lacks it, and sends it to the nodes that cannot get it from etcd. */
 static void announce(struct cluster *c, struct instance *i)
 {
     const struct cluster_checks *h = c->checks;
@@ -128,9 +210,15 @@ static void announce(struct cluster *c, struct instance *i)
     enum instance_state state = instance_checked_state(i, h->time->now_ms);
     struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->desc->id, .value = i->revision};
     q.status = state == STATE_PASSING ? CHECK_PASSING : state == STATE_WARNING ? CHECK_WARNING : CHECK_CRITICAL;
+    enum failure_kind kind;
+    if (instance_has_failed_fast(i, h->time->now_ms, &kind))
+        q.serial = 1 + (uint64_t)kind;
+    if (i->owner != NULL)
+        q.kind = PEER_STAND_IN;
     if (state == STATE_STARTING || (r != NULL && is_newer(r->revision, i->revision)))
         return; /* There is no result yet, or this node has missed a takeover. */
-    bool is_unsaved = state_with(i, q.status) != instance_stored_state(i) && (r != NULL || !cluster_can_write(c));
+    bool can_save = i->owner == NULL && cluster_can_write(c);
+    bool is_unsaved = state_with(i, q.status) != instance_stored_state(i) && (r != NULL || !can_save);
     bool has_changed = r != NULL ? r->status != q.status : is_unsaved;
     bool is_for_all = has_changed || (r != NULL && h->is_refresh);
     if (is_unsaved || has_changed)
@@ -156,7 +244,9 @@ static bool has_survivor(const struct cluster *c, const struct service *s)
 static void visit(struct cluster *c, struct instance *i)
 {
     struct cluster_checks *h = c->checks;
-    if (i->owner == NULL && instance_n_checks(i) > 0)
+    if (i->owner != NULL)
+        update_stand_in(c, i);
+    if (instance_n_checks(i) > 0)
         announce(c, i);
     struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->desc->id};
     ev.u.overlay = latest_state(c, i);
@@ -189,17 +279,23 @@ static void start_scan(struct cluster *c)
             r->received_ms = c->now_ms;
         } else if (c->now_ms >= r->received_ms + c->options.session_ms + 2 * REFRESH_MS) {
             /* If the owner died, another node has adopted the instance with this result by now. */
-            map_remove(&h->results, &r->node);
-            free(r);
+            discard(c, r);
         }
     }
+}
+
+static bool needs_scan(const struct cluster *c)
+{
+    const struct cluster_checks *h = c->checks;
+    if (h->results.len > 0 || h->is_applied)
+        return true;
+    return !cluster_can_write(c) || h->behind_until_ms > c->now_ms || h->has_unresponsive_owner;
 }
 
 void overlay_begin(struct cluster *c)
 {
     struct cluster_checks *h = c->checks;
-    bool is_needed = !cluster_can_write(c) || h->results.len > 0 || h->is_applied || h->behind_until_ms > c->now_ms;
-    if (!h->is_scanning && is_needed && is_due(c, h->scan_ms))
+    if (!h->is_scanning && needs_scan(c) && is_due(c, h->scan_ms))
         start_scan(c);
     for (size_t n = 0; h->is_scanning && n < SLICE && h->n_unanswered < UNANSWERED_MAX; n++) {
         struct instance *i = registry_walk_instance(&h->cursor);

@@ -14,7 +14,7 @@
  *     nodes.c      membership, and proxying to lease owners (STORE_PROXY)
  *     adopt.c      adopts the instances of dead nodes
  *     liveness.c   decides when a node without a session is down, and maintains the public node list
- *     checks.h     confirms failed probes, and shares check results while etcd cannot
+ *     checks.h     confirms failed probes, detects failed nodes, and shares check results while etcd cannot
  *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
  *     history.c    detects that etcd was restored from a backup
@@ -44,6 +44,7 @@
 
 #define WRITE_MS  4000 /* Timeout of a write, counted from submission. Shorter than the client timeout of 5 s. */
 #define CALL_MS   2000 /* Timeout of most etcd calls. Shorter than the client timeout. */
+#define PING_MS   1000 /* Timeout of a ping to another node. */
 #define KEY_MAX   384  /* Buffer size that fits any etcd key written by rollcall. */
 #define READS_MAX 8    /* Maximum concurrent freshness reads. */
 
@@ -51,6 +52,19 @@
 struct retry {
     uint64_t at_ms;
     uint32_t wait_ms;
+};
+
+/* What this node knows from pinging another one (heartbeat.c). */
+struct heartbeat {
+    struct cluster *cluster;
+    uint64_t sent_ms;
+    uint64_t unreachable_since_ms; /* Since when the host has left connection attempts unanswered, or 0. */
+    uint64_t reported_until_ms, reported_silent_until_ms; /* Expiry of the latest PEER_FAILED of each kind. */
+    bool is_pending, needs_report;
+    bool has_failed;      /* The latest ping got no reply. */
+    bool is_timed_out;    /* unreachable_since_ms is too long ago for a pause. */
+    bool is_unresponsive; /* has_failed, and a peer agrees. */
+    bool is_silent;       /* is_timed_out, and a peer agrees. */
 };
 
 /* A cluster node, possibly this one. Freed only with the cluster, because the registry holds pointers to `owner`. */
@@ -70,7 +84,9 @@ struct node {
     uint64_t grace_from_ms, ping_ms; /* Without a node key: start of the grace period; time of the next ping. */
     bool was_reached;                /* It has replied to a ping, and KV_REACHED has yet to be written. */
     uint64_t behind_revision, behind_until_ms; /* Its latest PEER_BEHIND, and when that expires. */
-    bool accepts_actor;                        /* The node understands PASS ... BY, which earlier versions reject. */
+    uint64_t ring_position;                    /* A hash of the name, because neighbouring names often share a rack. */
+    struct heartbeat heartbeat;
+    bool accepts_actor; /* The node understands PASS ... BY, which earlier versions reject. */
     char name[];
 };
 
@@ -460,11 +476,15 @@ void nodes_free(struct cluster *c);
 void node_list_init(struct cluster *c);
 void node_set_host(struct cluster *c, struct node *n, const char *address); /* `address` is "IP:PORT". */
 bool node_is_listed(const struct cluster *c, const struct node *n);
+bool node_is_working_peer(const struct cluster *c, const struct node *n); /* It has a session and responds. */
+void node_ping(struct cluster *c, const struct node *n, peer_done_fn *done, void *arg); /* `n` must have a token. */
 void liveness_begin(struct cluster *c);
 
 /* ── adopt.c, leader.c, audit.c, members.c ── */
 /* Each _begin function runs a component's due work. leader_event applies the key `leader` (0 or ERR_NOMEM). */
 void adopt_begin(struct cluster *c);
+/* Returns true if this node ranks first for `path` by rendezvous hashing over the working nodes other than `owner`. */
+bool adopt_ranks_first(const struct cluster *c, const struct node *owner, const char *path);
 void leader_begin(struct cluster *c);
 int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 void audit_begin(struct cluster *c);

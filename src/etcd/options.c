@@ -122,7 +122,9 @@ static const struct option options[] = {
     {"etcd", "node_grace", &option_duration, AT(node_grace_ms), .value = "15s", .min = 2000, .max = DAY,
      .is_fixed = true,
      .help = "Time for which a node must be without an etcd session and unreachable for its peers before its "
-             "host-bound instances turn critical. It should cover a restart, and be the same on all nodes."},
+             "host-bound instances turn critical. It should cover a restart, and be the same on all nodes. "
+             "If the host does not even refuse connections, the instances that their services can spare leave DNS "
+             "after about 6 seconds instead."},
     {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",
      .max = 30 * DAY, .is_fixed = true,
      .help = "Maximum age of the local snapshot from which this node answers DNS queries if it starts while etcd is "

@@ -34,6 +34,8 @@ static const char *reason_of(struct explanation *x, const struct instance *i, co
         return i->is_unresolved ? "its host name has no address" : "its checks have not passed yet";
     if (instance_is_healthy(i) && instance_priority(i) > x->priority && !x->match.is_peers)
         return "standby, because another instance has a lower priority value";
+    if (instance_is_overdue(i))
+        return checks_reason(i->checks, x->text);
     return instance_n_checks(i) == 0 && alert != NULL ? alert->reason : checks_reason(i->checks, x->text);
 }
 

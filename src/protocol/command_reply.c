@@ -38,6 +38,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
     case EVENT_SESSION_CLOSED:
     case EVENT_STORE:
     case EVENT_OVERLAY:
+    case EVENT_STAND_IN:
     case EVENT_RESOLVED:
     case EVENT_TIME:
         resp_simple(w, "OK");

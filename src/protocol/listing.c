@@ -185,6 +185,8 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
         n_fields += is_listed(d, id);
     if (d->n_check_tags > 0)
         n_fields++;
+    if (instance_is_overdue(i))
+        n_fields++;
     resp_map(w, n_fields + l->lists_host + 2U * i->has_override + i->is_host_drained);
     if (l->lists_host)
         resp_field_text(w, "service", i->service->name);
@@ -215,6 +217,8 @@ static void write_instance(struct resp_writer *w, const struct listing *l, const
     }
     if (i->is_host_drained)
         resp_field_text(w, "host_drain", instance_drain_reason(i));
+    if (instance_is_overdue(i))
+        resp_field_text(w, "overdue", checks_reason(i->checks, (char[CHECKS_REASON_MAX]){0}));
     if (file != NULL)
         resp_field_text(w, "file", file);
     if (d->has_host)

@@ -3,6 +3,7 @@
 #ifndef PROTOCOL_PEER_H
 #define PROTOCOL_PEER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"
@@ -20,13 +21,16 @@ struct peer_address {
 
 /* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/checks.h). */
 enum peer_kind {
-    PEER_LEASE,   /* RENEW or REPORT; with empty names, a ping */
-    PEER_PROBE,   /* requests one probe of the check with the fingerprint `value` */
-    PEER_TAKE,    /* the same, and the receiver takes over the instance if the probe succeeds */
-    PEER_VERDICT, /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
-    PEER_STATE,   /* the current `status` of an instance whose stored revision is `value` */
-    PEER_BEHIND,  /* the sender's replica has stopped at revision `value` */
-    PEER_AHEAD,   /* answers PEER_BEHIND: some node has reached revision `value` */
+    PEER_LEASE,    /* RENEW or REPORT */
+    PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
+    PEER_TAKE,     /* the same, and the receiver takes over the instance if the probe succeeds */
+    PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
+    PEER_STATE,    /* the current `status` of an instance whose stored revision is `value` */
+    PEER_BEHIND,   /* the sender's replica has stopped at revision `value` */
+    PEER_AHEAD,    /* answers PEER_BEHIND: some node has reached revision `value` */
+    PEER_STAND_IN, /* like PEER_STATE, from a node that runs the checks in place of an unresponsive owner */
+    PEER_PING,     /* has no effect */
+    PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
     PEER_KINDS
 };
 
@@ -37,13 +41,20 @@ struct proxy_request {
     const char *check; /* the check that the REPORT selects, or NULL */
     enum peer_kind kind;
     const char *from; /* the node that sends a health message */
+    /* In a result, `serial` is 0, or 1 + the enum failure_kind if it applies only under instance_may_fail_fast. */
     uint64_t serial, value;
     const char *actor; /* the client that sent the request (ACTOR_MAX), or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is
- * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. */
+ * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. A PEER_PING fails
+ * with ERR_IO if the peer's host neither accepts nor refuses the connection. */
 typedef void peer_done_fn(void *arg, int code, uint32_t lease_ms, const char *text);
+
+static inline bool peer_has_replied(int code)
+{
+    return code != ERR_UNAVAILABLE && code != ERR_IO;
+}
 
 struct peers; /* every implementation's struct begins with the vtable pointer */
 

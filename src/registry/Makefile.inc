@@ -21,6 +21,7 @@ libregistry_a_SOURCES = \
 	src/registry/lease.c \
 	src/registry/metrics.c \
 	src/registry/op.c \
+	src/registry/overdue.c \
 	src/registry/override/override.c \
 	src/registry/override/override.h \
 	src/registry/policy.c \

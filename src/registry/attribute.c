@@ -224,8 +224,9 @@ bool spec_same_author(const struct instance_spec *a, const struct instance_spec 
     return (!a->has_extra && !b->has_extra) || is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
 }
 
-#define AND_SAME(keyword, ...)                                                                                         \
-    &&(ATTRIBUTE_##keyword == ATTRIBUTE_AUTHOR || is_same_attribute(a, b, ATTRIBUTE_##keyword))
+/* These describe the client and how it renews, so spec_equal_except_lease ignores them. */
+#define IS_ABOUT_CLIENT(id)    ((id) == ATTRIBUTE_AUTHOR || (id) == ATTRIBUTE_RENEW_TIMEOUT)
+#define AND_SAME(keyword, ...) &&(IS_ABOUT_CLIENT(ATTRIBUTE_##keyword) || is_same_attribute(a, b, ATTRIBUTE_##keyword))
 
 /* Every repeated REGISTER runs this. Expanding the table and inlining resolves each row at compile time. */
 __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
@@ -233,9 +234,16 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
     return a == b || (strcmp(a->id, b->id) == 0 && spec_same_endpoint(a, b) ATTRIBUTE_TABLE(AND_SAME, AND_SAME));
 }
 
+static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)
+{
+    if (a->lease_ms != b->lease_ms)
+        return false;
+    return (!a->has_extra && !b->has_extra) || is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT);
+}
+
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return a->lease_ms == b->lease_ms && spec_same_author(a, b) && spec_equal_except_lease(a, b);
+    return is_same_lease(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
 }
 
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)

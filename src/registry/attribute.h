@@ -46,7 +46,10 @@
     ONE(BOUND, bound, "BOUND", "bound", NULL, "fail together with the node instead of moving to another", \
         .type = ATTR_FLAG) \
     ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
-        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1)
+        .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
+    ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
+        "without checks, leave DNS after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
+        .type = ATTR_NUMBER, .max = 86400)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \

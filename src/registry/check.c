@@ -88,6 +88,13 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
     return true;
 }
 
+bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
+{
+    if (!spec->is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
+        return false;
+    return now_ms - c->failing_since_ms < SLOW_FAILURE_MS;
+}
+
 /* Sets *out and *len to the first character of `text`, or to "?" if it is unprintable. Returns the bytes consumed. */
 static size_t sanitize_char(const char *text, size_t left, const char **out, size_t *len)
 {

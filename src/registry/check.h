@@ -47,6 +47,9 @@ struct check_result {
 bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms);
 
+/* Returns whether the check is critical, but would not be yet without `may_fail_fast`. */
+bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
+
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
  * space, and truncates to CHECK_OUTPUT_MAX at a character boundary. The caller frees *out, which is NULL if the result
  * is empty. Returns 0 or ERR_NOMEM. */

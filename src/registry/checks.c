@@ -43,6 +43,8 @@ void checks_clear(struct instance_checks *checks)
     checks->n = 0;
     checks->n_suppressions = 0;
     checks->flap_ms = checks->suppressed_until_ms = 0;
+    checks->renew_by_ms = 0;
+    checks->is_overdue = false;
     spec_unref(checks->owner);
     checks->owner = NULL;
     checks->specs = NULL;
@@ -88,6 +90,8 @@ enum instance_state check_health(const struct check_state *c)
 
 enum instance_state health_state(const struct instance_checks *checks)
 {
+    if (checks != NULL && checks->is_overdue)
+        return STATE_CRITICAL;
     enum instance_state worst = STATE_PASSING;
     for (size_t i = 0; checks != NULL && i < checks->n; i++) {
         if (checks->specs[i].has_tag)
@@ -122,6 +126,8 @@ enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
     const struct entry *e = entry_of(i);
     if (i->is_draining || i->state == STATE_LOST)
         return i->state;
+    if (i->owner != NULL) /* This node only stands in, so it receives no reports. */
+        return health_state(i->checks);
     for (size_t k = 0; k < instance_n_checks(i); k++) /* No timer runs during a pause. */
         if (!i->checks->specs[k].has_tag && i->checks->states[k].expiry_ms <= now_ms)
             return STATE_CRITICAL;
@@ -145,6 +151,37 @@ bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
         return 2 * n_remaining >= (int64_t)s->n_served + s->n_failed;
     bool has_other_cluster = s->policy.failover[0] != 0;
     return n_remaining > 0 || has_other_cluster; /* n_served includes all priorities and regions. */
+}
+
+bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind)
+{
+    bool has_failed = false;
+    *kind = FAILURE_TIMEOUT;
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_state *c = &i->checks->states[k];
+        if (c->status != CHECK_CRITICAL || i->checks->specs[k].has_tag)
+            continue;
+        if (!check_has_failed_fast(c, &i->checks->specs[k], now_ms))
+            return false;
+        has_failed = true;
+        if (check_failure_kind(c->output) == FAILURE_REFUSED)
+            *kind = FAILURE_REFUSED;
+    }
+    return has_failed || instance_is_overdue(i);
+}
+
+void checks_reconsider(struct entry *e, uint64_t now_ms)
+{
+    enum failure_kind kind;
+    struct instance_checks *checks = e->pub.checks;
+    if (!instance_has_failed_fast(&e->pub, now_ms, &kind) || instance_may_fail_fast(&e->pub, kind))
+        return;
+    if (checks->is_overdue)
+        overdue_postpone(e, now_ms);
+    for (size_t k = 0; k < checks->n; k++)
+        if (checks->states[k].status == CHECK_CRITICAL && !checks->specs[k].has_tag)
+            checks->states[k].status = CHECK_PASSING; /* The failures still count towards the slow threshold. */
+    e->pub.service->check_changes++;
 }
 
 /* ── deadlines ── */
@@ -181,7 +218,9 @@ struct check_result instance_probe_result(const struct instance *i, const struct
     struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
     if (result.status == CHECK_CRITICAL) {
         result.kind = check_failure_kind(ev->u.probe.output);
-        result.may_fail_fast = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
+        bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
+        /* A node that hears from no peer is more likely to be cut off than the instance. */
+        result.may_fail_fast = can_spare && !ev->u.probe.is_unconfirmed;
     }
     return result;
 }
@@ -349,6 +388,8 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     int worst = find_worst(checks);
     out[0] = '\0';
+    if (checks != NULL && checks->is_overdue)
+        (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
     if (worst < 0)
         return out;
     const char *output =
@@ -433,7 +474,9 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
-    else if (i->owner != NULL)
+    else if (i->owner != NULL && i->owner->unreachable_ms != 0 && instance_n_checks(i) == 0)
+        snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
+    else if (i->owner != NULL && instance_n_checks(i) == 0)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
     else
         (void)checks_reason(i->checks, out);

@@ -34,7 +34,8 @@ void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_
         entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
     e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
     lease_changed(out, e, old);
-    if (e->pub.deadline_ms < old)
+    bool has_new_timeout = overdue_restart(e, now_ms);
+    if (e->pub.deadline_ms < old || has_new_timeout)
         entry_arm(r, e, now_ms);
 }
 
@@ -127,6 +128,7 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
         return clock_earlier(now_ms, e->pub.deadline_ms);
     uint64_t end = instance_state_end_ms(&e->pub);
     end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : clock_earlier(end, e->pub.deadline_ms);
+    end = clock_earlier(end, overdue_due_ms(e));
     uint64_t other = later(e->is_unsaved || e->is_static_dirty ? 0 : remove_due_ms(e), e->retry_ms);
     return clock_earlier(checks_due_ms(e), clock_earlier(end, other));
 }

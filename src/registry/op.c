@@ -111,6 +111,8 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->actor = op->actor[0] != '\0' ? op->actor : NULL;
     to->note = op->note;
     to->check = op->check;
+    /* The owner must be the node that the client uses, or it would mistake that node's downtime for silence. */
+    to->prefers_takeover = op->kind == STORE_PROXY && op->cause == OP_REGISTER && renew_timeout_ms(op->desc) > 0;
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
         to->checks = i->checks;
 }
@@ -326,8 +328,13 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
         rc = op_new(OP_STATE, e, NULL, spare);
     if (rc == 0)
         rc = checks_expire(e, now_ms);
-    if (rc != 0 || !find_due_change(e, now_ms, &cause))
+    if (rc != 0)
         return rc;
+    overdue_expire(e, now_ms);
+    if (r->options.is_shared)
+        checks_reconsider(e, now_ms);
+    if (!find_due_change(e, now_ms, &cause))
+        return 0;
     char tags[CHECK_TAGS_SIZE];
     if (cause == OP_STATE && check_tags_prepare(r, *spare, instance_checked_tags(&e->pub, tags)) != 0)
         return has_expired_check ? 0 : ERR_NOMEM; /* ERR_NOMEM means that nothing changed. The timer retries both. */

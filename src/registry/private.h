@@ -362,6 +362,18 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CH
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms);
 void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms);
 
+/* ── overdue.c: RENEW_TIMEOUT. These do nothing for an instance that has checks or lacks the attribute. ── */
+uint32_t renew_timeout_ms(const struct instance_spec *d); /* Returns 0 if the attribute is unset or has no effect. */
+/* Restarts the timeout together with the lease. Returns true if it was not running, so the timer needs rearming. */
+bool overdue_restart(struct entry *e, uint64_t now_ms);
+/* Call one of these after overdue_restart if the lease started without a renewal. `state` is the last known state. */
+void overdue_restore(struct entry *e, enum instance_state state);
+void overdue_adopt(struct entry *e, enum instance_state state, const struct owner *previous);
+void overdue_extend(struct entry *e, uint64_t resumed_ms); /* Grants a full timeout after a pause of the node. */
+uint64_t overdue_due_ms(const struct entry *e);            /* Returns UINT64_MAX unless the timeout is running. */
+void overdue_expire(struct entry *e, uint64_t now_ms);     /* Applies the timeout if it is due. */
+void overdue_postpone(struct entry *e, uint64_t now_ms);   /* Revokes an ended timeout, and retries it shortly. */
+
 /* ── session.c: instances bound to a client connection ── */
 /* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
 int binding_new(struct registry *r, uint64_t session, struct binding **out) MUST_CHECK;
@@ -386,6 +398,9 @@ enum instance_state health_state(const struct instance_checks *checks);
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
 /* Like entry_health, but also accounts for draining and lease expiry. */
 enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms);
+/* Revokes a fast failure if the instance is still served and its service can no longer spare it. In a cluster, other
+ * nodes can remove instances between the decision and its commit. */
+void checks_reconsider(struct entry *e, uint64_t now_ms);
 uint64_t checks_due_ms(const struct entry *e); /* Earliest expiry of a TTL check, or UINT64_MAX. */
 /* Returns when a check's `remove=` option removes the instance, or UINT64_MAX. Static instances are never removed. */
 uint64_t remove_due_ms(const struct entry *e);
@@ -445,6 +460,8 @@ void syncs_free(struct registry *r);
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,
                         struct effects *out) MUST_CHECK;
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* The results of a stand-in's checks have no effect in the registry until this node takes ownership. */
+int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_owner(struct entry *e, struct owner *owner);
 /* Like entry_set_owner for another node, and also drops the local lease, session and checks. */

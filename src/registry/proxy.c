@@ -186,6 +186,20 @@ static void handle_failure(struct registry *r, const struct op *op, enum store_u
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
 }
 
+/* Starts the checks of an instance that this node has taken over. A stand-in keeps the results of its probes. */
+static void take_over_checks(struct entry *e, enum instance_state state, bool was_stand_in, uint64_t now_ms)
+{
+    struct instance_checks *checks = e->pub.checks;
+    if (!was_stand_in) {
+        checks_restore(checks, state);
+        check_tags_resume(e);
+        return;
+    }
+    for (size_t k = 0; k < checks->n; k++)
+        if (checks->specs[k].type == CHECK_TTL && !checks->states[k].is_external)
+            checks->states[k].expiry_ms = now_ms + checks->specs[k].interval_ms;
+}
+
 /* Applies a committed write. Returns true if the request must be restarted instead of acknowledged. This applies to a
  * REPORT whose write only took ownership, and to a lease on a paused node, which another node may own by now. */
 static bool handle_commit(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
@@ -195,19 +209,24 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     size_t from = out->n;
     uint64_t request = op->request;
     bool is_put = op->kind == STORE_PUT, is_takeover = is_put && e->pub.owner != NULL;
+    const struct owner *previous = e->pub.owner;
+    bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
     bool must_restart = is_put && (op->cause == OP_REPORT || r->is_paused);
     replica_advance_revision(r, update->revision);
     if (is_put)
         entry_set_owner(e, NULL);
+    /* All earlier commits are known by now. If two nodes took the last spare instance, the later one writes it back. */
+    if (op->cause == OP_STATE)
+        checks_reconsider(e, now_ms);
     op->request = must_restart ? 0 : request;
     op_apply(r, op, update, now_ms, out);
     op->request = request;
-    if (is_put && update->owner != NULL) {
+    if (is_put && update->owner != NULL)
         entry_hand_over(r, e, update->owner);
-    } else if (is_takeover) {
-        checks_restore(e->pub.checks, op->state);
-        check_tags_resume(e);
-    }
+    else if (is_takeover)
+        take_over_checks(e, op->state, was_stand_in, now_ms);
+    if (is_takeover && op->cause == OP_ADOPT)
+        overdue_adopt(e, op->state, previous);
     if (is_takeover && e->pub.checks != NULL)
         e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
     e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;

@@ -210,6 +210,8 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *de
         checks_attach(checks, owner, is_same ? e->pub.checks->epoch : ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
+    } else if (renew_timeout_ms(desc) > 0) {
+        checks_replace(e, checks); /* It holds no checks, but the state of the timeout. */
     } else {
         checks_clear(e->pub.checks);
         checks_free(checks);
@@ -217,6 +219,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *de
     charge_service(r, service_of(e), desc);
     r->dead_desc = e->pub.desc;
     e->pub.desc = spec_ref(desc);
+    (void)overdue_restart(e, now_ms);
     resolved_spec_changed(r, e, r->dead_desc);
     override_spec_changed(r, e, r->dead_desc);
 }

@@ -194,6 +194,8 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
         return time_event(r, now_ms, out);
     case EVENT_OVERLAY:
         return overlay_event(r, ev, now_ms, out);
+    case EVENT_STAND_IN:
+        return stand_in_event(r, ev, now_ms, out);
     case EVENT_RESOLVED:
         return resolved_event(r, ev, now_ms, out);
     }
@@ -249,6 +251,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
     check_tags_resume(e);
+    overdue_restore(e, (enum instance_state)rec->state);
     entry_append(r, e, now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     entry_set_state(r, e, entry_desired_state(e, now_ms));

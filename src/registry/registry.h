@@ -121,12 +121,16 @@ struct instance_checks {
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
     uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
-    void *health;                 /* Private to the probe scheduler, which clears it when the instance is removed. */
+    uint64_t renew_by_ms; /* Without checks, when RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
+    uint32_t renew_timeout_ms;
+    bool is_overdue; /* RENEW_TIMEOUT has ended, which makes the instance critical. */
+    void *health;    /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
 
 #define CHECKS_REASON_MAX 160
-/* Formats the worst health check and its output as one line, or "" if there is none. Accepts NULL. Returns `out`. */
+/* Formats the worst health check and its output as one line, or an overdue renewal, or else "". Accepts NULL. Returns
+ * `out`. */
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX]);
 
 /* The public part of an instance, embedded in struct entry (registry/private.h). It is read-only outside the registry,
@@ -156,6 +160,11 @@ struct instance {
 static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
 {
     return i->checks != NULL ? i->checks->n : 0;
+}
+
+static inline bool instance_is_overdue(const struct instance *i) /* Known only to the node that owns the instance. */
+{
+    return i->checks != NULL && i->checks->is_overdue;
 }
 
 static inline enum instance_state instance_stored_state(const struct instance *i) /* Disregards the overlay. */
@@ -224,6 +233,9 @@ static inline uint32_t service_served_count(const struct service *s)
  * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
  * a network fault can cause them at every instance. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
+/* Returns whether the instance's local checks or RENEW_TIMEOUT indicate a failure only because instance_may_fail_fast
+ * allowed it. If so, sets *kind to the argument that decides whether it still does. */
+bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
 {
@@ -255,6 +267,7 @@ enum event_type {
     EVENT_STORE,          /* An update from the store. Updates must be submitted in order. */
     EVENT_TIME,           /* Processes the timers that are due. */
     EVENT_OVERLAY,        /* Overrides an instance's state on this node, until the next write of the instance. */
+    EVENT_STAND_IN,       /* Starts or stops running the checks of an instance that another node owns. */
     EVENT_RESOLVED,       /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
 };
 
@@ -300,6 +313,7 @@ struct event {
             bool is_off;
         } override;
         enum instance_state overlay;
+        bool stands_in;
         struct {
             uint64_t session;
         } closed;

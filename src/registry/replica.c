@@ -105,6 +105,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
         entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+        overdue_restore(e, (enum instance_state)c->rec->state);
         if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE)) {
             checks_restore(e->pub.checks,
                            c->rec->has_failed_since ? STATE_CRITICAL : (enum instance_state)c->rec->state);
@@ -282,6 +283,47 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     return 0;
 }
 
+static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
+{
+    struct instance_spec *owner = e->pub.desc;
+    struct instance_checks *checks;
+    if (owner->n_checks == 0)
+        owner = service_of(e)->check_owner;
+    if (owner == NULL)
+        return 0;
+    int rc = checks_alloc(owner, &checks);
+    if (rc != 0)
+        return rc;
+    checks_attach(checks, owner, ++r->next_epoch);
+    for (size_t k = 0; k < checks->n; k++)
+        check_begin(&checks->states[k], &checks->specs[k], now_ms);
+    checks_restore(checks, instance_own_state(&e->pub));
+    checks_replace(e, checks);
+    check_tags_resume(e);
+    return 0;
+}
+
+int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    int rc = effects_reserve(out, 1, 0);
+    if (rc != 0 || i == NULL || i->owner == NULL)
+        return rc;
+    if (ev->u.stands_in)
+        rc = start_stand_in(r, entry_of(i), now_ms);
+    else
+        checks_clear(i->checks);
+    if (rc != 0)
+        return rc;
+    /* Only the probe scheduler needs this change, so it gets no revision. */
+    uint64_t revision = i->revision;
+    uint64_t service_revision = i->service->revision;
+    change_add(r, out, entry_of(i), CHANGE_STATE, i->state)->u.change.is_quiet = true;
+    i->revision = revision;
+    i->service->revision = service_revision;
+    return 0;
+}
+
 /* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
 static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
@@ -319,6 +361,7 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);
     }
+    overdue_extend(e, r->resumed_ms);
     if (e->pub.state != STATE_CRITICAL) /* An instance that the overlay has filtered needs a REPORT to return. */
         extend_ttl_checks(r, e);
 }

@@ -50,6 +50,7 @@ struct owner {
     uint64_t n_instances;           /* Number of instances that the node owns; maintained by the registry. */
     const struct owner *next;       /* In struct node_list. */
     char host[IP_ADDRESS_TEXT_MAX]; /* Its last known IP address, or "". */
+    uint64_t unreachable_ms;        /* For how long its host has neither accepted nor refused connections, or 0. */
     bool is_live;                   /* It has an etcd session. */
     bool is_down;                   /* It has no session, and no peer has reached it for the grace period. */
     bool is_listed;                 /* Clients see it in DNS and the HTTP API. */
@@ -82,10 +83,11 @@ struct store_op {
     /* The remaining members are used only in a cluster. */
     /* Expected revision of the stored record, or 0 if it must be absent. On a mismatch nothing is written. */
     uint64_t base;
-    struct owner *owner; /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
-    uint8_t reason;      /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
-    bool has_passed;     /* New instance->has_passed, replicated so that nodes agree on protection mode. */
-    uint8_t status;      /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
+    struct owner *owner;   /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
+    uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
+    bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on protection mode. */
+    uint8_t status;        /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
+    bool prefers_takeover; /* For STORE_PROXY: fail if this node could take ownership instead. */
     const char *actor;
     const char *note;  /* The note of a proxied REPORT, or NULL. */
     const char *check; /* The check that a proxied REPORT selects, or NULL. */

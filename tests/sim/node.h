@@ -57,11 +57,12 @@ struct nodes {
     struct registry_options registry;
     struct node *node[NODES_MAX];
     unsigned n;
-    bool is_blocked[NODES_MAX][NODES_MAX]; /* Element [a][b] drops messages from node a to node b. */
-    struct list peer_calls;                /* Requests in flight between nodes. */
-    struct node *last_deleter; /* Node that most recently submitted a delete; the test clears it after reading. */
-    uint64_t n_peer_calls;
-    unsigned n_processes; /* Total number of node processes started so far. */
+    bool is_blocked[NODES_MAX][NODES_MAX];   /* Element [a][b] drops messages from node a to node b. */
+    bool is_connected[NODES_MAX][NODES_MAX]; /* The latest request from node a to node b got a reply. */
+    struct list peer_calls;                  /* Requests in flight between nodes. */
+    struct node *last_deleter;      /* Node that most recently submitted a delete; the test clears it after reading. */
+    uint64_t n_peer_calls, n_pings; /* The calls include the pings. */
+    unsigned n_processes;           /* Total number of node processes started so far. */
 };
 
 struct node_peers {

@@ -24,7 +24,7 @@ struct simulated_call {
     char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
     struct proxy_request health; /* Used unless its kind is PEER_LEASE. */
     uint8_t status;
-    bool has_note;
+    bool has_note, was_blocked;
     struct vtimer delivery, deadline;
     bool is_answered;   /* The reply has been sent, or the request was lost and will get none. */
     peer_done_fn *done; /* Completion callback; NULL once the sender has timed out or exited. */
@@ -57,11 +57,24 @@ static void complete_call(struct simulated_call *call, int code, const char *tex
         done(call->arg, code, call->lease_ms, text);
 }
 
+/* The kernel accepts connections for a stopped process. Behind a partition, the first request times out on the
+ * established connection, and only the following ones find that the host is silent. */
+static int timeout_code(const struct simulated_call *call)
+{
+    struct nodes *all = call->from->all;
+    if (call->to == NULL)
+        return ERR_UNAVAILABLE;
+    bool *is_connected = &all->is_connected[call->from->index][call->to->index];
+    bool is_silent = !*is_connected && call->was_blocked;
+    *is_connected = false;
+    return is_silent && call->health.kind == PEER_PING ? ERR_IO : ERR_UNAVAILABLE;
+}
+
 static void on_deadline(struct vtimer *t)
 {
     struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, deadline);
     call->lease_ms = 0;
-    complete_call(call, ERR_UNAVAILABLE, "request timed out");
+    complete_call(call, timeout_code(call), "request timed out");
     if (call->is_answered && !vtimer_is_armed(&call->delivery))
         release(call);
 }
@@ -71,6 +84,8 @@ static void on_reply(struct vtimer *t)
     struct simulated_call *call = CONTAINER_OF(t, struct simulated_call, delivery);
     if (call->done != NULL && call->proof[0] != '\0' && !cluster_verify_token(call->from->cluster, call->proof))
         call->code = ERR_UNAVAILABLE;
+    if (call->to != NULL)
+        call->from->all->is_connected[call->from->index][call->to->index] = call->code != ERR_UNAVAILABLE;
     complete_call(call, call->code, call->code != 0 ? call->text : "");
     release(call);
 }
@@ -116,10 +131,6 @@ static void on_request(struct vtimer *t)
     if (call->health.kind != PEER_LEASE) {
         cluster_receive(call->to->cluster, &call->health);
         send_reply(call, 0, 0, NULL);
-        return;
-    }
-    if (call->service[0] == '\0') {
-        send_reply(call, ERR_BADARG, 0, "a ping");
         return;
     }
     struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
@@ -169,8 +180,9 @@ static void node_peers_send(struct peers *p, const struct peer_address *to, cons
     vtimer_init(&call->deadline, all->time, &from->host, on_deadline);
     vtimer_init(&call->delivery, all->time, call->to != NULL ? &call->to->host : &from->host, on_request);
     vtimer_arm(&call->deadline, (uint64_t)timeout_ms * 1000);
-    bool is_lost = call->to != NULL &&
-                   (all->is_blocked[from->index][call->to->index] || rng_chance(&all->rng, all->links.lost_permille));
+    all->n_pings += request->kind == PEER_PING;
+    call->was_blocked = call->to != NULL && all->is_blocked[from->index][call->to->index];
+    bool is_lost = call->was_blocked || (call->to != NULL && rng_chance(&all->rng, all->links.lost_permille));
     call->is_answered = is_lost;
     if (!is_lost)
         vtimer_arm(&call->delivery, latency_us(all));

@@ -44,6 +44,12 @@ static void run(struct fixture *f, unsigned seconds)
         ;
 }
 
+/* Counts the requests between nodes, apart from the regular pings. */
+static uint64_t count_messages(const struct fixture *f)
+{
+    return f->t.nodes.n_peer_calls - f->t.nodes.n_pings;
+}
+
 struct view {
     unsigned registered, served, owned, overlaid;
 };
@@ -104,12 +110,12 @@ static void isolate(struct fixture *f, bool is_on)
 
 static void healthy_and_refusing_backends_cause_no_messages(struct fixture *f)
 {
-    uint64_t n_calls = f->t.nodes.n_peer_calls;
+    uint64_t n_calls = count_messages(f);
     begin(f, PLAIN);
     f->refusing = 1;
-    must(serves_after(f, 20, ALL - 1) && f->t.nodes.n_peer_calls == n_calls);
+    must(serves_after(f, 20, ALL - 1) && count_messages(f) == n_calls);
     f->refusal = "HTTP 504: upstream timeout";
-    must(serves_after(f, 20, ALL - 1) && f->t.nodes.n_peer_calls == n_calls);
+    must(serves_after(f, 20, ALL - 1) && count_messages(f) == n_calls);
 }
 
 static void loopback_checks_stay_local(struct fixture *f)
@@ -293,8 +299,8 @@ static void large_cluster(struct fixture *f)
     begin(f, PLAIN);
     etcd_model_set_quorum(f->t.nodes.etcd, false);
     run(f, 5); /* Each new subscriber causes one extra round. */
-    uint64_t n_calls = f->t.nodes.n_peer_calls;
-    must(serves_after(f, 20, ALL) && f->t.nodes.n_peer_calls - n_calls <= NODES_MAX * 30);
+    uint64_t n_calls = count_messages(f);
+    must(serves_after(f, 20, ALL) && count_messages(f) - n_calls <= NODES_MAX * 30);
     etcd_model_partition(f->t.nodes.node[1]->etcd, true, true);
     etcd_model_set_quorum(f->t.nodes.etcd, true);
     run(f, RESUME_S);

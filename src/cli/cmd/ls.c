@@ -169,7 +169,7 @@ static const char *check_summary(const struct reply *instance, const struct repl
     return status;
 }
 
-/* Writes a table of check results and host name resolution errors. */
+/* Writes a table of check results, overdue renewals and host name resolution errors. */
 static void write_checks(const struct reply *list, struct buf *out)
 {
     struct screen_table t;
@@ -182,6 +182,13 @@ static void write_checks(const struct reply *list, struct buf *out)
             screen_cell(&t, "unresolved");
             screen_cell(&t, reply_field_text(&list->items[i], "address", "?"));
             screen_cell(&t, reason);
+        }
+        const char *overdue = reply_field_text(&list->items[i], "overdue", "");
+        if (overdue[0] != '\0') {
+            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
+            screen_cell(&t, "critical");
+            screen_cell(&t, "lease");
+            screen_cell(&t, overdue);
         }
         for (size_t k = 0; checks != NULL && k < checks->n; k++) {
             screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));

@@ -15,11 +15,12 @@ const struct arg_row register_options[] = {
     REGISTRATION_ROWS,
 };
 
-static int keep_registered(struct cli *cli, const struct registration *r)
+static int keep_registered(struct cli *cli, struct registration *r)
 {
     struct keepalive k;
     int status = CLI_OK, signo = 0;
     cli->client.interrupt_fd = signals_block();
+    registration_keep(r);
     keepalive_init(&k, cli, r, stdout);
     while (signo != SIGTERM && signo != SIGINT && signo != SIGHUP && signo != SIGQUIT) {
         status = keepalive_step(&k);

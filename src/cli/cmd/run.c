@@ -234,6 +234,7 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     status = child_start(&r.child, a->operands);
     if (status != CLI_OK)
         return status;
+    registration_keep(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
     r.keepalive.never_fails = true;
     find_local_address(&r);

@@ -7,6 +7,7 @@
  * - If the connection is refused or breaks, all its requests fail immediately. It does not matter whether the peer
  *   processed them, because renewals are idempotent.
  * - If the oldest request times out and nothing was received since it was sent, the connection counts as broken.
+ * - After a failure, only pings may reconnect for RECONNECT_MS. Other requests fail at once instead of waiting.
  * - If one reply is late while others arrive, only that request fails. The slot's generation changes, so the late reply
  *   is ignored.
  * - If another process now uses the address, the tokens do not match. This is logged as a possible misconfiguration.
@@ -48,6 +49,7 @@ struct peer_call {
     int code;
     uint32_t lease_ms;
     uint8_t generation; /* Incremented on each use of this slot. */
+    bool is_ping;
 };
 
 enum peer_state { PEER_CLOSED, PEER_CONNECTING, PEER_OPEN };
@@ -59,6 +61,7 @@ struct peer {
     struct tls_conn *tls; /* NULL without encryption. */
     enum peer_state state;
     bool is_verified;      /* The peer has completed the handshake. */
+    bool is_host_silent;   /* The latest connection attempt was neither accepted nor refused. */
     bool is_down_logged;   /* The peer has been logged as unreachable. */
     uint64_t reconnect_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
     uint64_t received_ms;
@@ -130,13 +133,22 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     q->text = text != NULL ? strdup(text) : NULL; /* If out of memory, only the code is reported. */
     q->generation++;                              /* A late reply no longer matches this slot. */
     q->peer = NULL;
-    p->counts.failed += code == ERR_UNAVAILABLE;
+    p->counts.failed += code == ERR_UNAVAILABLE && !q->is_ping;
     list_remove(&q->link);
     list_push(&p->completed, &q->link);
     if (!ev_is_active(&p->completion)) {
         ev_timer_set(&p->completion, 0., 0.);
         ev_timer_start(p->options.loop, &p->completion);
     }
+}
+
+/* Completes a request that has no usable connection. `peer` may be NULL. */
+static void fail_request(struct peer_pool *p, struct peer_call *q, const struct peer *peer)
+{
+    if (q->is_ping && peer != NULL && peer->is_host_silent)
+        complete(p, q, ERR_IO, 0, NULL);
+    else
+        complete(p, q, ERR_UNAVAILABLE, 0, NULL);
 }
 
 /* Runs the callbacks of completed requests. They may send new requests, so call this last in a libev callback. */
@@ -180,7 +192,12 @@ static void disconnect(struct peer *peer)
     peer->is_verified = false;
     peer->state = PEER_CLOSED;
     while (!list_is_empty(&peer->pending))
-        complete(peer->peers, CONTAINER_OF(peer->pending.next, struct peer_call, link), ERR_UNAVAILABLE, 0, NULL);
+        fail_request(peer->peers, CONTAINER_OF(peer->pending.next, struct peer_call, link), peer);
+}
+
+static bool is_silence(int connect_error)
+{
+    return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
 }
 
 /* Disconnects a failed peer and delays reconnecting. Its requests fail, which makes the caller take over the leases. */
@@ -242,6 +259,7 @@ static int handle_handshake(struct peer *peer, const struct proxy_reply *a, stru
     log_event(peer->is_down_logged ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG, "node_connected", "node", peer->node, "address",
               peer->address, NULL);
     peer->is_down_logged = false;
+    peer->reconnect_ms = 0;
     return 0;
 }
 
@@ -306,7 +324,10 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     if (peer->state == PEER_CONNECTING) {
         int error = 0;
         socklen_t len = sizeof(error);
-        if (getsockopt(io->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0 || error != 0)
+        if (getsockopt(io->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
+            error = errno;
+        peer->is_host_silent = is_silence(error);
+        if (error != 0)
             fail_peer(peer, dial_strerror(error));
         else
             peer->state = PEER_OPEN;
@@ -337,10 +358,12 @@ static int connect_peer(struct peer *peer, struct err *e)
     if (fd < 0)
         return err_set(e, ERR_IO, "%s", dial_strerror(errno));
     tune_connection(fd);
-    if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS)
+    if (connect(fd, (const struct sockaddr *)&address.addr, address.len) != 0 && errno != EINPROGRESS) {
+        peer->is_host_silent = is_silence(errno);
         rc = err_set(e, ERR_IO, "%s", dial_strerror(errno));
-    else if (tls != NULL && tls_open(tls, fd, ip, &peer->tls) != 0)
+    } else if (tls != NULL && tls_open(tls, fd, ip, &peer->tls) != 0) {
         rc = err_set(e, ERR_IO, "%s", err_string(ERR_NOMEM));
+    }
     if (rc != 0) {
         close(fd);
         return rc;
@@ -389,14 +412,14 @@ static struct peer *find_peer(struct peer_pool *p, const char *node)
     return found != NULL ? found : new_peer(p, node);
 }
 
-/* Returns the peer for `to`, connecting if necessary, or NULL if it is currently unreachable. */
-static struct peer *get_connection(struct peer_pool *p, const struct peer_address *to)
+/* Connects to `to` if necessary. Returns false if the peer is currently unreachable. */
+static bool ensure_connection(struct peer *peer, const struct peer_address *to, bool is_ping)
 {
-    struct peer *peer = find_peer(p, to->node);
+    struct peer_pool *p = peer->peers;
     struct err e;
 
-    if (peer == NULL || strlen(to->token) >= sizeof(peer->token) || strlen(to->address) >= sizeof(peer->address))
-        return NULL;
+    if (strlen(to->token) >= sizeof(peer->token) || strlen(to->address) >= sizeof(peer->address))
+        return false;
     if (strcmp(peer->token, to->token) != 0 || strcmp(peer->address, to->address) != 0) {
         disconnect(peer); /* Any existing connection leads to the node's previous process. */
         strcpy(peer->token, to->token);
@@ -405,13 +428,15 @@ static struct peer *get_connection(struct peer_pool *p, const struct peer_addres
     }
     if (peer->tls == NULL && *p->options.tls != NULL)
         disconnect(peer); /* A reload has enabled TLS. */
-    if (peer->state == PEER_CLOSED && peer->reconnect_ms > now_ms(p))
-        return NULL;
-    if (peer->state == PEER_CLOSED && connect_peer(peer, &e) != 0) {
-        fail_peer(peer, e.text);
-        return NULL;
-    }
-    return peer;
+    if (!is_ping && !peer->is_verified && peer->reconnect_ms > now_ms(p))
+        return false;
+    if (peer->state != PEER_CLOSED)
+        return true;
+    peer->is_host_silent = false;
+    if (connect_peer(peer, &e) == 0)
+        return true;
+    fail_peer(peer, e.text);
+    return false;
 }
 
 static void send_request(struct peers *peers, const struct peer_address *to, const struct proxy_request *request,
@@ -420,16 +445,17 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
     struct peer_pool *p = pool_of(peers);
     bool is_full = p->n_busy >= PEERS_REQUESTS_MAX - SLOTS_RESERVED;
     struct peer_call *q = alloc_slot(p);
-    struct peer *peer = is_full ? NULL : get_connection(p, to);
+    struct peer *peer = is_full ? NULL : find_peer(p, to->node);
     size_t mark;
 
     q->done = done;
     q->arg = arg;
     q->sent_ms = now_ms(p);
     q->deadline_ms = q->sent_ms + timeout_ms;
-    p->counts.requests++;
-    if (peer == NULL) {
-        complete(p, q, ERR_UNAVAILABLE, 0, NULL);
+    q->is_ping = request->kind == PEER_PING;
+    p->counts.requests += !q->is_ping;
+    if (peer == NULL || !ensure_connection(peer, to, q->is_ping)) {
+        fail_request(p, q, peer);
         return;
     }
     mark = peer->out.len;
@@ -453,6 +479,7 @@ static void expire_requests(struct peer *peer)
         if (q->deadline_ms > now_ms(peer->peers))
             return;
         if (peer->received_ms < q->sent_ms) {
+            peer->is_host_silent = peer->state == PEER_CONNECTING;
             fail_peer(peer, peer->state == PEER_CONNECTING ? "timeout while connecting to the peer"
                                                            : "timeout while waiting for the peer's reply");
             return;

@@ -160,6 +160,8 @@ static void write_instance(struct http_call *call, struct json *j, struct instan
     }
     if (i->is_host_drained)
         json_text(j, "host_drain", instance_drain_reason(i));
+    if (instance_is_overdue(i))
+        json_text(j, "overdue", checks_reason(i->checks, (char[CHECKS_REASON_MAX]){0}));
     if (i->desc->has_host)
         write_host(j, deps, i);
     ATTRIBUTE_FOREACH (id)

@@ -276,6 +276,7 @@ static struct spec_input parse_spec_input(const struct words *a, struct spec_arr
                             .port = a->at[4],
                             .weight = script_option(a, "weight", 0),
                             .priority = script_option(a, "priority", 0),
+                            .renew_timeout = script_option(a, "renew_timeout", 0),
                             .lease_ms = ttl != NULL ? (uint32_t)script_ms(ttl) : o->lease_default_ms,
                             .tags = l->tags,
                             .checks = l->checks,

@@ -125,6 +125,32 @@ def test_dead_host_leaves_dns_and_returns(fleet):
         fleet.wait_answer(service, ADDRESSES[2:])
 
 
+def test_silent_host_leaves_dns_before_its_session_ends(fleet):
+    """No session can end while etcd is stopped, so only the peers' own observations can explain the result."""
+    fleet.start_nodes()
+    fleet.register_web()
+    with fleet.network[3]:
+        fleet.add("witness", registry=f"{fleet.network[3].address}:5380", options={"registry.insecure": "yes"})
+    for n, address in enumerate(ADDRESSES):
+        with fleet.network[n]:
+            fleet.backends.append(socket.create_server((address, 9002), backlog=4096))
+        fleet[n].call("REGISTER", "api", address, 9002, "TTL", 0, "CHECK", "tcp://")
+    fleet.wait_answer("api", ADDRESSES)
+    fleet.etcd.members[0].pause()
+
+    fleet[1].kill()  # Its host refuses connections, so it keeps its grace period.
+    fleet.network.cut(2)
+    fleet[2].kill()
+    for service in ("web", "api"):
+        fleet.wait_answer(service, ADDRESSES[:2])
+    assert "event=node_silent node=host2" in fleet[0].log() and "node_silent node=host1" not in fleet[0].log()
+
+    fleet.etcd.members[0].resume()
+    fleet.network.heal()
+    fleet.restart(2)
+    fleet.wait_answer("api", ADDRESSES)
+
+
 def test_resumed_node_checks_again_before_it_serves(fleet):
     fleet.start_nodes(SHORT)
     with fleet.network[2], socket.create_server(("127.0.0.1", 9002)):

@@ -128,7 +128,7 @@ def random_options(rng):
                ("ADDR", "asia", "2001:db8::7"), ("CHECK", "ttl 1h"), ("CHECK", "tcp://127.0.0.1:9 interval=1h fall=2"),
                ("CHECK", "http://127.0.0.1:9/a?b=c interval=1h method=HEAD"), ("TTL", rng.choice(["0", "90m"])),
                ("CHECK", 'https://u:p@127.0.0.1:9/ interval=1h header="X-Key: a b" body=secret remove=9h'),
-               ("AUTHOR", rng.choice(["local:app", "remote:app"])), ("CLIENT", "10.0.0.9"),
+               ("AUTHOR", rng.choice(["local:app", "remote:app"])), ("CLIENT", "10.0.0.9"), ("RENEW_TIMEOUT", "3600"),
                ("NODE", rng.choice(["n0", "n1", "gone"]), *rng.choice([(), ("BOUND",)]))]
     if ("AUTHOR", "remote:app") in options:  # A remote client may not probe loopback.
         options = [option for option in options if "127.0.0.1" not in str(option)]
@@ -143,7 +143,7 @@ def backup(node):
 
 def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
     c, rng, n_checks = cluster(nodes=2), random.Random(1), 0
-    unused = set(re.findall(r"\[([A-Z]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID", "SESSION"}
+    unused = set(re.findall(r"\[([A-Z_]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID", "SESSION"}
     assert "WEIGHT" in unused
     for i in range(60):
         service, options = rng.choice(["web", "User_Service"]), random_options(rng)

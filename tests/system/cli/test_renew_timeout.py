@@ -1,0 +1,39 @@
+"""A client that keeps an instance without checks registered declares a RENEW_TIMEOUT. The timing rules are in
+tests/sim/registry/renew_timeout.txt."""
+
+import json
+import signal
+
+import pytest
+
+from cli_process import CliProcess
+from waiting import stays, wait_until
+
+
+@pytest.mark.parametrize("options, timeout", [([], 10), (["--ttl=5m"], 10), (["--renew-timeout=0"], 0),
+                                              (["--check=ttl 1h"], None)])
+def test_default(server, options, timeout):
+    s = server()
+    s.cli("register", "once", "10.0.0.1", 80)
+    with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", *options) as client:
+        client.wait_line("registered")
+        assert json.loads(s.cli("ls", "web", "--json").stdout)[0].get("renew_timeout") == timeout
+    assert "renew_timeout" not in s.cli("ls", "once", "--json").stdout
+
+
+def test_silent_client_leaves_dns_and_returns(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
+
+    def is_served():
+        return "10.0.0.1" in s.ask(s.name("all", "web"), "A")
+
+    with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl=1h", "--renew-timeout=2") as client:
+        wait_until(is_served)
+        stays(is_served, 2.5)
+        client.signal(signal.SIGSTOP)
+        wait_until(lambda: not is_served())
+        for text in (s.cli("ls", "web").stdout, s.cli("explain", "web").stdout, s.log()):
+            assert "no renewal for 2s" in text
+        client.signal(signal.SIGCONT)
+        wait_until(is_served)
