@@ -33,11 +33,15 @@
 #define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
 #define PACE_BURST    64   /* number of such probes that may start in a burst, without spacing */
 #define REPEAT_MS     100  /* pause before a probe that confirms a result */
-#define RECONNECT_MS  500  /* After a timeout, connection attempts are this far apart; the kernel's are 1 s and more. */
+#define CONNECT_MS    500  /* After a timeout, connection attempts are this far apart; the kernel's are 1 s and more. */
 #define EARLY_GAP_MS  1000 /* Events cause one early probe of a group in this time on average, */
 #define EARLY_BURST   3    /* and this many in a row, so that a crash just after a reload is noticed too. */
 #define EARLY_DIVISOR 4    /* They may also add no more than this fraction of the budget. */
 #define BATCH_MS      25   /* Adaptive checks become due on multiples of this, so that they share wakeups. */
+/* Probes per connection of an adaptive check. A server that has closed its listener may go on responding on an open
+ * connection, and may wait for its end before it exits. Beyond the budget, connecting that often is too expensive. */
+#define CONNECTION_PROBES      4
+#define CONNECTION_PROBES_BUSY 30
 
 const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
 
@@ -61,8 +65,9 @@ struct slot {
     uint64_t contested_ms;          /* when another instance gained this check's tag; 0 once probes have settled it */
     enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
     uint8_t cost;                   /* what the slot has added to the budget */
+    uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
     bool had_handshake;             /* The previous probe needed a TLS handshake. */
-    bool is_reconnecting;           /* The next probe confirms a timeout. */
+    bool has_timed_out;             /* The next probe is to confirm a timeout. */
 };
 
 struct plan { /* one instance's probe schedule, stored in instance->checks->health */
@@ -486,6 +491,20 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
         n->late_max_ms = late_ms;
 }
 
+/* Counts a probe of the slot, and returns whether it must use a new connection. */
+static bool count_connection_probe(const struct health *h, struct slot *s)
+{
+    if (s->budget_class != BUDGET_ADAPTIVE)
+        return false;
+    bool is_busy = budget_min_interval_ms(&h->budget) > CHECK_ADAPTIVE_INTERVAL_MS;
+    unsigned limit = is_busy ? CONNECTION_PROBES_BUSY : CONNECTION_PROBES;
+    s->n_connection_probes++;
+    if (s->n_connection_probes < limit)
+        return false;
+    s->n_connection_probes = 0;
+    return true;
+}
+
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
 {
     enqueue_due(h, now_ms);
@@ -505,6 +524,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
         count_late(h, late_ms, budget_interval_ms(&h->budget, run->spec));
+        bool must_reconnect = count_connection_probe(h, s);
         out[n++] = (struct probe_job){
             .probe = run->probe,
             .spec = run->spec,
@@ -513,9 +533,10 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
             .id = run->desc->id,
             .instance = s->plan->instance,
             .endpoint = endpoint_hash(h, run->desc, run->spec),
-            .connect_timeout_ms = s->is_reconnecting ? RECONNECT_MS : 0,
+            .connect_timeout_ms = s->has_timed_out ? CONNECT_MS : 0,
             .check = run->check,
             .late_ms = late_ms,
+            .must_reconnect = must_reconnect,
             .fills_share = fair_is_full(&h->queue, run->share),
         };
     }
@@ -571,7 +592,7 @@ static bool needs_confirmation(const struct active_probe *run, struct check_resu
 static uint64_t next_due_ms(struct health *h, const struct active_probe *run, const struct event *ev, uint64_t now_ms)
 {
     struct slot *s = run->slot;
-    s->is_reconnecting = false;
+    s->has_timed_out = false;
     if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
         return now_ms;
     bool confirms_at_once = run->spec->is_adaptive || s->contested_ms != 0;
@@ -582,9 +603,9 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
         s->contested_ms = 0;
         return regular_due_ms(h, run);
     }
-    s->is_reconnecting = run->spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
-    if (s->is_reconnecting)
-        return run->start_ms + RECONNECT_MS;
+    s->has_timed_out = run->spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    if (s->has_timed_out)
+        return run->start_ms + CONNECT_MS;
     return now_ms + REPEAT_MS;
 }
 

@@ -42,9 +42,10 @@ struct probe_job {
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed */
     /* If not 0, the probe times out unless its TCP connection is established within this time. */
     uint32_t connect_timeout_ms;
-    uint16_t check;   /* index among the instance's checks */
-    uint64_t late_ms; /* delay between the probe's due time and its start */
-    bool fills_share; /* Further probes of this service and token must wait. */
+    uint16_t check;      /* index among the instance's checks */
+    uint64_t late_ms;    /* delay between the probe's due time and its start */
+    bool must_reconnect; /* The probe must close an idle connection instead of using it. */
+    bool fills_share;    /* Further probes of this service and token must wait. */
 };
 
 /* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */

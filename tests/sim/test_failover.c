@@ -117,7 +117,7 @@ static void start_probe(const struct probe_job *job)
     struct backend *b = &f.backends[atoi(job->id)];
     uint64_t at_ms = f.now_ms, deadline_ms = f.now_ms + job->spec->timeout_ms;
     uint64_t connect_deadline_ms = job->connect_timeout_ms != 0 ? f.now_ms + job->connect_timeout_ms : deadline_ms;
-    bool must_connect = !b->is_connected;
+    bool must_connect = !b->is_connected || job->must_reconnect;
     b->probe = job->probe;
     b->endpoint = job->endpoint;
     b->is_connected = false;

@@ -1,8 +1,7 @@
 /* Client for grpc.health.v1.
  *
- * Each probe makes one call. An adaptive check then keeps the connection, whose end shows that the server has died. It
- * reconnects twice a minute, because a server that accepts no new connections is unhealthy. Other checks always
- * reconnect.
+ * Each probe makes one call. An adaptive check then keeps the connection, whose end shows that the server has died.
+ * Other checks always reconnect, because a server that accepts no new connections is unhealthy.
  *
  * Every response other than SERVING is critical, including an unknown service or an unimplemented protocol. A local
  * failure (no file descriptors, ports or memory, or an unreadable ca_file) yields CHECK_NONE, which does not affect the
@@ -25,7 +24,7 @@
 
 #define RESPONSE_MAX 4096
 #define MARGIN_MS    1000  /* added to gRPC timeouts so that the probe's own timer fires first */
-#define REUSE_MS     30000 /* A connection is reused up to this age, and closed if it is idle for as long. */
+#define IDLE_MS      30000 /* An unused connection is closed after this time, because its check may be gone. */
 #define PATH         "/grpc.health.v1.Health/Check"
 
 enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
@@ -50,7 +49,7 @@ struct connection {
     struct probe_grpc *owner;
     struct grpc *grpc;
     struct probe *probe;
-    uint64_t key, endpoint, opened_ms;
+    uint64_t key, endpoint;
     ev_timer expiry; /* runs while the connection is idle */
 };
 
@@ -100,20 +99,19 @@ static void keep_connection(struct probe *p)
     p->connection = NULL;
     c->probe = NULL;
     map_insert(&c->owner->idle, &c->node, c->key);
-    ev_timer_set(&c->expiry, REUSE_MS / 1e3, 0.);
+    ev_timer_set(&c->expiry, IDLE_MS / 1e3, 0.);
     ev_timer_start(c->owner->loop, &c->expiry);
 }
 
 /* Returns an idle connection that the probe may use, or NULL. */
-static struct connection *find_connection(const struct probe *p, uint64_t key)
+static struct connection *find_connection(const struct probe *p, uint64_t key, bool must_reconnect)
 {
     const struct probe_target *t = &p->target;
     struct connection *c = map_entry(map_first(&p->owner->idle, key), offsetof(struct connection, node));
     if (c == NULL || !p->spec->is_adaptive)
         return NULL;
     bool is_denied = target_denial(t, target_address(t, t->host), t->port) != NULL; /* after a reload */
-    bool is_old = clock_mono_ms() - c->opened_ms >= REUSE_MS;
-    if (!is_denied && !is_old && grpc_is_ready(c->grpc))
+    if (!is_denied && !must_reconnect && grpc_is_ready(c->grpc))
         return c;
     connection_free(c);
     return NULL;
@@ -264,7 +262,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
                              .open_ms = spec->timeout_ms + MARGIN_MS,
                              .buffer_max = RESPONSE_MAX};
     uint64_t key = connection_key(p, &o);
-    struct connection *c = find_connection(p, key);
+    struct connection *c = find_connection(p, key, job->must_reconnect);
     if (c != NULL)
         return reuse_connection(p, c, e);
     int rc = get_tls(g, spec, &o.tls, e);
@@ -273,8 +271,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     c = malloc(sizeof(*c));
     if (c == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    *c = (struct connection){
-        .owner = g, .probe = p, .key = key, .endpoint = job->endpoint, .opened_ms = clock_mono_ms()};
+    *c = (struct connection){.owner = g, .probe = p, .key = key, .endpoint = job->endpoint};
     ev_init(&c->expiry, on_expiry);
     c->expiry.data = c;
     p->connection = c;

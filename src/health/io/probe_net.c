@@ -45,6 +45,7 @@ struct probe_transfer {
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
+    bool must_reconnect;          /* see struct probe_job; applies to the first transfer only */
     bool has_socket;              /* The guard allowed an address. */
     int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
     char error[CURL_ERROR_SIZE];  /* libcurl's error message */
@@ -173,10 +174,19 @@ static int close_socket(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
+/* CURLOPT_FRESH_CONNECT would leave the old connection open, and CURLOPT_MAXLIFETIME_CONN would also close those of
+ * other targets, which then go unwatched until their next probe. */
+static bool has_old_connection(const struct probe_transfer *t)
+{
+    return t->must_reconnect && !t->has_socket;
+}
+
 /* A reused connection may have been opened by a more privileged check, or before a reload. */
 static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
 {
     struct probe_transfer *t = arg;
+    if (has_old_connection(t))
+        return CURL_PREREQFUNC_ABORT; /* libcurl closes the connection, and on_done starts the transfer again. */
     t->denial = target_denial(&t->request.target, address, (uint16_t)port);
     return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
@@ -341,6 +351,15 @@ static void limit_connect(struct probe_net *n, struct probe_transfer *t, uint32_
     ev_timer_start(n->loop, &t->connect_timer);
 }
 
+static void restart(struct probe_net *n, struct probe_transfer *t)
+{
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= t->deadline_ms)
+        finish(n, t, CURLE_OPERATION_TIMEDOUT, 0);
+    else if (transfer_start(n, t, now_ms) != 0)
+        finish(n, t, CURLE_OUT_OF_MEMORY, 0);
+}
+
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
@@ -348,6 +367,12 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     curl_off_t looked_up_us = 0, secured_us = 0, responded_us = 0;
     long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
+    bool was_discarded = code == CURLE_ABORTED_BY_CALLBACK && has_old_connection(t);
+    t->must_reconnect = false;
+    if (was_discarded) {
+        restart(n, t);
+        return;
+    }
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
     curl_easy_getinfo(easy, CURLINFO_APPCONNECT_TIME_T, &secured_us);
     curl_easy_getinfo(easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
@@ -380,6 +405,7 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
     list_push(&n->running, &t->link);
     t->probe = job->probe;
     t->endpoint = job->endpoint;
+    t->must_reconnect = job->must_reconnect;
     t->deadline_ms = now_ms + job->spec->timeout_ms;
     t->request = (struct probe_request){.spec = job->spec, .target = *target};
     int rc = request_init(&t->request);

@@ -34,12 +34,12 @@ class HttpTarget:
             def setup(self):
                 with target._lock:
                     target.connections += 1
-                    target._sockets.add(self.request)
+                    target.sockets.add(self.request)
                 super().setup()
 
             def finish(self):
                 with target._lock:
-                    target._sockets.discard(self.request)
+                    target.sockets.discard(self.request)
                 try:
                     super().finish()
                 except OSError:
@@ -64,7 +64,7 @@ class HttpTarget:
             def handle_error(self, *_):
                 pass  # probes that time out leave broken pipes
 
-        self._sockets = set()
+        self.sockets = set()
         self._server = Server((self.address, self.port), Handler)
         if self.certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -89,14 +89,17 @@ class HttpTarget:
         handler.end_headers()
         handler.wfile.write(b"ok")
 
+    def close_listener(self):
+        self._server.shutdown()
+        self._server.server_close()
+
     def stop(self):
         """Simulates a crash by closing the listener and all connections. start() may be called again."""
         if self._server is None:
             return
-        self._server.shutdown()
-        self._server.server_close()
+        self.close_listener()
         with self._lock:
-            for s in self._sockets:
+            for s in self.sockets:
                 try:
                     s.shutdown(socket.SHUT_RDWR)
                 except OSError:

@@ -8,6 +8,7 @@ import pytest
 
 from backend import Backend
 from certificates import Authority
+from http_target import HttpTarget
 from listing import check, state
 from waiting import lasts, sometimes, wait_until
 
@@ -83,6 +84,20 @@ def test_last_instance_stays_in_dns(server):
     assert is_served(s) or time.monotonic() - began > 25
     s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
     wait_until(lambda: state(s, "web", "a") == "critical")
+
+
+def test_server_that_has_closed_its_listener_leaves_dns(server):
+    """Node.js 18 does this after server.close(): the open connection still gets status 200."""
+    s = server()
+    with HttpTarget() as target:
+        register(s, target.port, "http://")
+        wait_until(lambda: target.counts[200] >= 5)
+        assert target.connections < target.counts[200] - 1
+        target.close_listener()
+        before = target.counts[200]
+        wait_until(lambda: not is_served(s))
+        assert target.counts[200] - before <= 4
+        wait_until(lambda: not target.sockets, what="the server has closed its connection")
 
 
 def test_tcp_check_holds_no_connection(server):
