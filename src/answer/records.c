@@ -164,7 +164,8 @@ static void add_addresses(struct records *b, struct template_set_source *set)
 /* Dual-stack clients would prefer a standby instance with IPv6 to an active one without it. */
 static bool is_ipv6_standby(const struct records *b, const struct template_set_source *set, uint8_t region)
 {
-    if (b->type != DNS_AAAA || set->n == 0 || !has_standby(b) || b->is_all_name)
+    bool omits_standby = has_standby(b) && !b->is_all_name;
+    if (!omits_standby || b->type != DNS_AAAA || set->n == 0)
         return false;
     return active_priority(b, region, MEMBER_V6) > active_priority(b, region, MEMBER_V4);
 }

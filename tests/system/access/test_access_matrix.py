@@ -29,7 +29,7 @@ COMMANDS = [
     (READ, ["EXPLAIN payroll", "EXPLAIN x.payroll", "EXPLAIN _payroll._tcp", "EXPLAIN 9.9.9.10.in-addr.arpa"]),
     (WRITE, ["REGISTER payroll 10.9.9.9 81", "RENEW payroll a", "DEREGISTER payroll a", "DRAIN payroll a",
              "REPORT payroll a CRITICAL", "SILENCE payroll 1h", "OVERRIDE payroll a WEIGHT 2",
-             "OVERRIDE payroll a RESET"]),
+             "OVERRIDE payroll a RESET", "OVERRIDE payroll ANSWER all", "OVERRIDE payroll RESET"]),
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "QUERIES *",
              "REGISTER Rollcall.Overrides 192.0.2.0 0 ID typo-08dc6a9494b3 TTL 0 META host typo"]),
@@ -55,7 +55,7 @@ ROUTES = [
     (READ, ["/v1/explain/{payroll}", "/v1/explain/{a.payroll.service.local}"]),
     (READ, ["/v1/health/service/{payroll}", "/v1/catalog/service/{payroll}", "/v1/health/checks/{payroll}",
             "/v1/agent/service/{a}", "/v1/agent/health/service/name/{payroll}", "/v1/agent/health/service/id/{a}",
-            "/v1/services/{payroll}", "/v1/prometheus/{payroll}", "/v1/events?service=payroll",
+            "GET /v1/services/{payroll}", "/v1/prometheus/{payroll}", "/v1/events?service=payroll",
             "/v1/history?service=payroll", "/v1/query?name=9.9.9.10.in-addr.arpa&type=PTR", "/v1/queries?name=payroll",
             *(f"/v1/query?name={name}.service.local&type={kind}" for name, kind in (
                 ("payroll", "A"), ("a.payroll", "A"), ("all.payroll", "A"), ("_payroll._tcp", "SRV"), ("alias", "A"),
@@ -69,7 +69,8 @@ ROUTES = [
              ("/v1/catalog/register", {**EXTERNAL, "Service": None}),
              ("/v1/catalog/deregister", {"Node": "far"}), ("/v1/catalog/deregister", {"Node": "far", "ServiceID": "b"}),
              ("/v1/catalog/deregister", {"Node": "far", "CheckID": "remote"}),
-             "/v1/instances/{payroll}/{a}?drain=yes", "/v1/instances/{payroll}/{a}?weight=2"]),
+             "/v1/instances/{payroll}/{a}?drain=yes", "/v1/instances/{payroll}/{a}?weight=2",
+             "PUT /v1/services/{payroll}?answer=all"]),
     (ADMIN, ["/v1/hosts/{10.9.9.9}?drain=yes", "/v1/agent/maintenance?enable=true"]),
 ]
 
@@ -151,11 +152,18 @@ def pattern(target):
     return re.sub("{.*?}", "{}", target.split("?")[0])
 
 
+def expand(row, methods):
+    """Returns (method, target) for the method that the row names, or else for all methods of its path."""
+    method, _, target = row.rpartition(" ")
+    return [(m, target) for m in ([method] if method else methods[pattern(target)])]
+
+
 def test_every_route(s):
     paths = json.loads(ask(s, "GET", "/v1/openapi.json", token=secret("admin"))[2])["paths"]
     methods = {pattern(path): [m.upper() for m in item if m != "parameters"] for path, item in paths.items()}
     requests = [(rule, *(r if isinstance(r, tuple) else (r, None))) for rule, rows in ROUTES for r in rows]
-    assert {pattern(target) for _, target, _ in requests} == set(methods)
-    for rule, target, body in requests:
-        for method in methods[pattern(target)]:
+    assert {(method, pattern(target)) for _, row, _ in requests for method, target in expand(row, methods)} == {
+        (method, path) for path in methods for method in methods[path]}
+    for rule, row, body in requests:
+        for method, target in expand(row, methods):
             check(s, rule, f"{method} {target} {body}", lambda client: try_route(s, client, method, target, body))
