@@ -207,6 +207,7 @@ def test_random_zones_are_served_as_by_the_peers(server, seed):
     zones = [Zone(rng, f"z{i}.test.") for i in range(ZONES)]
     s = server(files={f"{zone.apex}zone": zone.text for zone in zones},
                options={"dns.domain": ", ".join(zone.apex for zone in zones), "forward.upstreams": "no",
+                        "dns.negative_ttl": "1d",  # so that the zone's SOA record decides
                         "dns.zone_file": ", ".join(f"{{folder}}/{zone.apex}zone" for zone in zones)})
     with contextlib.ExitStack() as stack:
         clients = [s.dns, *(stack.enter_context(peer(name, s.folder, zones)) for name in PEERS)]
