@@ -5,8 +5,9 @@
     lan.start_cache("unbound", lan.client)  # optional
     name = lan.register({"10.0.0.5": 9, "10.0.0.21": 1})
 
-The remote host is the client's router and owns every address except the client's, so backends can listen anywhere.
-IPv6 must be enabled, because glibc otherwise does not sort IPv4 addresses either. Requires root."""
+The remote host is the client's router and owns every address except those of the client and of add_host(), so backends
+can listen anywhere. IPv6 must be enabled, because glibc otherwise does not sort IPv4 addresses either.
+Requires root."""
 
 import ipaddress
 import re
@@ -75,6 +76,7 @@ class Lan:
         self.interfaces = [ipaddress.ip_interface(text) for text in interfaces]
         self.router = str(self.interfaces[0].network[-2])
         self.cache, self.n_services = None, 0
+        self.folder, self.neighbours = folder, []
         self.client.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns",
                         f"/proc/self/fd/{self.remote.fd}", pass_fds=[self.remote.fd])
         for host in (self.client, self.remote):
@@ -94,6 +96,19 @@ class Lan:
             self.server = make_server(dns=f"{self.server_address}:53,[::1]:53", options=options, through=host.wrapper)
             self.server.call("REGISTER", "ready", self.router, 80)
         self.client.write("resolv.conf", f"nameserver {self.server_address}\n")
+
+    def add_host(self, address):
+        """Returns another host in the client's IPv4 subnet. Its name server is rollcalld on the remote host."""
+        host, link = LanHost(self.folder / address), f"eth{len(self.neighbours) + 1}"
+        self.neighbours.append(host)
+        host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", link, "netns",
+                 f"/proc/self/fd/{self.remote.fd}", pass_fds=[self.remote.fd])
+        host.ip(f"link set eth0 address {MAC} arp off up",
+                f"address add {address}/{self.interfaces[0].network.prefixlen} dev eth0")
+        self.remote.ip(f"link set {link} address {MAC} arp off up", f"route add {address} dev {link}")
+        self.remote.run("sysctl", "net.ipv4.ip_forward=1")
+        host.write("resolv.conf", f"nameserver {self.router}\n")
+        return host
 
     def start_cache(self, program, host):
         """Starts a resolver with its snippet from contrib/resolver and makes it the client's name server."""
@@ -137,5 +152,5 @@ class Lan:
         return self.server.name(service)
 
     def close(self):
-        self.client.close()
-        self.remote.close()
+        for host in (self.client, self.remote, *self.neighbours):
+            host.close()

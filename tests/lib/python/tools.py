@@ -20,6 +20,13 @@ def find(name):
     return shutil.which(name, path=os.pathsep.join([*peers, *unpacked, *PATHS]))
 
 
+def library_path():
+    """Returns the LD_LIBRARY_PATH for unpacked programs."""
+    root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
+    patterns = ("/usr/lib/*-linux-*", "/lib/*-linux-*", "/usr/lib/*-linux-*/systemd") if root else ()
+    return os.pathsep.join(path for pattern in patterns for path in glob.glob(root + pattern))
+
+
 class Tool:
     """An external program. The constructor skips the test if the program is missing."""
 
@@ -31,9 +38,7 @@ class Tool:
             pytest.skip(f"{name} is not installed")
         self.env = dict(os.environ)
         if root and self.program.startswith(root + "/"):
-            self.env["LD_LIBRARY_PATH"] = os.pathsep.join(glob.glob(root + "/usr/lib/*-linux-*")
-                                                          + glob.glob(root + "/lib/*-linux-*")
-                                                          + glob.glob(root + "/usr/lib/*-linux-*/systemd"))
+            self.env["LD_LIBRARY_PATH"] = library_path()
 
     def run(self, *args, **kw):
         return subprocess.run([self.program, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

@@ -1,6 +1,5 @@
 """A real Patroni switchover, set up as in docs/databases.md. psql finds the primary through glibc's resolver."""
 
-import glob
 import json
 import os
 import re
@@ -12,6 +11,7 @@ import pytest
 
 import hosts
 from lone_host import LoneHost
+from postgres import UNPRIVILEGED, link_programs
 from tools import Tool
 from waiting import TIMEOUT_S, sometimes, wait_until
 
@@ -20,21 +20,6 @@ pytestmark = [pytest.mark.third_party, pytest.mark.seconds(300)]
 MEMBERS = {"pg1": f"{hosts.NETWORK}21", "pg2": f"{hosts.NETWORK}22"}
 CHECKS = ["http://:8008/health", "http://:8008/primary tag=primary", "http://:8008/replica tag=replica"]
 OUTAGE_MAX_S = 3
-# PostgreSQL refuses to run as root. The PID and IPC namespaces take its processes and shared memory with them.
-UNPRIVILEGED = ["--user", "--map-user=65534", "--map-group=65534", "--ipc", "--pid", "--mount-proc", "--fork",
-                "--kill-child", "--"]
-
-
-def link_programs(folder):
-    """Patroni needs PostgreSQL's programs in one directory, but the client is installed and the server is unpacked."""
-    folder.mkdir()
-    for root in (os.environ.get("ROLLCALL_TEST_TOOLS", ""), ""):
-        for program in glob.glob(f"{root}/usr/lib/postgresql/*/bin/*"):
-            link = folder / os.path.basename(program)
-            if not link.exists():
-                link.symlink_to(program)
-    if not (folder / "postgres").exists():
-        pytest.skip("postgresql is not installed")
 
 
 class Patroni:

@@ -5,7 +5,6 @@ import collections
 import contextlib
 import json
 import re
-import socket
 import subprocess
 import sys
 
@@ -15,27 +14,14 @@ import hosts
 from client_environment import SERVICE, example
 from lan import Lan
 from tools import Tool
-from waiting import TIMEOUT_S, wait_until
+from waiting import wait_until
+from web_servers import GRPC_SERVERS, NGINX, get, start_nginx
 
 pytestmark = pytest.mark.third_party
 
 SIZES = (1, 20, 200)
 CANARY = {"10.0.0.5": 90, "10.0.0.21": 10}
 
-NGINX = """daemon off;
-user root;
-pid /run/nginx.pid;
-events { worker_connections 1000; }
-http {
-    access_log off;
-    client_body_temp_path /run;
-    proxy_temp_path /run;
-    fastcgi_temp_path /run;
-    uwsgi_temp_path /run;
-    scgi_temp_path /run;
-    %s
-}
-"""
 NGINX_FRONTEND = "server { listen 8080; location / { proxy_pass http://web; } }"
 HAPROXY = """global
     maxconn 100
@@ -49,18 +35,6 @@ frontend main
     bind 127.0.0.1:8080
     default_backend web
 """
-# Each address has its own server, because a gRPC handler cannot see the local address of its connection.
-GRPC_SERVERS = """import sys, grpc, concurrent.futures
-pool, servers = concurrent.futures.ThreadPoolExecutor(1), []
-for address in sys.argv[1:]:
-    handler = grpc.unary_unary_rpc_method_handler(lambda *_, reply=address.encode(): reply)
-    servers.append(grpc.server(pool, [grpc.method_handlers_generic_handler("test", {"Address": handler})],
-                               options=[("grpc.max_connection_age_ms", 3000)]))
-    servers[-1].add_insecure_port(address + ":50051")
-    servers[-1].start()
-print(flush=True)
-servers[0].wait_for_termination()
-"""
 GRPC_CLIENT = """import sys, grpc
 channel = grpc.insecure_channel(sys.argv[1], [("grpc.lb_policy_name", "round_robin"), ("grpc.enable_http_proxy", 0),
                                               ("grpc.dns_min_time_between_resolutions_ms", 1000)])
@@ -73,20 +47,8 @@ def addresses(count):
     return [f"10.0.0.{21 + n}" for n in range(count)]
 
 
-def start_nginx(host, text):
-    host.start("nginx", "-e", "stderr", "-c", host.write("nginx.conf", "master_process off;" + NGINX % text))
-
-
 def start_haproxy(host, text):
     host.start("haproxy", "-q", "-db", "-f", host.write("haproxy.cfg", HAPROXY + text))
-
-
-def get(lan, port=8080, path="/", address="127.0.0.1"):
-    """Returns the response body, or None if the request fails."""
-    with lan.client, contextlib.suppress(ConnectionError), socket.create_connection((address, port), TIMEOUT_S) as s:
-        s.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
-        head, _, body = s.makefile("rb").read().decode().partition("\r\n\r\n")
-        return body if " 200 " in head else None
 
 
 @pytest.fixture
