@@ -2,6 +2,8 @@ noinst_LIBRARIES += libhealth.a
 libhealth_a_SOURCES = \
 	src/health/budget.c \
 	src/health/budget.h \
+	src/health/group.c \
+	src/health/group.h \
 	src/health/guard.c \
 	src/health/guard.h \
 	src/health/metrics.c \

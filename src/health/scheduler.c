@@ -28,6 +28,7 @@
 #include "base/must.h"
 #include "base/wheel.h"
 #include "health/budget.h"
+#include "health/group.h"
 
 #define RETRY_MS      100
 #define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
@@ -44,17 +45,6 @@
 #define CONNECTION_PROBES_BUSY 30
 
 const uint32_t health_late_ms[HEALTH_LATE_BUCKETS] = {10, 50, 200, 1000};
-
-struct slot_group {
-    struct map_node node; /* in health->groups; the key is the result of endpoint_hash or tag_hash */
-    struct list members;
-    uint64_t events_ms; /* time at which the leaky bucket of events is empty */
-};
-
-struct group_member {
-    struct slot_group *group; /* NULL if the slot has no such group */
-    struct list link;
-};
 
 struct slot {
     struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
@@ -150,9 +140,7 @@ void health_free(struct health *h)
         run_free(CONTAINER_OF(n, struct active_probe, node));
     }
     map_fini(&h->runs);
-    MAP_FOR_EACH_SAFE (struct slot_group, group, &h->groups, node)
-        free(group);
-    map_fini(&h->groups);
+    groups_fini(&h->groups);
     fair_fini(&h->queue);
     run_free(h->last);
     while (!list_is_empty(&h->plans)) {
@@ -169,7 +157,7 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
     h->queue.limit = max_probes;
 }
 
-/* ── groups ── */
+/* ── slots and plans ── */
 
 static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *desc, const struct check_spec *spec)
 {
@@ -178,48 +166,6 @@ static uint64_t endpoint_hash(const struct health *h, const struct instance_spec
     uint16_t port = spec->port != 0 ? spec->port : desc->port;
     return hash_bytes(host, strlen(host), h->seed + port);
 }
-
-static uint64_t tag_hash(const struct health *h, const struct service *service, const char *tag)
-{
-    char folded[TAG_NAME_MAX + 1];
-    uint64_t service_hash = hash_bytes(service->folded, strlen(service->folded), h->seed);
-    return hash_bytes(label_fold(tag, folded), strlen(tag), service_hash);
-}
-
-static struct slot_group *group_find(const struct health *h, uint64_t hash)
-{
-    return map_entry(map_first(&h->groups, hash), offsetof(struct slot_group, node));
-}
-
-static int group_join(struct health *h, struct group_member *member, uint64_t hash)
-{
-    struct slot_group *group = group_find(h, hash);
-    if (group == NULL) {
-        group = calloc(1, sizeof(*group));
-        if (group == NULL)
-            return ERR_NOMEM;
-        list_init(&group->members);
-        map_insert(&h->groups, &group->node, hash);
-    }
-    member->group = group;
-    list_push(&group->members, &member->link);
-    return 0;
-}
-
-static void group_leave(struct health *h, struct group_member *member)
-{
-    struct slot_group *group = member->group;
-    if (group == NULL)
-        return;
-    member->group = NULL;
-    list_remove(&member->link);
-    if (list_is_empty(&group->members)) {
-        map_remove(&h->groups, &group->node);
-        free(group);
-    }
-}
-
-/* ── slots and plans ── */
 
 static void slot_set_cost(struct health *h, struct slot *s, uint8_t cost)
 {
@@ -239,8 +185,8 @@ static void slot_clear(struct health *h, struct slot *s)
 {
     h->counts.checks -= is_probed(s);
     slot_set_cost(h, s, 0);
-    group_leave(h, &s->by_endpoint);
-    group_leave(h, &s->by_tag);
+    group_leave(&h->groups, &s->by_endpoint);
+    group_leave(&h->groups, &s->by_tag);
     wheel_disarm(&h->wheel, &s->timer);
     if (!list_is_empty(&s->waiting)) {
         fair_remove(s->plan->share, &s->waiting);
@@ -298,9 +244,9 @@ static int slot_begin(struct health *h, struct slot *s, const struct check_spec 
     char tag[CHECK_SPEC_TEXT_MAX];
     int rc = 0;
     if (spec->is_adaptive)
-        rc = group_join(h, &s->by_endpoint, endpoint_hash(h, i->desc, spec));
+        rc = group_join(&h->groups, &s->by_endpoint, endpoint_hash(h, i->desc, spec));
     if (rc == 0 && spec->has_tag)
-        rc = group_join(h, &s->by_tag, tag_hash(h, i->service, check_tag(spec, tag)));
+        rc = group_join(&h->groups, &s->by_tag, group_tag_hash(i->service->folded, check_tag(spec, tag), h->seed));
     return rc;
 }
 
@@ -361,12 +307,7 @@ static bool admit_event(const struct health *h, struct slot_group *group, uint64
     uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(&h->budget);
     if (gap_ms < EARLY_GAP_MS)
         gap_ms = EARLY_GAP_MS;
-    if (group->events_ms < now_ms)
-        group->events_ms = now_ms;
-    if (group->events_ms > now_ms + (EARLY_BURST - 1) * gap_ms)
-        return false;
-    group->events_ms += gap_ms;
-    return true;
+    return group_admit(group, gap_ms, EARLY_BURST, now_ms);
 }
 
 /* Moves the slot's next probe forward. Does nothing if a probe is already waiting or running. */
@@ -384,7 +325,7 @@ static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
 
 void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
 {
-    struct slot_group *group = group_find(h, hash);
+    struct slot_group *group = group_find(&h->groups, hash);
     if (group == NULL || !admit_event(h, group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_endpoint.link)
@@ -394,7 +335,7 @@ void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
 /* A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the others. */
 static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
 {
-    struct slot_group *group = group_find(h, tag_hash(h, new_holder->service, tag));
+    struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
     if (group == NULL || !admit_event(h, group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {

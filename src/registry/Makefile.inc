@@ -10,11 +10,12 @@ libregistry_a_SOURCES = \
 	src/registry/check.h \
 	src/registry/check_spec.c \
 	src/registry/check_spec.h \
-	src/registry/check_tags.c \
-	src/registry/checks.c \
 	src/registry/cursor.c \
 	src/registry/effects.c \
-	src/registry/flap.c \
+	src/registry/health/check_tags.c \
+	src/registry/health/checks.c \
+	src/registry/health/flap.c \
+	src/registry/health/protection.c \
 	src/registry/kv.c \
 	src/registry/kv.h \
 	src/registry/label.c \
@@ -28,7 +29,6 @@ libregistry_a_SOURCES = \
 	src/registry/port_set.c \
 	src/registry/port_set.h \
 	src/registry/private.h \
-	src/registry/protection.c \
 	src/registry/proxy.c \
 	src/registry/register.c \
 	src/registry/registry.c \

@@ -118,6 +118,35 @@ void attribute_add(struct spec_input *in, const struct attribute_lists *lists, e
     }
 }
 
+/* ── named ports and metadata ── */
+
+const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp)
+{
+    for (unsigned k = 0; k < d->n_ports; k++)
+        if (d->more->ports[k].is_udp == is_udp && strcmp(d->more->ports[k].name, folded) == 0)
+            return &d->more->ports[k];
+    return NULL;
+}
+
+const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded)
+{
+    const struct named_port *tcp = spec_port(d, folded, false);
+    return tcp != NULL ? tcp : spec_port(d, folded, true);
+}
+
+const char *spec_meta(const struct instance_spec *d, const char *key)
+{
+    for (uint16_t i = 0; i < d->n_meta; i++)
+        if (strcmp(d->more->meta[i].key, key) == 0)
+            return d->more->meta[i].value;
+    return NULL;
+}
+
+bool spec_is_imported(const struct instance_spec *d)
+{
+    return spec_meta(d, META_ETCD_KEY) != NULL;
+}
+
 /* ── host-bound instances ── */
 
 const char *spec_local_node(const struct instance_spec *d)

@@ -318,28 +318,6 @@ static int fill_checks(struct spec_builder *f, struct err *e)
     return 0;
 }
 
-/* Each tag must have one source. */
-static int verify_tag_checks(const struct spec_builder *f, struct err *e)
-{
-    char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];
-    size_t size = 0;
-    for (size_t i = 0; i < f->d->n_checks; i++) {
-        if (!f->checks[i].has_tag)
-            continue;
-        size += strlen(check_tag(&f->checks[i], tag)) + 1;
-        if (size >= CHECK_TAGS_SIZE)
-            return err_set(e, ERR_LIMIT, "the tags of the checks have more than %d bytes in total",
-                           CHECK_TAGS_SIZE - 1);
-        if (spec_has_registered_tag(f->d, tag))
-            return err_set(e, ERR_BADARG, "tag \"%.64s\" follows a check, so it cannot also be a fixed tag; remove one",
-                           tag);
-        for (size_t j = 0; j < i; j++)
-            if (label_equal(check_tag(&f->checks[j], other), tag))
-                return err_set(e, ERR_BADARG, "two checks have tag=%.64s; a tag can follow only one check", tag);
-    }
-    return 0;
-}
-
 static int fill_region_address(struct spec_builder *f, const struct region_input *in, struct err *e)
 {
     struct region_address *all = f->region_addresses, *out = &all[f->extra->n_addresses];
@@ -533,7 +511,7 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
     if (rc == 0)
         rc = fill_checks(&f, e);
     if (rc == 0)
-        rc = verify_tag_checks(&f, e);
+        rc = spec_verify_tag_checks(f.d, e);
     for (size_t i = 0; rc == 0 && !limits->is_stored && i < in->n_checks; i++)
         rc = check_verify_target(&f.checks[i], f.d->port != 0, e);
     if (rc == 0 && f.extra != NULL)
@@ -562,7 +540,7 @@ void spec_unref(struct instance_spec *d)
         free(d);
 }
 
-/* ── accessors ── */
+/* ── addresses as text ── */
 
 /* Formats the addresses as "v4,v6". Either may be NULL and is then omitted. */
 static char *address_text(const uint8_t *v4, const uint8_t *v6, char out[ADDRESS_TEXT_MAX])
@@ -595,31 +573,4 @@ char *spec_target(const struct instance_spec *d, const struct host_addresses *re
     spec_address(d, out);
     out[strcspn(out, ",")] = '\0';
     return out;
-}
-
-const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp)
-{
-    for (unsigned k = 0; k < d->n_ports; k++)
-        if (d->more->ports[k].is_udp == is_udp && strcmp(d->more->ports[k].name, folded) == 0)
-            return &d->more->ports[k];
-    return NULL;
-}
-
-const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded)
-{
-    const struct named_port *tcp = spec_port(d, folded, false);
-    return tcp != NULL ? tcp : spec_port(d, folded, true);
-}
-
-const char *spec_meta(const struct instance_spec *d, const char *key)
-{
-    for (uint16_t i = 0; i < d->n_meta; i++)
-        if (strcmp(d->more->meta[i].key, key) == 0)
-            return d->more->meta[i].value;
-    return NULL;
-}
-
-bool spec_is_imported(const struct instance_spec *d)
-{
-    return spec_meta(d, META_ETCD_KEY) != NULL;
 }

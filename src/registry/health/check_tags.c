@@ -51,12 +51,33 @@ bool spec_has_check_tag(const struct instance_spec *d, const char *tag)
     return false;
 }
 
-bool spec_has_registered_tag(const struct instance_spec *d, const char *tag)
+static bool has_registered_tag(const struct instance_spec *d, const char *tag)
 {
     for (size_t k = 0; k < spec_n_registered_tags(d); k++)
         if (label_equal(d->more->tags[k], tag))
             return true;
     return false;
+}
+
+int spec_verify_tag_checks(const struct instance_spec *d, struct err *e)
+{
+    char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];
+    size_t size = 0;
+    for (size_t i = 0; i < d->n_checks; i++) {
+        if (!d->more->checks[i].has_tag)
+            continue;
+        size += strlen(check_tag(&d->more->checks[i], tag)) + 1;
+        if (size >= CHECK_TAGS_SIZE)
+            return err_set(e, ERR_LIMIT, "the tags of the checks have more than %d bytes in total",
+                           CHECK_TAGS_SIZE - 1);
+        if (has_registered_tag(d, tag))
+            return err_set(e, ERR_BADARG, "tag \"%.64s\" follows a check, so it cannot also be a fixed tag; remove one",
+                           tag);
+        for (size_t j = 0; j < i; j++)
+            if (label_equal(check_tag(&d->more->checks[j], other), tag))
+                return err_set(e, ERR_BADARG, "two checks have tag=%.64s; a tag can follow only one check", tag);
+    }
+    return 0;
 }
 
 bool spec_check_tags_are(const struct instance_spec *d, const char *tags)
@@ -125,7 +146,7 @@ void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, c
     if (!passing->has_tag)
         return;
     check_tag(passing, tag);
-    if (!spec_has_registered_tag(d, tag)) /* The check of a [service NAME] section may name a registered tag. */
+    if (!has_registered_tag(d, tag)) /* The check of a [service NAME] section may name a registered tag. */
         list_append(tags, tag);
 }
 
