@@ -136,6 +136,30 @@ static void takeover_and_hold_down(struct fixture *f)
     must(serves_after(f, 20, ALL) && view(f, 0).owned == ALL);
 }
 
+static bool tags_after(struct fixture *f, unsigned seconds, unsigned backends)
+{
+    run(f, seconds);
+    for (unsigned n = 0; n < f->t.nodes.n; n++) {
+        for (unsigned k = 0; f->t.nodes.node[n]->is_up && k < N_BACKENDS; k++) {
+            const char id[] = {(char)('1' + k), '\0'};
+            bool is_tagged = registry_find(f->t.nodes.node[n]->registry, "web", id)->desc->n_check_tags > 0;
+            if (is_tagged != ((backends & 1U << k) != 0))
+                return false;
+        }
+    }
+    return true;
+}
+
+static void tags_are_confirmed_and_taken_over(struct fixture *f)
+{
+    begin(f, PLAIN " tag=primary");
+    f->required = f->cut[0] = ALL;
+    f->dead = 1;
+    for (unsigned s = 0; s < DETECT_S; s++)
+        must(tags_after(f, 1, ALL) || tags_after(f, 0, ALL - 1));
+    must(tags_after(f, DETECT_S, ALL - 1) && view(f, 0).owned == 1);
+}
+
 static void one_peer_is_dead(struct fixture *f)
 {
     begin(f, REMOVING);
@@ -328,6 +352,7 @@ int main(int argc, char **argv)
         healthy_and_refusing_backends_cause_no_messages,
         loopback_checks_stay_local,
         takeover_and_hold_down,
+        tags_are_confirmed_and_taken_over,
         one_peer_is_dead,
         registration_at_a_node_that_is_cut_off,
         recovery_behind_a_partition,

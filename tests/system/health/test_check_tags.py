@@ -219,3 +219,17 @@ def test_a_new_holder_makes_another_node_probe_the_old_one(cluster, pair):
     c.wait_answer("primary.db", [A])
     pair.switch()
     c.wait_answer("primary.db", [B])
+
+
+def test_tags_wait_for_etcd_and_then_catch_up(cluster, pair):
+    c = cluster(nodes=2)
+    pair.register(c[0], "a")
+    pair.register(c[1], "b")
+    c.wait_answer("primary.db", [A])
+    c.etcd.members[0].kill()
+    pair.switch()
+    wait_until(lambda: pair.a.counts.get(503, 0) >= 10)
+    c.wait_answer("primary.db", [A])
+    c.wait_answer("db", [A, B])
+    c.etcd.members[0].start()
+    c.wait_answer("primary.db", [B])

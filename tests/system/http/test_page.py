@@ -60,6 +60,19 @@ def test_service_of_a_drained_host_stays_listed(page):
     b.wait(lambda: "expired during a drain" in str(b.texts(".expired li")) and rows(b) == ["web\ndown"])
 
 
+def test_a_tag_follows_its_check(page):
+    b = page.page
+    page.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h tag=primary")
+    b.wait(lambda: rows(b))
+    b.click("#services [role=option]")
+    page.call("REPORT", "db", "a", "PASSING")
+    b.wait(lambda: b.texts(".tags span") == ["primary"] and b.texts(".checks .word") == ["tagged primary"])
+    b.wait(lambda: b.texts("#changes li")[0].endswith("tagged primary"))
+    page.call("REPORT", "db", "a", "CRITICAL")
+    b.wait(lambda: b.texts(".tags span") == [] and b.texts(".checks .word") == ["not tagged primary"])
+    assert states(b) == {"a": "passing"}
+
+
 def test_different_ports_are_pointed_out(page):
     b = page.page
     page.call("REGISTER", "web", "10.0.0.5", 80)
