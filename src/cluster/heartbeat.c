@@ -1,8 +1,8 @@
 /* Detects failed nodes sooner than their etcd sessions can ("Failed nodes" in docs/design/lease-protocol.md).
  *
- * The nodes form a ring, and each one pings its successors. When a ping fails, it tells all nodes, which then ping that
- * node as well. A node acts only if its own ping fails and a peer reports the same, so one that is cut off suspects
- * nobody, and an outdated report has no effect. The conclusions go to the overlay and are never written to etcd. */
+ * The nodes form a ring, and each one pings its successors. When a ping fails, it notifies all nodes, which then ping
+ * that node as well. A node acts only if its own ping fails and a peer reports the same, so being cut off or receiving
+ * an outdated report has no effect. The conclusions go to the overlay and are never written to etcd. */
 #include "cluster/checks.h"
 
 #define WATCHERS    2   /* Responsive successors that each node pings. */
@@ -26,7 +26,7 @@ static uint64_t distance(const struct cluster *c, const struct node *n)
     return n->ring_position - c->self->ring_position;
 }
 
-/* Returns the distance up to which this node pings. Failing nodes do not count, because they watch nobody. */
+/* Returns the distance up to which this node pings. Failing nodes do not count, because they cannot report. */
 static uint64_t watched_distance(const struct cluster *c)
 {
     uint64_t passed = 0;

@@ -26,6 +26,7 @@ struct fixture {
     unsigned hanging, refusing;
     bool is_cut[OTHER_HOST + 1];
     unsigned loss_permille;
+    bool has_lost_session;
     unsigned required; /* Backends that no node on a connected host may drop even briefly. */
 };
 
@@ -52,6 +53,13 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
     const struct instance_spec *d = x->u.change.old_desc;
     if (d != NULL && !f->is_cut[n->index] && (f->required & 1U << (d->port - 1)) != 0)
         must(instance_state_is_served(x->u.change.new_state));
+}
+
+static void on_log(void *arg, struct node *n, const char *event, const char *subject, const char *reason)
+{
+    struct fixture *f = arg;
+    if (strcmp(event, "node_left") == 0)
+        f->has_lost_session = true;
 }
 
 static void send_register(struct fixture *f, unsigned k, enum kind kind)
@@ -317,7 +325,9 @@ static void expect_pause(struct fixture *f, enum kind kind)
     cut(f, 0, true);
     run(f, 3000);
     cut(f, 0, false);
-    must(serves_after(f, 10000, ALL) && find(f, 1, 0)->revision == revision);
+    must(serves_after(f, 10000, ALL));
+    /* The session can end if the pause swallows two keepalives. Otherwise nothing is written. */
+    must(f->has_lost_session || find(f, 1, 0)->revision == revision);
 }
 
 static void host_pauses(struct fixture *f)
@@ -454,7 +464,7 @@ static void play(const struct scenario *s, uint64_t seed)
     simulation_init(&f->t, &o, seed);
     f->t.nodes.options.grace_ms = 15000;
     f->t.nodes.registry.allow_permanent = true;
-    f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .probe = on_probe};
+    f->t.nodes.callbacks = (struct node_callbacks){.arg = f, .change = on_change, .log = on_log, .probe = on_probe};
     simulation_start(&f->t);
     run(f, 3000);
     s->run(f);
