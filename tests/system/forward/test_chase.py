@@ -36,6 +36,7 @@ OUTSIDE = {
     "spare": ["CNAME api.service.local."],
     "new": ["CNAME new.service.local."],
     "pool": ["CNAME pool.service.local."],
+    "many": ["CNAME many.service.local."],
     "near": ["CNAME near.service.local."],
     "big": [f"A 192.0.2.{i}" for i in range(29)],  # Fits in 512 bytes only without a chain.
     "four": [*(f"A 192.0.2.{i}" for i in range(4)), *(f"AAAA 2001:db8::{i}" for i in range(4)), SIGNATURE.format("A")],
@@ -151,6 +152,14 @@ def test_signatures_and_additional_addresses_are_kept(daemon):
     types = [dns.rdatatype.to_text(r.rdtype) for r in response.answer + response.additional]
     assert types == ["CNAME", "RRSIG", "SRV", "A"]
     assert flags(response) == {"qr", "rd", "ra", "cd"} and response.ednsflags == dns.flags.DO
+
+
+def test_large_service_behind_an_external_alias_needs_no_tcp(daemon):
+    for n in range(40):
+        daemon.call("REGISTER", "many", f"10.8.0.{n + 1}", 80)
+    response = daemon.query("many.example.com")
+    assert "tc" not in flags(response) and len(records(response, "A")) >= 25
+    assert len(daemon.ask("many.example.com", tcp=True)) == 40
 
 
 def test_chain_can_cause_truncation(daemon):

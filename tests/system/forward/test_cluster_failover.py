@@ -154,3 +154,14 @@ def test_static_name_in_a_cluster_subdomain_is_rejected():
         assert done.returncode == 1 and f"www.dc2.{DOMAIN}. in {s.path('ours')}" in done.stderr
     finally:
         s.clean()
+
+
+def test_failover_returns_the_whole_set(clusters):
+    dc1, dc2, _ = clusters.servers
+    for service, count in (("web", 20), ("big", 100)):
+        for n in range(count):
+            dc2.call("REGISTER", service, f"10.2.0.{n + 1}", 80)
+    assert len(dc1.ask("web.service.local")) == len(dc1.ask("web.dc2.service.local")) == 20
+    # dig retries over TCP, like glibc. dc1 has then cached the addresses that dc2 fitted in a UDP response.
+    assert len(dc1.dns.dig("+noedns", "+short", "big.service.local").split()) >= 70
+    assert len(dc1.dns.dig("+noedns", "+short", "all.big.service.local").split()) == 100
