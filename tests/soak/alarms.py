@@ -1,5 +1,5 @@
-"""Checks that default health checks raise no false alarm. One service has 200 instances, which are nginx and gRPC servers
-in a private network namespace. Packets are lost in both directions, and the servers take turns to pause and to reload.
+"""Checks that default health checks raise no false alarm. One service has 200 instances, which are nginx and gRPC
+servers in a private network namespace. Packets are lost in both directions, and the servers pause and reload in turns.
 
 Requires root, nginx, nftables and python3-grpcio."""
 
