@@ -23,11 +23,11 @@ TITLE = "Query paths"
 DEFAULTS = {"pairs": 15, "seconds": 0.02, "services": 15000}
 QUICK = {"pairs": 1, "seconds": 0.02, "services": 30}
 OURS, COPY = "rollcalld", "rollcalld, second copy"
-REPEATED = {"cached": "cached name", "nxdomain": "random NXDOMAIN", "cookie": "client cookie",
-            "low": "5,000 queries/s", "tcp": "pipelined TCP"}
+REPEATED = {"cached": "cached name", "nxdomain": "random NXDOMAIN", "below": "NXDOMAIN below a service",
+            "cookie": "client cookie", "low": "5,000 queries/s", "tcp": "pipelined TCP"}
 FIRST = {"service": "first query, service", "tag": "first query, tag", "instance": "first query, instance"}
 PASSES = 5              # slices per server and round on the FIRST paths
-MORE_PASSES = {"cached": 2, "nxdomain": 2, "cookie": 2, "low": 6, "tcp": 1}  # multiples of PASSES on the others
+MORE_PASSES = {"cached": 2, "nxdomain": 2, "below": 2, "cookie": 2, "low": 6, "tcp": 1}  # multiples of PASSES
 HOT_SERVICES = 100      # services on the REPEATED paths
 LOW_PER_S = 5000
 SLOW_WINDOW = 32        # With more queries in flight, the responses of Consul and CoreDNS could be counted as lost.
@@ -36,6 +36,11 @@ BIG_INSTANCES = 9900
 TAGS = [f"v{n}" for n in range(10)]
 DEFERRED_WORK_S = 0.1   # Work that a timer starts within this time after a REGISTER counts as its cost.
 TAGGED = "after tag queries"
+
+
+class UntunedRollcalld(servers.Rollcalld):
+    """Runs without the huge pages that docs/capacity.md recommends, because they are not the default."""
+    environment = {}
 
 
 def write_lines(path, lines):
@@ -85,8 +90,8 @@ class Bench:
     def generator(self, stack, key, lines):
         return self.keep(stack, servers.Generator(self.args.build, write_lines(os.path.join(self.folder, key), lines)))
 
-    def rollcalld(self, stack, workload, count, tags, options=None):
-        server = self.keep(stack, servers.Rollcalld(self.args.build, options))
+    def rollcalld(self, stack, workload, count, tags):
+        server = self.keep(stack, UntunedRollcalld(self.args.build))
         words = [word for tag in tags for word in ("TAG", tag)]
         servers.finish(servers.load(self.args.build, server.registry, workload, 0, count, 0, 0, "TTL", "24h", *words))
         return server
@@ -127,9 +132,13 @@ class Bench:
     def command(self, path, server, seconds, window):
         """Returns the generator's command for one slice of a REPEATED path."""
         check = is_checked(server)
-        return {"nxdomain": ("fresh", server.port, seconds, window), "tcp": ("stream", server.port, seconds, window),
-                "low": ("singly", server.port, seconds, LOW_PER_S, check)
-                }.get(path, ("saturate", server.port, seconds, window, check))
+        if path in ("nxdomain", "below"):
+            return "fresh", server.port, seconds, window
+        if path == "tcp":
+            return "stream", server.port, seconds, window
+        if path == "low":
+            return "singly", server.port, seconds, LOW_PER_S, check
+        return "saturate", server.port, seconds, window, check
 
     def alternate(self, number, path, generator, running, passes, seconds, window):
         for _ in range(passes):
@@ -141,7 +150,7 @@ class Bench:
 
     def warm(self, generators, running):
         for name, server in running.items():
-            for path in ("cached", "nxdomain", "cookie"):
+            for path in ("cached", "nxdomain", "below", "cookie"):
                 (length, (_, self.sizes[path, name])), = generators[path].warm(server).items()
                 self.sizes[path, "query"] = length
 
@@ -166,7 +175,9 @@ class Bench:
         zone = os.path.join(self.folder, "small.zone")
         names.write_zone(zone, self.hot)
         known = [f"{names.service(n)}.{names.DOMAIN} A {names.PER_SERVICE}" for n in range(self.hot)]
-        lists = {"nxdomain": [f"{'x' * len(names.service(0))}.{names.DOMAIN} A 0"],
+        label = "x" * len(names.service(0))  # The generator makes it unique.
+        lists = {"nxdomain": [f"{label}.{names.DOMAIN} A 0"],
+                 "below": [f"{label}.{names.service(n)}.{names.DOMAIN} A 0" for n in range(self.hot)],
                  "cookie": [line + " cookie" for line in known]}
         generators = {path: self.generator(stack, path, lists.get(path, known)) for path in REPEATED}
         for number in range(self.args.pairs):
@@ -232,8 +243,7 @@ class Bench:
     def large_service(self, stack):
         """Adds one instance per round to three servers, one of which answers a query for each tag beforehand. Every
         instance has every tag. The cost of those queries is recorded too, because a change can defer work to them."""
-        running = {name: self.rollcalld(stack, "big", self.big, TAGS, {"dns.answer": "balanced"})
-                   for name in (OURS, COPY, TAGGED)}
+        running = {name: self.rollcalld(stack, "big", self.big, TAGS) for name in (OURS, COPY, TAGGED)}
         connections = {name: stack.enter_context(socket.create_connection(("127.0.0.1", server.registry), 30))
                        for name, server in running.items()}
         for number in range(self.args.pairs):

@@ -12,9 +12,10 @@ from servers import Consul, CoreDNS, Echo, Gdnsd, Knot, LibevEcho
 ROWS = (OURS, COPY, Echo.name, LibevEcho.name, Gdnsd.name, Knot.name, CoreDNS.name, Consul.name)
 PEERS = {Gdnsd: ("gdnsd", "version"), Knot: ("Knot DNS", "--version"), CoreDNS: ("CoreDNS", "-version"),
          Consul: ("Consul", "version")}  # (title, argument that prints the version)
-# (path, server that rollcalld is compared with, limit). At low load, one of the two goals is sufficient.
-GOALS = [("cached", Echo.name, 1.05), *((path, Gdnsd.name, 1.3) for path in FIRST), ("nxdomain", Gdnsd.name, 1.03),
-         ("cookie", Gdnsd.name, 1.03), ("low", Gdnsd.name, 1.1), ("low", LibevEcho.name, 1.05)]
+BEST = "the better of gdnsd and Knot DNS"
+# (path, server that rollcalld is compared with, limit)
+GOALS = [("cached", Echo.name, 1.05), *((path, BEST, 1.2) for path in FIRST), ("nxdomain", BEST, 1.03),
+         ("below", BEST, 1.03), ("cookie", BEST, 1.03), ("low", BEST, 1.1), ("low", LibevEcho.name, 1.05)]
 TITLES = {**REPEATED, **FIRST}
 
 
@@ -75,9 +76,17 @@ def register_table(bench):
     return report.table(("request", "CPU per request, µs", "relative to the first row"), rows)
 
 
+def best_peer(bench, path):
+    """Returns the name of gdnsd or Knot DNS, whichever ran and used less CPU time, or None."""
+    ran = [name for name in (Gdnsd.name, Knot.name) if rounds(bench, path, name)]
+    return min(ran, key=lambda name: median(costs(bench, path, name)), default=None)
+
+
 def goals(bench):
     found = report.Goals()
     for path, name, limit in GOALS:
+        if name == BEST:
+            name = best_peer(bench, path)
         if seen := ratios(bench, path, OURS, name):
             found.at_most(f"{TITLES[path]}, relative to {name} (spread {noise(bench, path):.1%})", median(seen), limit,
                           noise=noise(bench, path))
@@ -93,7 +102,7 @@ def text(bench):
     args = bench.args
     memory = ", ".join(f"{name} {bench.memory[name] / 1e6:.0f} MB" for name in ROWS
                        if name in bench.memory and name != COPY)
-    notes = ["rollcalld uses one worker, the memory store and `answer = all`."]
+    notes = ["rollcalld uses one worker, the memory store and the default DNS settings."]
     notes += ["Knot DNS runs without its cookie module, so it ignores cookies."] * (Knot in bench.peers)
     notes += [kind.note for kind in (CoreDNS, Consul) if kind in bench.peers]
     return "\n\n".join([
@@ -108,8 +117,8 @@ def text(bench):
         walk_table(bench),
         f"### REGISTER in a service of {bench.big:,} instances with {len(TAGS)} tags each", register_table(bench),
         "### Query path goals",
-        "The spread is the largest distance from 1 of the quartiles of rollcalld relative to its second copy. At "
-        "5,000 queries/s, meeting either goal is sufficient.", goals(bench)])
+        "The spread is the largest distance from 1 of the quartiles of rollcalld relative to its second copy. "
+        f"Goals that name a peer refer to {BEST}.", goals(bench)])
 
 
 def svg(bench):

@@ -62,7 +62,7 @@ class Rollcalld(Server):
 
     def __init__(self, build, options=None, config=None):
         read_end, write_end = os.pipe()
-        wanted = {"server.log_level": "error", "server.workers": 1, "http.listen": "", "dns.answer": "all",
+        wanted = {"server.log_level": "error", "server.workers": 1, "http.listen": "",
                   "registry.max_services": 1000000, "registry.max_instances": 1000000, **(options or {})}
         command = [os.path.join(build, "rollcalld"), "--dev", "--dns", "127.0.0.1:0", "--registry", "127.0.0.1:0"]
         command += ["-c", config] if config else []
