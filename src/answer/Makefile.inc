@@ -40,6 +40,8 @@ libanswer_a_SOURCES = \
 	src/answer/match.h \
 	src/answer/metrics.c \
 	src/answer/node.c \
+	src/answer/prefetch.c \
+	src/answer/prefetch.h \
 	src/answer/records.c \
 	src/answer/records.h \
 	src/answer/response.h \

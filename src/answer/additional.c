@@ -28,7 +28,7 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
                                        sel->node->n_loose != 0 ? (uint32_t)rng_u64(&resp->reader->rng) >> 1 : 0};
     if (sel->tmpl == &template_registered) {
         source_set_key(sel, type);
-        source_find_entry(resp->reader, sel);
+        (void)source_find_entry(resp->reader, sel);
         source_load(resp, sel, type);
     }
     sel->entry = &start;

@@ -7,7 +7,7 @@
  *     parse    queries, hashes             prefetches the table slots
  *     find     slots                       prefetches the nodes
  *     match    nodes, names                prefetches static templates, or member names and cache buckets
- *     enter    cache entries               prefetches the cached templates
+ *     enter    cache entries               prefetches the cached templates, or else the members (prefetch.h)
  *     select   RRset and rotation index    builds missing templates; prefetches the records, a few responses ahead
  *     write    responses
  *
@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "answer/match.h"
+#include "answer/prefetch.h"
 #include "answer/source.h"
 #include "base/counter.h"
 #include "base/hash.h"
@@ -448,7 +449,6 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
     if (b->resp.snapshot == NULL)
         return;
     p->hash = hash_padded(p->q.loose, p->q.name_len, key);
-    table_prefetch_slots(&b->resp.snapshot->table, p->hash);
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
@@ -504,6 +504,27 @@ __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
         source_set_key(&p->sel, p->q.type);
         __builtin_prefetch(cache_bucket(&b->resp.reader->cache, p->sel.key));
     }
+}
+
+/* Finds the cache entries of the registered names, and prefetches for the queries that will have to read members. */
+static void enter_cache(struct answer_batch *b)
+{
+    const struct member_name *uncached[ANSWER_BATCH];
+    const struct parsed_query *missing[ANSWER_BATCH];
+    size_t n_uncached = 0, n_missing = 0;
+    for (struct pending *p = b->pending; p < b->pending + b->n; p++) {
+        if (p->sel.tmpl == &template_registered) {
+            if (!source_find_entry(b->resp.reader, &p->sel))
+                uncached[n_uncached++] = p->sel.name;
+        } else if (p->sel.tmpl == NULL && p->kind == PENDING_NAME) {
+            missing[n_missing++] = &p->q;
+        }
+    }
+    /* A single query has no other whose waits could overlap with its own. */
+    if (n_uncached > 1)
+        prefetch_members(uncached, n_uncached);
+    if (n_missing > 1)
+        prefetch_instances(&b->resp, missing, n_missing);
 }
 
 static inline void select_rrset(struct answer_batch *b, size_t i)
@@ -566,6 +587,9 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         parse_item(&b, &items[i], &b.pending[i], key);
     if (b.view != VIEW_CURRENT)
         apply_view(&b);
+    for (size_t i = 0; i < n; i++) /* This reads the header of a shard, and only a tight loop overlaps those misses. */
+        if (b.pending[i].kind == PENDING_NAME)
+            table_prefetch_slots(&b.resp.snapshot->table, b.pending[i].hash);
     for (size_t i = 0; i < n; i++)
         if (b.pending[i].kind == PENDING_NAME)
             b.pending[i].sel.node = table_guess(&b.resp.snapshot->table, b.pending[i].hash);
@@ -576,9 +600,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         drop_occluded(&b);
     if (b.resp.snapshot != NULL && b.resp.snapshot->regions != NULL)
         enter_regions(&b);
-    for (size_t i = 0; i < n; i++)
-        if (b.pending[i].sel.tmpl == &template_registered)
-            source_find_entry(r, &b.pending[i].sel);
+    enter_cache(&b);
     for (size_t i = 0; i < PREFETCH_AHEAD; i++)
         select_rrset(&b, i);
     struct tally t = {0};

@@ -37,12 +37,14 @@ static inline void source_use_node(const struct answer_reader *r, struct selecti
  * target is chosen at random. The snapshot must have regions. */
 void source_use_region(struct response *resp, struct selection *sel);
 
-/* Looks up sel->key and prefetches the cached template. */
-static inline void source_find_entry(const struct answer_reader *r, struct selection *sel)
+/* Looks up sel->key and prefetches the cached template. Returns false if there is none. */
+static inline bool source_find_entry(const struct answer_reader *r, struct selection *sel)
 {
     sel->entry = cache_find(&r->cache, sel->key);
-    if (sel->entry != NULL && sel->entry->cached != NULL)
-        prefetch_lines(&sel->entry->cached->stamp, TEMPLATE_LINES);
+    if (sel->entry == NULL || sel->entry->cached == NULL)
+        return false;
+    prefetch_lines(&sel->entry->cached->stamp, TEMPLATE_LINES);
+    return true;
 }
 
 /* The part of source_load that handles cache misses and the windows of long lists. */

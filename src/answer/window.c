@@ -81,9 +81,7 @@ int window_gather(struct records *b, size_t limit, bool by_priority)
         sample(b, limit, by_priority);
     else if (b->is_partial)
         b->n = limit;
-    for (size_t i = 0; i < b->n; i++)
-        __builtin_prefetch(&b->members[i]->spec);
-    for (size_t i = 0; i < b->n; i++)
+    for (size_t i = 0; i < b->n; i++) /* The loads of the members are independent, so they overlap too. */
         __builtin_prefetch(b->members[i]->spec);
     if (!by_priority && b->n > 1 && b->members[0]->priority != b->members[b->n - 1]->priority)
         qsort(b->members, b->n, sizeof(const struct member *), by_order);

@@ -56,6 +56,7 @@ static const struct row rows[] = {
     {"nodata-edns", .n_instances = 1, .type = DNS_AAAA, .has_edns = true},
     {"nxdomain", .n_instances = 1, .type = DNS_A, .is_missing = true},
     {"nxdomain-edns", .n_instances = 1, .type = DNS_A, .is_missing = true, .has_edns = true},
+    {"nxdomain-below", .n_instances = 10, .type = DNS_A, .is_missing = true, .is_instance = true, .has_edns = true},
     {"outside-hit", .n_instances = 1, .type = DNS_A, .is_out_of_zone = true},
     {"outside-hit-edns", .n_instances = 1, .type = DNS_A, .is_out_of_zone = true, .has_edns = true},
     {"a-1-regions", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_regions = true},
@@ -73,6 +74,7 @@ static const struct row rows[] = {
     {"random-srv-edns", .n_services = 10000, .n_instances = 2, .type = DNS_SRV, .has_edns = true},
     {"instance-a", .n_instances = 10, .type = DNS_A, .has_edns = true, .is_instance = true},
     {"first-a-10", .n_services = 2000, .n_instances = 10, .type = DNS_A, .client = "192.0.2.1", .is_uncached = true},
+    {"first-a-10-default", .n_services = 2000, .n_instances = 10, .type = DNS_A, .has_edns = true, .is_uncached = true},
     {"first-srv-10", .n_services = 2000, .n_instances = 10, .type = DNS_SRV, .has_edns = true, .is_uncached = true},
     {"first-instance", .n_services = 2000, .n_instances = 10, .type = DNS_A, .is_instance = true, .is_uncached = true},
     {"huge-a-edns", .n_services = 100000, .n_instances = 10, .type = DNS_A, .has_edns = true},
@@ -165,11 +167,8 @@ static size_t random_query(const struct row *row, uint8_t *packet)
 {
     char service[64], name[128];
     service_name(row, row->n_services > 1 ? rng_below(&rng, row->n_services) : 0, service);
-    snprintf(name, sizeof(name), "%s%s%s",
-             row->is_missing    ? "no"
-             : row->is_instance ? "node-03."
-                                : "",
-             service, row->is_out_of_zone ? ".example.com" : ".service.local");
+    snprintf(name, sizeof(name), "%s%s%s%s", row->is_missing ? "no" : "", row->is_instance ? "node-03." : "", service,
+             row->is_out_of_zone ? ".example.com" : ".service.local");
     return test_query_encode(packet, &(struct test_query){.name = name,
                                                           .type = row->type,
                                                           .has_edns = row->has_edns,

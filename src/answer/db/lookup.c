@@ -34,11 +34,17 @@ static bool on_instance(void *arg, const struct member *m)
     return *s->found == NULL;
 }
 
+uint32_t lookup_instance_hash(const struct answer_db *db, const uint8_t *labels)
+{
+    size_t len = 2U + labels[0] + labels[1 + labels[0]];
+    return member_index_hash(labels, len, db->key);
+}
+
 const struct member *lookup_instance(const struct answer_db *db, const uint8_t *labels)
 {
     const struct member *found = NULL;
-    struct search s = {.key = labels, .len = 2U + labels[0] + labels[1 + labels[0]], .found = &found};
-    member_index_each(&db->members, member_index_hash(labels, s.len, db->key), on_instance, &s);
+    struct search s = {.key = labels, .found = &found};
+    member_index_each(&db->members, lookup_instance_hash(db, labels), on_instance, &s);
     return found;
 }
 

@@ -9,6 +9,8 @@
 
 /* Returns the instance that the first two labels of a loosely folded name, ID and SERVICE, refer to, or NULL. */
 const struct member *lookup_instance(const struct answer_db *db, const uint8_t *labels);
+/* Returns the hash under which the member index has that instance. */
+uint32_t lookup_instance_hash(const struct answer_db *db, const uint8_t *labels);
 /* Stores up to `max` instances at the address of a lower-case reverse name in `out`, and returns their number. If `max`
  * exceeds 1, they are the earliest registered ones, in that order. */
 size_t lookup_address(const struct answer_db *db, const uint8_t *name, size_t len, const struct member **out,

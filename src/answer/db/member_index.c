@@ -258,10 +258,15 @@ static bool overflow_each(const struct index_block *overflow, bool (*each)(void 
     return true;
 }
 
+static struct index_block *block_of(const struct member_index *a, uint32_t hash)
+{
+    return atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
+}
+
 void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
                        void *arg)
 {
-    struct index_block *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
+    struct index_block *b = block_of(a, hash);
     uint32_t key = key_in_shard(hash);
     _Atomic uint64_t *found;
     for (uint32_t at = first_of(b, key); (found = next_of(b, key, &at)) != NULL;) {
@@ -270,4 +275,28 @@ void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)
         if (word != TOMBSTONE && ((word & IS_OVERFLOW) != 0 ? !overflow_each(to, each, arg) : !each(arg, to)))
             return;
     }
+}
+
+size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, size_t n, const struct member **out)
+{
+    for (size_t i = 0; i < n; i++)
+        __builtin_prefetch(block_of(a, hashes[i]));
+    for (size_t i = 0; i < n; i++) {
+        const struct index_block *b = block_of(a, hashes[i]);
+        if (b != NULL)
+            __builtin_prefetch(&b->words[home_slot(b, key_in_shard(hashes[i]))]);
+    }
+    size_t n_found = 0;
+    for (size_t i = 0; i < n; i++) {
+        struct index_block *b = block_of(a, hashes[i]);
+        uint32_t key = key_in_shard(hashes[i]);
+        uint32_t at = first_of(b, key);
+        const _Atomic uint64_t *found = next_of(b, key, &at);
+        if (found == NULL)
+            continue;
+        uint64_t word = load(found);
+        if (word != TOMBSTONE && (word & IS_OVERFLOW) == 0)
+            out[n_found++] = pointer_of(word);
+    }
+    return n_found;
 }

@@ -43,5 +43,8 @@ void member_index_replace(struct member_index *a, uint32_t hash, const struct me
  * While a hash is moved to an overflow block, they may miss some of its members or see some twice. */
 void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
                        void *arg);
+/* Stores the most likely member for each of `n` hashes in `out`, if it has one, and returns their number. The lookups
+ * overlap their cache misses, so this serves to prefetch for member_index_each. Workers may call this. */
+size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, size_t n, const struct member **out);
 
 #endif

@@ -78,6 +78,16 @@ member_slot member_next(struct member_cursor *at, struct member_filter f)
     return member_collect(at, f, &m, 1) == 1 ? at->list->chunks[at->chunk]->slots[at->slot - 1] : 0;
 }
 
+struct member_slots member_list_first(const struct member_list *list, size_t max)
+{
+    if (list->n_chunks == 0)
+        return (struct member_slots){.n = 0};
+    const struct member_chunk *c = list->chunks[0];
+    if (c->n < max)
+        return (struct member_slots){c->slots, c->n};
+    return (struct member_slots){c->slots, max};
+}
+
 struct instance *member_next_instance(struct member_cursor *at)
 {
     member_slot slot = at->list != NULL ? member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE}) : 0;

@@ -160,6 +160,12 @@ size_t member_collect(struct member_cursor *at, struct member_filter filter, con
 /* Returns true if ANSWER_AUTO balances the members that pass the filter and have the lowest priority value. Their
  * weights must be unequal, and at least one must be an override or be registered in a format other than Consul's. */
 bool member_list_is_weighted(const struct member_list *list, struct member_filter filter);
+struct member_slots {
+    const member_slot *slots;
+    size_t n;
+};
+/* Returns up to `max` slots from the start of the list, without copying them. They all belong to its first chunk. */
+struct member_slots member_list_first(const struct member_list *list, size_t max);
 /* Returns the slot of the member with this key, or 0. `list` may be NULL. */
 member_slot member_find(const struct member_list *list, uint64_t key);
 
