@@ -3,7 +3,17 @@
 
 #include <string.h>
 
+#include "registry/check_spec.h"
+
 #define RENEW_TIMEOUT_DEFAULT "10"
+
+/* The server reports an invalid check. */
+static bool is_health_check(const char *text)
+{
+    char strings[CHECK_STRINGS_MAX];
+    struct check_spec spec;
+    return check_spec_parse(text, strings, &spec, NULL) == 0 && !spec.has_tag;
+}
 
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value)
 {
@@ -15,8 +25,8 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
         r->renew_timeout = value;
-    if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK))
-        r->has_check = true;
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK) && is_health_check(value))
+        r->has_health_check = true;
     r->options[r->n_options++] = a->keyword;
     if (value != NULL)
         r->options[r->n_options++] = value;
@@ -29,7 +39,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
 
 void registration_keep(struct registration *r)
 {
-    if (r->renew_timeout != NULL || r->has_check)
+    if (r->renew_timeout != NULL || r->has_health_check)
         return;
     r->renew_timeout = RENEW_TIMEOUT_DEFAULT;
     r->options[r->n_options++] = attribute_table[ATTRIBUTE_RENEW_TIMEOUT].keyword;

@@ -23,7 +23,7 @@
 struct registration {
     const char *service, *address, *port;
     const char *renew_timeout; /* the value of --renew-timeout, or NULL */
-    bool has_check;
+    bool has_health_check;
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };

@@ -1,4 +1,4 @@
-/* RENEW_TIMEOUT: an instance without checks is critical while its renewal is overdue, long before its lease expires.
+/* RENEW_TIMEOUT: an instance without health checks is critical while its renewal is overdue, before its lease expires.
  *
  * The client opts in, because only it knows how often it renews. A missing renewal counts as a timeout, so it applies
  * only while the service can spare the instance. Time in which the client could not have renewed does not count: the
@@ -19,7 +19,9 @@ uint32_t renew_timeout_ms(const struct instance_spec *d)
 bool overdue_restart(struct entry *e, uint64_t now_ms)
 {
     struct instance_checks *c = e->pub.checks;
-    if (c == NULL || c->n > 0)
+    if (c == NULL)
+        return false;
+    if (c->n > 0 && spec_has_health_check(c->owner, NULL))
         return false;
     bool was_running = c->renew_by_ms != 0;
     c->renew_timeout_ms = renew_timeout_ms(e->pub.desc);

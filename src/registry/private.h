@@ -362,7 +362,7 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CH
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms);
 void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms);
 
-/* ── overdue.c: RENEW_TIMEOUT. These do nothing for an instance that has checks or lacks the attribute. ── */
+/* ── overdue.c: RENEW_TIMEOUT. These do nothing for an instance that has health checks or lacks the attribute. ── */
 uint32_t renew_timeout_ms(const struct instance_spec *d); /* Returns 0 if the attribute is unset or has no effect. */
 /* Restarts the timeout together with the lease. Returns true if it was not running, so the timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);

@@ -121,7 +121,7 @@ struct instance_checks {
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
     uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
-    uint64_t renew_by_ms; /* Without checks, when RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
+    uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
     bool is_overdue; /* RENEW_TIMEOUT has ended, which makes the instance critical. */
     void *health;    /* Private to the probe scheduler, which clears it when the instance is removed. */

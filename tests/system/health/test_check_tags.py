@@ -86,6 +86,17 @@ def test_a_dead_instance_loses_the_tag_and_keeps_its_health(db, pair):
     assert instance(db, "db", "a")["state"] == "passing"
 
 
+def test_a_tag_check_does_not_disable_the_renew_timeout(server, pair):
+    s = server()
+    pair.register(s, "b")
+    with CliProcess(s, "register", "--keep", "db", A, 5432, "--id", "a", "--check", pair.check("a")):
+        wait_primary(s, A)
+        assert instance(s, "db", "a")["renew_timeout"] == 10
+    pair.register(s, "a", "RENEW_TIMEOUT", 1)
+    wait_until(lambda: instance(s, "db", "a")["state"] == "critical")
+    assert primaries(s) == []
+
+
 def test_listings_show_the_tag(db):
     a, b = instance(db, "db", "a"), instance(db, "db", "b")
     assert (a["tags"], a["check_tags"], b["tags"], "check_tags" in b) == (["eu", "primary"], ["primary"], [], False)
