@@ -57,7 +57,7 @@ class Patroni:
         return self.host.start("curl", "-sS", "-d", body, f"http://{MEMBERS[leader]}:8008/switchover",
                                stdout=subprocess.PIPE, text=True)
 
-    def is_streaming(self, name):
+    def sees_all_running(self, name):
         with urllib.request.urlopen(f"http://{MEMBERS[name]}:8008/cluster", timeout=TIMEOUT_S) as reply:
             return all(member["state"] in ("running", "streaming") for member in json.load(reply)["members"])
 
@@ -104,7 +104,9 @@ def test_writes_follow_a_switchover(host, cluster, tmp_path):
     def switchover():
         """writes fail for at most 3 s after the promotion"""
         old, new = members
-        wait_until(lambda: patroni.is_streaming(old))
+        wait_until(lambda: patroni.sees_all_running(old))
+        # A standby that is promoted before it has connected to the primary would lack the table.
+        wait_until(lambda: sql("primary", "SELECT state FROM pg_stat_replication") == "streaming\n")
         assert write() == MEMBERS[old]
         request = patroni.request_switchover(old, new)
         failures = []
