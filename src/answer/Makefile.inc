@@ -51,4 +51,5 @@ libanswer_a_SOURCES = \
 	src/answer/rrl.h \
 	src/answer/source.c \
 	src/answer/source.h \
+	src/answer/tally.h \
 	src/answer/window.c

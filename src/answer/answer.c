@@ -20,6 +20,7 @@
 #include "answer/match.h"
 #include "answer/prefetch.h"
 #include "answer/source.h"
+#include "answer/tally.h"
 #include "base/counter.h"
 #include "base/hash.h"
 #include "base/must.h"
@@ -348,38 +349,6 @@ __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *
     return response_finish(resp);
 }
 
-/* ── counters: updated once per batch, except for the per-type counters ── */
-
-struct tally {
-    uint32_t rcode[DNS_BADCOOKIE + 1];
-    uint32_t nodata, truncated, dropped, forwarded;
-};
-
-static void tally_response(struct tally *t, const struct response *resp)
-{
-    t->rcode[resp->rcode]++;
-    t->nodata += resp->rcode == DNS_NOERROR && resp->n_answers == 0 && (resp->flags & (DNS_AA | DNS_TC)) == DNS_AA;
-    t->truncated += (resp->flags & DNS_TC) != 0;
-}
-
-static void count_batch(struct answer_counters *c, const struct tally *t, uint32_t n)
-{
-    n -= t->forwarded;
-    counter_add(&c->queries, n);
-    counter_add(&c->noerror, t->rcode[DNS_NOERROR] - t->nodata);
-    counter_add(&c->nodata, t->nodata);
-    counter_add(&c->truncated, t->truncated);
-    if (t->rcode[DNS_NOERROR] == n) /* The other counts are zero. This matters for batches of one query. */
-        return;
-    counter_add(&c->nxdomain, t->rcode[DNS_NXDOMAIN]);
-    counter_add(&c->refused, t->rcode[DNS_REFUSED] + t->rcode[DNS_NOTAUTH]);
-    counter_add(&c->formerr, t->rcode[DNS_FORMERR]);
-    counter_add(&c->notimp, t->rcode[DNS_NOTIMP]);
-    counter_add(&c->badvers, t->rcode[DNS_BADVERS]);
-    counter_add(&c->badcookie, t->rcode[DNS_BADCOOKIE]);
-    counter_add(&c->dropped, t->dropped);
-}
-
 /* ── batch processing steps ── */
 
 enum pending_kind { PENDING_DROP, PENDING_SPECIAL, PENDING_NAME, PENDING_LIMITED, PENDING_NOT_READY };
@@ -608,7 +577,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
         select_rrset(&b, i + PREFETCH_AHEAD);
         write_response(&b, &t, i);
     }
-    count_batch(&r->counters, &t, (uint32_t)n);
+    tally_commit(&r->counters, &t, (uint32_t)n);
     if (!list_is_empty(&r->cache.unused))
         cache_collect(&r->cache);
 }
