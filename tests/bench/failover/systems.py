@@ -24,7 +24,9 @@ HTTP, HTTPS, GRPC, TCP = CHECKS = ("HTTP", "HTTPS", "gRPC", "TCP")
 class Rollcall:
     """A standalone rollcalld with default settings."""
     title, domain = OURS, "service.local"
-    SPECS = {HTTP: "http://:80/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:80"}
+    # Each check has its own port. When a connection closes, rollcalld probes all checks of that port, which would make
+    # the TCP check look as fast as the HTTP check.
+    SPECS = {HTTP: "http://:80/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:5432"}
 
     def __init__(self, network, cleanup):
         self.network, self.cleanup = network, cleanup
@@ -134,7 +136,7 @@ class Consul:
         targets = {HTTP: {"HTTP": f"http://{host.address}/"},
                    HTTPS: {"HTTP": f"https://{host.address}/", "TLSSkipVerify": True},
                    GRPC: {"GRPC": f"{host.address}:50051"},
-                   TCP: {"TCP": f"{host.address}:80"}}
+                   TCP: {"TCP": f"{host.address}:5432"}}
         definition = {"Interval": self.interval, **targets[check]}
         if not is_new:
             # Waiting for the first probe would put the event at the same point of the interval in every trial.
