@@ -118,6 +118,25 @@ static void suggest(struct explanation *x)
         SENTENCE(x, "Did you mean %s?", nearest_best(&near));
 }
 
+static bool has_tag_check(const struct service *s)
+{
+    if (s->policy.check != NULL && s->policy.check->has_tag)
+        return true;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        for (size_t k = 0; k < i->desc->n_checks; k++)
+            if (i->desc->more->checks[k].has_tag)
+                return true;
+    return false;
+}
+
+static void describe_unknown_label(struct explanation *x)
+{
+    const char *name = x->service->name;
+    SENTENCE(x, "The service %s has no instance with this tag, ID or port name.", name);
+    if (has_tag_check(x->service))
+        SENTENCE(x, "A check with tag= gives its tag only while it passes; `rollcall ls %s` shows the results.", name);
+}
+
 static void describe(struct explanation *x)
 {
     const struct service *s = x->service;
@@ -142,7 +161,7 @@ static void describe(struct explanation *x)
         SENTENCE(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n, x->n == 1 ? "" : "s", name,
                  label[0] != '\0' ? " with " : "", label, x->n_served);
     else if (s != NULL)
-        SENTENCE(x, "The service %s has no instance with this tag, ID or port name.", name);
+        describe_unknown_label(x);
     else
         SENTENCE(x, "No registered instance or static record has this name%s.",
                  x->match.may_be_covered ? ", but a wildcard, delegation or DNAME may cover it" : "");

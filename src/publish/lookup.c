@@ -98,16 +98,23 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
     return relative_text(text, name, d->apex.len) ? find_parts(p, split_text(text)) : NULL;
 }
 
+/* A and AAAA responses are balanced separately. */
+static bool is_weighted_in(const struct member_list *list, uint8_t region)
+{
+    const struct member_filter v4 = {.states = list->states, .families = MEMBER_V4, .region = region};
+    const struct member_filter v6 = {.states = list->states, .families = MEMBER_V6, .region = region};
+    return member_list_is_weighted(list, v4) || member_list_is_weighted(list, v6);
+}
+
 static bool is_balanced(const struct service *s, const struct member_list *list)
 {
     enum answer_mode mode = service_answer_mode(s);
     if (mode != ANSWER_AUTO)
         return mode != ANSWER_ALL;
-    struct member_filter filter = {.states = list->states, .families = MEMBER_ANY_FAMILY};
     if (list->plan == NULL)
-        return member_list_is_weighted(list, filter);
-    for (filter.region = 1; filter.region <= list->plan->regions->n; filter.region++)
-        if (member_list_is_weighted(list, filter))
+        return is_weighted_in(list, 0);
+    for (uint8_t region = 1; region <= list->plan->regions->n; region++)
+        if (is_weighted_in(list, region))
             return true;
     return false;
 }

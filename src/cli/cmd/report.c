@@ -4,7 +4,7 @@
 #include "cli/cmd/table.h"
 
 const struct arg_row report_options[] = {
-    {1, 0, "check", "CHECK", "position (from 1), tag or ID of the check (default: all ttl checks)"},
+    {1, 0, "check", "CHECK", "position (from 1), tag or ID of the check (default: the ttl checks for health)"},
     {0, 0, NULL, NULL, NULL},
 };
 

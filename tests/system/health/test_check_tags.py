@@ -244,3 +244,11 @@ def test_tags_wait_for_etcd_and_then_catch_up(cluster, pair):
     c.wait_answer("db", [A, B])
     c.etcd.members[0].start()
     c.wait_answer("primary.db", [B])
+
+
+def test_explain_points_to_the_checks_if_no_instance_has_the_tag(server):
+    s = server()
+    s.call("REGISTER", "db", A, 5432, "ID", "a")
+    assert "tag=" not in s.cli("explain", "leader.db", check=False).stdout
+    s.call("REGISTER", "db", A, 5432, "ID", "a", "CHECK", "ttl 1h tag=leader")
+    assert "gives its tag only while it passes" in s.cli("explain", "leader.db", check=False).stdout

@@ -81,6 +81,13 @@ def is_balanced(s):
     return sizes != {12}
 
 
+def test_weights_are_compared_within_an_address_family(server):
+    s = server()
+    fill_for_balancing(s)
+    add(s, "v6", "2001:db8::1", "TAG", "blue", "WEIGHT", 5)
+    assert not is_balanced(s)
+
+
 @pytest.mark.invariant
 @pytest.mark.parametrize("event", ["registration", "reload", "crash", "upgrade", "restore"])
 def test_answer_mode_survives(server, tmp_path, event):
