@@ -323,7 +323,7 @@ static void test_keys_follow_instances(void **state)
 static void test_protection_keeps_keys(void **state)
 {
     (void)state;
-    command("section web protect=50 time=10m check=tcp://:1");
+    command("section web protect=50 time=10m check=\"tcp://:1 fall=3\"");
     command("register web a 10.0.0.1 80");
     command("register web b 10.0.0.2 80");
     command("report web a passing");
