@@ -22,6 +22,19 @@ struct explanation {
 
 #define SENTENCE(x, ...) (snprintf((x)->text, sizeof((x)->text), __VA_ARGS__), json_text((x)->j, NULL, (x)->text))
 
+/* Returns whether an adaptive check is failing, and only the lack of other instances delays its effect. */
+static bool is_kept_despite_failures(const struct instance *i)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_spec *spec = &i->checks->specs[k];
+        const struct check_state *c = &i->checks->states[k];
+        bool is_failing = spec->is_adaptive && !spec->has_tag && c->fall > 0;
+        if (is_failing && !instance_may_fail_fast(i, check_failure_kind(c->output)))
+            return true;
+    }
+    return false;
+}
+
 static const char *reason_of(struct explanation *x, const struct instance *i, const struct alert_event *alert)
 {
     const char *drain = instance_drain_reason(i);
@@ -34,6 +47,8 @@ static const char *reason_of(struct explanation *x, const struct instance *i, co
         return i->is_unresolved ? "its host name has no address" : "its checks have not passed yet";
     if (instance_is_healthy(i) && instance_priority(i) > x->priority && !x->match.is_peers)
         return "standby, because another instance has a lower priority value";
+    if (is_kept_despite_failures(i))
+        return "a check is failing, but too few instances would remain; it leaves after about 30 s of failures";
     if (instance_is_overdue(i))
         return checks_reason(i->checks, x->text);
     return instance_n_checks(i) == 0 && alert != NULL ? alert->reason : checks_reason(i->checks, x->text);

@@ -1,6 +1,6 @@
 /* Parses a health check definition (check spec), which is a single string:
  *
- *     http://:8080/healthz interval=10s timeout=2s rise=2 fall=3 expect=200
+ *     http://:8080/healthz   http://:8080/slow interval=10s timeout=5s rise=2 fall=3 expect=200
  *     tcp://:8080 interval=5s   ttl 15s remove=10m   script:NAME interval=30s   grpc://:9000/service timeout=1s
  *     https://user:password@:8443/ method=POST header="Content-Type: text/plain" body=ping expect=2xx match=pong
  *

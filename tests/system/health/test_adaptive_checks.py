@@ -81,7 +81,8 @@ def test_last_instance_stays_in_dns(server):
     wait_until(lambda: check(s, "web", "a")[1] == "connection refused")
     for _ in range(3):
         wait_for_a_probe(s)
-    assert is_served(s) or time.monotonic() - began > 25
+    is_explained = "too few instances would remain" in s.cli("explain", "web", check=False).stdout
+    assert (is_served(s) and is_explained) or time.monotonic() - began > 25
     s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
     wait_until(lambda: state(s, "web", "a") == "critical")
 
