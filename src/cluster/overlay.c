@@ -232,11 +232,17 @@ static void announce(struct cluster *c, struct instance *i)
     }
 }
 
+/* A fast failure does not count, because it applies only while other instances remain. */
 static bool has_survivor(const struct cluster *c, const struct service *s)
 {
-    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (!i->is_unresolved && !i->is_host_drained && instance_state_is_served(latest_state(c, i)))
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+        const struct overlay_result *r = find_valid(c, i);
+        enum instance_state state = instance_stored_state(i);
+        if (r != NULL && !r->is_fast_failure)
+            state = state_with(i, r->status);
+        if (!i->is_unresolved && !i->is_host_drained && instance_state_is_served(state))
             return true;
+    }
     return false;
 }
 

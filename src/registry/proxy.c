@@ -216,7 +216,7 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     if (is_put)
         entry_set_owner(e, NULL);
     /* All earlier commits are known by now. If two nodes took the last spare instance, the later one writes it back. */
-    if (op->cause == OP_STATE)
+    if (op->cause == OP_STATE || op->cause == OP_ADOPT)
         checks_reconsider(e, now_ms);
     op->request = must_restart ? 0 : request;
     op_apply(r, op, update, now_ms, out);

@@ -131,6 +131,8 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     struct entry *e = c->entry;
     struct instance_spec *old_desc = e->pub.desc;
     enum instance_state old = e->pub.state;
+    if (old_desc != NULL && c->rec->owner == NULL) /* This may be a write of this node that had timed out. */
+        checks_reconsider(e, now_ms);
     update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
     if (old_desc == NULL)

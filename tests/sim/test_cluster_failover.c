@@ -230,6 +230,23 @@ static void owners_time_out_together_without_etcd(struct fixture *f)
     must(serves_after(f, 9000, 8));
 }
 
+/* The owners' writes wait in etcd or time out, while the overlay has already taken the margin. */
+static void owners_fail_together_while_etcd_stalls(struct fixture *f)
+{
+    begin(f, CHECKED, spread);
+    for (unsigned stall_ms = 1000; stall_ms <= 7000; stall_ms += 1500) {
+        f->hanging = ALL;
+        run(f, 3500);
+        etcd_model_faults(f->t.nodes.etcd)->delay_us = stall_ms * MS;
+        run(f, 2500);
+        etcd_model_faults(f->t.nodes.etcd)->delay_us = 0;
+        run(f, 12000);
+        must(longest_shortage(f, 3000, 2) == 0);
+        f->hanging = 0;
+        must(serves_after(f, 10000, ALL));
+    }
+}
+
 /* ── failed hosts and nodes ── */
 
 static void expect_dead_host(struct fixture *f, enum kind kind, bool has_etcd)
@@ -283,6 +300,14 @@ static void dead_host_has_most_of_a_service(struct fixture *f)
     kill_host(f, 0);
     must(longest_shortage(f, 18000, 2) == 0 && __builtin_popcount(served(f, 1)) == 2);
     must(serves_after(f, 7000, 8));
+}
+
+static void dead_host_has_all_of_a_service(struct fixture *f)
+{
+    begin(f, BOUND, (unsigned[]){0, 0, 0, 0});
+    kill_host(f, 0);
+    must(longest_shortage(f, 7500, 2) == 0 && __builtin_popcount(served(f, 1)) == 2);
+    must(keeps_serving(f, 10000, served(f, 1)));
 }
 
 static void rebooting_host_stays_out(struct fixture *f)
@@ -429,12 +454,14 @@ static const struct scenario {
     SCENARIO(backends_pause_or_lose_packets),
     SCENARIO(owners_time_out_together),
     SCENARIO(owners_time_out_together_without_etcd),
+    SCENARIO(owners_fail_together_while_etcd_stalls),
     SCENARIO(host_dies),
     SCENARIO(host_dies_with_etcd_leader),
     SCENARIO(bound_host_dies),
     SCENARIO(bound_host_dies_with_etcd_leader),
     SCENARIO(dead_host_loses_its_tag),
     SCENARIO(dead_host_has_most_of_a_service),
+    SCENARIO(dead_host_has_all_of_a_service),
     SCENARIO(rebooting_host_stays_out),
     SCENARIO(crashed_or_stopped_node_keeps_its_grace),
     SCENARIO(backend_crashes_without_its_owner),

@@ -139,18 +139,23 @@ bool instance_is_movable(struct instance *i, uint64_t now_ms)
     return entry_of(i)->binding == NULL && i->checks->movable_ms <= now_ms; /* A takeover would end a SESSION. */
 }
 
-bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
+/* `n_excluded` is the number of healthy instances that would leave, in addition to those with a pending write. */
+static bool service_has_margin(const struct service *s, unsigned n_excluded, enum failure_kind kind)
 {
-    const struct entry *e = CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub);
-    const struct service *s = i->service;
-    bool is_leaving = e->pending != NULL && e->pending->is_leaving;
-    if (!instance_is_healthy(i) || is_leaving)
-        return true;
-    int64_t n_remaining = (int64_t)s->n_served - s->n_leaving - 1;
+    int64_t n_remaining = (int64_t)s->n_served - s->n_leaving - n_excluded;
     if (kind != FAILURE_REFUSED)
         return 2 * n_remaining >= (int64_t)s->n_served + s->n_failed;
     bool has_other_cluster = s->policy.failover[0] != 0;
     return n_remaining > 0 || has_other_cluster; /* n_served includes all priorities and regions. */
+}
+
+bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
+{
+    const struct entry *e = CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub);
+    bool is_leaving = e->pending != NULL && e->pending->is_leaving;
+    if (!instance_is_healthy(i) || is_leaving)
+        return true;
+    return service_has_margin(i->service, 1, kind);
 }
 
 bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind)
@@ -170,11 +175,20 @@ bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum fa
     return has_failed || instance_is_overdue(i);
 }
 
+/* An overlay is only this node's opinion, so a failure that it has applied still needs the margin to be stored. */
+static bool may_store_failure(const struct instance *i, enum failure_kind kind)
+{
+    bool is_only_overlaid = i->state == STATE_CRITICAL && instance_state_is_served(instance_stored_state(i));
+    if (is_only_overlaid)
+        return service_has_margin(i->service, 0, kind);
+    return instance_may_fail_fast(i, kind);
+}
+
 void checks_reconsider(struct entry *e, uint64_t now_ms)
 {
     enum failure_kind kind;
     struct instance_checks *checks = e->pub.checks;
-    if (!instance_has_failed_fast(&e->pub, now_ms, &kind) || instance_may_fail_fast(&e->pub, kind))
+    if (!instance_has_failed_fast(&e->pub, now_ms, &kind) || may_store_failure(&e->pub, kind))
         return;
     if (checks->is_overdue)
         overdue_postpone(e, now_ms);
