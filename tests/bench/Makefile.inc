@@ -38,6 +38,7 @@ endif
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \
 	tests/bench/chart.svg \
+	tests/bench/failover.svg \
 	tests/bench/failover/Requester.java \
 	tests/bench/failover/requester.js \
 	tests/bench/instructions \

@@ -50,6 +50,7 @@ async def main(address, certificate, key):
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.stop, GRACE_S)
     print("ready", flush=True)
     await asyncio.to_thread(server.wait_for_termination)
+    os._exit(0)  # Closing the event loop would print warnings about connections that are just being accepted.
 
 
 if __name__ == "__main__":
