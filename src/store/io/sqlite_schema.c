@@ -28,8 +28,8 @@ static const char *const migrations[] = {
     "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
     "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
     "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
-    "ALTER TABLE instance ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';"
-    "ALTER TABLE placed ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';",
+    ("ALTER TABLE instance ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';"
+     "ALTER TABLE placed ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';"),
 };
 #define VERSION ((int)(sizeof(migrations) / sizeof(migrations[0])))
 
