@@ -7,7 +7,11 @@
 
 #include "registry/check_spec.h"
 
-#define BUDGET_HANDSHAKE_COST 10 /* the cost of a probe with a TLS handshake; any other probe costs 1 */
+enum probe_cost {
+    PROBE_COST_PLAIN = 1,      /* a TCP probe, or a request on an open connection */
+    PROBE_COST_CONNECTION = 2, /* a request on a new connection */
+    PROBE_COST_HANDSHAKE = 10, /* a new TLS connection */
+};
 
 enum budget_class {
     BUDGET_EXEMPT,   /* The check sets its interval. */

@@ -27,7 +27,6 @@
 #include "base/hash.h"
 #include "base/must.h"
 #include "base/wheel.h"
-#include "health/budget.h"
 #include "health/group.h"
 
 #define RETRY_MS      100
@@ -56,7 +55,7 @@ struct slot {
     enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
     uint8_t cost;                   /* what the slot has added to the budget */
     uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
-    bool had_handshake;             /* The previous probe needed a TLS handshake. */
+    uint8_t last_cost;              /* the enum probe_cost of the previous probe */
     bool has_timed_out;             /* The next probe is to confirm a timeout. */
 };
 
@@ -75,7 +74,7 @@ struct active_probe {
     struct fair_share *share;
     struct slot *slot; /* NULL if the check was removed and the result must be discarded */
     uint64_t start_ms;
-    bool has_handshake;
+    enum probe_cost cost;
     uint32_t epoch;
     uint16_t check;
     struct instance_spec *desc, *spec_owner; /* both are counted references */
@@ -239,7 +238,8 @@ static int slot_begin(struct health *h, struct slot *s, const struct check_spec 
     wheel_arm(&h->wheel, &s->timer, pace(&h->first_us, now_ms));
     h->counts.checks++;
     s->budget_class = budget_class_of(spec);
-    slot_set_cost(h, s, 1);
+    s->last_cost = PROBE_COST_PLAIN;
+    slot_set_cost(h, s, PROBE_COST_PLAIN);
     const struct instance *i = s->plan->instance;
     char tag[CHECK_SPEC_TEXT_MAX];
     int rc = 0;
@@ -398,6 +398,7 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .share = s->plan->share,
         .slot = s,
         .start_ms = now_ms,
+        .cost = PROBE_COST_PLAIN,
         .epoch = s->plan->epoch,
         .check = check,
         .desc = spec_ref(i->desc),
@@ -492,19 +493,18 @@ static struct active_probe *run_find(const struct health *h, uint64_t probe)
     return map_entry(n, offsetof(struct active_probe, node));
 }
 
-void health_count_handshake(struct health *h, uint64_t probe)
+void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)
 {
     struct active_probe *run = run_find(h, probe);
     if (run != NULL)
-        run->has_handshake = true;
+        run->cost = cost;
 }
 
-/* The first probe of a persistent connection needs a handshake too, so only repeated ones count. */
-static void update_cost(struct health *h, struct slot *s, bool has_handshake)
+/* A persistent connection must be opened too, so only a cost that repeats counts. */
+static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 {
-    bool is_repeated = has_handshake && s->had_handshake;
-    slot_set_cost(h, s, is_repeated ? BUDGET_HANDSHAKE_COST : 1);
-    s->had_handshake = has_handshake;
+    slot_set_cost(h, s, cost < s->last_cost ? cost : s->last_cost);
+    s->last_cost = cost;
 }
 
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
@@ -577,7 +577,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
                     .output = output,
                     .duration_ms = (uint32_t)(now_ms - run->start_ms)},
     };
-    update_cost(h, s, run->has_handshake);
+    update_cost(h, s, run->cost);
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
     wheel_arm(&h->wheel, &s->timer, due_ms > now_ms ? due_ms : now_ms);
     return status != CHECK_NONE;

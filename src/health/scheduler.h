@@ -22,6 +22,7 @@
 
 #include "base/metrics.h"
 #include "base/rng.h"
+#include "health/budget.h"
 #include "registry/registry.h"
 
 #define HEALTH_JITTER_PERCENT 10
@@ -68,9 +69,9 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
  * its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev);
-/* Notes that a running probe needed a TLS handshake, which counts against the budget if the check's next one does too.
- * Ignores an unknown probe. */
-void health_count_handshake(struct health *h, uint64_t probe);
+/* Notes that a running probe costs more than a plain one. That counts against the budget if it is true of the check's
+ * next probe too. Ignores an unknown probe. */
+void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost);
 /* Reports that the target closed a connection that a probe with this `endpoint` had opened. The kernel does that when a
  * process dies, so the adaptive checks of the endpoint become due, at a limited rate. Ignores an unknown endpoint. */
 void health_connection_closed(struct health *h, uint64_t endpoint, uint64_t now_ms);

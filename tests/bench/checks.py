@@ -18,8 +18,11 @@ LATE_MS = 200      # The goal is that 99 % of the probes start within this delay
 SETTLE_SECONDS = 120
 CPU_GOAL = 0.15
 LEASE_S = 5        # of the instances that are renewed once a second while the checks fail
-# (check type, what happens to the targets, the signal for that)
-CASES = (("http", "crash", signal.SIGKILL), ("http", "hang", signal.SIGSTOP), ("tcp", "crash", signal.SIGKILL))
+# Fewer client connections leave a descriptor for each check, even with a low open file limit.
+FEW_CLIENTS = {"registry.clients": 100, "dns.tcp_clients": 10}
+# (check type, what happens to the targets, the signal for that, server options)
+CASES = (("http", "crash", signal.SIGKILL, FEW_CLIENTS), ("http", "hang", signal.SIGSTOP, {}),
+         ("tcp", "crash", signal.SIGKILL, {}))
 
 
 class Target:
@@ -46,16 +49,17 @@ def wait(progress, what, seconds):
 
 
 def measure_steady(server, count, args, progress):
-    """Measures after one interval of passing checks, to exclude the initial burst of probes."""
+    """Measures after two intervals of passing checks, when the initial burst is over and the budget has settled."""
     servers.wait_for("the initial health checks", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
+    for _ in range(0 if args.quick else 2):
+        wait(progress, "the initial health checks", int(server.info()["check_interval_ms"]) / 1000)
     interval_s = int(server.info()["check_interval_ms"]) / 1000
-    wait(progress, "the initial health checks", 0 if args.quick else interval_s)
     before, cpu, start = server.info(), machine.cpu_seconds(server.pid), time.monotonic()
     wait(progress, f"{count:,} checks every {interval_s:g} s", args.seconds)
     after, took = server.info(), time.monotonic() - start
     grown = {key: int(after[key]) - int(before[key]) for key in after if key.startswith("probes_")}
     return {"interval": interval_s, "seconds": took, "cpu": (machine.cpu_seconds(server.pid) - cpu) / took,
-            "grown": grown, "steps": late_steps(after)}
+            "grown": grown, "steps": late_steps(after), "kept": int(after["probe_connections_max"])}
 
 
 def measure_failure(server, count, args, fail, progress):
@@ -79,11 +83,10 @@ def measure_failure(server, count, args, fail, progress):
 
 
 def measure(case, count, args, progress):
-    kind, _, number = case
+    kind, _, number, options = case
     target, server = Target(args.build), None
     try:
-        # Fewer client connections leave a descriptor for each check, even with a low open file limit.
-        server = servers.Rollcalld(args.build, {"registry.clients": 100, "dns.tcp_clients": 10})
+        server = servers.Rollcalld(args.build, options)
         servers.finish(servers.load(args.build, server.registry, "target", 0, count, 0, 0, target.port, "TTL", "24h",
                                     "CHECK", f"{kind}://"))
         steady = measure_steady(server, count, args, progress)
@@ -97,8 +100,9 @@ def measure(case, count, args, progress):
 def steady_row(kind, seen):
     grown, started = seen["grown"], max(1, seen["grown"]["probes_started"])
     late = [f"{grown[f'probes_later_than_{ms}ms'] * 100 / started:.3f} %" for ms in seen["steps"]]
-    return (kind, f"{seen['interval']:g} s", f"{started / seen['seconds']:,.0f}", *late, grown["probes_skipped"],
-            f"{seen['cpu'] * 100:.1f} % of a core", f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")
+    return (kind, f"{seen['kept']:,}", f"{seen['interval']:.1f} s", f"{started / seen['seconds']:,.0f}", *late,
+            grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core",
+            f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")
 
 
 def failure_row(kind, fault, seen):
@@ -124,13 +128,14 @@ def run(args, folder, progress):
     """Runs the benchmark and returns its report section."""
     del folder
     count, cases = args.services * 10, CASES[:1] if args.quick else CASES
-    progress.plan(len(cases) * (args.seconds + 60))
+    progress.plan(len(cases) * (args.seconds + 75))
     results = [measure(case, count, args, progress) for case in cases]
     steps = [f"later than {ms} ms" for ms in results[0]["steps"]]
     return "\n\n".join([
         f"{count:,} instances with a default check, each at its own address. Measured for {args.seconds:.0f} s after "
         "the initial probes. The server has one core, the targets another.",
-        report.table(("check", "interval", "probes per second", *steps, "skipped", "server CPU", "CPU per probe"),
+        report.table(("check", "connection limit", "interval", "probes per second", *steps, "skipped", "server CPU",
+                      "CPU per probe"),
                      [steady_row(case[0], seen) for case, seen in zip(cases, results)]),
         f"All targets then fail at once, while {count:,} other instances renew a lease of {LEASE_S} s once a second.",
         report.table(("check", "fault", "critical at the end", "renewals", "slowest renewal", "expired leases",

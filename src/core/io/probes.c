@@ -64,10 +64,10 @@ static void on_closed(void *arg, uint64_t endpoint)
     health_connection_closed(p->health, endpoint, p->env->time->now_ms);
 }
 
-static void on_handshake(void *arg, uint64_t probe)
+static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
 {
     struct probes *p = arg;
-    health_count_handshake(p->health, probe);
+    health_set_cost(p->health, probe, cost);
 }
 
 static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
@@ -185,7 +185,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
                                      .seed = random_u64(),
                                      .done = on_done,
                                      .closed = on_closed,
-                                     .handshake = on_handshake,
+                                     .cost = on_cost,
                                      .arg = p};
     p->env = env;
     p->health = core_deps(env->core)->health;

@@ -40,7 +40,7 @@ struct probe_grpc {
     struct lookups *lookups;
     uint64_t seed;
     probe_done_fn *done;
-    probe_handshake_fn *handshake;
+    probe_cost_fn *cost;
     void *arg;
 };
 
@@ -199,8 +199,7 @@ static void on_opened(void *arg)
 {
     struct connection *c = arg;
     struct probe *p = c->probe;
-    if (p->spec->type == CHECK_GRPCS)
-        p->owner->handshake(p->owner->arg, p->id);
+    p->owner->cost(p->owner->arg, p->id, p->spec->type == CHECK_GRPCS ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
     if (!grpc_is_ready(c->grpc)) /* the server announced its shutdown during the handshake */
         finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
     else if (!start_call(p))
@@ -322,7 +321,7 @@ int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
     g->connections = o->idle;
     g->seed = o->seed;
     g->done = o->done;
-    g->handshake = o->handshake;
+    g->cost = o->cost;
     g->arg = o->arg;
     if (o->ca_file != NULL)
         g->ca_file = strdup(o->ca_file);

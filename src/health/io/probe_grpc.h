@@ -7,7 +7,7 @@
 
 struct probe_grpc;
 
-/* Uses the options loop, ca_file (copied), seed, lookups, idle, done, handshake and arg. Returns 0 or ERR_NOMEM. */
+/* Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and arg. Returns 0 or ERR_NOMEM. */
 int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out) MUST_CHECK;
 /* Cancels running probes. Accepts NULL. */
 void probe_grpc_free(struct probe_grpc *p);

@@ -61,7 +61,7 @@ struct probe_net {
     size_t n_idle;
     struct lookups *lookups;
     probe_done_fn *done;
-    probe_handshake_fn *handshake;
+    probe_cost_fn *cost;
     void *arg;
 };
 
@@ -351,6 +351,15 @@ static void limit_connect(struct probe_net *n, struct probe_transfer *t, uint32_
     ev_timer_start(n->loop, &t->connect_timer);
 }
 
+/* Failed attempts to connect count as plain probes, so that an outage does not delay the recovery. */
+static void report_cost(struct probe_net *n, const struct probe_transfer *t, CURLcode code)
+{
+    bool has_reached_target = code == CURLE_OK || code == CURLE_PEER_FAILED_VERIFICATION;
+    if (!t->has_socket || !has_reached_target)
+        return;
+    n->cost(n->arg, t->probe, t->request.is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
+}
+
 static void restart(struct probe_net *n, struct probe_transfer *t)
 {
     uint64_t now_ms = clock_mono_ms();
@@ -364,7 +373,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
     struct probe_transfer *t = NULL;
-    curl_off_t looked_up_us = 0, secured_us = 0, responded_us = 0;
+    curl_off_t looked_up_us = 0, responded_us = 0;
     long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     bool was_discarded = code == CURLE_ABORTED_BY_CALLBACK && has_old_connection(t);
@@ -374,13 +383,9 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
         return;
     }
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
-    curl_easy_getinfo(easy, CURLINFO_APPCONNECT_TIME_T, &secured_us);
     curl_easy_getinfo(easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
     const struct probe_request *r = &t->request;
-    bool has_handshake = secured_us > 0 || code == CURLE_PEER_FAILED_VERIFICATION;
-    if (r->is_tls && t->has_socket && has_handshake)
-        n->handshake(n->arg, t->probe);
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
         lookups_abandon(n->lookups, r->target.client, clock_mono_ms());
     if (r->body.failed)
@@ -390,6 +395,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
         code = fail(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
     else if (r->body_len > REQUEST_BODY_MAX || (r->spec->is_consul && r->has_headers && http_status >= 200))
         code = CURLE_OK; /* Consul ignores errors while it reads the body. */
+    report_cost(n, t, code);
     const char *location = code == CURLE_OK ? request_location(r, easy, http_status) : NULL;
     if (location != NULL && (code = follow(n, t, http_status, location)) == CURLE_OK)
         return;
@@ -430,7 +436,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     list_init(&n->idle);
     n->loop = o->loop;
     n->connections = o->idle;
-    n->handshake = o->handshake;
+    n->cost = o->cost;
     n->seed = o->seed;
     n->lookups = o->lookups;
     n->done = o->done;

@@ -7,7 +7,7 @@
 
 struct probe_net;
 
-/* Uses the options loop, ca_file (copied), seed, lookups, idle, done, handshake and arg. Returns 0 or ERR_NOMEM. */
+/* Uses the options loop, ca_file (copied), seed, lookups, idle, done, cost and arg. Returns 0 or ERR_NOMEM. */
 int probe_net_new(const struct prober_options *o, struct probe_net **out) MUST_CHECK;
 /* Cancels running probes. Accepts NULL. */
 void probe_net_free(struct probe_net *n);

@@ -31,8 +31,8 @@ struct prober;
 typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, const char *output);
 /* Called when a target closes a connection that a probe left open. `endpoint` is that of the probe's job. */
 typedef void probe_closed_fn(void *arg, uint64_t endpoint);
-/* Called before `done` for a probe that performed a TLS handshake. */
-typedef void probe_handshake_fn(void *arg, uint64_t probe);
+/* Called before `done` for a probe that costs more than PROBE_COST_PLAIN. */
+typedef void probe_cost_fn(void *arg, uint64_t probe, enum probe_cost cost);
 
 struct prober_options {
     struct ev_loop *loop;
@@ -45,7 +45,7 @@ struct prober_options {
     uint64_t seed;   /* random hash seed, so that clients cannot force their targets into one shard */
     probe_done_fn *done;
     probe_closed_fn *closed;
-    probe_handshake_fn *handshake;
+    probe_cost_fn *cost;
     void *arg;
     /* Internal: prober_new sets these for probe_net and probe_grpc. */
     struct lookups *lookups;

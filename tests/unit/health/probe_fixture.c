@@ -34,10 +34,10 @@ static void on_closed(void *arg, uint64_t endpoint)
     f->n_closed++;
 }
 
-static void on_handshake(void *arg, uint64_t probe)
+static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
 {
     struct probe_fixture *f = arg;
-    f->n_handshakes++;
+    f->reported_cost += cost;
 }
 
 void fixture_init(struct probe_fixture *f, struct prober_options o)
@@ -52,7 +52,7 @@ void fixture_init(struct probe_fixture *f, struct prober_options o)
     o.loop = f->loop;
     o.done = on_done;
     o.closed = on_closed;
-    o.handshake = on_handshake;
+    o.cost = on_cost;
     o.arg = f;
     struct err e;
     if (prober_new(&o, &f->prober, &e) != 0)

@@ -12,7 +12,7 @@ struct probe_fixture {
     bool is_starting; /* Set during prober_start(), which must not deliver a result. */
     uint64_t last_probe;
     unsigned n, n_expected; /* Number of results received, and the number that ends the wait. */
-    unsigned n_closed, n_handshakes;
+    unsigned n_closed, reported_cost;
     uint32_t connect_timeout_ms; /* Copied into each job. */
     struct fixture_result {
         uint64_t probe;

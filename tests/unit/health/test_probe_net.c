@@ -265,7 +265,7 @@ static void closed_connection_is_reported(void **state)
     fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     assert_int_equal(f->probes.n_closed, 0);
-    assert_int_equal(f->probes.n_handshakes, 0);
+    assert_int_equal(f->probes.reported_cost, PROBE_COST_CONNECTION);
     http_target_free(f->target);
     f->target = http_target_new(f->probes.loop, AF_INET);
     fixture_wait_closed(&f->probes);
@@ -486,7 +486,7 @@ static void https_verifies_the_certificate(void **state)
     fixture_init(&with_ca, (struct prober_options){.ca_file = server.cert});
     with_ca.desc->port = server.port;
     fixture_expect(&with_ca, s, CHECK_PASSING, "HTTP 200");
-    assert_int_equal(with_ca.n_handshakes, 1);
+    assert_int_equal(with_ca.reported_cost, PROBE_COST_HANDSHAKE);
     /* The certificate is trusted, but the host name does not match. */
     r = fixture_probe(&with_ca, with_host(s, "here.test"));
     assert_int_equal(r->status, CHECK_CRITICAL);

@@ -631,15 +631,14 @@ static uint64_t interval_in_effect_ms(void)
 }
 
 /* Lets every probe pass for `seconds`, and returns the number of probes per second. */
-static unsigned probe_rate(unsigned seconds, bool has_handshakes)
+static unsigned probe_rate(unsigned seconds, enum probe_cost cost)
 {
     struct probe_job jobs[BATCH];
     unsigned total = 0;
     for (uint64_t end_ms = f.now_ms + seconds * 1000; f.now_ms < end_ms; f.now_ms += 5) {
         size_t n = health_due(f.health, f.now_ms, jobs, BATCH);
         for (size_t i = 0; i < n; i++) {
-            if (has_handshakes)
-                health_count_handshake(f.health, jobs[i].probe);
+            health_set_cost(f.health, jobs[i].probe, cost);
             done(jobs[i].probe);
         }
         total += (unsigned)n;
@@ -658,8 +657,8 @@ static void checks_slow_down_beyond_the_budget(void **state)
     assert_int_equal(interval_in_effect_ms(), 8000);
     put_many("d", 6000, "udp://");
     assert_int_equal(interval_in_effect_ms(), 15000);
-    probe_rate(15, false);
-    assert_in_range(probe_rate(60, false), 950, 1050);
+    probe_rate(15, PROBE_COST_PLAIN);
+    assert_in_range(probe_rate(60, PROBE_COST_PLAIN), 950, 1050);
     put_many("d", 6000, NULL);
     put_many("c", 5000, NULL);
     assert_int_equal(interval_in_effect_ms(), 4000);
@@ -671,19 +670,19 @@ static void explicit_intervals_are_outside_the_budget(void **state)
     put_many("a", 3000, "tcp:// interval=1s");
     assert_int_equal(interval_in_effect_ms(), 1500);
     put_many("b", 2000, "tcp://");
-    probe_rate(5, false);
-    assert_in_range(probe_rate(10, false), 3900, 4100);
+    probe_rate(5, PROBE_COST_PLAIN);
+    assert_in_range(probe_rate(10, PROBE_COST_PLAIN), 3900, 4100);
 }
 
 static void repeated_handshakes_cost_more(void **state)
 {
     start(1000);
     put_many("a", 500, "https://");
-    probe_rate(1, true);
+    probe_rate(1, PROBE_COST_HANDSHAKE);
     assert_int_equal(interval_in_effect_ms(), 1500);
-    probe_rate(10, true);
+    probe_rate(10, PROBE_COST_HANDSHAKE);
     assert_int_equal(interval_in_effect_ms(), 5000);
-    probe_rate(10, false);
+    probe_rate(10, PROBE_COST_PLAIN);
     assert_int_equal(interval_in_effect_ms(), 1500);
 }
 
