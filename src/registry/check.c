@@ -15,6 +15,7 @@
 #define FAST_TIMEOUTS_MS 3900
 #define FAST_TIMEOUTS    2     /* A single timeout can also mean that this server was suspended. */
 #define SLOW_FAILURE_MS  27000 /* With the wait for the first and the last probe, this amounts to about 30 s. */
+#define RESTARTS_MAX     3 /* Only this many failures can be discounted, so that a target cannot postpone its removal. */
 
 static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
                               const struct check_result *result, uint64_t now_ms)
@@ -59,7 +60,9 @@ static void count_result(struct check_state *c, const struct check_result *resul
         return;
     }
     c->rise = 0;
-    if (c->fall == 0)
+    /* If the target is reachable again, the earlier timeouts were lost packets and must not add to a pause. */
+    bool is_new_failure = result->is_reachable_again && c->fall <= RESTARTS_MAX;
+    if (c->fall == 0 || is_new_failure)
         c->failing_since_ms = now_ms - result->duration_ms;
     if (c->fall < UINT16_MAX)
         c->fall++;
@@ -156,6 +159,14 @@ bool check_output_is_unreachable(const char *output)
         if (strstr(output, signs[i]) != NULL)
             return true;
     return false;
+}
+
+bool check_is_reachable_again(const char *previous_output, const char *output)
+{
+    if (previous_output == NULL || output == NULL)
+        return false;
+    bool has_connected = strncmp(output, CHECK_OUTPUT_TIMEOUT, strlen(CHECK_OUTPUT_TIMEOUT)) == 0;
+    return has_connected && strcmp(previous_output, CHECK_OUTPUT_NO_CONNECTION) == 0;
 }
 
 enum failure_kind check_failure_kind(const char *output)

@@ -9,6 +9,9 @@
 #include "registry/check_spec.h"
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
+/* The output of a probe that is known to have timed out before its TCP connection was established. */
+#define CHECK_OUTPUT_NO_CONNECTION "timeout while connecting"
+#define CHECK_OUTPUT_TIMEOUT       "timeout after " /* Starts the output of any other probe that timed out. */
 
 /* What a failed probe says about its target. */
 enum failure_kind {
@@ -34,8 +37,9 @@ struct check_result {
     bool is_immediate;        /* A REPORT or an expired TTL check, to which no threshold applies. */
     /* The remaining members matter only for a failure of an adaptive check. */
     enum failure_kind kind;
-    uint32_t duration_ms; /* How long the probe took. */
-    bool may_fail_fast;   /* See instance_may_fail_fast. */
+    uint32_t duration_ms;    /* How long the probe took. */
+    bool is_reachable_again; /* See check_is_reachable_again. */
+    bool may_fail_fast;      /* See instance_may_fail_fast. */
 };
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
@@ -60,6 +64,8 @@ int check_output_copy(const char *text, char **out) MUST_CHECK;
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
 /* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. */
 bool check_output_is_unreachable(const char *output);
+/* Returns whether a probe connected before it timed out, and the previous one did not. Either output may be NULL. */
+bool check_is_reachable_again(const char *previous_output, const char *output);
 /* Classifies a failed probe by its output, which may be NULL. */
 enum failure_kind check_failure_kind(const char *output);
 

@@ -181,8 +181,9 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
         return 0;
     out->kind = change_kind_between(i->desc, rec->desc);
     bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
-    out->starts_lease =
-        rec->owner == NULL && (is_new_spec || i->owner != NULL || (i->state == STATE_LOST && rec->state != STATE_LOST));
+    bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
+    bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
+    out->starts_lease = rec->owner == NULL && needs_lease;
     return out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
 }
 

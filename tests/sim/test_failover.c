@@ -11,7 +11,8 @@
 #include "health/scheduler.h"
 
 #define BACKENDS_MAX 200
-#define TICK_MS      5 /* Also the time that the store takes to commit a write. */
+#define TICK_MS      5   /* Also the time that the store takes to commit a write. */
+#define BACKLOG_MS   200 /* time that a backend needs after a pause */
 #define RUNS         60
 #define SECOND       1000
 #define FOREVER      (3600 * SECOND)
@@ -125,13 +126,16 @@ static void start_probe(const struct probe_job *job)
     if (must_connect)
         at_ms = transmit(b, at_ms, SECOND);
     if (at_ms >= connect_deadline_ms) {
-        end_probe(b, connect_deadline_ms, "timeout after 2s");
+        end_probe(b, connect_deadline_ms,
+                  job->spec->type == CHECK_TCP ? "timeout after 2s" : CHECK_OUTPUT_NO_CONNECTION);
     } else if (has_fault(b, CRASH, at_ms)) {
         end_probe(b, at_ms, "connection refused");
     } else if (job->spec->type == CHECK_TCP) {
         end_probe(b, at_ms, NULL);
     } else {
-        at_ms = transmit(b, has_fault(b, HANG, at_ms) ? b->repair_ms : at_ms, 200);
+        if (at_ms > f.now_ms) /* A late connection gets the whole timeout. */
+            deadline_ms = at_ms + job->spec->timeout_ms;
+        at_ms = transmit(b, has_fault(b, HANG, at_ms) ? b->repair_ms + BACKLOG_MS : at_ms, 200);
         b->is_connected = at_ms < deadline_ms;
         if (!b->is_connected)
             end_probe(b, deadline_ms, "timeout after 2s");
@@ -299,6 +303,21 @@ static void packet_loss_removes_nothing(void **state)
     }
 }
 
+/* Packet loss can fail a probe that reconnects. Its two seconds must not add to the pause that follows. */
+static void lost_connection_attempts_do_not_add_to_a_pause(void **state)
+{
+    begin(0, 4, HTTP);
+    struct backend *b = &f.backends[0];
+    b->is_connected = false;
+    inject(0, DROP, FOREVER);
+    while (b->probe == 0)
+        run(TICK_MS);
+    run(1500);
+    inject(0, HANG, 3 * SECOND);
+    run(10 * SECOND);
+    assert_int_equal(f.n_removals, 0);
+}
+
 static void suspension_of_the_server_removes_nothing(void **state)
 {
     begin(0, 4, HTTP);
@@ -413,6 +432,7 @@ int main(void)
         TEST(failures_and_recoveries_meet_the_goals),
         TEST(pause_of_three_seconds_removes_nothing),
         TEST(packet_loss_removes_nothing),
+        TEST(lost_connection_attempts_do_not_add_to_a_pause),
         TEST(suspension_of_the_server_removes_nothing),
         TEST(crash_just_after_a_reload_is_noticed),
         TEST(closed_connections_cause_few_probes),

@@ -61,7 +61,8 @@ struct probe {
     struct probe_target target;
     struct connection *connection; /* owned; may be NULL */
     ev_timer timeout;              /* covers the whole probe: lookup, connect and call */
-    ev_timer connect_timeout;
+    ev_timer connect_timer;        /* see target_connect_period_s */
+    bool has_connect_timeout, is_connect_late;
     size_t len;
     uint8_t request[CHECK_PATH_MAX + 8];
 };
@@ -122,7 +123,7 @@ static struct connection *find_connection(const struct probe *p, uint64_t key, b
 static void probe_free(struct probe *p)
 {
     ev_timer_stop(p->owner->loop, &p->timeout);
-    ev_timer_stop(p->owner->loop, &p->connect_timeout);
+    ev_timer_stop(p->owner->loop, &p->connect_timer);
     list_remove(&p->link);
     connection_free(p->connection);
     free(p);
@@ -144,13 +145,23 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     char text[TARGET_TIMEOUT_MAX];
     if (grpc_is_resolving(p->connection->grpc))
         lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
-    finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
+    if (p->is_connect_late && grpc_is_connecting(p->connection->grpc))
+        finish(p, CHECK_CRITICAL, CHECK_OUTPUT_NO_CONNECTION);
+    else
+        finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
 }
 
-static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe *p = timer->data;
-    if (grpc_is_connecting(p->connection->grpc))
+    if (!grpc_is_connecting(p->connection->grpc)) {
+        ev_timer_stop(loop, timer);
+        if (p->is_connect_late)
+            ev_timer_again(loop, &p->timeout);
+        return;
+    }
+    p->is_connect_late = true;
+    if (p->has_connect_timeout)
         on_timeout(loop, timer, events);
 }
 
@@ -294,13 +305,15 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     p->target = *target;
     p->id = job->probe;
     p->spec = job->spec;
-    ev_timer_init(&p->timeout, on_timeout, job->spec->timeout_ms / 1e3, 0.);
-    ev_timer_init(&p->connect_timeout, on_connect_timeout, job->connect_timeout_ms / 1e3, 0.);
-    p->timeout.data = p->connect_timeout.data = p;
+    p->has_connect_timeout = job->connect_timeout_ms != 0;
+    double timeout_s = job->spec->timeout_ms / 1e3, period_s = target_connect_period_s(job);
+    ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);
+    ev_timer_init(&p->connect_timer, on_connect_timer, period_s, period_s);
+    p->timeout.data = p->connect_timer.data = p;
     ev_now_update(g->loop); /* libev's cached time may be stale in a long event loop iteration */
     ev_timer_start(g->loop, &p->timeout);
-    if (job->connect_timeout_ms != 0)
-        ev_timer_start(g->loop, &p->connect_timeout);
+    if (period_s != 0)
+        ev_timer_start(g->loop, &p->connect_timer);
     list_push(&g->running, &p->link);
     int rc = open_probe(g, job, p, e);
     if (rc != 0)

@@ -41,7 +41,8 @@ struct probe_transfer {
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, endpoint, deadline_ms;
-    ev_timer connect_timer;       /* runs only for a job with a connect timeout */
+    ev_timer connect_timer; /* watches the TCP handshake of an adaptive check */
+    bool has_connect_timeout, is_connect_late;
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
@@ -80,7 +81,10 @@ static bool is_local_error(CURLcode code, long os_errno)
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     const char *text = os_errno != 0 ? strerror((int)os_errno) : NULL;
-    if (code == CURLE_OPERATION_TIMEDOUT) {
+    bool is_unconnected = t->is_connect_late && ev_is_active(&t->connect_timer);
+    if (code == CURLE_OPERATION_TIMEDOUT && is_unconnected) {
+        snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
+    } else if (code == CURLE_OPERATION_TIMEDOUT) {
         target_timeout_text(t->request.spec->timeout_ms, out);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
@@ -221,7 +225,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
     return is_set;
 }
 
-static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events);
+static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events);
 
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
@@ -236,7 +240,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
         return NULL;
     list_init(&t->link);
     t->owner = n;
-    ev_init(&t->connect_timer, on_connect_timeout);
+    ev_init(&t->connect_timer, on_connect_timer);
     t->connect_timer.data = t;
     t->easy = curl_easy_init();
     if (t->easy == NULL || !set_common(n, t)) {
@@ -330,24 +334,52 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     n->done(n->arg, probe, status, output);
 }
 
-/* CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
-static void on_connect_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+static void restart(struct probe_net *n, struct probe_transfer *t)
 {
-    struct probe_transfer *t = timer->data;
+    uint64_t now_ms = clock_mono_ms();
+    if (now_ms >= t->deadline_ms)
+        finish(n, t, CURLE_OPERATION_TIMEDOUT, 0);
+    else if (transfer_start(n, t, now_ms) != 0)
+        finish(n, t, CURLE_OUT_OF_MEMORY, 0);
+}
+
+static bool is_connecting(const struct probe_transfer *t)
+{
     struct sockaddr_storage peer;
     socklen_t len = sizeof(peer);
-    if (t->fd < 0 || getpeername(t->fd, (struct sockaddr *)&peer, &len) == 0)
+    return t->fd >= 0 && getpeername(t->fd, (struct sockaddr *)&peer, &len) != 0;
+}
+
+/* CURLOPT_CONNECTTIMEOUT would include the lookup and the TLS handshake, which a busy target may need more time for. */
+static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct probe_transfer *t = timer->data;
+    if (!is_connecting(t)) {
+        ev_timer_stop(loop, timer);
+        if (t->is_connect_late) { /* libcurl cannot extend the timeout of a running transfer. */
+            curl_loop_remove(t->loop, t->easy);
+            t->must_reconnect = false;
+            t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
+            restart(t->owner, t);
+        }
         return;
-    curl_loop_remove(t->loop, t->easy);
-    finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+    }
+    t->is_connect_late = true;
+    if (t->has_connect_timeout) {
+        curl_loop_remove(t->loop, t->easy);
+        finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+    }
 }
 
 /* With a host name, libcurl may try several addresses at once, so no single socket shows the progress. */
-static void limit_connect(struct probe_net *n, struct probe_transfer *t, uint32_t timeout_ms)
+static void watch_connect(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
 {
-    if (timeout_ms == 0 || target_needs_lookup(&t->request.target, t->request.host))
+    double period_s = target_connect_period_s(job);
+    if (period_s == 0 || target_needs_lookup(&t->request.target, t->request.host))
         return;
-    ev_timer_set(&t->connect_timer, timeout_ms / 1e3, 0.);
+    t->has_connect_timeout = job->connect_timeout_ms != 0;
+    t->is_connect_late = false;
+    ev_timer_set(&t->connect_timer, period_s, period_s);
     ev_timer_start(n->loop, &t->connect_timer);
 }
 
@@ -358,15 +390,6 @@ static void report_cost(struct probe_net *n, const struct probe_transfer *t, CUR
     if (!t->has_socket || !has_reached_target)
         return;
     n->cost(n->arg, t->probe, t->request.is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
-}
-
-static void restart(struct probe_net *n, struct probe_transfer *t)
-{
-    uint64_t now_ms = clock_mono_ms();
-    if (now_ms >= t->deadline_ms)
-        finish(n, t, CURLE_OPERATION_TIMEDOUT, 0);
-    else if (transfer_start(n, t, now_ms) != 0)
-        finish(n, t, CURLE_OUT_OF_MEMORY, 0);
 }
 
 static void on_done(void *arg, CURL *easy, CURLcode code)
@@ -418,7 +441,7 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
     if (rc == 0)
         rc = transfer_start(n, t, now_ms);
     if (rc == 0) {
-        limit_connect(n, t, job->connect_timeout_ms);
+        watch_connect(n, t, job);
         return 0;
     }
     transfer_release(n, t);

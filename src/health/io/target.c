@@ -8,6 +8,8 @@
 #include "base/duration.h"
 #include "base/hash.h"
 
+#define CONNECT_LATE_S 0.6 /* The second test then follows the first retransmission of a SYN, which takes 1 s. */
+
 /* Like getaddrinfo, accepts short forms such as 127.1. */
 static bool parse_address(const char *host, struct in6_addr *out)
 {
@@ -75,10 +77,17 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
     return !parse_address(target_address(t, host), &a);
 }
 
+double target_connect_period_s(const struct probe_job *job)
+{
+    if (job->connect_timeout_ms != 0)
+        return job->connect_timeout_ms / 1e3;
+    return job->spec->is_adaptive ? CONNECT_LATE_S : 0;
+}
+
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])
 {
     char duration[DURATION_TEXT_MAX];
-    snprintf(out, TARGET_TIMEOUT_MAX, "timeout after %s", duration_format(timeout_ms, duration));
+    snprintf(out, TARGET_TIMEOUT_MAX, CHECK_OUTPUT_TIMEOUT "%s", duration_format(timeout_ms, duration));
     return out;
 }
 

@@ -30,9 +30,13 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
+/* Returns how often a probe tests whether its TCP connection is established, or 0 for never. A probe with a connect
+ * timeout fails at the first test. Another adaptive probe that is late, usually because a SYN was lost, gets its whole
+ * timeout again once it has connected, so that the delay does not add to a pause of the target. */
+double target_connect_period_s(const struct probe_job *job);
 #define TARGET_TIMEOUT_MAX 64
-/* Writes the output of a probe that timed out, and returns `out`. A shorter connect timeout is reported in the same
- * words, because it continues a full timeout, and each change of the output wakes up blocking queries. */
+/* Writes the output of a probe that timed out, and returns `out`. A TCP probe reports a shorter connect timeout in
+ * the same words, because it continues a full timeout, and each change of the output wakes up blocking queries. */
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX]);
 /* Copies a probe's output to `out`, adds a note if the check's host was replaced, and returns `out`. */
 char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX]);

@@ -231,7 +231,9 @@ struct check_result instance_probe_result(const struct instance *i, const struct
 {
     struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
     if (result.status == CHECK_CRITICAL) {
+        const char *previous_output = i->checks->states[ev->u.probe.check].output;
         result.kind = check_failure_kind(ev->u.probe.output);
+        result.is_reachable_again = check_is_reachable_again(previous_output, ev->u.probe.output);
         bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
         /* A node that hears from no peer is more likely to be cut off than the instance. */
         result.may_fail_fast = can_spare && !ev->u.probe.is_unconfirmed;
@@ -242,8 +244,9 @@ struct check_result instance_probe_result(const struct instance *i, const struct
 static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
-    if (check_step(c, &e->pub.checks->specs[i], result, now_ms) ||
-        strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0)
+    bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
+    bool has_new_output = strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0;
+    if (has_new_status || has_new_output)
         e->pub.service->check_changes++;
     free(c->output);
     c->output = output;

@@ -239,12 +239,41 @@ static void tcp_dropped_syn_times_out(void **state)
     s.timeout_ms = 600000;
     fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
     s.type = CHECK_HTTP;
-    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout while connecting");
     s.type = CHECK_GRPC;
-    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 10m");
+    fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout while connecting");
     close(full[0]);
     close(full[1]);
     close(fd);
+}
+
+/* The first SYN is dropped, and its retransmission after a second is accepted but never served. */
+static void expect_new_timeout_after_late_connection(struct fixture *f, enum check_type type)
+{
+    int fd = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(at);
+    assert_int_equal(bind(fd, (struct sockaddr *)&at, sizeof(at)), 0);
+    assert_int_equal(listen(fd, 0), 0);
+    assert_int_equal(getsockname(fd, (struct sockaddr *)&at, &len), 0);
+    assert_int_equal(connect(filler, (struct sockaddr *)&at, sizeof(at)), 0);
+    struct check_spec s = {
+        .type = type, .host = "", .path = "/", .port = ntohs(at.sin_port), .timeout_ms = 2000, .is_adaptive = true};
+    ev_tstamp start = ev_time();
+    fixture_start(&f->probes, s);
+    while (ev_time() - start < 0.5) /* The last iteration ends with the first test of the connection. */
+        ev_run(f->probes.loop, EVRUN_ONCE);
+    assert_int_equal(listen(fd, 8), 0);
+    fixture_wait(&f->probes, 1);
+    assert_true(ev_time() - start > 2.9);
+    close(filler);
+    close(fd);
+}
+
+static void late_connection_gets_the_whole_timeout(void **state)
+{
+    expect_new_timeout_after_late_connection(*state, CHECK_HTTP);
+    expect_new_timeout_after_late_connection(*state, CHECK_GRPC);
 }
 
 static void connect_timeout_does_not_limit_the_response(void **state)
@@ -525,6 +554,7 @@ int main(void)
         TEST(http_over_ipv6),
         TEST(tcp_connects),
         TEST(tcp_dropped_syn_times_out),
+        TEST(late_connection_gets_the_whole_timeout),
         TEST(connect_timeout_does_not_limit_the_response),
         TEST(closed_connection_is_reported),
         TEST(fd_exhaustion_gives_no_result),

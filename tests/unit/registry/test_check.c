@@ -64,6 +64,15 @@ static void test_counter_saturates(void **state)
     assert_string_equal(check_status_name(c.status), "passing");
 }
 
+static void test_only_a_connection_shows_reachability(void **state)
+{
+    assert_true(check_is_reachable_again("timeout while connecting", "timeout after 2s"));
+    assert_false(check_is_reachable_again("timeout while connecting", "no route to host"));
+    assert_false(check_is_reachable_again("timeout while connecting", "timeout while connecting"));
+    assert_false(check_is_reachable_again("timeout after 2s", "timeout after 2s"));
+    assert_false(check_is_reachable_again(NULL, "timeout after 2s"));
+}
+
 static void expect_output(const char *in, const char *expected)
 {
     char *out;
@@ -129,6 +138,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rise_and_fall),
         cmocka_unit_test(test_counter_saturates),
+        cmocka_unit_test(test_only_a_connection_shows_reachability),
         cmocka_unit_test(test_output_is_sanitized),
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),
