@@ -15,7 +15,8 @@
 #define FAST_TIMEOUTS_MS 3900
 #define FAST_TIMEOUTS    2     /* A single timeout can also mean that this server was suspended. */
 #define SLOW_FAILURE_MS  27000 /* With the wait for the first and the last probe, this amounts to about 30 s. */
-#define RESTARTS_MAX     3 /* Only this many failures can be discounted, so that a target cannot postpone its removal. */
+/* Only this many failures can be discounted, so that a target cannot postpone its removal for ever. */
+#define RESTARTS_MAX 3
 
 static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
                               const struct check_result *result, uint64_t now_ms)
