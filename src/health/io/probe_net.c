@@ -42,7 +42,8 @@ struct probe_transfer {
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, endpoint, deadline_ms;
     ev_timer connect_timer; /* watches the TCP handshake of an adaptive check */
-    bool has_connect_timeout, is_connect_late;
+    bool has_connect_timeout;
+    bool is_connect_late;         /* The timer's latest test found the handshake unfinished. */
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
@@ -81,8 +82,7 @@ static bool is_local_error(CURLcode code, long os_errno)
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     const char *text = os_errno != 0 ? strerror((int)os_errno) : NULL;
-    bool is_unconnected = t->is_connect_late && ev_is_active(&t->connect_timer);
-    if (code == CURLE_OPERATION_TIMEDOUT && is_unconnected) {
+    if (code == CURLE_OPERATION_TIMEDOUT && t->is_connect_late) {
         snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         target_timeout_text(t->request.spec->timeout_ms, out);
@@ -282,6 +282,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     t->fd = -1;
     t->denial = NULL;
     t->has_socket = false;
+    t->is_connect_late = false;
     t->open_errno = 0;
     t->error[0] = '\0';
     bool is_set = shard_of(n, r, &t->loop) == 0 && request_apply(r, t->easy) &&
@@ -378,7 +379,6 @@ static void watch_connect(struct probe_net *n, struct probe_transfer *t, const s
     if (period_s == 0 || target_needs_lookup(&t->request.target, t->request.host))
         return;
     t->has_connect_timeout = job->connect_timeout_ms != 0;
-    t->is_connect_late = false;
     ev_timer_set(&t->connect_timer, period_s, period_s);
     ev_timer_start(n->loop, &t->connect_timer);
 }
