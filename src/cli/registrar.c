@@ -81,7 +81,7 @@ static int verify_items(const struct registrar *r)
 {
     for (size_t i = 0; i < r->file.n; i++) {
         const struct service_file_item *item = &r->file.items[i];
-        const struct instance_spec *d = item->desc;
+        const struct instance_spec *d = item->spec;
         struct err e;
         for (size_t k = 0; k < d->n_checks; k++)
             if (d->more->checks[k].is_redacted && check_verify_target(&d->more->checks[k], true, &e) != 0)
@@ -142,7 +142,7 @@ static void put_attributes(struct registrar_request *w, const struct instance_sp
 
 static void put_item(struct registrar_request *w, const struct registrar *r, const struct service_file_item *item)
 {
-    const struct instance_spec *d = item->desc;
+    const struct instance_spec *d = item->spec;
     w->n = 0;
     snprintf(w->port, sizeof(w->port), "%u", d->port);
     put(w, "REGISTER", item->service);
@@ -159,7 +159,7 @@ static void put_item(struct registrar_request *w, const struct registrar *r, con
 static void report_rejection(struct registrar *r, const struct service_file_item *item, const char *reason)
 {
     if (r->n_refused++ < REPORTED_MAX)
-        (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->desc->id, reason);
+        (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->spec->id, reason);
 }
 
 static int handle_reply(struct registrar *r, const struct service_file_item *item, struct reply *reply)
@@ -210,7 +210,7 @@ int registrar_run(struct registrar *r, struct client *c)
             put_item(&w, r, item);
             client_encode(&requests, w.items, w.n);
             if (item->is_draining)
-                client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->desc->id}, 3);
+                client_encode(&requests, (const char *const[]){"DRAIN", item->service, item->spec->id}, 3);
         }
         if (client_send(c, &requests, &e) != 0)
             status = cli_fail_err(&e);

@@ -44,8 +44,8 @@ void cluster_stop_checks(struct cluster *c)
     if (h->is_scanning)
         registry_walk_end(&h->cursor);
     for (size_t i = 0; i < PEER_PROBES_MAX; i++) {
-        spec_unref(h->probes[i].desc);
-        free(h->probes[i].spec);
+        spec_unref(h->probes[i].spec);
+        free(h->probes[i].check);
     }
     free_map(&h->confirmations);
     free_map(&h->results);

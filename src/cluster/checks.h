@@ -14,8 +14,8 @@
 
 struct peer_probe {
     struct node *from;          /* NULL if the slot is free. */
-    struct instance_spec *desc; /* Holds a reference. */
-    struct check_spec *spec;    /* Owned, because a reload can free a service's default check. */
+    struct instance_spec *spec; /* Holds a reference. */
+    struct check_spec *check;   /* Owned, because a reload can free a service's default check. */
     struct fair_share *share;
     struct proxy_request request;
     char service[SERVICE_NAME_MAX + 1];

@@ -43,8 +43,8 @@ struct confirmation {
 static uint64_t fingerprint(const struct instance *i, const struct check_spec *spec, uint16_t index)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *const parts[] = {i->service->folded, i->desc->id, spec_address(i->desc, address), spec->text};
-    uint64_t hash = (uint64_t)i->desc->port << 16 | index;
+    const char *const parts[] = {i->service->folded, i->spec->id, spec_address(i->spec, address), spec->text};
+    uint64_t hash = (uint64_t)i->spec->port << 16 | index;
     for (size_t k = 0; k < sizeof(parts) / sizeof(parts[0]); k++)
         hash = hash_bytes(parts[k], strlen(parts[k]), hash);
     return hash;
@@ -56,7 +56,7 @@ static bool is_local(const struct instance *i, const struct check_spec *spec)
     char address[ADDRESS_TEXT_MAX];
     bool is_instance = spec->host[0] == '\0' || (spec->is_consul && host_is_loopback(spec->host));
     return spec->type == CHECK_SCRIPT ||
-           host_is_loopback(is_instance ? spec_target(i->desc, NULL, address) : spec->host);
+           host_is_loopback(is_instance ? spec_target(i->spec, NULL, address) : spec->host);
 }
 
 /* ── the owner ── */
@@ -98,7 +98,7 @@ static void enqueue(struct cluster *c, struct instance *i, const struct event *e
     struct confirmation *x = calloc(1, sizeof(*x) + strlen(ev->u.probe.output) + 1);
     /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
     const char *share = i->checks->states[ev->u.probe.check].status != CHECK_CRITICAL ? ev->service : "";
-    if (x == NULL || (x->share = fair_get(&h->queue, spec_token(i->desc), share)) == NULL) {
+    if (x == NULL || (x->share = fair_get(&h->queue, spec_token(i->spec), share)) == NULL) {
         free(x);
         return; /* The result is lost until the next probe. */
     }
@@ -248,8 +248,8 @@ static void send_verdict(struct cluster *c, const struct node *to, struct proxy_
 /* The check comes from the replica, so a peer cannot make this node probe anything that is not registered. */
 static const struct check_spec *find_check(const struct instance *i, uint64_t hash)
 {
-    const struct check_spec *specs = i->desc->n_checks > 0 ? i->desc->more->checks : i->service->policy.check;
-    for (uint16_t k = 0; specs != NULL && (k == 0 || k < i->desc->n_checks); k++)
+    const struct check_spec *specs = i->spec->n_checks > 0 ? i->spec->more->checks : i->service->policy.check;
+    for (uint16_t k = 0; specs != NULL && (k == 0 || k < i->spec->n_checks); k++)
         if (fingerprint(i, &specs[k], k) == hash && specs[k].type != CHECK_TTL && !is_local(i, &specs[k]))
             return &specs[k];
     return NULL;
@@ -260,7 +260,7 @@ void confirm_probe(struct cluster *c, struct node *from, const struct proxy_requ
     const struct instance *i = registry_find(c->checks->registry, q->service, q->id);
     const struct check_spec *spec = i != NULL ? find_check(i, q->value) : NULL;
     struct fair_queue *slots = &c->checks->peer_slots;
-    struct fair_share *share = spec != NULL ? fair_get(slots, spec_token(i->desc), i->service->name) : NULL;
+    struct fair_share *share = spec != NULL ? fair_get(slots, spec_token(i->spec), i->service->name) : NULL;
     struct check_spec *copy;
     struct list item;
     size_t slot = 0;
@@ -275,10 +275,10 @@ void confirm_probe(struct cluster *c, struct node *from, const struct proxy_requ
     while (c->checks->probes[slot].from != NULL)
         slot++;
     struct peer_probe *p = &c->checks->probes[slot];
-    *p = (struct peer_probe){.from = from, .desc = spec_ref(i->desc), .spec = copy, .share = share, .request = *q};
-    struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .spec = p->spec, .desc = p->desc, .instance = i};
+    *p = (struct peer_probe){.from = from, .spec = spec_ref(i->spec), .check = copy, .share = share, .request = *q};
+    struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .check_spec = p->check, .spec = p->spec, .instance = i};
     job.service = strcpy(p->service, i->service->name);
-    job.id = p->desc->id;
+    job.id = p->spec->id;
     if (spec->is_adaptive)
         job.connect_timeout_ms = CONNECT_MS;
     core_start_probe(c->checks->core, &job);
@@ -289,14 +289,14 @@ void confirm_probe_done(void *cluster, uint64_t probe, enum check_status status)
     char path[RECORD_PATH_MAX];
     struct cluster *c = cluster;
     struct peer_probe *p = &c->checks->probes[probe & ~CORE_PEER_PROBE];
-    const struct instance *i = registry_find(c->checks->registry, p->service, p->desc->id);
+    const struct instance *i = registry_find(c->checks->registry, p->service, p->spec->id);
     send_verdict(c, p->from, p->request, status);
-    (void)record_path(p->service, p->desc->id, path);
+    (void)record_path(p->service, p->spec->id, path);
     if ((status == CHECK_PASSING || status == CHECK_WARNING) && p->request.kind == PEER_TAKE && i != NULL &&
         i->owner == &p->from->owner && cluster_can_write(c))
         (void)!updates_add_orphan(c, path); /* If out of memory, the owner's next failure repeats the request. */
     fair_finish(&c->checks->peer_slots, p->share);
-    spec_unref(p->desc);
-    free(p->spec);
+    spec_unref(p->spec);
+    free(p->check);
     *p = (struct peer_probe){.from = NULL};
 }

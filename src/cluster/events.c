@@ -80,22 +80,22 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
     int rc = k != NULL ? record_read(&c->reader, path, kv->value, kv->value_len, &r, &e) : ERR_NOMEM;
     if (rc != 0)
         return rc == ERR_NOMEM ? rc : instance_invalid(c, k, x, &e);
-    struct node *owner = r.desc != NULL ? node_find_or_add(c, r.owner) : NULL;
-    if (owner == NULL && r.desc != NULL) {
-        spec_unref(r.desc);
+    struct node *owner = r.spec != NULL ? node_find_or_add(c, r.owner) : NULL;
+    if (owner == NULL && r.spec != NULL) {
+        spec_unref(r.spec);
         return ERR_NOMEM;
     }
     track_key(c, k, owner, r.held_until_ms, x);
-    k->binding = key_binding_of(c, r.desc, r.state);
-    if (k->binding != KEY_MOVABLE && owner->owner.host[0] == '\0' && !r.desc->has_host) {
+    k->binding = key_binding_of(c, r.spec, r.state);
+    if (k->binding != KEY_MOVABLE && owner->owner.host[0] == '\0' && !r.spec->has_host) {
         char address[ADDRESS_TEXT_MAX]; /* The node may have left before this process started. */
-        snprintf(owner->owner.host, sizeof(owner->owner.host), "%.45s", spec_target(r.desc, NULL, address));
+        snprintf(owner->owner.host, sizeof(owner->owner.host), "%.45s", spec_target(r.spec, NULL, address));
     }
-    k->is_imported = r.desc != NULL && spec_is_imported(r.desc);
+    k->is_imported = r.spec != NULL && spec_is_imported(r.spec);
     const struct store_record update = {
         .service = r.service,
         .id = r.id,
-        .desc = r.desc,
+        .spec = r.spec,
         .state = r.state,
         .health_reason = r.health_reason,
         .is_draining = r.is_draining,
@@ -106,7 +106,7 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
         .actor = find_actor(x, path),
     };
     rc = updates_add(c, path, &update, x->revision, x->position++);
-    spec_unref(r.desc);
+    spec_unref(r.spec);
     return rc;
 }
 
@@ -214,7 +214,7 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision)
 {
     char path[RECORD_PATH_MAX];
-    if (saved->desc == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
+    if (saved->spec == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
         return ERR_FORMAT;
     struct store_record update = *saved;
     update.owner = &c->self->owner;

@@ -43,7 +43,7 @@ static struct overlay_result *find(const struct cluster *c, const char *service,
 static const struct overlay_result *find_valid(const struct cluster *c, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
-    const struct overlay_result *r = c->checks->results.len > 0 ? find(c, i->service->name, i->desc->id, path) : NULL;
+    const struct overlay_result *r = c->checks->results.len > 0 ? find(c, i->service->name, i->spec->id, path) : NULL;
     return r != NULL && !is_newer(i->revision, r->revision) ? r : NULL;
 }
 
@@ -143,7 +143,7 @@ static enum instance_state state_with(const struct instance *i, enum check_statu
 static bool is_bound(const struct cluster *c, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
-    (void)record_path(i->service->name, i->desc->id, path);
+    (void)record_path(i->service->name, i->spec->id, path);
     const struct key *k = key_find(c, path);
     return k != NULL && k->binding != KEY_MOVABLE;
 }
@@ -164,10 +164,10 @@ static enum instance_state latest_state(const struct cluster *c, const struct in
 
 static bool has_adaptive_check(const struct instance *i)
 {
-    if (i->desc->n_checks == 0)
+    if (i->spec->n_checks == 0)
         return i->service->policy.check != NULL && i->service->policy.check->is_adaptive;
-    for (uint16_t k = 0; k < i->desc->n_checks; k++)
-        if (i->desc->more->checks[k].is_adaptive)
+    for (uint16_t k = 0; k < i->spec->n_checks; k++)
+        if (i->spec->more->checks[k].is_adaptive)
             return true;
     return false;
 }
@@ -181,7 +181,7 @@ static bool should_stand_in(const struct cluster *c, const struct instance *i)
         return false;
     if (!has_adaptive_check(i) || is_bound(c, i))
         return false;
-    (void)record_path(i->service->name, i->desc->id, path);
+    (void)record_path(i->service->name, i->spec->id, path);
     return adopt_ranks_first(c, owner, path);
 }
 
@@ -190,14 +190,14 @@ static void update_stand_in(struct cluster *c, struct instance *i)
 {
     char path[RECORD_PATH_MAX];
     struct cluster_checks *h = c->checks;
-    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->desc->id};
+    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->spec->id};
     ev.u.stands_in = should_stand_in(c, i);
     if (ev.u.stands_in != (instance_n_checks(i) > 0))
         core_event(h->core, &ev, h->time);
     h->is_applied |= instance_n_checks(i) > 0;
     if (h->results.len == 0 || owner_of(c, i)->heartbeat.has_failed)
         return;
-    struct overlay_result *r = find(c, i->service->name, i->desc->id, path);
+    struct overlay_result *r = find(c, i->service->name, i->spec->id, path);
     if (r != NULL && r->is_from_stand_in)
         discard(c, r);
 }
@@ -208,7 +208,7 @@ static void announce(struct cluster *c, struct instance *i)
     const struct cluster_checks *h = c->checks;
     const struct overlay_result *r = find_valid(c, i);
     enum instance_state state = instance_checked_state(i, h->time->now_ms);
-    struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->desc->id, .value = i->revision};
+    struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
     q.status = state == STATE_PASSING ? CHECK_PASSING : state == STATE_WARNING ? CHECK_WARNING : CHECK_CRITICAL;
     enum failure_kind kind;
     if (instance_has_failed_fast(i, h->time->now_ms, &kind))
@@ -254,7 +254,7 @@ static void visit(struct cluster *c, struct instance *i)
         update_stand_in(c, i);
     if (instance_n_checks(i) > 0)
         announce(c, i);
-    struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->desc->id};
+    struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
     ev.u.overlay = latest_state(c, i);
     bool is_last = i->service->n_served == (uint32_t)instance_is_healthy(i);
     if (ev.u.overlay == STATE_CRITICAL && (is_last || !h->has_survivor))

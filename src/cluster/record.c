@@ -77,7 +77,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
         fields_format(rows, N_ROWS, &h, out);
         return;
     }
-    const struct instance_spec *d = op->desc;
+    const struct instance_spec *d = op->spec;
     char address[ADDRESS_TEXT_MAX], port[8], weight[8], priority[8], reason[CHECKS_REASON_MAX];
     char tags[CHECK_TAGS_SIZE];
     h.owner = owner;
@@ -154,7 +154,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     ATTRIBUTE_FOREACH (id)
         if ((IN_HEADER & 1U << id) != 0)
             attribute_add(&in, NULL, id, NULL, attribute_input(&h->in, id));
-    return rc == 0 ? spec_new(&in, &limits, &out->desc, e) : rc;
+    return rc == 0 ? spec_new(&in, &limits, &out->spec, e) : rc;
 }
 
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,

@@ -30,7 +30,7 @@
 struct record {
     const char *owner; /* Name of the owner node, or NULL for a re-registration block. */
     const char *service, *id;
-    struct instance_spec *desc; /* The caller owns this reference. NULL for a re-registration block. */
+    struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state;              /* enum instance_state */
     const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
     bool is_draining, has_passed;

@@ -27,7 +27,7 @@ void item_free(struct item *i)
     if (i == NULL)
         return;
     list_remove(&i->link);
-    spec_unref(i->record.desc);
+    spec_unref(i->record.spec);
     free(i->health_reason);
     free(i->actor);
     free(i->text);
@@ -86,7 +86,7 @@ static struct item *item_for_instance(enum store_update_kind kind, const char *p
 static void check_conflict(struct cluster *c, const char *path, const struct item *i)
 {
     struct write *w = write_find(c, path);
-    bool is_absent = i->record.desc == NULL && i->record.hold_ms == 0;
+    bool is_absent = i->record.spec == NULL && i->record.hold_ms == 0;
     if (w != NULL && w->base < i->update.revision && !(is_absent && w->base == 0))
         write_abandon(c, w);
 }
@@ -107,7 +107,7 @@ int updates_add(struct cluster *c, const char *path, const struct store_record *
     i->record.id = names.id;
     i->record.health_reason = i->health_reason;
     i->record.actor = i->actor;
-    i->record.desc = r->desc != NULL ? spec_ref(r->desc) : NULL;
+    i->record.spec = r->spec != NULL ? spec_ref(r->spec) : NULL;
     i->update.revision = i->record.revision = epoch_public(c, revision, position);
     i->record.has_failed_since = overlay_restore(c, path, &i->record);
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */

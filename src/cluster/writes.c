@@ -121,8 +121,8 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     char path[RECORD_PATH_MAX], key[KEY_MAX];
     struct node *owner = op->owner != NULL ? CONTAINER_OF(op->owner, struct node, owner) : c->self;
     bool is_instance = op->kind != STORE_DELETE;
-    if (op->kind == STORE_PUT && spec_is_bound(op->desc))
-        owner = node_find_or_add(c, attribute_text(op->desc, ATTRIBUTE_NODE));
+    if (op->kind == STORE_PUT && spec_is_bound(op->spec))
+        owner = node_find_or_add(c, attribute_text(op->spec, ATTRIBUTE_NODE));
     if (owner == NULL)
         return ERR_NOMEM;
     buf_reset(&c->value);
@@ -141,7 +141,7 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     w->item.deadline_ms = c->now_ms + WRITE_MS;
     w->item.update.ticket = op->ticket;
     w->item.update.owner = owner != c->self ? &owner->owner : NULL;
-    w->binding = key_binding_of(c, is_instance ? op->desc : NULL, op->state);
+    w->binding = key_binding_of(c, is_instance ? op->spec : NULL, op->state);
     w->base = op->base;
     w->owner = is_instance ? owner : NULL;
     w->until_ms = !is_instance && op->hold_ms > 0 ? c->wall_ms + op->hold_ms : 0;

@@ -81,7 +81,7 @@ void core_free(struct core *c)
         return;
     for (size_t i = 0; i < c->queue.n; i++)
         if (c->queue.items[i].type == EFFECT_REPLY)
-            spec_unref(c->queue.items[i].u.reply.desc); /* The reply was never delivered. */
+            spec_unref(c->queue.items[i].u.reply.spec); /* The reply was never delivered. */
     effects_fini(&c->queue);
     free(c->closed);
     free(c);
@@ -129,8 +129,8 @@ static void queue_reply(struct effect *to, const struct effect *from)
 {
     if (to != from)
         *to = *from;
-    if (to->u.reply.desc != NULL)
-        spec_ref(to->u.reply.desc);
+    if (to->u.reply.spec != NULL)
+        spec_ref(to->u.reply.spec);
 }
 
 /* Passes a change to the probe scheduler and to host name resolution. */
@@ -152,8 +152,8 @@ static void save_static_health(struct core *c, const struct effect *change)
     struct store_op op = {
         .kind = STORE_HEALTH,
         .service = i->service->name,
-        .id = i->desc->id,
-        .desc = i->desc,
+        .id = i->spec->id,
+        .spec = i->spec,
         .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
         .is_draining = i->is_draining,
         .revision = change->u.change.revision,
@@ -256,7 +256,7 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
         if (is_stalled)
             mark_outcome_unknown(&x);
         deliver_reply(c, &x);
-        spec_unref(x.u.reply.desc);
+        spec_unref(x.u.reply.spec);
     }
     effect_texts_free(texts);
     memmove(&c->queue.items[left], &c->queue.items[n], (c->queue.n - n) * sizeof(c->queue.items[0]));

@@ -139,8 +139,8 @@ static int restore_one(const struct store_record *rec, void *arg)
     struct restore_ctx *r = arg;
     if (rec->is_saved_health)
         return push_saved_health(r->server, rec);
-    r->instances += rec->desc != NULL;
-    r->blocked += rec->desc == NULL;
+    r->instances += rec->spec != NULL;
+    r->blocked += rec->spec == NULL;
     r->downtime_ms = rec->downtime_ms;
     return core_restore(r->server->env.core, rec, r->server->env.time);
 }

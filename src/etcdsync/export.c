@@ -35,7 +35,7 @@ void export_key_free(struct export *x, struct export_key *k)
 {
     map_remove(&x->keys, &k->node);
     list_remove(&k->link);
-    spec_unref(k->desc);
+    spec_unref(k->spec);
     free(k);
 }
 
@@ -63,9 +63,9 @@ static struct export_key *create_key(struct export *x, const struct import_sourc
 
 /* ── instances ── */
 
-/* Sets the desired state of an instance's key in one export target. A NULL `desc` deletes the key. */
+/* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. */
 static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
-                      struct instance_spec *desc)
+                      struct instance_spec *spec)
 {
     char key[EXPORT_KEY_MAX];
     size_t len = export_key(s, service, id, key);
@@ -74,36 +74,36 @@ static int update_key(struct export *x, const struct import_source *s, const str
     uint64_t hash = hash_bytes(key, len, x->options.seed);
     struct export_key *k = find_key(x, key, len, hash);
     uint32_t ttl_s = s->form == IMPORT_SKYDNS ? service->policy.ttl_s : 0;
-    if (k != NULL ? k->source != s : desc == NULL)
+    if (k != NULL ? k->source != s : spec == NULL)
         return 0;
     if (k == NULL)
         k = create_key(x, s, key, len, hash);
     if (k == NULL)
         return ERR_NOMEM;
     bool is_same =
-        k->desc != NULL && desc != NULL ? spec_equal_except_lease(k->desc, desc) && k->ttl_s == ttl_s : k->desc == desc;
+        k->spec != NULL && spec != NULL ? spec_equal_except_lease(k->spec, spec) && k->ttl_s == ttl_s : k->spec == spec;
     const struct instance *i = registry_instance(service, id);
-    if (desc != NULL && i != NULL) {
+    if (spec != NULL && i != NULL) {
         is_same &= k->weight == instance_weight(i) && k->priority == instance_priority(i);
         k->weight = instance_weight(i);
         k->priority = instance_priority(i);
     }
-    struct instance_spec *old = k->desc;
-    k->desc = desc != NULL ? spec_ref(desc) : NULL;
+    struct instance_spec *old = k->spec;
+    k->spec = spec != NULL ? spec_ref(spec) : NULL;
     k->ttl_s = ttl_s;
     spec_unref(old);
-    if (desc == NULL && k->lease == 0)
+    if (spec == NULL && k->lease == 0)
         export_key_free(x, k);
     else if (!is_same)
         export_key_queue(x, k);
     return 0;
 }
 
-static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *desc)
+static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *spec)
 {
     int rc = 0;
     for (size_t i = 0; i < x->options.n_sources && rc == 0; i++)
-        rc = update_key(x, &x->sources[i], service, id, desc);
+        rc = update_key(x, &x->sources[i], service, id, spec);
     if (rc != 0)
         x->walk_ms = x->now_ms + RETRY_MS;
 }
@@ -111,20 +111,20 @@ static void update_keys(struct export *x, const struct service *service, const c
 static void sync_instance(struct export *x, const struct instance *i)
 {
     bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
-    update_keys(x, i->service, i->desc->id, is_exported ? i->desc : NULL);
+    update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
 }
 
 void export_change(struct export *x, const struct effect *change)
 {
     const struct instance *i = change->u.change.instance;
-    const struct instance_spec *old = change->u.change.old_desc;
+    const struct instance_spec *old = change->u.change.old_spec;
     if (!x->is_writer)
         return;
     if (i == NULL)
         x->walk_ms = 0;
     else if (change->u.change.is_removed && old != NULL)
         update_keys(x, change->u.change.service, old->id, NULL);
-    else if (!change->u.change.is_removed && i->desc != NULL)
+    else if (!change->u.change.is_removed && i->spec != NULL)
         sync_instance(x, i);
 }
 

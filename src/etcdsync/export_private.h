@@ -11,7 +11,7 @@ struct export_key {
     struct map_node node; /* In export.keys, by key. */
     struct list link;     /* In export.pending or export.synced; unlinked while in flight. */
     const struct import_source *source;
-    struct instance_spec *desc; /* Reference to the spec to export, or NULL if the key should be deleted. */
+    struct instance_spec *spec; /* Reference to the spec to export, or NULL if the key should be deleted. */
     uint64_t verified_ms;       /* When the key was last written or verified. */
     int64_t mod;                /* Last known etcd revision of the key, or 0 if it did not exist. */
     int64_t lease;              /* Lease of the latest put that was sent, or 0 if the key was never written. */

@@ -125,7 +125,7 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
         x->old_lease = kv->lease;
     if (k->is_written && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
         export_key_synced(x, k);
-    } else if (k->desc == NULL && !is_ours) {
+    } else if (k->spec == NULL && !is_ours) {
         finish_delete(x, k);
     } else {
         k->mod = kv != NULL ? kv->mod_revision : 0;
@@ -187,9 +187,9 @@ static void prepare(struct export *x, struct export_key *k, struct export_txn *p
 {
     p->value = x->values.len;
     p->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
-    p->change = (struct etcd_op){.type = k->desc != NULL ? ETCD_PUT : ETCD_DELETE, .key = k->key, .key_len = k->len};
-    if (k->desc != NULL) {
-        export_value(k->source, k->desc, k->weight, k->priority, k->ttl_s, &x->values);
+    p->change = (struct etcd_op){.type = k->spec != NULL ? ETCD_PUT : ETCD_DELETE, .key = k->key, .key_len = k->len};
+    if (k->spec != NULL) {
+        export_value(k->source, k->spec, k->weight, k->priority, k->ttl_s, &x->values);
         p->change.value_len = x->values.len - p->value;
         p->change.lease = k->lease = x->lease;
     }

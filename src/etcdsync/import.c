@@ -56,13 +56,13 @@ static struct name name_of(const char *service, const char *id)
 
 static bool has_name(const struct import_instance *i, const struct name *name)
 {
-    const struct name own = name_of(i->service, i->desc->id);
+    const struct name own = name_of(i->service, i->spec->id);
     return own.len == name->len && memcmp(own.text, name->text, name->len) == 0;
 }
 
 static bool is_same(const struct import_instance *a, const struct import_instance *b)
 {
-    const struct name name = name_of(b->service, b->desc->id);
+    const struct name name = name_of(b->service, b->spec->id);
     return has_name(a, &name);
 }
 
@@ -120,13 +120,13 @@ static int add_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
     struct err e;
-    const struct name name = name_of(k->instance.service, k->instance.desc->id);
+    const struct name name = name_of(k->instance.service, k->instance.spec->id);
     uint64_t hash = hash_of(m, &name);
     const struct import_key *owner = find_owner(m, &name, hash);
     int rc = owner == NULL || owner == k
                  ? m->sink.add(m->sink.arg, &k->instance, k->key, &e)
                  : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
-                           k->instance.desc->id, k->instance.service, owner->key);
+                           k->instance.spec->id, k->instance.service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {
@@ -148,7 +148,7 @@ static int add_instance(struct import_key *k)
 bool import_owns(const struct registry *r, const struct instance *i)
 {
     const char *origin = registry_file(r, i);
-    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) || spec_is_imported(i->desc);
+    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) || spec_is_imported(i->spec);
 }
 
 /* ── keys ── */
@@ -178,7 +178,7 @@ static void free_key(struct import_key *k)
 {
     map_remove(&k->range->import->keys, &k->node);
     k->range->n_keys--;
-    spec_unref(k->instance.desc);
+    spec_unref(k->instance.spec);
     free(k);
 }
 
@@ -208,11 +208,11 @@ int import_put(struct import_range *r, const struct etcd_kv *kv)
     bool is_valid = rc == 0;
     rc = is_valid && k->is_added && is_same(&k->instance, &parsed) ? 0 : remove_instance(k);
     if (rc == 0) {
-        spec_unref(k->instance.desc);
-        k->instance = is_valid ? parsed : (struct import_instance){.desc = NULL};
+        spec_unref(k->instance.spec);
+        k->instance = is_valid ? parsed : (struct import_instance){.spec = NULL};
         rc = is_valid ? add_instance(k) : 0;
     } else if (is_valid) {
-        spec_unref(parsed.desc);
+        spec_unref(parsed.spec);
     }
     if (!is_valid && e.code != ERR_NOTFOUND)
         report_once(k, e.text);
@@ -282,7 +282,7 @@ static void retry(struct import *m)
 {
     m->retry_ms = UINT64_MAX;
     MAP_FOR_EACH (struct import_key, k, &m->keys, node)
-        if (k->instance.desc != NULL && !k->is_added && add_instance(k) == ERR_NOMEM)
+        if (k->instance.spec != NULL && !k->is_added && add_instance(k) == ERR_NOMEM)
             retry_soon(m);
 }
 

@@ -38,7 +38,7 @@ int import_sources(const struct config_import *imports, size_t n, const struct d
 
 struct import_instance {
     char service[SERVICE_NAME_MAX + 1];
-    struct instance_spec *desc; /* Holds a reference. */
+    struct instance_spec *spec; /* Holds a reference. */
     const char *warning;        /* A static text that says which part of the key is not served, or NULL. */
 };
 

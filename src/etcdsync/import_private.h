@@ -15,7 +15,7 @@ struct import_key {
     uint64_t error_hash; /* Hash of the last error reported for this key, or 0 if none. */
     uint32_t generation; /* Resync generation in which the key was last seen. */
     bool is_added;
-    struct import_instance instance; /* `desc` is NULL if the value does not describe a valid instance. */
+    struct import_instance instance; /* `spec` is NULL if the value does not describe a valid instance. */
     uint16_t len;
     char key[];
 };

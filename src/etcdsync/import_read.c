@@ -225,7 +225,7 @@ int import_read(const struct import_source *s, const struct spec_limits *limits,
     if (rc == 0)
         rc = form->read(kv, &p, value, e);
     if (rc == 0)
-        rc = spec_new(&p.in, limits, &out->desc, e);
+        rc = spec_new(&p.in, limits, &out->spec, e);
     out->warning = p.warning;
     json_decref(value);
     return rc;

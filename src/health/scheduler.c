@@ -77,8 +77,8 @@ struct active_probe {
     enum probe_cost cost;
     uint32_t epoch;
     uint16_t check;
-    struct instance_spec *desc, *spec_owner; /* both are counted references */
-    const struct check_spec *spec;
+    struct instance_spec *spec, *check_owner; /* both are counted references */
+    const struct check_spec *check_spec;
     char service[SERVICE_NAME_MAX + 1];
 };
 
@@ -124,8 +124,8 @@ static void run_free(struct active_probe *run)
 {
     if (run == NULL)
         return;
-    spec_unref(run->desc);
-    spec_unref(run->spec_owner);
+    spec_unref(run->spec);
+    spec_unref(run->check_owner);
     free(run);
 }
 
@@ -158,11 +158,11 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
 
 /* ── slots and plans ── */
 
-static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *desc, const struct check_spec *spec)
+static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *spec, const struct check_spec *check)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *host = spec->host[0] != '\0' ? spec->host : spec_target(desc, NULL, address);
-    uint16_t port = spec->port != 0 ? spec->port : desc->port;
+    const char *host = check->host[0] != '\0' ? check->host : spec_target(spec, NULL, address);
+    uint16_t port = check->port != 0 ? check->port : spec->port;
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
@@ -244,7 +244,7 @@ static int slot_begin(struct health *h, struct slot *s, const struct check_spec 
     char tag[CHECK_SPEC_TEXT_MAX];
     int rc = 0;
     if (spec->is_adaptive)
-        rc = group_join(&h->groups, &s->by_endpoint, endpoint_hash(h, i->desc, spec));
+        rc = group_join(&h->groups, &s->by_endpoint, endpoint_hash(h, i->spec, spec));
     if (rc == 0 && spec->has_tag)
         rc = group_join(&h->groups, &s->by_tag, group_tag_hash(i->service->folded, check_tag(spec, tag), h->seed));
     return rc;
@@ -267,7 +267,7 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
     if (!has_probes(i))
         return 0;
     struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
-    if (plan == NULL || (plan->share = fair_get(&h->queue, spec_token(i->desc), i->service->name)) == NULL) {
+    if (plan == NULL || (plan->share = fair_get(&h->queue, spec_token(i->spec), i->service->name)) == NULL) {
         free(plan);
         return ERR_NOMEM;
     }
@@ -352,7 +352,7 @@ static void contest_tag(struct health *h, const struct instance *new_holder, con
 /* Every node sees the change, and probes the holders that it owns. */
 static void contest_new_tags(struct health *h, const struct effect *x, uint64_t now_ms)
 {
-    const struct instance_spec *before = x->u.change.old_desc, *after = x->u.change.new_desc;
+    const struct instance_spec *before = x->u.change.old_spec, *after = x->u.change.new_spec;
     for (size_t k = spec_n_registered_tags(after); k < after->n_tags; k++)
         if (before == NULL || !spec_has_check_tag(before, after->more->tags[k]))
             contest_tag(h, x->u.change.instance, after->more->tags[k], now_ms);
@@ -401,9 +401,9 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .cost = PROBE_COST_PLAIN,
         .epoch = s->plan->epoch,
         .check = check,
-        .desc = spec_ref(i->desc),
-        .spec_owner = spec_ref(i->checks->owner),
-        .spec = &i->checks->specs[check],
+        .spec = spec_ref(i->spec),
+        .check_owner = spec_ref(i->checks->owner),
+        .check_spec = &i->checks->specs[check],
     };
     strncpy(run->service, i->service->name, SERVICE_NAME_MAX);
     map_insert(&h->runs, &run->node, probe_hash(run->probe));
@@ -465,16 +465,16 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.running++;
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
-        count_late(h, late_ms, budget_interval_ms(&h->budget, run->spec));
+        count_late(h, late_ms, budget_interval_ms(&h->budget, run->check_spec));
         bool must_reconnect = count_connection_probe(h, s);
         out[n++] = (struct probe_job){
             .probe = run->probe,
+            .check_spec = run->check_spec,
             .spec = run->spec,
-            .desc = run->desc,
             .service = run->service,
-            .id = run->desc->id,
+            .id = run->spec->id,
             .instance = s->plan->instance,
-            .endpoint = endpoint_hash(h, run->desc, run->spec),
+            .endpoint = endpoint_hash(h, run->spec, run->check_spec),
             .connect_timeout_ms = s->has_timed_out ? CONNECT_MS : 0,
             .check = run->check,
             .late_ms = late_ms,
@@ -509,10 +509,10 @@ static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 {
-    uint32_t interval_ms = budget_interval_ms(&h->budget, run->spec);
+    uint32_t interval_ms = budget_interval_ms(&h->budget, run->check_spec);
     uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
     uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
-    if (run->spec->is_adaptive)
+    if (run->check_spec->is_adaptive)
         due_ms -= due_ms % BATCH_MS;
     return due_ms;
 }
@@ -523,7 +523,7 @@ static bool needs_confirmation(const struct active_probe *run, struct check_resu
 {
     struct check_state next = run->slot->plan->instance->checks->states[run->check];
     result.may_fail_fast = true;
-    (void)check_step(&next, run->spec, &result, now_ms);
+    (void)check_step(&next, run->check_spec, &result, now_ms);
     bool has_failed = result.status == CHECK_CRITICAL;
     bool is_critical = next.status == CHECK_CRITICAL;
     return has_failed != is_critical;
@@ -536,7 +536,7 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
     s->has_timed_out = false;
     if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
         return now_ms;
-    bool confirms_at_once = run->spec->is_adaptive || s->contested_ms != 0;
+    bool confirms_at_once = run->check_spec->is_adaptive || s->contested_ms != 0;
     if (!confirms_at_once || ev->u.probe.status == CHECK_NONE)
         return regular_due_ms(h, run);
     struct check_result result = instance_probe_result(s->plan->instance, ev);
@@ -544,7 +544,8 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
         s->contested_ms = 0;
         return regular_due_ms(h, run);
     }
-    s->has_timed_out = run->spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    s->has_timed_out =
+        run->check_spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
     if (s->has_timed_out)
         return run->start_ms + CONNECT_MS;
     return now_ms + REPEAT_MS;
@@ -570,7 +571,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     *ev = (struct event){
         .type = EVENT_PROBE_RESULT,
         .service = run->service,
-        .id = run->desc->id,
+        .id = run->spec->id,
         .u.probe = {.check = run->check,
                     .epoch = run->epoch,
                     .status = status,

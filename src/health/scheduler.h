@@ -33,11 +33,11 @@ extern const uint32_t health_late_ms[HEALTH_LATE_BUCKETS]; /* ascending threshol
 struct health;
 
 struct probe_job {
-    uint64_t probe;                   /* probe ID, to be passed to health_done */
-    const struct check_spec *spec;    /* valid until health_done is called for this probe */
-    const struct instance_spec *desc; /* the instance's address and port; valid until health_done */
-    const char *service, *id;         /* display names; valid until health_done */
-    const struct instance *instance;  /* valid until the registry next changes */
+    uint64_t probe;                      /* probe ID, to be passed to health_done */
+    const struct check_spec *check_spec; /* valid until health_done is called for this probe */
+    const struct instance_spec *spec;    /* the instance's address and port; valid until health_done */
+    const char *service, *id;            /* display names; valid until health_done */
+    const struct instance *instance;     /* valid until the registry next changes */
     /* the caller sets this from registry_addresses; valid as long as `instance` */
     const struct host_addresses *resolved;
     uint64_t endpoint; /* hash of the target's host and port, for health_connection_closed */

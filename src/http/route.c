@@ -326,7 +326,7 @@ void http_call_fini(struct http_call *call)
 void http_event_release(struct event *ev)
 {
     if (ev->type == EVENT_REGISTER) {
-        spec_unref(ev->u.reg.desc);
+        spec_unref(ev->u.reg.spec);
         spec_unref(ev->u.reg.base);
     }
 }

@@ -132,7 +132,7 @@ uint64_t alert_history_tail(const struct alert_tracker *n, uint32_t count)
 
 struct alert_update {
     struct alert_event event;
-    struct instance_spec *desc; /* becomes alert_record.desc */
+    struct instance_spec *spec; /* becomes alert_record.spec */
     bool is_quiet;              /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool has_vanished;          /* it left without deregistering, even if that is not a failure */
@@ -148,7 +148,7 @@ static int record_event(struct alert_tracker *n, struct alert_update *x, struct 
         event->number = n->last + 1;
     if (!alert_kind_is_failure(event->kind) && *p != NULL)
         event->since_us = (*p)->began_us;
-    int rc = alert_record_new(event, x->desc, &r);
+    int rc = alert_record_new(event, x->spec, &r);
     if (rc != 0)
         return rc;
     if (!x->is_quiet) {
@@ -171,12 +171,12 @@ static int record_event(struct alert_tracker *n, struct alert_update *x, struct 
 
 /* Attaches the instance spec to an alert that was restored before its instance was registered again. The alert is then
  * re-evaluated, because the spec's tags may match a notifier's filter. */
-static void attach_spec(struct alert_tracker *n, struct alert *p, struct instance_spec *desc)
+static void attach_spec(struct alert_tracker *n, struct alert *p, struct instance_spec *spec)
 {
     struct alert_record *r = p->newest;
-    if (r->desc == NULL && desc != NULL)
-        r->desc = spec_ref(desc);
-    r->event.desc = r->event.subject != NULL ? r->desc : NULL;
+    if (r->spec == NULL && spec != NULL)
+        r->spec = spec_ref(spec);
+    r->event.spec = r->event.subject != NULL ? r->spec : NULL;
     alerts_update(&n->alerts, p, alert_record_ref(r));
 }
 
@@ -196,7 +196,7 @@ static void update_alert(struct alert_tracker *n, struct alert_update *x)
         alerts_set_unverified(&n->alerts, p, rc != 0);
     } else if (p != NULL) {
         if (p->is_unverified)
-            attach_spec(n, p, x->desc);
+            attach_spec(n, p, x->spec);
         alerts_set_unverified(&n->alerts, p, false);
     }
     if (p != NULL) {
@@ -247,8 +247,8 @@ static void update_instance_alert(struct alert_tracker *n, const struct effect *
                                   uint64_t wall_us)
 {
     char reason[CHECKS_REASON_MAX] = "";
-    struct instance_spec *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    struct alert_update update = {.desc = desc,
+    struct instance_spec *spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
+    struct alert_update update = {.spec = spec,
                                   .is_quiet = x->u.change.is_quiet,
                                   .is_unregistered = x->u.change.is_removed,
                                   .has_vanished =
@@ -261,7 +261,7 @@ static void update_instance_alert(struct alert_tracker *n, const struct effect *
         .wall_us = wall_us,
         .kind = kind,
         .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
-        .subject = desc->id,
+        .subject = spec->id,
         .reason =
             kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED ? "its lease expired during a drain" : reason,
     };
@@ -291,13 +291,13 @@ void alert_tracker_change(struct alert_tracker *n, const struct effect *x, uint6
 {
     enum alert_kind kind = ALERT_REMOVED;
     bool has_event = x->u.change.instance != NULL && classify_change(x, &kind);
-    struct instance_spec *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    struct instance_spec *spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
     if (has_event)
         update_instance_alert(n, x, kind, wall_us);
     if (!classify_service(x, has_event && kind == ALERT_EXPIRED, &kind))
         return;
     struct alert_update update = {
-        .desc = desc,
+        .spec = spec,
         .is_quiet = x->u.change.is_quiet,
         .is_unregistered = x->u.change.service->n_registered == 0,
         .has_vanished = x->u.change.kind == CHANGE_REMOVED ||
@@ -336,7 +336,7 @@ struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_
     if (p == NULL) {
         bool is_instance = saved->service != NULL && saved->subject != NULL;
         const struct instance *i = is_instance ? registry_find(n->registry, saved->service, saved->subject) : NULL;
-        if (alert_record_new(saved, i != NULL ? i->desc : NULL, &r) != 0)
+        if (alert_record_new(saved, i != NULL ? i->spec : NULL, &r) != 0)
             return NULL;
         if (alerts_add(&n->alerts, r, &p) != 0) {
             alert_record_unref(r);
@@ -346,7 +346,7 @@ struct alert *alert_tracker_restore(struct alert_tracker *n, const struct alert_
         p->is_cluster_wide = saved->service != NULL;
         alerts_set_unverified(&n->alerts, p, alert_is_active(p));
     } else if (saved->service != NULL && saved->number > p->newest->event.number &&
-               alert_record_new(saved, p->newest->desc, &r) == 0) {
+               alert_record_new(saved, p->newest->spec, &r) == 0) {
         alerts_update(&n->alerts, p, r); /* another notifier's saved copy was older; use the newer event */
         alerts_set_unverified(&n->alerts, p, alert_is_active(p));
     }
@@ -369,7 +369,7 @@ static void verify_alert(struct alert_tracker *n, struct alert *p, uint64_t wall
     if (s != NULL)
         count_served(&update.event, s);
     if (i != NULL) {
-        update.desc = i->desc;
+        update.spec = i->spec;
         update.event.number = 2 * i->revision;
     }
     if (saved->subject == NULL)

@@ -41,7 +41,7 @@ struct alert_event {
     /* Instance ID or server component ("store", "etcd", "node b"). NULL for an event about a whole service. */
     const char *subject;
     const char *reason;               /* one line, such as check output or a store error; may be "" */
-    const struct instance_spec *desc; /* the instance's spec, or NULL if not applicable or no longer known */
+    const struct instance_spec *spec; /* the instance's spec, or NULL if not applicable or no longer known */
     uint32_t n_served, n_registered;  /* the service's instance counts after the event */
 };
 

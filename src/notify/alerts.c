@@ -33,18 +33,18 @@ static size_t text_size(const char *text)
     return text != NULL ? strlen(text) + 1 : 0;
 }
 
-int alert_record_new(const struct alert_event *n, struct instance_spec *desc, struct alert_record **out)
+int alert_record_new(const struct alert_event *n, struct instance_spec *spec, struct alert_record **out)
 {
     struct alert_record *r =
         malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->reason) + 1);
     if (r == NULL)
         return ERR_NOMEM;
-    *r = (struct alert_record){.refs = 1, .event = *n, .desc = desc != NULL ? spec_ref(desc) : NULL};
+    *r = (struct alert_record){.refs = 1, .event = *n, .spec = spec != NULL ? spec_ref(spec) : NULL};
     char *at = r->strings;
     r->event.service = put_text(&at, n->service);
     r->event.subject = put_text(&at, n->subject);
     r->event.reason = put_text(&at, n->reason != NULL ? n->reason : "");
-    r->event.desc = n->subject != NULL ? r->desc : NULL;
+    r->event.spec = n->subject != NULL ? r->spec : NULL;
     *out = r;
     return 0;
 }
@@ -58,7 +58,7 @@ struct alert_record *alert_record_ref(struct alert_record *r)
 void alert_record_unref(struct alert_record *r)
 {
     if (r != NULL && --r->refs == 0) {
-        spec_unref(r->desc);
+        spec_unref(r->spec);
         free(r);
     }
 }

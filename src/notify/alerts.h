@@ -15,12 +15,12 @@
 struct alert_record {
     uint32_t refs;
     struct alert_event event;
-    struct instance_spec *desc; /* reference to the spec of the instance that caused the event, or NULL */
+    struct instance_spec *spec; /* reference to the spec of the instance that caused the event, or NULL */
     char strings[];
 };
 
-/* Copies the event and its strings, and takes a reference to `desc` unless it is NULL. Returns 0 or ERR_NOMEM. */
-int alert_record_new(const struct alert_event *n, struct instance_spec *desc, struct alert_record **out) MUST_CHECK;
+/* Copies the event and its strings, and takes a reference to `spec` unless it is NULL. Returns 0 or ERR_NOMEM. */
+int alert_record_new(const struct alert_event *n, struct instance_spec *spec, struct alert_record **out) MUST_CHECK;
 struct alert_record *alert_record_ref(struct alert_record *r);
 void alert_record_unref(struct alert_record *r); /* accepts NULL */
 

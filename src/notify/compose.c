@@ -95,7 +95,7 @@ static int list_events(struct notify *n, const struct notify_receiver *to, const
     /* After the receiver rejected a message, omit all client-supplied text except names. */
     for (size_t i = 0; to->is_minimal && i < m->n_events; i++) {
         n->listed[i].reason = "";
-        n->listed[i].desc = NULL;
+        n->listed[i].spec = NULL;
     }
     m->events = n->listed;
     return 0;

@@ -73,13 +73,13 @@ static void write_row(struct explanation *x, const char *id, const char *state, 
 
 static void write_instance(struct explanation *x, const struct instance *i)
 {
-    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->desc->id);
+    const struct alert_event *alert = alert_latest(x->rq->alerts, i->service->name, i->spec->id);
     const struct change *c = changelog_after(x->rq->changelog, i->revision - 1);
     uint64_t since_us = c != NULL ? c->wall_us : x->rq->time->wall_us - (x->rq->time->now_ms - i->registered_ms) * 1000;
     bool has_alert = alert != NULL && alert_kind_is_failure(alert->kind) && i->state != STATE_STARTING;
-    bool is_exact = c != NULL && c->desc == i->desc && c->old_state != i->state;
+    bool is_exact = c != NULL && c->spec == i->spec && c->old_state != i->state;
     bool is_served = !x->match.is_static && (x->serves_all ? !i->is_unresolved : instance_is_served(i));
-    write_row(x, i->desc->id, instance_state_name(i->state), is_served, has_alert ? alert->wall_us : since_us, is_exact,
+    write_row(x, i->spec->id, instance_state_name(i->state), is_served, has_alert ? alert->wall_us : since_us, is_exact,
               reason_of(x, i, alert));
 }
 
@@ -138,8 +138,8 @@ static bool has_tag_check(const struct service *s)
     if (s->policy.check != NULL && s->policy.check->has_tag)
         return true;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        for (size_t k = 0; k < i->desc->n_checks; k++)
-            if (i->desc->more->checks[k].has_tag)
+        for (size_t k = 0; k < i->spec->n_checks; k++)
+            if (i->spec->more->checks[k].has_tag)
                 return true;
     return false;
 }
@@ -223,7 +223,7 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
         struct port_set ports = {.n = 0};
         const struct instance *i;
         for (struct publish_lookup at = x->match; (i = publish_lookup_next(&at)) != NULL;)
-            port_set_add(&ports, i->desc->port);
+            port_set_add(&ports, i->spec->port);
         if (port_set_warning(&ports, x->match.service->name, x->text))
             json_text(x->j, NULL, x->text);
     }
@@ -249,7 +249,7 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
     write_instances(&x);
     json_open(j, "explanation", '[');
     for (const struct instance **i = x.match.at_address; i < x.match.at_address + x.match.n_at_address; i++)
-        SENTENCE(&x, "The instance %s of %s is registered at this address.", (*i)->desc->id, (*i)->service->name);
+        SENTENCE(&x, "The instance %s of %s is registered at this address.", (*i)->spec->id, (*i)->service->name);
     if (x.match.n_at_address == 0)
         describe(&x);
     if (x.match.is_balanced)

@@ -27,8 +27,8 @@ static void write_event(struct json *j, const struct alert_event *n)
 {
     json_open(j, NULL, '{');
     alert_event_json(j, n);
-    if (n->desc != NULL)
-        write_spec(j, n->desc);
+    if (n->spec != NULL)
+        write_spec(j, n->spec);
     json_close(j, '}');
 }
 

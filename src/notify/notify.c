@@ -77,7 +77,7 @@ static bool has_service_tag(const struct notify *n, const struct config_notify *
 {
     const struct service *s = x->subject == NULL ? alert_tracker_service(n->tracker, x) : NULL;
     struct list *at = s != NULL ? s->ordered.next : NULL;
-    while (s != NULL && at != &s->ordered && !has_tag(c, CONTAINER_OF(at, struct instance, link)->desc))
+    while (s != NULL && at != &s->ordered && !has_tag(c, CONTAINER_OF(at, struct instance, link)->spec))
         at = at->next;
     return s != NULL && at != &s->ordered;
 }
@@ -94,7 +94,7 @@ static bool matches_filters(const struct notify *n, const struct notify_receiver
     return matches_kind(to, r->event.kind) && p->severity >= c->severity &&
            (c->n_services == 0 ||
             (r->event.service != NULL && has_name(c->services, c->n_services, r->event.service))) &&
-           (c->n_tags == 0 || has_tag(c, r->desc) || has_service_tag(n, c, &r->event));
+           (c->n_tags == 0 || has_tag(c, r->spec) || has_service_tag(n, c, &r->event));
 }
 
 static bool in_quiet_hours(const struct notify *n, const struct notify_receiver *to, uint64_t wall_us)

@@ -193,10 +193,10 @@ static void put_subject(struct buf *out, const struct alert_event *n)
         buf_puts(out, ": ");
         put_sanitized(out, n->subject);
     }
-    if (n->desc != NULL) {
+    if (n->spec != NULL) {
         char address[ADDRESS_TEXT_MAX];
-        bool is_v6 = !n->desc->has_v4 && n->desc->has_v6;
-        buf_printf(out, is_v6 ? " at [%s]:%u" : " at %s:%u", spec_address(n->desc, address), n->desc->port);
+        bool is_v6 = !n->spec->has_v4 && n->spec->has_v6;
+        buf_printf(out, is_v6 ? " at [%s]:%u" : " at %s:%u", spec_address(n->spec, address), n->spec->port);
     }
 }
 

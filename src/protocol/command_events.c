@@ -48,15 +48,15 @@ static void write_change(struct resp_writer *w, const struct change *c, uint64_t
 
     resp_map(w, 12 + service_name_is_internal(c->service));
     if (service_name_is_internal(c->service))
-        resp_field_text(w, "reason", override_text(c->desc, text));
+        resp_field_text(w, "reason", override_text(c->spec, text));
     resp_field_text(w, "severity", "audit");
     resp_field_text(w, "event", change_kind_name(c->kind));
     resp_field_text(w, "service", c->service);
-    resp_field_text(w, "id", c->desc->id);
+    resp_field_text(w, "id", c->spec->id);
     resp_field_int(w, "number", number);
     resp_field_int(w, "time_us", c->wall_us);
-    resp_field_text(w, "address", spec_address(c->desc, address));
-    resp_field_int(w, "port", c->desc->port);
+    resp_field_text(w, "address", spec_address(c->spec, address));
+    resp_field_int(w, "port", c->spec->port);
     resp_field_text(w, "state", instance_state_name(c->new_state));
     resp_field_text(w, "token", by.token);
     resp_field_text(w, "client", by.client);

@@ -47,9 +47,9 @@ enum command_outcome command_pick(struct command_call *call)
     resp_array(&call->reply, 3);
     const struct host_addresses *resolved = registry_addresses(call->server->registry, pick.instance);
     resp_text(&call->reply, pick.address != NULL ? region_address_text(pick.address, address)
-                                                 : spec_target(pick.instance->desc, resolved, address));
+                                                 : spec_target(pick.instance->spec, resolved, address));
     resp_int(&call->reply, pick.port);
-    resp_text(&call->reply, pick.instance->desc->id);
+    resp_text(&call->reply, pick.instance->spec->id);
     return COMMAND_REPLIED;
 }
 

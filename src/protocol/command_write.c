@@ -99,7 +99,7 @@ enum command_outcome command_register(struct command_call *call)
 {
     struct register_args w;
     char author[AUTHOR_SIZE];
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     struct err e;
 
     w.in = (struct spec_input){.address = call->argv[2].text, .port = call->argv[3].text};
@@ -110,12 +110,12 @@ enum command_outcome command_register(struct command_call *call)
     bool names_origin = (w.in.node != NULL && w.in.node[0] != '\0') || w.in.client != NULL;
     if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
         return COMMAND_REPLIED;
-    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
+    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &spec,
                          &e) != 0)
         return command_fail_err(call, &e);
-    call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = desc->id};
+    call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = call->client->access.actor;
-    call->event.u.reg.desc = desc;
+    call->event.u.reg.spec = spec;
     call->event.u.reg.session = w.in.session != NULL ? call->client->id : 0;
     call->client->has_session |= w.in.session != NULL;
     return COMMAND_EVENT;
@@ -250,5 +250,5 @@ enum command_outcome command_report(struct command_call *call)
 void command_event_release(struct event *ev)
 {
     if (ev->type == EVENT_REGISTER)
-        spec_unref(ev->u.reg.desc);
+        spec_unref(ev->u.reg.spec);
 }

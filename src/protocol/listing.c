@@ -70,19 +70,19 @@ static void write_checks(struct resp_writer *w, const struct listing *l, const s
 {
     const struct check_state unknown = {.since_ms = now_ms};
     bool is_local = instance_n_checks(i) > 0;
-    size_t n_checks = is_local ? instance_n_checks(i) : i->desc->n_checks;
+    size_t n_checks = is_local ? instance_n_checks(i) : i->spec->n_checks;
     bool shows_secrets = l->shows_secrets && access_allows(l->client, RIGHT_ADMIN, NULL);
     bool shows_body = access_allows(l->client, RIGHT_WRITE, i->service->name);
     char text[CHECK_SPEC_TEXT_MAX];
     resp_array(w, n_checks);
     for (size_t n = 0; n < n_checks; n++) {
         const struct check_state *c = is_local ? &i->checks->states[n] : &unknown;
-        const struct check_spec *spec = &(is_local ? i->checks->specs : i->desc->more->checks)[n];
+        const struct check_spec *spec = &(is_local ? i->checks->specs : i->spec->more->checks)[n];
         resp_map(w, spec->has_tag ? 6 : 5);
         resp_field_text(w, "check", shows_secrets ? spec->text : check_redact(spec, text));
         if (spec->has_tag)
             resp_field_text(w, "tag", check_tag(spec, text));
-        resp_field_text(w, "from", i->desc->n_checks > 0 ? "instance" : "service");
+        resp_field_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
         resp_field_text(w, "status", check_status_name(c->status));
         resp_field_int(w, "since", since_s(now_ms, c->since_ms));
         resp_field_text(w, "output", shows_body ? c->output : check_output_public(c->output, text));
@@ -148,7 +148,7 @@ static void write_lease_end(struct resp_writer *w, const struct instance *i, uin
         resp_field_text(w, "owner", i->owner->name);
         return;
     }
-    uint64_t remaining_s = until_s(now_ms, i->deadline_ms), lease_s = (i->desc->lease_ms + MS_PER_S - 1) / MS_PER_S;
+    uint64_t remaining_s = until_s(now_ms, i->deadline_ms), lease_s = (i->spec->lease_ms + MS_PER_S - 1) / MS_PER_S;
 
     resp_text(w, "remaining");
     if (i->deadline_ms == UINT64_MAX)
@@ -175,7 +175,7 @@ static void write_host(struct resp_writer *w, const struct command_server *s, co
 static void write_instance(struct resp_writer *w, const struct listing *l, const struct command_server *s,
                            const struct instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     const char *file = registry_file(s->registry, i), *region = publish_region_of(s->publisher, i);
     uint64_t now_ms = s->time->now_ms;
     char address[ADDRESS_TEXT_MAX];
@@ -252,7 +252,7 @@ static const struct instance *next_instance(struct listing *l)
 {
     do {
         for (const struct instance *i; l->skips_left > 0 && (i = registry_walk_instance(&l->cursor)); l->skips_left--)
-            if (l->lists_overrides ? access_allows(l->client, RIGHT_READ, spec_meta(i->desc, "service"))
+            if (l->lists_overrides ? access_allows(l->client, RIGHT_READ, spec_meta(i->spec, "service"))
                                    : !l->lists_host || override_host_has(&l->host, i))
                 return i;
     } while (l->skips_left > 0 && l->lists_host && next_service(l) != NULL);
@@ -327,7 +327,7 @@ static void write_next(struct listing *l, const struct command_server *s, struct
     else if (service != NULL)
         write_service(out, s->publisher, service, s->time->now_ms);
     else if (i != NULL && l->lists_overrides)
-        write_override(out, i->desc);
+        write_override(out, i->spec);
     else if (i != NULL)
         write_instance(out, l, s, i);
     else if (l->skips_left > 0)

@@ -180,14 +180,14 @@ static void write_frame(struct resp_writer *w, const char *type, const char *kin
     resp_int(w, c->revision);
     resp_text(w, kind);
     resp_text(w, c->service);
-    resp_text(w, c->desc->id);
+    resp_text(w, c->spec->id);
     resp_text(w, instance_state_name(c->old_state));
     resp_text(w, instance_state_name(c->new_state));
-    resp_text(w, spec_address(c->desc, address));
-    resp_int(w, c->desc->port);
+    resp_text(w, spec_address(c->spec, address));
+    resp_int(w, c->spec->port);
     resp_int(w, c->wall_us);
     if (change_shows_check_tags(c))
-        listing_write_check_tags(w, c->desc);
+        listing_write_check_tags(w, c->spec);
 }
 
 static void write_live(struct resp_writer *w, uint64_t revision)

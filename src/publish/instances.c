@@ -17,8 +17,8 @@ static uint64_t expiry_of(const struct instance *i)
 
 static uint16_t srv_weight_of(const struct instance *i)
 {
-    const char *text = i->state == STATE_WARNING ? spec_meta(i->desc, META_WARNING_WEIGHT) : NULL;
-    uint16_t weight = text != NULL ? (uint16_t)strtoul(text, NULL, 10) : i->desc->weight;
+    const char *text = i->state == STATE_WARNING ? spec_meta(i->spec, META_WARNING_WEIGHT) : NULL;
+    uint16_t weight = text != NULL ? (uint16_t)strtoul(text, NULL, 10) : i->spec->weight;
     weight = weight > 0 ? weight : 1; /* The rotation schedule needs positive weights. */
     return i->has_override ? instance_override(i, "weight", weight) : weight;
 }
@@ -34,10 +34,10 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     extra.is_weight_overridden = i->has_override && instance_override(i, "weight", 0) != 0;
     if (resolved != NULL)
         extra.addresses = *resolved;
-    bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->desc->weight;
+    bool has_extra = resolved != NULL || extra.is_weight_overridden || extra.srv_weight != i->spec->weight;
     size_t extra_size = has_extra ? sizeof(extra) : 0;
     struct member *m = i->publish;
-    if (m != NULL && m->spec == i->desc && m->order == i->order && m->priority == instance_priority(i) &&
+    if (m != NULL && m->spec == i->spec && m->order == i->order && m->priority == instance_priority(i) &&
         m->has_extra == has_extra && memcmp(m->extra, &extra, extra_size) == 0)
         return m;
     m = malloc(sizeof(*m) + extra_size);
@@ -45,7 +45,7 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
         return NULL;
     m->instance = i;
     atomic_init(&m->expiry_ms, expiry_of(i));
-    m->spec = spec_ref(i->desc);
+    m->spec = spec_ref(i->spec);
     m->service = &head->shared;
     m->order = i->order;
     m->has_extra = has_extra;

@@ -131,7 +131,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
         return;
     out->service = s;
     out->is_peers = parts.is_peers;
-    out->label = out->is_id ? out->only->desc->id : parts.label != NULL ? n->shared.label : "";
+    out->label = out->is_id ? out->only->spec->id : parts.label != NULL ? n->shared.label : "";
     out->at.list = out->is_id ? NULL : pub_list(n);
 }
 

@@ -113,18 +113,18 @@ bool pub_place(const struct publisher *p, const char *service, const struct inst
     const struct instance *old = s != NULL ? registry_instance(s, d->id) : NULL;
     bool is_own = !p->nodes->is_one_host && is_own_address(p, d);
     /* A client that repeats its registration at another node must not move the instance there. */
-    bool is_repeated = !is_own && !in->is_from_agent && old != NULL && spec_same_endpoint(old->desc, d);
-    const char *node = is_repeated ? attribute_text(old->desc, ATTRIBUTE_NODE) : NULL;
-    bool is_local = is_own || (is_repeated && spec_is_bound(old->desc));
+    bool is_repeated = !is_own && !in->is_from_agent && old != NULL && spec_same_endpoint(old->spec, d);
+    const char *node = is_repeated ? attribute_text(old->spec, ATTRIBUTE_NODE) : NULL;
+    bool is_local = is_own || (is_repeated && spec_is_bound(old->spec));
     if ((!p->nodes->is_one_host && spec_probes_loopback(d, fallback, is_local)) ||
         (is_local && depends_on_host(d, fallback)))
         in->bound = ATTRIBUTE_FLAG_SET;
     if (in->bound == NULL && d->n_checks == 0 && !in->is_from_agent)
         return false; /* A plain instance stays small. Its owner counts as its node. */
     /* A local client that fails over is remote here, but its node continues to run the same probes. */
-    if (node != NULL && strcmp(node, p->nodes->self->name) != 0 && in->bound != NULL && spec_is_bound(old->desc) &&
-        author_reach(in->author) == REACH_NETWORK && spec_same_checks(old->desc, d))
-        in->author = attribute_text(old->desc, ATTRIBUTE_AUTHOR);
+    if (node != NULL && strcmp(node, p->nodes->self->name) != 0 && in->bound != NULL && spec_is_bound(old->spec) &&
+        author_reach(in->author) == REACH_NETWORK && spec_same_checks(old->spec, d))
+        in->author = attribute_text(old->spec, ATTRIBUTE_AUTHOR);
     in->node = node != NULL ? node : p->nodes->self->name;
     in->client = is_own || in->bound != NULL ? NULL : in->client;
     return true;

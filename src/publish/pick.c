@@ -29,12 +29,12 @@ struct candidates {
 
 static bool matches_request(const struct candidates *c, const struct instance *i)
 {
-    return (c->only == NULL || c->only == i) && (c->port == NULL || spec_any_port(i->desc, c->port) != NULL);
+    return (c->only == NULL || c->only == i) && (c->port == NULL || spec_any_port(i->spec, c->port) != NULL);
 }
 
 static bool is_in_region(const struct candidates *c, const struct instance *i)
 {
-    uint8_t region = c->region != 0 ? pub_region_of(c->regions, i->desc) : 0;
+    uint8_t region = c->region != 0 ? pub_region_of(c->regions, i->spec) : 0;
     return region == 0 || region == c->region;
 }
 
@@ -184,9 +184,9 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     if (c.only == NULL)
         collect_regional(p, &c, rq);
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
-    const struct named_port *named = c.port != NULL ? spec_any_port(i->desc, c.port) : NULL;
+    const struct named_port *named = c.port != NULL ? spec_any_port(i->spec, c.port) : NULL;
     *out = (struct publish_pick){.instance = i,
-                                 .address = regions_address(p->regions, i->desc, region_of_client(p->regions, rq)),
-                                 .port = named != NULL ? named->number : i->desc->port};
+                                 .address = regions_address(p->regions, i->spec, region_of_client(p->regions, rq)),
+                                 .port = named != NULL ? named->number : i->spec->port};
     return 0;
 }

@@ -81,7 +81,7 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
     struct instance *i = x->u.change.instance;
     if (x->u.change.kind == CHANGE_DEREGISTERED)
         pub_regions_deregistered(p, i);
-    if (x->u.change.is_removed || i->desc == NULL) /* A later effect of the same step may report the removal. */
+    if (x->u.change.is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
         pub_instance_remove(p, i);
     else if (pub_instance_update(p, head, i) != 0)
         p->needs_sync = head->needs_sync = true;
@@ -127,7 +127,7 @@ void publish_effect(struct publisher *p, const struct effect *x)
     p->serial.is_outdated |= x->type == EFFECT_CHANGE;
     if (x->type == EFFECT_CHANGE)
         effect_change(p, x);
-    else if (x->type == EFFECT_LEASE && x->u.lease.instance->publish != NULL && x->u.lease.instance->desc != NULL)
+    else if (x->type == EFFECT_LEASE && x->u.lease.instance->publish != NULL && x->u.lease.instance->spec != NULL)
         pub_instance_renewed(p, x->u.lease.instance);
 }
 

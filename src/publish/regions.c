@@ -35,7 +35,7 @@ static const char *default_region(const struct publisher *p, const char *service
         return NULL;
     const struct service *s = registry_service(p->registry, service);
     const struct instance *i = s != NULL ? registry_instance(s, d->id) : NULL;
-    const char *before = i != NULL ? attribute_text(i->desc, ATTRIBUTE_REGION) : NULL;
+    const char *before = i != NULL ? attribute_text(i->spec, ATTRIBUTE_REGION) : NULL;
     return before != NULL ? before : p->regions->list[p->regions->local - 1].name;
 }
 
@@ -56,7 +56,7 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
 
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {
-    uint8_t region = pub_region_of(p->regions, i->desc);
+    uint8_t region = pub_region_of(p->regions, i->spec);
     return region != 0 ? p->regions->list[region - 1].name : NULL;
 }
 

@@ -41,7 +41,7 @@ static void drop_oldest(struct changelog *c)
 
     c->last_evicted = x->revision;
     free(x->service);
-    spec_unref(x->desc);
+    spec_unref(x->spec);
     c->first = (c->first + 1) % c->cap;
     c->n--;
 }
@@ -69,12 +69,12 @@ void changelog_free(struct changelog *c)
 
 void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
 {
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     char *service;
 
     if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
         return;
-    desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
     const char *name = x->u.change.service->name, *actor = x->u.change.actor;
     service = malloc(strlen(name) + 1 + (actor != NULL ? strlen(actor) + 1 : 0));
     if (service == NULL) {
@@ -91,7 +91,7 @@ void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall
         .new_state = x->u.change.new_state,
         .service = strcpy(service, name),
         .actor = actor != NULL ? strcpy(service + strlen(name) + 1, actor) : NULL,
-        .desc = spec_ref(desc),
+        .spec = spec_ref(spec),
     };
 }
 
@@ -137,7 +137,7 @@ struct change change_present(const struct instance *i, uint64_t wall_us)
                            .old_state = STATE_NONE,
                            .new_state = i->state,
                            .service = (char *)(uintptr_t)i->service->name, /* The string is never modified. */
-                           .desc = i->desc};
+                           .spec = i->spec};
 }
 
 void change_json(struct json *j, const char *kind, const struct change *c)
@@ -147,12 +147,12 @@ void change_json(struct json *j, const char *kind, const struct change *c)
     json_uint(j, "revision", c->revision);
     json_text(j, "kind", kind);
     json_text(j, "service", c->service);
-    json_text(j, "id", c->desc->id);
+    json_text(j, "id", c->spec->id);
     json_text(j, "old", instance_state_name(c->old_state));
     json_text(j, "new", instance_state_name(c->new_state));
-    json_text(j, "address", spec_address(c->desc, address));
-    json_uint(j, "port", c->desc->port);
+    json_text(j, "address", spec_address(c->spec, address));
+    json_uint(j, "port", c->spec->port);
     json_uint(j, "time_us", c->wall_us);
     if (change_shows_check_tags(c))
-        check_tags_json(j, c->desc);
+        check_tags_json(j, c->spec);
 }

@@ -17,7 +17,7 @@ struct change {
     enum instance_state old_state, new_state;
     char *service;              /* Service name in its original spelling. */
     const char *actor;          /* See ACTOR_MAX. Shares the allocation of `service`. */
-    struct instance_spec *desc; /* Reference to the new spec, or to the last one if the instance was removed. */
+    struct instance_spec *spec; /* Reference to the new spec, or to the last one if the instance was removed. */
 };
 
 /* Describes an existing instance as a change, for a watcher's snapshot. The result points into the instance. */
@@ -25,7 +25,7 @@ struct change change_present(const struct instance *i, uint64_t wall_us);
 /* Watchers get the check tags if the instance has any, or has just lost the last one. */
 static inline bool change_shows_check_tags(const struct change *c)
 {
-    return c->kind == CHANGE_TAGS || c->desc->n_check_tags > 0;
+    return c->kind == CHANGE_TAGS || c->spec->n_check_tags > 0;
 }
 /* Writes a change as members of an open JSON object. `kind` is the result of change_kind_name, or "present". */
 void change_json(struct json *j, const char *kind, const struct change *c);

@@ -108,7 +108,7 @@ static struct effect *reply_add(struct registry *r, struct effects *x, uint64_t 
     at->u.reply.lease_ms = 0;
     at->u.reply.safe_s = 0;
     at->u.reply.removed = false;
-    at->u.reply.desc = NULL;
+    at->u.reply.spec = NULL;
     at->u.reply.text = NULL;
     return at;
 }

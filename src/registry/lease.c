@@ -16,12 +16,12 @@
 
 uint64_t lease_slack(const struct registry *r, const struct entry *e)
 {
-    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.desc->lease_ms / DRIFT_DIVISOR : 0;
+    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR : 0;
 }
 
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
 {
-    uint64_t end = e->pub.desc->lease_ms == 0 ? UINT64_MAX : now_ms + e->pub.desc->lease_ms + lease_slack(r, e);
+    uint64_t end = e->pub.spec->lease_ms == 0 ? UINT64_MAX : now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
     uint64_t grace_end = now_ms + r->options.session_grace_ms;
     e->is_shortened = is_shortened && grace_end < end;
     return e->is_shortened ? grace_end : end;
@@ -42,7 +42,7 @@ void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_
 static void reply_renewed(struct registry *r, uint64_t request, const struct entry *e, struct effects *out)
 {
     r->counts.renews++;
-    reply_ok(r, out, request)->u.reply.lease_ms = e->pub.desc->lease_ms;
+    reply_ok(r, out, request)->u.reply.lease_ms = e->pub.spec->lease_ms;
 }
 
 /* Returns whether a pending write will remove the instance or mark it as lost. */
@@ -176,7 +176,7 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
         struct entry *e = CONTAINER_OF(w, struct entry, timer);
         if (entry_reconcile(r, e, NULL, now_ms, out) != 0)
             return n > 0 ? 0 : ERR_NOMEM;
-        if (r->dead_desc != NULL)
+        if (r->dead_spec != NULL)
             return 0; /* A static instance changed, and a step can release only one spec. */
     }
     return 0;

@@ -47,12 +47,12 @@ int op_new(enum op_cause cause, struct entry *e, const struct event *request, st
 static void op_clear(struct registry *r, struct op *op)
 {
     put_release(r, op);
-    spec_unref(op->desc);
+    spec_unref(op->spec);
     spec_unref(op->base);
     free(op->note);
     free(op->check);
     binding_free(r, op->binding);
-    op->desc = op->base = NULL;
+    op->spec = op->base = NULL;
     op->note = op->check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
@@ -112,7 +112,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->note = op->note;
     to->check = op->check;
     /* The owner must be the node that the client uses, or it would mistake that node's downtime for silence. */
-    to->prefers_takeover = op->kind == STORE_PROXY && op->cause == OP_REGISTER && renew_timeout_ms(op->desc) > 0;
+    to->prefers_takeover = op->kind == STORE_PROXY && op->cause == OP_REGISTER && renew_timeout_ms(op->spec) > 0;
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
         to->checks = i->checks;
 }
@@ -132,11 +132,11 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     op->is_leaving = takes_out_of_dns(op, kind);
     if (op->is_leaving)
         e->pub.service->n_leaving++;
-    struct instance_spec *d = op->desc != NULL ? op->desc : e->pub.desc;
+    struct instance_spec *d = op->spec != NULL ? op->spec : e->pub.spec;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     to->service = e->pub.service->name;
     to->id = d != NULL ? d->id : e->folded;
-    to->desc = kind == STORE_PUT || kind == STORE_STATE ? d : NULL;
+    to->spec = kind == STORE_PUT || kind == STORE_STATE ? d : NULL;
     to->state = (uint8_t)op->state;
     to->is_draining = op->is_draining;
     to->hold_ms = op->hold_ms;
@@ -245,8 +245,8 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     at->u.change.kind = kind;
     at->u.change.service = e->pub.service;
     at->u.change.instance = &e->pub;
-    at->u.change.old_desc = e->pub.desc;
-    at->u.change.new_desc = e->pub.desc;
+    at->u.change.old_spec = e->pub.spec;
+    at->u.change.new_spec = e->pub.spec;
     at->u.change.reason = at->u.change.actor = NULL;
     at->u.change.old_state = old_state;
     at->u.change.new_state = e->pub.state;
@@ -283,8 +283,8 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
     struct entry *e = op->entry;
     put_release(r, op);
     if (op->cause != OP_REGISTER) {
-        spec_unref(op->desc);
-        op->desc = NULL;
+        spec_unref(op->spec);
+        op->spec = NULL;
     }
     if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND) {
         op_end(r, op, now_ms, out);

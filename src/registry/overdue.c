@@ -24,7 +24,7 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     if (c->n > 0 && spec_has_health_check(c->owner, NULL))
         return false;
     bool was_running = c->renew_by_ms != 0;
-    c->renew_timeout_ms = renew_timeout_ms(e->pub.desc);
+    c->renew_timeout_ms = renew_timeout_ms(e->pub.spec);
     c->is_overdue = false;
     if (c->renew_timeout_ms == 0)
         return false;
@@ -60,7 +60,7 @@ void overdue_adopt(struct entry *e, enum instance_state state, const struct owne
         c->renew_by_ms = 0;
         return;
     }
-    bool shares_host = strcmp(spec_target(e->pub.desc, NULL, address), previous->host) == 0;
+    bool shares_host = strcmp(spec_target(e->pub.spec, NULL, address), previous->host) == 0;
     if (shares_host) /* The client has been silent for as long as the node. */
         c->renew_by_ms -= clock_earlier(previous->unreachable_ms, c->renew_timeout_ms);
 }

@@ -105,7 +105,7 @@ static int sort_sections(const struct service_section *sections, size_t n, struc
 
 static bool uses_service_check(const struct entry *e)
 {
-    return entry_is_registered(e) && e->pub.desc->n_checks == 0 && e->pub.owner == NULL;
+    return entry_is_registered(e) && e->pub.spec->n_checks == 0 && e->pub.owner == NULL;
 }
 
 /* Allocates check state for each instance that will use the service's new default check. */

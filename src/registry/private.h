@@ -3,7 +3,7 @@
  * Each instance is embedded in a `struct entry`, which is created by the first REGISTER of its ID:
  *
  *     reserved  ──put commits──►  registered  ──delete commits──►  blocked (HOLD)  ──timeout──►  freed
- *     (desc NULL, pending)        (desc set)                       (desc NULL)
+ *     (spec NULL, pending)        (spec set)                       (spec NULL)
  *
  * An entry has at most one store operation in flight (`pending`). Later requests are queued in `pending->waiting` and
  * started in order. The entry's single timer fires at its earliest deadline; renewals do not move the timer. State
@@ -56,8 +56,8 @@ struct op {
     bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
-    struct instance_spec *desc;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
-    struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
+    struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
+    struct instance_checks *checks; /* Check state for `spec`, preallocated before the write is sent. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
     bool no_takeover;               /* For REGISTER: see struct event. */
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
@@ -94,7 +94,7 @@ struct entry {
 struct static_def {
     struct map_node node; /* In registry->static_defs, keyed by entry. */
     struct entry *entry;
-    struct instance_spec *desc; /* Holds a reference. */
+    struct instance_spec *spec; /* Holds a reference. */
     char file[];
 };
 
@@ -168,7 +168,7 @@ struct registry {
     uint32_t n_overrides, n_dirty_hosts;
     struct override_host dirty_host;         /* The last host whose drain has changed. */
     struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
-    struct instance_spec *dead_desc;         /* The one spec that this step replaced or removed, or NULL. */
+    struct instance_spec *dead_spec;         /* The one spec that this step replaced or removed, or NULL. */
     struct effect discarded_reply;           /* Scratch space for replies that the caller did not request. */
 
     /* The remaining members are used only in a cluster. */
@@ -188,7 +188,7 @@ static inline struct service_entry *service_of(const struct entry *e)
 }
 static inline bool entry_is_registered(const struct entry *e)
 {
-    return e->pub.desc != NULL;
+    return e->pub.spec != NULL;
 }
 static inline bool entry_has_waiting(const struct entry *e)
 {
@@ -198,7 +198,7 @@ static inline bool entry_has_waiting(const struct entry *e)
  * stay, because the next write of this ID needs the record's revision. */
 static inline bool entry_has_tombstone(const struct entry *e)
 {
-    return e->pub.desc == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
+    return e->pub.spec == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
 }
 static inline bool service_exists(const struct service *s)
 {
@@ -321,17 +321,17 @@ void state_apply(struct registry *r, struct op *op, const struct store_update *u
 /* Handles EVENT_REGISTER. Like all event handlers, it follows the contract of registry_step. */
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
-int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *desc, struct entry **out,
+int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
                          struct err *x) MUST_CHECK;
 /* Returns ERR_BADARG if a name is reserved or the host name is in a local domain. */
-int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *desc,
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x) MUST_CHECK;
 /* Appends a newly registered instance to its service's list. */
 void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
 /* Sets an entry's spec and checks; unchanged checks keep their state. Takes ownership of `checks`. */
-void entry_install(struct registry *r, struct entry *e, struct instance_spec *desc, struct instance_checks *checks,
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms);
-/* Preallocates everything that put_apply needs for op->desc. Returns 0 or ERR_NOMEM. */
+/* Preallocates everything that put_apply needs for op->spec. Returns 0 or ERR_NOMEM. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
 /* Writes the instance to the store again, using its current spec if `op` has none. Returns 0 or ERR_NOMEM. */
 int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
@@ -433,10 +433,10 @@ enum change_kind removal_kind(enum op_cause cause);
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
 /* Returns whether the checks of a locally owned instance call for other check tags than its spec has. */
 bool check_tags_are_outdated(const struct entry *e);
-/* Sets op->desc for a state write if the instance's check tags differ from `tags`. Returns 0 or ERR_NOMEM. */
+/* Sets op->spec for a state write if the instance's check tags differ from `tags`. Returns 0 or ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const char *tags) MUST_CHECK;
 /* Replaces the entry's spec with one that differs only in its check tags. */
-void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *desc);
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec);
 /* Makes the checks of `tags` passing, and resets the other tag checks. Accepts NULL for `checks`. */
 void check_tags_restore(struct instance_checks *checks, const char *tags);
 /* Like check_tags_restore with the entry's current tags, which then last until the checks say otherwise. */

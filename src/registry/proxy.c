@@ -39,7 +39,7 @@ static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
     if (op->cause == OP_REGISTER)
-        return e->pub.state != STATE_LOST && spec_equal(e->pub.desc, op->desc);
+        return e->pub.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
 }
 
@@ -49,7 +49,7 @@ static bool needs_rewrite(const struct op *op)
     const struct entry *e = op->entry;
     if (e->pub.owner == NULL)
         return e->is_delete_in_doubt;
-    return !spec_is_bound(e->pub.desc) && (e->pub.owner == op->unreachable || op->binding != NULL);
+    return !spec_is_bound(e->pub.spec) && (e->pub.owner == op->unreachable || op->binding != NULL);
 }
 
 /* Returns whether the reply would depend on local data that another node may have changed. */
@@ -73,15 +73,15 @@ static int take_ownership(struct registry *r, struct op *op, uint64_t now_ms, st
 static bool is_bound_by_address(const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX];
-    return attribute_count(i->desc, ATTRIBUTE_NODE) == 0 && spec_probes_loopback(i->desc, NULL, true) &&
-           strcmp(spec_target(i->desc, NULL, address), i->owner->host) == 0 && !host_is_loopback(address);
+    return attribute_count(i->spec, ATTRIBUTE_NODE) == 0 && spec_probes_loopback(i->spec, NULL, true) &&
+           strcmp(spec_target(i->spec, NULL, address), i->owner->host) == 0 && !host_is_loopback(address);
 }
 
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
     bool is_current = !r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable;
-    bool is_bound = is_current && (spec_is_bound(e->pub.desc) || is_bound_by_address(&e->pub));
+    bool is_bound = is_current && (spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub));
     bool must_fail = is_current && e->pub.owner->is_down && instance_own_state(&e->pub) < STATE_CRITICAL;
     if ((is_current && op->cause == OP_STRAND) || (is_bound && must_fail)) {
         op->is_draining = e->pub.is_draining;
@@ -161,8 +161,8 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
     at->u.reply.lease_ms = op->cause != OP_REPORT ? update->lease_ms : 0;
     if (op->cause == OP_REGISTER) {
         at->u.reply.safe_s = override_safe_s(r, op->entry, op->since_ms);
-        at->u.reply.desc = r->dead_desc = op->desc; /* Keeps the spec alive until the next registry step. */
-        op->desc = NULL;
+        at->u.reply.spec = r->dead_spec = op->spec; /* Keeps the spec alive until the next registry step. */
+        op->spec = NULL;
     }
     return false;
 }

@@ -22,8 +22,8 @@ void registry_free_dead(struct registry *r)
         list_remove(&s->link);
         service_free(s);
     }
-    spec_unref(r->dead_desc);
-    r->dead_desc = NULL;
+    spec_unref(r->dead_spec);
+    r->dead_spec = NULL;
 }
 
 int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
@@ -223,7 +223,7 @@ static bool is_recent(const struct registry *r, const struct instance_spec *d, c
 /* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
-    bool is_healthy = is_recent(r, e->pub.desc, rec) && instance_state_is_served((enum instance_state)rec->state);
+    bool is_healthy = is_recent(r, e->pub.spec, rec) && instance_state_is_served((enum instance_state)rec->state);
     /* A check's initial status must not revive an instance that has failed since its registration. */
     checks_restore(e->pub.checks, is_healthy ? (enum instance_state)rec->state : STATE_STARTING);
 }
@@ -232,22 +232,22 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
                          struct effects *out)
 {
     struct instance_checks *checks;
-    struct instance_spec *desc = NULL;
+    struct instance_spec *spec = NULL;
     char tags[CHECK_TAGS_SIZE] = "";
-    if (is_recent(r, rec->desc, rec)) /* After a long downtime, another instance may have taken over a role. */
-        spec_check_tags(rec->desc, tags);
+    if (is_recent(r, rec->spec, rec)) /* After a long downtime, another instance may have taken over a role. */
+        spec_check_tags(rec->spec, tags);
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
-        rc = spec_with_check_tags(rec->desc, tags, &desc);
+        rc = spec_with_check_tags(rec->spec, tags, &spec);
     if (rc == 0)
-        rc = checks_alloc(desc, &checks);
+        rc = checks_alloc(spec, &checks);
     if (rc != 0) {
-        spec_unref(desc);
+        spec_unref(spec);
         return rc;
     }
-    entry_install(r, e, desc, checks, now_ms);
-    e->is_unsaved = desc != rec->desc;
-    spec_unref(desc);
+    entry_install(r, e, spec, checks, now_ms);
+    e->is_unsaved = spec != rec->spec;
+    spec_unref(spec);
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
     check_tags_resume(e);
@@ -255,7 +255,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     entry_append(r, e, now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     entry_set_state(r, e, entry_desired_state(e, now_ms));
-    change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->u.change.old_desc = NULL;
+    change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->u.change.old_spec = NULL;
     entry_arm(r, e, now_ms);
     return 0;
 }
@@ -271,13 +271,13 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
 {
     struct entry *e;
     registry_free_dead(r);
-    const char *id = rec->desc != NULL ? rec->desc->id : rec->id;
-    if ((rec->desc == NULL && rec->hold_ms == 0) || entry_lookup(r, rec->service, id, 0) != NULL)
+    const char *id = rec->spec != NULL ? rec->spec->id : rec->id;
+    if ((rec->spec == NULL && rec->hold_ms == 0) || entry_lookup(r, rec->service, id, 0) != NULL)
         return ERR_BADARG;
     int rc = entry_create_unlimited(r, rec->service, id, &e);
     if (rc != 0)
         return rc;
-    if (rec->desc == NULL)
+    if (rec->spec == NULL)
         restore_hold(r, e, rec->hold_ms, now_ms);
     else
         rc = restore_entry(r, e, rec, now_ms, out);
@@ -297,7 +297,7 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
         return rc;
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
-    if (is_recent(r, e->pub.desc, rec))
+    if (is_recent(r, e->pub.spec, rec))
         check_tags_restore(e->pub.checks, rec->check_tags);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }

@@ -138,7 +138,7 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
 struct instance {
     struct map_node node; /* In registry->instances, keyed by service and normalized ID. */
     struct service *service;
-    struct instance_spec *desc; /* NULL before the first registration commits, and after removal. */
+    struct instance_spec *spec; /* NULL before the first registration commits, and after removal. */
     /* Lease expiry including slack, or UINT64_MAX if permanent. After DEREGISTER with HOLD, the end of the block. */
     uint64_t deadline_ms;
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
@@ -180,11 +180,11 @@ const char *instance_drain_reason(const struct instance *i); /* NULL unless its 
 uint16_t instance_override(const struct instance *i, const char *key, uint16_t registered);
 static inline uint16_t instance_weight(const struct instance *i)
 {
-    return i->has_override ? instance_override(i, "weight", i->desc->weight) : i->desc->weight;
+    return i->has_override ? instance_override(i, "weight", i->spec->weight) : i->spec->weight;
 }
 static inline uint16_t instance_priority(const struct instance *i)
 {
-    return i->has_override ? instance_override(i, "priority", i->desc->priority) : i->desc->priority;
+    return i->has_override ? instance_override(i, "priority", i->spec->priority) : i->spec->priority;
 }
 /* For an instance with local checks: the state that they indicate, and whether another node may take them over. */
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
@@ -279,11 +279,11 @@ struct event {
     bool is_proxied;          /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
     union {
         struct {
-            struct instance_spec *desc; /* borrowed; the registry takes its own reference */
+            struct instance_spec *spec; /* borrowed; the registry takes its own reference */
             uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
             bool is_imported;           /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
             bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
-            /* The spec that `desc` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
+            /* The spec that `spec` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
             struct instance_spec *base;
         } reg;
         struct {
@@ -361,7 +361,7 @@ struct effect {
             uint32_t lease_ms;          /* For REGISTER and RENEW: the lease duration, or 0 if permanent. */
             uint32_t safe_s;            /* For DRAIN: seconds until the instance can safely stop. */
             bool removed;               /* For DEREGISTER: the instance existed. */
-            struct instance_spec *desc; /* For REGISTER: the spec, valid until the next step unless referenced. */
+            struct instance_spec *spec; /* For REGISTER: the spec, valid until the next step unless referenced. */
             const char *text;           /* Error message if code != 0, valid until effects_clear or effects_fini. */
         } reply;
         struct store_op persist; /* Its pointers are valid only until the next step. */
@@ -371,7 +371,7 @@ struct effect {
             /* NULL for a change to a whole service. If `is_removed` is set, the next step frees the instance. */
             struct instance *instance;
             /* Either may be NULL. Take a reference to use a spec after the next step. */
-            struct instance_spec *old_desc, *new_desc;
+            struct instance_spec *old_spec, *new_spec;
             const char *reason; /* Check failure reported by the remote node that owns the instance, or NULL. */
             const char *actor;  /* See ACTOR_MAX. Valid until the next step. */
             enum instance_state old_state, new_state;
@@ -487,7 +487,7 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
  * registry_add_static requires a spec without a lease and replaces any earlier definition, which remains on ERR_BADARG
  * or ERR_LIMIT. After ERR_NOMEM, retry the call; the change may also complete later without one. registry_remove_static
  * succeeds even if there is no such instance. */
-int registry_add_static(struct registry *r, const char *service, struct instance_spec *desc, const char *file,
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
                         uint64_t now_ms, struct effects *out, struct err *e) MUST_CHECK;
 int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
                            struct effects *out) MUST_CHECK;

@@ -47,12 +47,12 @@ static void uninstall(struct registry *r, struct entry *e)
     entry_set_owner(e, NULL);
     entry_unbind(r, e);
     checks_clear(e->pub.checks);
-    r->dead_desc = e->pub.desc;
+    r->dead_spec = e->pub.spec;
     cursors_step_back(r, &e->pub.link);
     list_remove(&e->pub.link);
-    e->pub.desc = NULL;
-    resolved_spec_changed(r, e, r->dead_desc);
-    override_spec_changed(r, e, r->dead_desc);
+    e->pub.spec = NULL;
+    resolved_spec_changed(r, e, r->dead_spec);
+    override_spec_changed(r, e, r->dead_spec);
     e->pub.is_draining = e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;
@@ -67,12 +67,12 @@ enum change_kind removal_kind(enum op_cause cause)
 void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
 {
     enum instance_state old = e->pub.state;
-    struct instance_spec *desc = e->pub.desc;
+    struct instance_spec *spec = e->pub.spec;
     uninstall(r, e);
     /* This must precede the removal effect, which may announce that the service no longer exists. */
     protection_update(r, service_of(e), false, now_ms, out);
     struct effect *at = change_add(r, out, e, kind, old);
-    at->u.change.old_desc = desc;
+    at->u.change.old_spec = spec;
     at->u.change.is_removed = true;
     at->u.change.is_service_removed = !service_exists(e->pub.service);
 }

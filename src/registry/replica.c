@@ -84,14 +84,14 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
 {
     struct entry *e = c->entry;
     if (c->starts_lease) {
-        entry_install(r, e, c->rec->desc, c->checks, now_ms);
+        entry_install(r, e, c->rec->spec, c->checks, now_ms);
     } else if (c->kind == CHANGE_TAGS) {
-        check_tags_install(r, e, c->rec->desc);
+        check_tags_install(r, e, c->rec->spec);
     } else if (c->kind != CHANGE_STATE) {
-        r->dead_desc = e->pub.desc;
-        e->pub.desc = spec_ref(c->rec->desc);
-        resolved_spec_changed(r, e, r->dead_desc);
-        override_spec_changed(r, e, r->dead_desc);
+        r->dead_spec = e->pub.spec;
+        e->pub.spec = spec_ref(c->rec->spec);
+        resolved_spec_changed(r, e, r->dead_spec);
+        override_spec_changed(r, e, r->dead_spec);
     }
 }
 
@@ -129,13 +129,13 @@ static void set_overlay(struct registry *r, struct entry *e, enum instance_state
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
-    struct instance_spec *old_desc = e->pub.desc;
+    struct instance_spec *old_spec = e->pub.spec;
     enum instance_state old = e->pub.state;
-    if (old_desc != NULL && c->rec->owner == NULL) /* This may be a write of this node that had timed out. */
+    if (old_spec != NULL && c->rec->owner == NULL) /* This may be a write of this node that had timed out. */
         checks_reconsider(e, now_ms);
     update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
-    if (old_desc == NULL)
+    if (old_spec == NULL)
         entry_append(r, e, now_ms);
     e->pub.is_draining = c->rec->is_draining;
     e->pub.has_passed = c->rec->has_passed;
@@ -143,7 +143,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     if (c->rec->has_failed_since)
         set_overlay(r, e, STATE_CRITICAL);
     struct effect *change = change_add(r, out, e, c->kind, old);
-    change->u.change.old_desc = old_desc;
+    change->u.change.old_spec = old_spec;
     change->u.change.reason = c->rec->health_reason;
     protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
 }
@@ -156,13 +156,13 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
     bool is_newer = rec->revision > e->pub.revision; /* Otherwise only the owning node has changed. */
     if (is_newer)
         replica_advance_revision(r, rec->revision);
-    if (rec->desc != NULL)
+    if (rec->spec != NULL)
         update_instance(r, c, now_ms, out);
     else if (entry_is_registered(e)) /* A record with hold_ms can only come from DEREGISTER. */
         entry_unregister(r, e, rec->hold_ms > 0 ? CHANGE_DEREGISTERED : (enum change_kind)rec->reason, now_ms, out);
-    if (rec->desc == NULL)
+    if (rec->spec == NULL)
         e->pub.deadline_ms = rec->hold_ms > 0 ? now_ms + rec->hold_ms : 0;
-    e->pub.revision = rec->desc != NULL || rec->hold_ms > 0 ? rec->revision : 0;
+    e->pub.revision = rec->spec != NULL || rec->hold_ms > 0 ? rec->revision : 0;
     e->is_unsaved = false;
     e->is_delete_in_doubt &= !is_newer;
     e->retry_ms = 0;
@@ -177,14 +177,14 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
 {
     const struct instance *i = &e->pub;
     *out = (struct replica_update){.rec = rec, .entry = e};
-    if (rec->desc == NULL)
+    if (rec->spec == NULL)
         return 0;
-    out->kind = change_kind_between(i->desc, rec->desc);
+    out->kind = change_kind_between(i->spec, rec->spec);
     bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
     out->starts_lease = rec->owner == NULL && needs_lease;
-    return out->starts_lease ? checks_alloc(rec->desc, &out->checks) : 0;
+    return out->starts_lease ? checks_alloc(rec->spec, &out->checks) : 0;
 }
 
 /* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if
@@ -211,7 +211,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     if (e != NULL && is_known(e, rec))
         return 0;
-    if (rec->desc == NULL && rec->hold_ms == 0 && (e == NULL || e->pub.revision == 0)) {
+    if (rec->spec == NULL && rec->hold_ms == 0 && (e == NULL || e->pub.revision == 0)) {
         r->revision = rec->revision > r->revision ? rec->revision : r->revision;
         return 0; /* The deleted instance was not in the local replica. */
     }
@@ -288,7 +288,7 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
 
 static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
 {
-    struct instance_spec *owner = e->pub.desc;
+    struct instance_spec *owner = e->pub.spec;
     struct instance_checks *checks;
     if (owner->n_checks == 0)
         owner = service_of(e)->check_owner;
@@ -358,7 +358,7 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
     uint64_t old_ms = e->pub.deadline_ms;
     if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
         return;
-    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.desc->lease_ms) / 2;
+    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.spec->lease_ms) / 2;
     uint64_t earliest_ms = r->resumed_ms + half_ms + lease_slack(r, e);
     if (old_ms < earliest_ms) {
         e->pub.deadline_ms = earliest_ms;

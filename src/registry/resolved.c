@@ -34,7 +34,7 @@ static struct resolved *find(const struct registry *r, const struct entry *e)
 const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i)
 {
     const struct resolved *x =
-        i->desc->has_host ? find(r, CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub)) : NULL;
+        i->spec->has_host ? find(r, CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub)) : NULL;
     return x != NULL && host_addresses_has_any(&x->addresses) ? &x->addresses : NULL;
 }
 
@@ -58,7 +58,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
     struct resolved *x;
     bool is_unresolved = !host_addresses_has_any(ev->u.resolved);
-    if (e == NULL || !entry_is_registered(e) || !e->pub.desc->has_host || (is_unresolved && e->pub.is_unresolved))
+    if (e == NULL || !entry_is_registered(e) || !e->pub.spec->has_host || (is_unresolved && e->pub.is_unresolved))
         return 0; /* The instance was removed or replaced, or is still unresolved. */
     int rc = effects_reserve(out, 4, 0);
     if (rc == 0)
@@ -71,7 +71,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
     struct effect *at = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
     at->u.change.instance = &e->pub;
-    at->u.change.old_desc = at->u.change.new_desc = e->pub.desc;
+    at->u.change.old_spec = at->u.change.new_spec = e->pub.spec;
     at->u.change.old_state = at->u.change.new_state = e->pub.state;
     at->u.change.is_quiet = true;
     protection_update(r, service_of(e), false, now_ms, out);
@@ -80,7 +80,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 
 void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before)
 {
-    const struct instance_spec *current = e->pub.desc;
+    const struct instance_spec *current = e->pub.spec;
     bool has_host = current != NULL && current->has_host, had_host = before != NULL && before->has_host;
     if (has_host && had_host && strcmp(current->more->host, before->more->host) == 0)
         return;

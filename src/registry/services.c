@@ -146,7 +146,7 @@ void entry_prefetch(const struct registry *r, uint64_t hash)
     if (n == NULL)
         return;
     struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
-    __builtin_prefetch(e->pub.desc);
+    __builtin_prefetch(e->pub.spec);
     __builtin_prefetch(&e->pub.revision); /* Fetch the entry's remaining cache lines. */
     __builtin_prefetch(&e->pending);
     __builtin_prefetch(e->folded);
@@ -167,7 +167,7 @@ struct entry *entry_lookup(const struct registry *r, const char *service, const 
         return NULL;
     MAP_FOR_EACH_HASH (struct instance, instance, &r->instances, node, hash) {
         struct entry *e = entry_of(instance);
-        __builtin_prefetch(e->pub.desc); /* Fetch the lease duration while the names are compared. */
+        __builtin_prefetch(e->pub.spec); /* Fetch the lease duration while the names are compared. */
         if (is_named(e->folded, id) && is_named(e->pub.service->folded, service))
             return e;
     }
@@ -229,7 +229,7 @@ int entry_create_unlimited(struct registry *r, const char *service, const char *
 void entry_free(struct entry *e)
 {
     checks_free(e->pub.checks);
-    spec_unref(e->pub.desc);
+    spec_unref(e->pub.spec);
     free(e);
 }
 

@@ -62,14 +62,14 @@ void state_apply(struct registry *r, struct op *op, const struct store_update *u
     bool is_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
     e->is_unsaved = !ok;
     e->retry_ms = ok ? 0 : now_ms + RETRY_MS;
-    if (op->desc != NULL || is_new_state) {
-        struct instance_spec *old_desc = e->pub.desc;
-        if (op->desc != NULL)
-            check_tags_install(r, e, op->desc);
+    if (op->spec != NULL || is_new_state) {
+        struct instance_spec *old_spec = e->pub.spec;
+        if (op->spec != NULL)
+            check_tags_install(r, e, op->spec);
         e->pub.is_draining = op->is_draining;
         entry_set_state(r, e, op->state);
         revision_advance(r, update->revision);
-        change_add(r, out, e, change_kind_between(old_desc, e->pub.desc), old)->u.change.old_desc = old_desc;
+        change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old)->u.change.old_spec = old_spec;
         protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
         if (is_new_state)
             r->counts.state_changes++;

@@ -32,7 +32,7 @@ static struct static_def *find(const struct registry *r, const struct entry *e)
 
 static void static_def_free(struct static_def *p)
 {
-    spec_unref(p->desc);
+    spec_unref(p->spec);
     free(p);
 }
 
@@ -66,7 +66,7 @@ bool static_reject_write(struct registry *r, const struct op *op, struct effects
     if (p == NULL)
         return false;
     reply_error(r, out, op->request, r->is_changing_static ? ERR_UNAVAILABLE : ERR_BADARG,
-                "instance \"%s\" of service \"%s\" is defined by %.128s: %s", p->desc->id, op->entry->pub.service->name,
+                "instance \"%s\" of service \"%s\" is defined by %.128s: %s", p->spec->id, op->entry->pub.service->name,
                 p->file, r->is_changing_static ? "the service files are being applied; try again" : "change it there");
     return true;
 }
@@ -81,12 +81,12 @@ void registry_set_changing_static(struct registry *r, bool is_changing)
 static const struct store_update committed = {.kind = UPDATE_DONE};
 
 /* Installs a static definition, and unbinds the instance from the session of any client that registered it earlier. */
-static int install(struct registry *r, struct entry *e, struct instance_spec *desc, struct op *op, uint64_t now_ms,
+static int install(struct registry *r, struct entry *e, struct instance_spec *spec, struct op *op, uint64_t now_ms,
                    struct effects *out)
 {
-    bool is_unchanged = entry_is_registered(e) && e->pub.state != STATE_LOST && spec_equal(e->pub.desc, desc);
+    bool is_unchanged = entry_is_registered(e) && e->pub.state != STATE_LOST && spec_equal(e->pub.spec, spec);
     if (!is_unchanged) {
-        op->desc = spec_ref(desc);
+        op->spec = spec_ref(spec);
         int rc = put_prepare(r, op, now_ms);
         if (rc != 0)
             return rc;
@@ -110,7 +110,7 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uin
         e->is_static = e->is_static_dirty = false;
         return 0;
     }
-    if (r->dead_desc != NULL)
+    if (r->dead_spec != NULL)
         return 1; /* A step can release only one spec. The timer retries this immediately. */
     if (*spare == NULL)
         rc = op_new(OP_ADD_STATIC, e, NULL, spare);
@@ -119,10 +119,10 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uin
     struct op *op = *spare;
     op->cause = p != NULL ? OP_ADD_STATIC : OP_REMOVE_STATIC;
     if (p != NULL && !has_row) {
-        rc = install(r, e, p->desc, op, now_ms, out);
+        rc = install(r, e, p->spec, op, now_ms, out);
     } else if (p != NULL) {
         *spare = NULL;
-        op->desc = spec_ref(p->desc);
+        op->spec = spec_ref(p->spec);
         op_persist(r, op, STORE_DELETE, out);
         return 1;
     } else {
@@ -149,7 +149,7 @@ static int reconcile_now(struct registry *r, struct entry *e, uint64_t now_ms, s
     return e->pending == NULL ? entry_reconcile(r, e, NULL, now_ms, out) : 0;
 }
 
-static int static_def_set(struct registry *r, struct entry *e, struct instance_spec *desc, const char *file)
+static int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file)
 {
     struct static_def *old = find(r, e);
     if (r->static_defs.buckets == NULL && map_init(&r->static_defs) != 0)
@@ -158,7 +158,7 @@ static int static_def_set(struct registry *r, struct entry *e, struct instance_s
     struct static_def *p = malloc(sizeof(*p) + size);
     if (p == NULL)
         return ERR_NOMEM;
-    *p = (struct static_def){.entry = e, .desc = spec_ref(desc)};
+    *p = (struct static_def){.entry = e, .spec = spec_ref(spec)};
     memcpy(p->file, file, size);
     if (old != NULL)
         static_def_remove(r, old);
@@ -167,22 +167,22 @@ static int static_def_set(struct registry *r, struct entry *e, struct instance_s
     return 0;
 }
 
-int registry_add_static(struct registry *r, const char *service, struct instance_spec *desc, const char *file,
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
                         uint64_t now_ms, struct effects *out, struct err *x)
 {
     struct entry *e;
-    must(desc->lease_ms == 0);
+    must(spec->lease_ms == 0);
     registry_free_dead(r);
     int rc = service_name_check(service, x);
     if (rc == 0)
         rc = effects_reserve(out, START_EFFECTS, 0);
     if (rc == 0)
-        rc = entry_find_or_create(r, service, desc, &e, x);
+        rc = entry_find_or_create(r, service, spec, &e, x);
     if (rc != 0)
         return rc;
-    rc = check_name_conflicts(r, e, desc, x);
+    rc = check_name_conflicts(r, e, spec, x);
     if (rc == 0)
-        rc = static_def_set(r, e, desc, file);
+        rc = static_def_set(r, e, spec, file);
     if (rc == 0)
         return reconcile_now(r, e, now_ms, out);
     entry_discard_if_unused(r, e);

@@ -72,7 +72,7 @@ struct store_op {
     enum store_op_kind kind;
     const char *service, *id; /* In their original spelling. */
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     uint8_t state; /* enum instance_state */
     bool is_draining;
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
@@ -98,7 +98,7 @@ struct store_op {
 /* A stored record: an instance, a re-registration block (HOLD), a static instance's saved health, or a deletion. */
 struct store_record {
     const char *service, *id;   /* In their original spelling. */
-    struct instance_spec *desc; /* NULL unless the record is a registered instance. */
+    struct instance_spec *spec; /* NULL unless the record is a registered instance. */
     bool is_saved_health;
     const char *check_tags; /* For saved health: see spec_check_tags. */
     uint8_t state;

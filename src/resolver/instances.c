@@ -18,7 +18,7 @@ struct host_instance {
     struct list pending; /* In host_instances->pending until the registry has received the addresses. */
     struct host_instances *owner;
     struct instance *instance;
-    struct instance_spec *desc; /* Counted reference to the spec whose host name is subscribed to. */
+    struct instance_spec *spec; /* Counted reference to the spec whose host name is subscribed to. */
 };
 
 struct host_instances {
@@ -58,7 +58,7 @@ static void remove_entry(struct host_instances *r, struct host_instance *x)
     host_cache_unsubscribe(r->hosts, &x->subscriber);
     list_remove(&x->pending);
     map_remove(&r->map, &x->node);
-    spec_unref(x->desc);
+    spec_unref(x->spec);
     free(x);
 }
 
@@ -84,14 +84,14 @@ static int add_entry(struct host_instances *r, struct instance *i, uint64_t now_
     struct host_instance *x = calloc(1, sizeof(*x));
     if (x == NULL)
         return ERR_NOMEM;
-    x->subscriber = (struct host_subscriber){on_update, .token = spec_token(i->desc), .service = i->service->name};
-    if (host_cache_subscribe(r->hosts, i->desc->more->host, now_ms, &x->subscriber) != 0) {
+    x->subscriber = (struct host_subscriber){on_update, .token = spec_token(i->spec), .service = i->service->name};
+    if (host_cache_subscribe(r->hosts, i->spec->more->host, now_ms, &x->subscriber) != 0) {
         free(x);
         return ERR_NOMEM;
     }
     x->owner = r;
     x->instance = i;
-    x->desc = spec_ref(i->desc);
+    x->spec = spec_ref(i->spec);
     list_init(&x->pending);
     map_insert(&r->map, &x->node, hash_of(i));
     if (host_cache_has_result(&x->subscriber))
@@ -102,16 +102,16 @@ static int add_entry(struct host_instances *r, struct instance *i, uint64_t now_
 /* Creates, updates or removes the subscription to match the instance's current spec. */
 static int sync_instance(struct host_instances *r, struct instance *i, bool is_removed, uint64_t now_ms)
 {
-    const struct instance_spec *desc = is_removed ? NULL : i->desc;
+    const struct instance_spec *spec = is_removed ? NULL : i->spec;
     struct host_instance *x = r->map.len > 0 ? find(r, i) : NULL;
-    if (x != NULL && desc != NULL && desc->has_host && strcmp(desc->more->host, x->desc->more->host) == 0) {
-        spec_unref(x->desc);
-        x->desc = spec_ref(i->desc);
+    if (x != NULL && spec != NULL && spec->has_host && strcmp(spec->more->host, x->spec->more->host) == 0) {
+        spec_unref(x->spec);
+        x->spec = spec_ref(i->spec);
         return 0;
     }
     if (x != NULL)
         remove_entry(r, x);
-    return desc != NULL && desc->has_host ? add_entry(r, i, now_ms) : 0;
+    return spec != NULL && spec->has_host ? add_entry(r, i, now_ms) : 0;
 }
 
 int host_instances_effect(struct host_instances *r, const struct effect *x, uint64_t now_ms)
@@ -138,7 +138,7 @@ bool host_instances_peek(const struct host_instances *r, struct event *ev)
     const struct host_instance *x = CONTAINER_OF(r->pending.next, struct host_instance, pending);
     *ev = (struct event){.type = EVENT_RESOLVED,
                          .service = x->instance->service->name,
-                         .id = x->desc->id,
+                         .id = x->spec->id,
                          .u.resolved = host_cache_addresses(&x->subscriber)};
     return true;
 }

@@ -26,12 +26,12 @@ struct service_reader {
 /* Validates `in`, and reports any error at source position `p`. */
 static int validate_at(struct service_reader *r, const struct spec_input *in, const struct json_pos *p)
 {
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     struct err cause;
-    int rc = spec_new(in, r->options->limits, &desc, &cause);
+    int rc = spec_new(in, r->options->limits, &spec, &cause);
     if (rc != 0)
         return rc == ERR_NOMEM ? decoder_nomem(&r->decoder) : json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
-    spec_unref(desc);
+    spec_unref(spec);
     return 0;
 }
 
@@ -76,7 +76,7 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
 }
 
 /* Warns about the fields that have no effect in the services directory. */
-static void warn_static(struct service_reader *r, const struct definition *def, const struct instance_spec *desc)
+static void warn_static(struct service_reader *r, const struct definition *def, const struct instance_spec *spec)
 {
     struct json_source *text = &r->decoder.text;
     if (def->lease.text != NULL)
@@ -84,8 +84,8 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
     if (def->draining.text != NULL)
         json_pos_warn(text, &def->draining.pos, "ignored: use DRAIN to drain an instance defined in a service file");
     const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
-    for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
-        r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
+    for (size_t i = 0; !r->has_warned_remove && i < spec->n_checks; i++, check = check->next) {
+        r->has_warned_remove = spec->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
             json_pos_warn(text, check->pos.value != NULL ? &check->pos : &def->port.pos,
                           "automatic removal (deregister_critical_service_after) is ignored: "
@@ -101,7 +101,7 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
         return decoder_nomem(&r->decoder);
     r->file->items = items;
     struct service_file_item *item = &r->file->items[r->file->n];
-    int rc = build_spec(r, p, def, &item->desc);
+    int rc = build_spec(r, p, def, &item->spec);
     if (rc != 0)
         return rc;
     r->file->n++;
@@ -109,7 +109,7 @@ static int add_instance(struct service_reader *r, const struct json_pos *p, cons
     item->is_draining = def->draining.text != NULL && r->options->allows_leases;
     memcpy(item->service, service, strlen(service) + 1);
     if (!r->options->allows_leases)
-        warn_static(r, def, item->desc);
+        warn_static(r, def, item->spec);
     arena_reset(&r->decoder.arena, 0);
     return 0;
 }
@@ -328,7 +328,7 @@ int service_file_compare(const struct service_file_item *a, const struct service
 {
     char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
     int rc = strcmp(label_fold(a->service, x), label_fold(b->service, y));
-    return rc != 0 ? rc : strcmp(label_fold(a->desc->id, x), label_fold(b->desc->id, y));
+    return rc != 0 ? rc : strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
 }
 
 static int compare_pointers(const void *a, const void *b)
@@ -353,7 +353,7 @@ static int reject_duplicates(struct service_reader *r)
         if (service_file_compare(sorted[i - 1], sorted[i]) == 0)
             return err_set(r->decoder.text.err, ERR_BADARG,
                            "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
-                           r->decoder.text.label, sorted[i]->line, sorted[i]->desc->id, sorted[i]->service,
+                           r->decoder.text.label, sorted[i]->line, sorted[i]->spec->id, sorted[i]->service,
                            sorted[i - 1]->line);
     return 0;
 }
@@ -390,7 +390,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
 void service_file_fini(struct service_file *f)
 {
     for (size_t i = 0; i < f->n; i++)
-        spec_unref(f->items[i].desc);
+        spec_unref(f->items[i].spec);
     free(f->items);
     *f = (struct service_file){.n = 0};
 }

@@ -40,7 +40,7 @@ struct service_file_options {
 
 struct service_file_item {
     char service[SERVICE_NAME_MAX + 1]; /* as spelled in the file, not normalised */
-    struct instance_spec *desc;         /* counted reference, released by service_file_fini */
+    struct instance_spec *spec;         /* counted reference, released by service_file_fini */
     unsigned line;                      /* line on which the definition begins */
     bool is_draining;                   /* always false unless the options allow leases */
 };

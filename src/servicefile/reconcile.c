@@ -21,7 +21,7 @@ struct static_file {
     bool is_deleted;             /* the file was deleted, but applied rows may still point to it */
 };
 
-/* An instance and the file that defines it. A row in the applied list holds its own reference to item.desc. */
+/* An instance and the file that defines it. A row in the applied list holds its own reference to item.spec. */
 struct static_row {
     struct service_file_item item;
     struct static_file *file;
@@ -62,7 +62,7 @@ static void file_free(struct static_file *f)
 static void rows_free(struct static_row *rows, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        spec_unref(rows[i].item.desc);
+        spec_unref(rows[i].item.spec);
     free(rows);
 }
 
@@ -226,7 +226,7 @@ static void report_duplicate(const struct static_row *first, const struct static
     struct err e;
     err_set(&e, ERR_BADARG,
             "%.80s:%u: instance \"%s\" of service \"%s\" is already defined in %.80s:%u, which takes precedence",
-            row->file->name, row->item.line, row->item.desc->id, row->item.service, first->file->name,
+            row->file->name, row->item.line, row->item.spec->id, row->item.service, first->file->name,
             first->item.line);
     sink->report(sink->arg, e.text);
 }
@@ -274,7 +274,7 @@ static size_t match_rows(struct static_set *p)
             k++;
         old->successor = order == 0 ? &p->planned[k] : NULL;
         n_removed += order != 0;
-        if (order == 0 && old->file == p->planned[k].file && spec_equal(old->item.desc, p->planned[k].item.desc))
+        if (order == 0 && old->file == p->planned[k].file && spec_equal(old->item.spec, p->planned[k].item.spec))
             p->planned[k].is_done = true;
         else
             p->changed[p->n_changed++] = old;
@@ -306,7 +306,7 @@ static bool remove_row(struct static_set *p, struct static_row *old, const struc
     if (p->pass == PASS_REMOVE ? old->successor != NULL
                                : old->successor == NULL || old->successor->is_done || !old->file->is_deleted)
         return false;
-    p->rc = sink->remove(sink->arg, old->item.service, old->item.desc->id);
+    p->rc = sink->remove(sink->arg, old->item.service, old->item.spec->id);
     old->is_done = p->rc == 0;
     return true;
 }
@@ -358,7 +358,7 @@ static size_t merge(const struct static_set *p, struct static_row *out)
             applied = &old[i];
         if (applied != NULL) {
             out[n] = *applied;
-            spec_ref(out[n].item.desc);
+            spec_ref(out[n].item.spec);
             out[n++].is_done = false;
         }
         i += order <= 0;

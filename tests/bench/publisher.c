@@ -73,7 +73,7 @@ static void add(const char *service, uint64_t n)
     struct spec_input in = {.id = id, .address = address, .port = "8080", .lease_ms = 600000};
     int rc = spec_new(&in, &limits, &d, NULL);
     must(rc == 0);
-    step(&(struct event){.type = EVENT_REGISTER, .service = service, .u.reg.desc = d});
+    step(&(struct event){.type = EVENT_REGISTER, .service = service, .u.reg.spec = d});
     spec_unref(d);
 }
 

@@ -142,11 +142,11 @@ static struct instance_spec *make_spec(uint64_t n)
 static void add(uint64_t n, uint64_t session, uint64_t now_ms)
 {
     struct event ev = {.type = EVENT_REGISTER, .request = n + 1, .service = names[n].service};
-    ev.u.reg.desc = make_spec(n);
+    ev.u.reg.spec = make_spec(n);
     ev.u.reg.session = session;
     step(&ev, now_ms);
     commit(now_ms);
-    spec_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.spec);
 }
 
 static void make_registry(uint64_t now_ms)
@@ -241,25 +241,25 @@ static void bench_session(uint64_t now_ms)
 
 static void bench_restore(void)
 {
-    struct instance_spec **descs = malloc(instances * sizeof(struct instance_spec *));
-    must(descs != NULL);
+    struct instance_spec **specs = malloc(instances * sizeof(struct instance_spec *));
+    must(specs != NULL);
     for (uint64_t n = 0; n < instances; n++)
-        descs[n] = make_spec(n);
+        specs[n] = make_spec(n);
     make_registry(0);
     double from = seconds();
     for (uint64_t n = 0; n < instances; n++) {
         struct store_record rec = {
-            .service = names[n].service, .id = descs[n]->id, .desc = descs[n], .state = STATE_PASSING};
+            .service = names[n].service, .id = specs[n]->id, .spec = specs[n], .state = STATE_PASSING};
         int rc = registry_restore(registry, &rec, 0, &effects);
         must(rc == 0);
         effects_clear(&effects);
-        spec_unref(descs[n]);
+        spec_unref(specs[n]);
     }
     report("registry_restore", instances, from);
     from = seconds();
     registry_free(registry);
     report("registry_free", instances, from);
-    free(descs);
+    free(specs);
 }
 
 int main(int argc, char **argv)

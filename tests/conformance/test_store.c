@@ -103,7 +103,7 @@ static int submit(struct fixture *f, struct store_op op)
 static void put(struct fixture *f, unsigned n, enum instance_state state)
 {
     struct instance_spec *d = make_spec(n);
-    struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .desc = d, .state = (uint8_t)state};
+    struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .spec = d, .state = (uint8_t)state};
     assert_int_equal(submit(f, op), 0);
     spec_unref(d); /* The store takes its own reference if it needs one. */
 }
@@ -141,23 +141,23 @@ static int count_record(const struct store_record *rec, void *arg)
     struct contents *c = arg;
     assert_string_equal(rec->service, "Web_1");
     if (rec->is_saved_health) {
-        assert_true(rec->desc == NULL && rec->hold_ms == 0);
+        assert_true(rec->spec == NULL && rec->hold_ms == 0);
         assert_string_equal(rec->id, "id-3");
         c->saved_state = (enum instance_state)rec->state;
         c->draining += rec->is_draining;
         c->n_saved_states++;
         return 0;
     }
-    if (rec->desc == NULL) {
+    if (rec->spec == NULL) {
         assert_string_equal(rec->id, "id-2");
         c->hold_ms = rec->hold_ms;
         c->blocked++;
         return 0;
     }
-    unsigned n = (unsigned)atoi(rec->desc->id + 3);
+    unsigned n = (unsigned)atoi(rec->spec->id + 3);
     struct instance_spec *expected = make_spec(n);
-    assert_string_equal(rec->id, rec->desc->id);
-    assert_true(spec_equal(rec->desc, expected));
+    assert_string_equal(rec->id, rec->spec->id);
+    assert_true(spec_equal(rec->spec, expected));
     assert_false(c->has[n]);
     c->has[n] = true;
     c->state[n] = (enum instance_state)rec->state;
@@ -397,7 +397,7 @@ static void submit_recovers_from_out_of_memory(void **state)
 {
     struct fixture *f = *state;
     struct instance_spec *d = make_spec(1);
-    const struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .desc = d, .state = STATE_PASSING};
+    const struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .spec = d, .state = STATE_PASSING};
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
         int rc = submit(f, op);

@@ -11,8 +11,8 @@ static void check_round_trip(struct record_reader *reader, const char *path, con
 {
     const struct store_op op = {.kind = STORE_PUT,
                                 .service = r->service,
-                                .id = r->desc->id,
-                                .desc = r->desc,
+                                .id = r->spec->id,
+                                .spec = r->spec,
                                 .state = r->state,
                                 .is_draining = r->is_draining,
                                 .has_passed = r->has_passed};
@@ -23,9 +23,9 @@ static void check_round_trip(struct record_reader *reader, const char *path, con
     must(!value.failed);
     struct record first = *r; /* The next record_read invalidates the strings in this record. */
     int rc = record_read(reader, path, (const char *)value.data, value.len, &reparsed, NULL);
-    must(rc == 0 && spec_equal(reparsed.desc, first.desc) && reparsed.state == first.state &&
+    must(rc == 0 && spec_equal(reparsed.spec, first.spec) && reparsed.state == first.state &&
          reparsed.is_draining == first.is_draining && reparsed.has_passed == first.has_passed);
-    spec_unref(reparsed.desc);
+    spec_unref(reparsed.spec);
     buf_fini(&value);
 }
 
@@ -36,10 +36,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct record r;
     struct err e = {.text = ""};
     int rc = record_read(&reader, socket_id, (const char *)data, size, &r, &e);
-    must(rc == 0 || (r.desc == NULL && e.text[0] != '\0'));
-    if (rc == 0 && r.desc != NULL)
+    must(rc == 0 || (r.spec == NULL && e.text[0] != '\0'));
+    if (rc == 0 && r.spec != NULL)
         check_round_trip(&reader, socket_id, &r);
-    spec_unref(r.desc);
+    spec_unref(r.spec);
     record_reader_fini(&reader);
     return 0;
 }

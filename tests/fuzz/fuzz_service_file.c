@@ -15,9 +15,9 @@ static void check_items(const struct service_file *f, bool allows_leases)
     unsigned line = 1;
     for (size_t i = 0; i < f->n; i++) {
         const struct service_file_item *it = &f->items[i];
-        must(service_name_check(it->service, &error) == 0 && instance_id_check(it->desc->id, &error) == 0);
-        must(it->line >= line && it->desc->refs == 1);
-        must(allows_leases || it->desc->lease_ms == 0);
+        must(service_name_check(it->service, &error) == 0 && instance_id_check(it->spec->id, &error) == 0);
+        must(it->line >= line && it->spec->refs == 1);
+        must(allows_leases || it->spec->lease_ms == 0);
         line = it->line;
         if (i > 0)
             must(service_file_compare(it, it - 1) != 0);

@@ -205,7 +205,7 @@ static void check_reads(struct invariants *t, const struct tracked_request *r)
             const struct etcd_kv *kv = etcd_store_get(s, c->key, c->key_len, at);
             const struct service *service = registry_service(r->node->registry, c->service);
             const struct instance *i = service != NULL ? registry_instance(service, c->id) : NULL;
-            bool is_same = !is_instance(kv) ? i == NULL : i != NULL && etcd_log_number(kv, "port") == i->desc->port;
+            bool is_same = !is_instance(kv) ? i == NULL : i != NULL && etcd_log_number(kv, "port") == i->spec->port;
             if (!is_same)
                 break;
         }
@@ -324,7 +324,7 @@ static void check_node_view(struct invariants *t, const struct node *n, const st
          is_same = exists != x->u.change.is_removed;
     if (exists && is_same)
         is_same = (kv->mod_revision == at || x->u.change.is_quiet) &&
-                  etcd_log_number(kv, "port") == x->u.change.new_desc->port &&
+                  etcd_log_number(kv, "port") == x->u.change.new_spec->port &&
                   strcmp(etcd_log_field(kv, "state", text), instance_state_name(x->u.change.new_state)) == 0;
     if (at > etcd(t)->revision || (!is_same && !t->has_lossy_watches))
         invariants_fail(t, "node %s: %s differs from etcd at revision %" PRId64, n->name, c->name, at);
@@ -334,7 +334,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
 {
     struct invariants *t = arg;
     const struct etcd_kv *e = epoch(t);
-    const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
     if (d == NULL || x->u.change.service == NULL)
         return;
     struct tracked_instance *c = instance_by_id(t, x->u.change.service->name, d->id);
@@ -523,7 +523,7 @@ static bool is_same(const struct tracked_instance *c, const struct node *n, cons
     const struct instance *i = service != NULL ? registry_instance(service, c->id) : NULL;
     if (!is_instance(kv) || i == NULL)
         return !is_instance(kv) && i == NULL;
-    return etcd_log_number(kv, "port") == i->desc->port &&
+    return etcd_log_number(kv, "port") == i->spec->port &&
            strcmp(etcd_log_field(kv, "state", state), instance_state_name(i->state)) == 0 &&
            (etcd_log_field(kv, "draining", draining)[0] != '\0') == i->is_draining &&
            strcmp(etcd_log_field(kv, "owner", owner), i->owner != NULL ? i->owner->name : n->name) == 0;

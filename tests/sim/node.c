@@ -68,7 +68,7 @@ static void on_probe(void *arg, const struct probe_job *job)
     bool is_slow = p->failure != NULL && strcmp(p->failure, PROBE_TIMEOUT) == 0;
     list_push(&n->probes, &p->link);
     vtimer_init(&p->timer, n->all->time, &n->host, on_probe_done);
-    uint32_t timeout_ms = job->connect_timeout_ms != 0 ? job->connect_timeout_ms : job->spec->timeout_ms;
+    uint32_t timeout_ms = job->connect_timeout_ms != 0 ? job->connect_timeout_ms : job->check_spec->timeout_ms;
     vtimer_arm(&p->timer, (is_slow ? timeout_ms : 1) * UINT64_C(1000));
 }
 

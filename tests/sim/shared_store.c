@@ -51,9 +51,9 @@ static void on_persist(struct node *n, const struct store_op *op)
     p->id = op->id[0] != '\0' ? id_of(op->id) : 0;
     p->started_ms = m->now_ms;
     p->due_ms = m->now_ms + rng_below(&m->rng, OP_MS);
-    if (op->desc != NULL)
+    if (op->spec != NULL)
         /* Use the model's identical instance spec, which stays allocated for the whole run. */
-        p->op.desc = m->descs[p->id][op->desc->port - 1];
+        p->op.spec = m->specs[p->id][op->spec->port - 1];
 }
 
 const struct instance *find_instance(const struct node *n, unsigned id)
@@ -68,7 +68,7 @@ static void on_reply(struct node *n, const struct effect *x)
     int code = x->u.reply.code;
     expect(x->u.reply.request <= m->n_requests && !a->is_answered && a->node == (unsigned)(n - m->nodes));
     a->is_answered = true;
-    bool was_absent = m->rows[a->id].desc == NULL || m->created_step[a->id] > a->step;
+    bool was_absent = m->rows[a->id].spec == NULL || m->created_step[a->id] > a->step;
     bool is_lease = a->type == EVENT_RENEW || a->type == EVENT_REGISTER;
     if (a->proxied == NULL &&
         (code == ERR_NOLEASE || (a->type == EVENT_DEREGISTER && code == 0 && !x->u.reply.removed)))
@@ -95,7 +95,7 @@ static void on_effects(struct node *n)
         else if (e->type == EFFECT_PERSIST)
             on_persist(n, &e->u.persist);
         else if (e->type == EFFECT_CHANGE && e->u.change.instance != NULL && !e->u.change.is_quiet) {
-            unsigned id = id_of((e->u.change.is_removed ? e->u.change.old_desc : e->u.change.new_desc)->id);
+            unsigned id = id_of((e->u.change.is_removed ? e->u.change.old_spec : e->u.change.new_spec)->id);
             expect(e->u.change.revision > n->revision);
             expect(n->seen[id] == e->u.change.old_state);
             n->revision = e->u.change.revision;
@@ -130,15 +130,15 @@ void deliver_update(struct node *n, const struct store_update *update)
 static void log_write(struct pending *p, const struct row *row)
 {
     struct row *old = &m->rows[p->id];
-    bool existed = old->desc != NULL;
+    bool existed = old->spec != NULL;
     expect(m->n_log < LOG_MAX);
-    if (row->desc == NULL && existed && row->reason == CHANGE_EXPIRED) {
+    if (row->spec == NULL && existed && row->reason == CHANGE_EXPIRED) {
         expect(m->lease_end_ms[p->id] <= m->now_ms);
         total_expired++;
     }
-    if (existed && row->desc != NULL && row->owner != old->owner)
+    if (existed && row->spec != NULL && row->owner != old->owner)
         total_takeovers++;
-    if (row->desc == NULL)
+    if (row->spec == NULL)
         m->lease_end_ms[p->id] = 0;
     if (!existed)
         m->created_step[p->id] = m->step;
@@ -151,7 +151,7 @@ static void commit(struct pending *p)
 {
     const struct store_op *op = &p->op;
     struct row *old = &m->rows[p->id], row = {.revision = (m->n_log + 1) * 128, .reason = op->reason};
-    bool has_row = old->desc != NULL || old->blocked_until_ms != 0;
+    bool has_row = old->spec != NULL || old->blocked_until_ms != 0;
     /* Write conflict. The winning write must be among the log entries that this node has yet to receive. */
     if (op->base != (has_row ? old->revision : 0)) {
         size_t i = m->nodes[p->node].n_delivered;
@@ -162,7 +162,7 @@ static void commit(struct pending *p)
         return;
     }
     if (op->kind != STORE_DELETE) {
-        row.desc = m->descs[p->id][op->desc->port - 1];
+        row.spec = m->specs[p->id][op->spec->port - 1];
         row.owner = op->owner != NULL ? (unsigned)(op->owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
         row.is_draining = op->is_draining;
@@ -194,16 +194,16 @@ static void replicate_row(struct node *n, unsigned id, const struct row *row)
     uint64_t remaining_ms = row->blocked_until_ms > m->now_ms ? row->blocked_until_ms - m->now_ms : 1;
     const struct store_record rec = {.service = "web",
                                      .id = ids[id],
-                                     .desc = row->desc,
+                                     .spec = row->spec,
                                      .state = row->state,
                                      .is_draining = row->is_draining,
                                      .has_passed = row->has_passed,
                                      .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,
                                      .revision = row->revision,
-                                     .owner = row->desc != NULL && &m->nodes[row->owner] != n ? &n->others[row->owner]
+                                     .owner = row->spec != NULL && &m->nodes[row->owner] != n ? &n->others[row->owner]
                                                                                               : NULL,
                                      .reason = row->reason};
-    abandon_conflicting(n, id, row->revision, rec.desc == NULL && rec.hold_ms == 0);
+    abandon_conflicting(n, id, row->revision, rec.spec == NULL && rec.hold_ms == 0);
     deliver_update(n, &(struct store_update){.kind = UPDATE_REPLICATED, .record = &rec});
 }
 
@@ -227,7 +227,7 @@ void full_resync(struct node *n)
     n->is_paused = true;
     n->n_delivered = m->n_log;
     for (unsigned id = IDS; id-- > 0;)
-        replicate_row(n, id, m->rows[id].desc != NULL || m->rows[id].blocked_until_ms != 0 ? &m->rows[id] : &none);
+        replicate_row(n, id, m->rows[id].spec != NULL || m->rows[id].blocked_until_ms != 0 ? &m->rows[id] : &none);
 }
 
 /* ── operation outcomes ── */

@@ -18,7 +18,7 @@
 /* The stored state of one instance id after a write. */
 struct row {
     uint64_t revision;          /* Revision of the latest write. */
-    struct instance_spec *desc; /* NULL if the instance is not registered. */
+    struct instance_spec *spec; /* NULL if the instance is not registered. */
     unsigned owner;
     uint64_t blocked_until_ms; /* End of the re-registration block stored for this id, or 0 if there is none. */
     uint8_t state, reason;
@@ -70,7 +70,7 @@ extern struct model {
     size_t n_log;
     struct pending ops[OPS_MAX];
     struct tracked_request requests[REQUESTS_MAX];
-    struct instance_spec *descs[IDS][VARIANTS];
+    struct instance_spec *specs[IDS][VARIANTS];
     bool is_relaying; /* Set while a node relays the owner's reply, which must not extend lease_end_ms again. */
     uint64_t n_requests, now_ms, step, seed;
     struct rng rng;

@@ -54,7 +54,7 @@ uint64_t simulation_send(struct simulation *t, const struct simulation_request *
         e->event.id = c->id;
     }
     if (r->type == EVENT_REGISTER)
-        e->event.u.reg.desc = t->descs[r->instance][r->variant];
+        e->event.u.reg.spec = t->specs[r->instance][r->variant];
     else if (r->type == EVENT_DEREGISTER)
         e->event.u.deregister.hold_ms = r->hold_ms;
     else if (r->type == EVENT_DRAIN)
@@ -136,7 +136,7 @@ void simulation_init(struct simulation *t, const struct simulation_options *o, u
         t->nodes.node[i]->drift_ppm = (int)rng_below(&t->rng, 2001) - 1000;
     for (unsigned c = 0; c < TRACKED_INSTANCES; c++)
         for (unsigned v = 0; v < TRACKED_VARIANTS; v++)
-            t->descs[c][v] = make_spec(&t->invariants.instances[c], v, c % 3 == 2);
+            t->specs[c][v] = make_spec(&t->invariants.instances[c], v, c % 3 == 2);
     t->invariants.has_lossy_watches = o->has_lossy_watches;
     simulation_set_network(t, false);
 }
@@ -154,7 +154,7 @@ void simulation_fini(struct simulation *t)
     invariants_fini(&t->invariants);
     for (unsigned c = 0; c < TRACKED_INSTANCES; c++)
         for (unsigned v = 0; v < TRACKED_VARIANTS; v++)
-            spec_unref(t->descs[c][v]);
+            spec_unref(t->specs[c][v]);
     vtime_fini(&t->time);
 }
 

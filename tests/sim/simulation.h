@@ -35,7 +35,7 @@ struct simulation {
     struct list in_flight;    /* Client requests that have not reached their nodes yet. */
     struct list timed_faults; /* Active faults, each with a timer that ends it. */
     bool is_healed;           /* simulation_heal has cleared all faults. */
-    struct instance_spec *descs[TRACKED_INSTANCES][TRACKED_VARIANTS];
+    struct instance_spec *specs[TRACKED_INSTANCES][TRACKED_VARIANTS];
 };
 
 void simulation_init(struct simulation *t, const struct simulation_options *o, uint64_t seed);

@@ -26,14 +26,14 @@ struct fixture {
 static const char *on_probe(void *arg, const struct node *n, const struct probe_job *job)
 {
     struct fixture *f = arg;
-    unsigned bit = 1U << (job->desc->port - 1);
+    unsigned bit = 1U << (job->spec->port - 1);
     f->n_probes[n->index]++;
     return (f->dead | f->cut[n->index]) & bit ? PROBE_TIMEOUT : f->refusing & bit ? f->refusal : NULL;
 }
 
 static void on_change(void *arg, struct node *n, const struct effect *x)
 {
-    const struct instance_spec *d = x->u.change.old_desc;
+    const struct instance_spec *d = x->u.change.old_spec;
     if (d != NULL && ((struct fixture *)arg)->required & 1U << (d->port - 1))
         must(instance_state_is_served(x->u.change.new_state));
 }
@@ -85,9 +85,9 @@ static void register_all(struct fixture *f, const char *check)
     for (char id[] = "1"; id[0] < '1' + N_BACKENDS; id[0]++) {
         const struct spec_input in = {.id = id, .address = "10.0.0.1", .port = id, .checks = &check, .n_checks = 1};
         struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
-        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.desc, NULL) == 0);
+        must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
         core_event(n->core, &ev, &n->time);
-        spec_unref(ev.u.reg.desc);
+        spec_unref(ev.u.reg.spec);
     }
 }
 
@@ -142,7 +142,7 @@ static bool tags_after(struct fixture *f, unsigned seconds, unsigned backends)
     for (unsigned n = 0; n < f->t.nodes.n; n++) {
         for (unsigned k = 0; f->t.nodes.node[n]->is_up && k < N_BACKENDS; k++) {
             const char id[] = {(char)('1' + k), '\0'};
-            bool is_tagged = registry_find(f->t.nodes.node[n]->registry, "web", id)->desc->n_check_tags > 0;
+            bool is_tagged = registry_find(f->t.nodes.node[n]->registry, "web", id)->spec->n_check_tags > 0;
             if (is_tagged != ((backends & 1U << k) != 0))
                 return false;
         }

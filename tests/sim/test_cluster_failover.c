@@ -38,7 +38,7 @@ static struct node *node(const struct fixture *f, unsigned n)
 static const char *on_probe(void *arg, const struct node *n, const struct probe_job *job)
 {
     struct fixture *f = arg;
-    unsigned k = job->desc->port - 1U;
+    unsigned k = job->spec->port - 1U;
     bool is_cut = f->host[k] != n->index && (f->is_cut[f->host[k]] || f->is_cut[n->index]);
     if (is_cut || (f->hanging & 1U << k) != 0 || rng_chance(&f->t.rng, f->loss_permille))
         return PROBE_TIMEOUT;
@@ -50,7 +50,7 @@ static const char *on_probe(void *arg, const struct node *n, const struct probe_
 static void on_change(void *arg, struct node *n, const struct effect *x)
 {
     const struct fixture *f = arg;
-    const struct instance_spec *d = x->u.change.old_desc;
+    const struct instance_spec *d = x->u.change.old_spec;
     if (d != NULL && !f->is_cut[n->index] && (f->required & 1U << (d->port - 1)) != 0)
         must(instance_state_is_served(x->u.change.new_state));
 }
@@ -80,10 +80,10 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
         in.renew_timeout = "10";
     }
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
-    must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.desc, NULL) == 0);
+    must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
     n->host.on_wake(&n->host);
     core_event(n->core, &ev, &n->time);
-    spec_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.spec);
 }
 
 static void run(struct fixture *f, unsigned ms)
@@ -289,9 +289,9 @@ static void dead_host_loses_its_tag(struct fixture *f)
     kill_host(f, 0);
     for (unsigned ms = 0; ms < 7500; ms += 10) {
         run(f, 10);
-        must(spec_has_check_tag(find(f, 1, 1)->desc, "primary"));
+        must(spec_has_check_tag(find(f, 1, 1)->spec, "primary"));
     }
-    must(!spec_has_check_tag(find(f, 1, 0)->desc, "primary"));
+    must(!spec_has_check_tag(find(f, 1, 0)->spec, "primary"));
 }
 
 static void dead_host_has_most_of_a_service(struct fixture *f)

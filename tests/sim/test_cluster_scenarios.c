@@ -157,7 +157,7 @@ static void show_node(struct scenario *s, const struct node *n)
         const struct instance *instance = registry_find(n->registry, c->service, c->id);
         size_t len = strlen(line);
         if (instance != NULL)
-            (void)snprintf(line + len, sizeof(line) - len, "; %s port %u %s, owner %s", c->name, instance->desc->port,
+            (void)snprintf(line + len, sizeof(line) - len, "; %s port %u %s, owner %s", c->name, instance->spec->port,
                            instance_state_name(instance->state),
                            instance->owner != NULL ? instance->owner->name : n->name);
     }

@@ -49,7 +49,7 @@ static struct fixture {
 
 static void record_change(const struct effect *x)
 {
-    struct backend *b = &f.backends[atoi(x->u.change.instance->desc->id)];
+    struct backend *b = &f.backends[atoi(x->u.change.instance->spec->id)];
     bool was_served = instance_state_is_served(x->u.change.old_state);
     bool is_served = instance_state_is_served(x->u.change.new_state);
     if (is_served && !was_served)
@@ -116,7 +116,7 @@ static void end_probe(struct backend *b, uint64_t at_ms, const char *failure)
 static void start_probe(const struct probe_job *job)
 {
     struct backend *b = &f.backends[atoi(job->id)];
-    uint64_t at_ms = f.now_ms, deadline_ms = f.now_ms + job->spec->timeout_ms;
+    uint64_t at_ms = f.now_ms, deadline_ms = f.now_ms + job->check_spec->timeout_ms;
     uint64_t connect_deadline_ms = job->connect_timeout_ms != 0 ? f.now_ms + job->connect_timeout_ms : deadline_ms;
     bool must_connect = !b->is_connected || job->must_reconnect;
     b->probe = job->probe;
@@ -127,14 +127,14 @@ static void start_probe(const struct probe_job *job)
         at_ms = transmit(b, at_ms, SECOND);
     if (at_ms >= connect_deadline_ms) {
         end_probe(b, connect_deadline_ms,
-                  job->spec->type == CHECK_TCP ? "timeout after 2s" : CHECK_OUTPUT_NO_CONNECTION);
+                  job->check_spec->type == CHECK_TCP ? "timeout after 2s" : CHECK_OUTPUT_NO_CONNECTION);
     } else if (has_fault(b, CRASH, at_ms)) {
         end_probe(b, at_ms, "connection refused");
-    } else if (job->spec->type == CHECK_TCP) {
+    } else if (job->check_spec->type == CHECK_TCP) {
         end_probe(b, at_ms, NULL);
     } else {
         if (at_ms > f.now_ms) /* A late connection gets the whole timeout. */
-            deadline_ms = at_ms + job->spec->timeout_ms;
+            deadline_ms = at_ms + job->check_spec->timeout_ms;
         at_ms = transmit(b, has_fault(b, HANG, at_ms) ? b->repair_ms + BACKLOG_MS : at_ms, 200);
         b->is_connected = at_ms < deadline_ms;
         if (!b->is_connected)
@@ -197,9 +197,9 @@ static void register_backend(unsigned k, const char *check)
     snprintf(address, sizeof(address), "10.0.0.%u", k % BACKENDS_MAX + 1);
     const struct spec_input in = {.id = b->id, .address = address, .port = "80", .checks = &check, .n_checks = 1};
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = b->id};
-    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.spec, NULL), 0);
     feed(&ev);
-    spec_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.spec);
 }
 
 /* Starts with `n` healthy instances, at a phase that depends on the seed. */

@@ -37,7 +37,7 @@
 struct model_instance {
     bool exists;
     enum instance_state state;
-    struct instance_spec *desc; /* The registry's instance spec; not owned, used only for comparison. */
+    struct instance_spec *spec; /* The registry's instance spec; not owned, used only for comparison. */
     bool is_stored;
     enum instance_state stored_state;
     unsigned n_pending;
@@ -72,7 +72,7 @@ struct tracked_request {
 static struct model {
     struct registry *registry;
     struct effects effects;
-    struct instance_spec *descs[IDS][VARIANTS], *file_descs[IDS][VARIANTS];
+    struct instance_spec *specs[IDS][VARIANTS], *file_specs[IDS][VARIANTS];
     struct model_instance instances[INSTANCES];
     struct model_protection protections[SERVICES];
     struct service_policy policy;
@@ -143,7 +143,7 @@ static void on_persist(const struct effect *x)
     expect(c->n_pending == 0);
     expect(m->n_ops < sizeof(m->ops) / sizeof(m->ops[0]));
     expect(m->n_ops == 0 || x->u.persist.ticket > m->ops[m->n_ops - 1].op.ticket);
-    expect((x->u.persist.desc != NULL) == (x->u.persist.kind == STORE_PUT || x->u.persist.kind == STORE_STATE));
+    expect((x->u.persist.spec != NULL) == (x->u.persist.kind == STORE_PUT || x->u.persist.kind == STORE_STATE));
     c->n_pending++;
     m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .instance = c};
 }
@@ -170,7 +170,7 @@ static void on_change(const struct effect *x, bool is_completion)
     if (x->u.change.kind == CHANGE_POLICY)
         return;
     const struct instance_spec *d =
-        x->u.change.new_desc != NULL && !x->u.change.is_removed ? x->u.change.new_desc : x->u.change.old_desc;
+        x->u.change.new_spec != NULL && !x->u.change.is_removed ? x->u.change.new_spec : x->u.change.old_spec;
     struct model_instance *c = find_instance(x->u.change.service->name, d->id);
     expect(is_completion || (!c->is_stored && c->n_pending == 0));
     expect(x->u.change.revision > m->revision);
@@ -219,7 +219,7 @@ static void step(const struct event *ev)
 
 static bool counts_as_failed(const struct instance *i)
 {
-    const struct model_instance *c = find_instance(i->service->name, i->desc->id);
+    const struct model_instance *c = find_instance(i->service->name, i->spec->id);
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
     return c->has_passed && has_failed && !i->is_draining;
 }
@@ -244,7 +244,7 @@ static void check_protection(const struct service *s, uint64_t n_failed)
 
 static void check_instance(const struct instance *i, uint64_t counted[3])
 {
-    struct model_instance *c = find_instance(i->service->name, i->desc->id);
+    struct model_instance *c = find_instance(i->service->name, i->spec->id);
     c->is_static = registry_file(m->registry, i) != NULL;
     expect(c->exists && c->state == i->state);
     expect(!c->is_static || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->n_pending == 0));
@@ -328,7 +328,7 @@ static void send_request(void)
         (struct tracked_request){.type = ev.type, .instance = &m->instances[service * IDS + id]};
     ev.request = ++m->n_requests;
     if (ev.type == EVENT_REGISTER) {
-        ev.u.reg.desc = m->descs[id][rng_below(&m->rng, VARIANTS)];
+        ev.u.reg.spec = m->specs[id][rng_below(&m->rng, VARIANTS)];
         ev.u.reg.session = rng_below(&m->rng, 3);
     } else if (ev.type == EVENT_DEREGISTER) {
         ev.u.deregister.hold_ms = rng_below(&m->rng, 3) == 0 ? 1500 : 0;
@@ -395,7 +395,7 @@ static void change_file(void)
     int rc;
     if (rng_below(&m->rng, 2) == 0) {
         c->has_file = true;
-        rc = registry_add_static(m->registry, services[service], m->file_descs[id][rng_below(&m->rng, VARIANTS)],
+        rc = registry_add_static(m->registry, services[service], m->file_specs[id][rng_below(&m->rng, VARIANTS)],
                                  "f.json", m->now_ms, &m->effects, NULL);
     } else {
         c->has_file = false;
@@ -475,8 +475,8 @@ static void setup(uint64_t seed)
     effects_init(&m->effects);
     for (uint32_t i = 0; i < IDS; i++)
         for (uint32_t v = 0; v < VARIANTS; v++) {
-            m->descs[i][v] = make_spec(i, v, false);
-            m->file_descs[i][v] = make_spec(i, v, true);
+            m->specs[i][v] = make_spec(i, v, false);
+            m->file_specs[i][v] = make_spec(i, v, true);
         }
 }
 
@@ -488,9 +488,9 @@ static void teardown(void)
     effects_fini(&m->effects);
     for (uint32_t i = 0; i < IDS; i++)
         for (uint32_t v = 0; v < VARIANTS; v++) {
-            expect(m->descs[i][v]->refs == 1 && m->file_descs[i][v]->refs == 1);
-            spec_unref(m->descs[i][v]);
-            spec_unref(m->file_descs[i][v]);
+            expect(m->specs[i][v]->refs == 1 && m->file_specs[i][v]->refs == 1);
+            spec_unref(m->specs[i][v]);
+            spec_unref(m->file_specs[i][v]);
         }
     free(m);
 }

@@ -125,7 +125,7 @@ static void request(struct node *n)
     (void)track_request(n, ev.type, id);
     ev.request = m->n_requests;
     if (ev.type == EVENT_REGISTER)
-        ev.u.reg.desc = m->descs[id][rng_below(&m->rng, VARIANTS)];
+        ev.u.reg.spec = m->specs[id][rng_below(&m->rng, VARIANTS)];
     else if (ev.type == EVENT_DEREGISTER)
         ev.u.deregister.hold_ms = chance(3) ? 1000 : 0;
     else if (ev.type == EVENT_DRAIN)
@@ -167,11 +167,11 @@ static void check_matches_store(const struct node *n)
     for (unsigned id = 0; id < IDS; id++) {
         const struct row *row = &m->rows[id];
         const struct instance *i = find_instance(n, id);
-        expect((i != NULL) == (row->desc != NULL));
+        expect((i != NULL) == (row->spec != NULL));
         if (i == NULL)
             continue;
         const struct owner *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
-        expect(spec_equal(i->desc, row->desc) && i->state == row->state && i->is_draining == row->is_draining);
+        expect(spec_equal(i->spec, row->spec) && i->state == row->state && i->is_draining == row->is_draining);
         expect(i->revision == row->revision && i->owner == owner && i->has_passed == row->has_passed);
         owned[row->owner]++;
     }
@@ -193,7 +193,7 @@ static void make_specs(void)
                                 .lease_ms = LEASE_MS,
                                 .checks = &check,
                                 .n_checks = variant == 2};
-        int rc = spec_new(&in, &limits, &m->descs[i / VARIANTS][variant], NULL);
+        int rc = spec_new(&in, &limits, &m->specs[i / VARIANTS][variant], NULL);
         must(rc == 0);
     }
 }
@@ -239,7 +239,7 @@ static void finish(void)
     }
     expect(n_idle > 0);
     for (size_t i = 0; i < IDS; i++)
-        expect(m->rows[i].desc == NULL);
+        expect(m->rows[i].spec == NULL);
     for (size_t i = 0; i < m->n_requests; i++)
         expect(m->requests[i].is_answered);
 }
@@ -261,7 +261,7 @@ static void run(uint64_t seed)
         effects_fini(&m->nodes[i].effects);
     }
     for (size_t i = 0; i < IDS * VARIANTS; i++)
-        spec_unref(m->descs[i / VARIANTS][i % VARIANTS]);
+        spec_unref(m->specs[i / VARIANTS][i % VARIANTS]);
     free(m);
 }
 

@@ -98,7 +98,7 @@ struct instance *member_next_instance(struct member_cursor *at)
         __builtin_prefetch(slot_member(c->slots[at->slot + 2 * WALK_AHEAD]));
     if (at->slot + WALK_AHEAD < c->n) {
         const struct member *ahead = slot_member(c->slots[at->slot + WALK_AHEAD]);
-        __builtin_prefetch(&ahead->instance->desc);
+        __builtin_prefetch(&ahead->instance->spec);
         __builtin_prefetch(&ahead->instance->revision); /* The state follows, but is a bit field. */
         __builtin_prefetch(&ahead->spec->priority);
     }

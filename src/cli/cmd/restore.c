@@ -53,7 +53,7 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
     struct service_file_item key, *key_ptr = &key;
     strcpy(key.service, s->folded);
     for (size_t i = 0; i < s->n; i++) {
-        key.desc = s->instances[i].desc;
+        key.spec = s->instances[i].spec;
         struct service_file_item **found =
             bsearch(&key_ptr, r->sorted, r->registrar.file.n, sizeof(*r->sorted), compare);
         r->n_present += found != NULL;
@@ -74,7 +74,7 @@ static int select_items(struct restore *r)
         return cli_fail(CLI_REFUSED, "out of memory");
     for (size_t i = 0; i < file->n; i++)
         if (file->items[i].line == 0)
-            spec_unref(file->items[i].desc);
+            spec_unref(file->items[i].spec);
         else if (should_skip)
             r->skipped.items[r->skipped.n++] = file->items[i];
         else
@@ -113,7 +113,7 @@ static void write_skipped_json(const struct restore *r, struct buf *out)
         struct json j = json_line(out);
         json_text(&j, "event", "deregistered");
         json_text(&j, "service", r->skipped.items[i].service);
-        json_text(&j, "id", r->skipped.items[i].desc->id);
+        json_text(&j, "id", r->skipped.items[i].spec->id);
         json_line_end(&j);
     }
 }
@@ -142,7 +142,7 @@ static void write_skipped(const struct restore *r, struct buf *out)
                "skipped %zu instance%s deregistered or expired after the backup (use --deregistered to restore):\n",
                skipped->n, skipped->n == 1 ? "" : "s");
     for (size_t i = 0; i < skipped->n && i < LISTED_MAX; i++)
-        buf_printf(out, "  %s %s\n", skipped->items[i].service, skipped->items[i].desc->id);
+        buf_printf(out, "  %s %s\n", skipped->items[i].service, skipped->items[i].spec->id);
     if (skipped->n > LISTED_MAX)
         buf_printf(out, "  and %zu more; --json lists all\n", skipped->n - LISTED_MAX);
 }

@@ -162,7 +162,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_i
     if (p == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     collect(p, map, resolves_hosts);
-    int rc = spec_new(&p->in, &no_limits, &out->desc, &cause);
+    int rc = spec_new(&p->in, &no_limits, &out->spec, &cause);
     free(p);
     if (rc == ERR_NOMEM)
         return err_set(e, ERR_NOMEM, "out of memory");
@@ -193,7 +193,7 @@ static int collection_put(struct collection *c, const struct catalog_instance *i
 static void collection_reset(struct collection *c)
 {
     for (size_t i = 0; i < c->n; i++)
-        spec_unref(c->items[i].desc);
+        spec_unref(c->items[i].spec);
     c->n = 0;
 }
 
@@ -207,7 +207,7 @@ static int compare_ids(const void *a, const void *b)
 {
     const struct catalog_instance *x = a, *y = b;
     char one[INSTANCE_ID_MAX + 1], other[INSTANCE_ID_MAX + 1];
-    return strcmp(label_fold(x->desc->id, one), label_fold(y->desc->id, other));
+    return strcmp(label_fold(x->spec->id, one), label_fold(y->spec->id, other));
 }
 
 /* Frees the header of a LIST reply. Returns an error unless it was a list. */
@@ -235,13 +235,13 @@ static int add_instance(const struct reply *item, const char *service, const str
     if (rc != 0)
         return err_set(e, rc, "cannot read service %.62s: %s", service, cause.text);
     if (!reader->filter(reader->arg, &i)) {
-        spec_unref(i.desc);
+        spec_unref(i.spec);
         return 0;
     }
     rc = collection_put(into, &i);
     if (rc == 0)
         return 0;
-    spec_unref(i.desc);
+    spec_unref(i.spec);
     return err_set(e, rc, "out of memory");
 }
 

@@ -13,7 +13,7 @@
 #include "registry/registry.h"
 
 struct catalog_instance {
-    struct instance_spec *desc; /* owned; excludes checks inherited from a [service NAME] section */
+    struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
     bool is_served; /* included in the service's DNS responses */
 };
@@ -41,7 +41,7 @@ struct catalog_reader {
 int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
                  struct err *e) MUST_CHECK;
 
-/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`. The caller owns out->desc. Returns 0,
+/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`. The caller owns out->spec. Returns 0,
  * ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
 int catalog_parse(const struct reply *map, bool resolves_hosts, struct catalog_instance *out, struct err *e) MUST_CHECK;
 

@@ -46,9 +46,9 @@ static bool is_selected(void *arg, const struct catalog_instance *i)
     bool wants_unserved = x->options.is_all || x->format->is_full_dump || x->format->needs_unserved;
     if (!i->is_served && !wants_unserved)
         return false;
-    if (x->tag != NULL && !has_tag(i->desc, x->tag))
+    if (x->tag != NULL && !has_tag(i->spec, x->tag))
         return false;
-    bool lacks_port = (x->format->takes & FORMAT_TAKES_PORT) != 0 && format_port(i->desc, x->options.port) == 0;
+    bool lacks_port = (x->format->takes & FORMAT_TAKES_PORT) != 0 && format_port(i->spec, x->options.port) == 0;
     w->n_without_port += lacks_port && x->options.port == NULL;
     return !lacks_port;
 }

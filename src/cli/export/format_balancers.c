@@ -12,8 +12,8 @@ static uint16_t lowest_priority(const struct catalog_service *s)
     uint16_t lowest = UINT16_MAX;
     for (size_t i = 0; i < s->n; i++) {
         const struct catalog_instance *instance = &s->instances[i];
-        if (instance->is_served && instance->desc->priority < lowest)
-            lowest = instance->desc->priority;
+        if (instance->is_served && instance->spec->priority < lowest)
+            lowest = instance->spec->priority;
     }
     return lowest;
 }
@@ -30,7 +30,7 @@ static uint16_t max_weight(const struct catalog_service *s, uint16_t lowest, boo
 {
     uint16_t weight = 1;
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].spec;
         if ((d->priority > lowest) == is_backup && d->weight > weight)
             weight = d->weight;
     }
@@ -53,7 +53,7 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_printf(f->out, "\nbackend %s\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].spec;
         bool is_served = s->instances[i].is_served, is_backup = d->priority > lowest;
         buf_printf(f->out, "    server %s %s weight %u check%s%s\n", d->id,
                    format_endpoint(d, format_port(d, f->options->port), endpoint),
@@ -75,7 +75,7 @@ static void nginx_service(struct format_run *f, const struct catalog_service *s)
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_printf(f->out, "\nupstream %s {\n", s->name);
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *d = s->instances[i].desc;
+        const struct instance_spec *d = s->instances[i].spec;
         bool is_served = s->instances[i].is_served;
         buf_printf(f->out, "    server %s weight=%u%s%s;\n",
                    format_endpoint(d, format_port(d, f->options->port), endpoint), d->weight,

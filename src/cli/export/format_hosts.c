@@ -26,8 +26,8 @@ static void service(struct format_run *f, const struct catalog_service *s)
 {
     char address[ADDRESS_TEXT_MAX];
     for (size_t i = 0; i < s->n; i++) {
-        write_line(f, s, s->instances[i].desc, format_v4(s->instances[i].desc, address));
-        write_line(f, s, s->instances[i].desc, format_v6(s->instances[i].desc, address));
+        write_line(f, s, s->instances[i].spec, format_v4(s->instances[i].spec, address));
+        write_line(f, s, s->instances[i].spec, format_v6(s->instances[i].spec, address));
         f->n_instances++;
     }
 }

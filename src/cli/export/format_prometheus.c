@@ -64,7 +64,7 @@ static void write_meta(struct format_run *f, const struct catalog_service *s, co
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     char endpoint[FORMAT_ENDPOINT_MAX];
     buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
     buf_printf(f->out, "{\"targets\": [\"%s\"], \"labels\": {\"service\": \"%s\"",

@@ -66,7 +66,7 @@ static void write_ports(struct format_run *f, const struct instance_spec *d)
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     char text[ADDRESS_TEXT_MAX];
     buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
     buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, d->id,

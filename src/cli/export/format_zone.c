@@ -32,7 +32,7 @@
 struct zone_member {
     char name[HOST_NAME_LEN_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
     const char *original;             /* the tag as registered, or NULL for a port */
-    const struct instance_spec *desc;
+    const struct instance_spec *spec;
     size_t order;
     uint16_t port;
 };
@@ -69,16 +69,16 @@ static const char *prefix_of(const char *tag_or_id)
 
 /* Writes an SRV RRset. If `ports` is NULL, the records have the instances' main ports. */
 static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct instance_spec *const *descs, const struct zone_member *ports, size_t n)
+                      const struct instance_spec *const *specs, const struct zone_member *ports, size_t n)
 {
     char id[INSTANCE_ID_MAX + 1];
     struct srv_weights all = {0};
     for (size_t i = 0; i < n; i++)
-        srv_weights_add(&all, descs[i]->weight);
+        srv_weights_add(&all, specs[i]->weight);
     for (size_t i = 0; i < n; i++)
-        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, descs[i]->priority,
-                   srv_weights_scale(&all, descs[i]->weight), ports != NULL ? ports[i].port : descs[i]->port,
-                   prefix_of(descs[i]->id), label_fold(descs[i]->id, id), s->folded);
+        buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, specs[i]->priority,
+                   srv_weights_scale(&all, specs[i]->weight), ports != NULL ? ports[i].port : specs[i]->port,
+                   prefix_of(specs[i]->id), label_fold(specs[i]->id, id), s->folded);
 }
 
 static bool name_fits(const struct format_run *f, size_t owner_len)
@@ -157,7 +157,7 @@ static int compare_id(const void *key, const void *item)
 {
     const struct catalog_instance *i = item;
     char id[INSTANCE_ID_MAX + 1];
-    return strcmp(key, label_fold(i->desc->id, id));
+    return strcmp(key, label_fold(i->spec->id, id));
 }
 
 static bool is_id(const struct catalog_service *s, const char *folded)
@@ -167,7 +167,7 @@ static bool is_id(const struct catalog_service *s, const char *folded)
 
 static size_t collect_tags(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
-    const struct instance_spec *d = s->instances[at].desc;
+    const struct instance_spec *d = s->instances[at].spec;
     size_t n = 0;
     for (size_t i = 0; i < d->n_tags; i++) {
         const char *tag = d->more->tags[i];
@@ -175,7 +175,7 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct zo
         if (!tag_is_name(tag) || strpbrk(tag, TAG_SYMBOLS) != NULL || is_id(s, label_fold(tag, out[n].name)))
             continue;
         out[n].original = tag;
-        out[n].desc = d;
+        out[n].spec = d;
         out[n].order = at;
         size_t first = 0;
         while (strcmp(out[first].name, out[n].name) != 0)
@@ -187,12 +187,12 @@ static size_t collect_tags(const struct catalog_service *s, size_t at, struct zo
 
 static size_t collect_ports(const struct catalog_service *s, size_t at, struct zone_member *out)
 {
-    const struct instance_spec *d = s->instances[at].desc;
+    const struct instance_spec *d = s->instances[at].spec;
     for (size_t i = 0; i < d->n_ports; i++) {
         const struct named_port *p = &d->more->ports[i];
         strcat(strcat(strcpy(out[i].name, "_"), p->name), p->is_udp ? "._udp" : "._tcp");
         out[i].original = NULL;
-        out[i].desc = d;
+        out[i].spec = d;
         out[i].order = at;
         out[i].port = p->number;
     }
@@ -202,40 +202,40 @@ static size_t collect_ports(const struct catalog_service *s, size_t at, struct z
 struct group_kind {
     size_t (*collect)(const struct catalog_service *s, size_t at, struct zone_member *out);
     void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct zone_member *m,
-                  const struct instance_spec *const *descs, size_t n);
+                  const struct instance_spec *const *specs, size_t n);
     bool has_unserved;
 };
 
 static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner,
-                      const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+                      const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     char name[OWNER_MAX];
     if (name_fits(f, (size_t)snprintf(name, sizeof(name), "%s%s", prefix_of(owner), owner)))
-        write_all(f, s, name, descs, n);
+        write_all(f, s, name, specs, n);
     if (!label_is_reserved(owner))
         write_complete_alias(f, owner);
 }
 
 static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner,
-                       const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+                       const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
-    write_srv(f, s, owner, descs, m, n);
+    write_srv(f, s, owner, specs, m, n);
 }
 
 static void write_tag_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
-                            const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+                            const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
-    write_peers(f, s, owner, descs, n);
+    write_peers(f, s, owner, specs, n);
 }
 
 static void write_port_peers(struct format_run *f, const struct catalog_service *s, const char *owner,
-                             const struct zone_member *m, const struct instance_spec *const *descs, size_t n)
+                             const struct zone_member *m, const struct instance_spec *const *specs, size_t n)
 {
     char name[OWNER_MAX];
     const char *service = strrchr(owner, '.');
     int len = snprintf(name, sizeof(name), "%.*s." LABEL_PEERS "%s", (int)(service - owner), owner, service);
     if (name_fits(f, (size_t)len))
-        write_srv(f, s, name, descs, m, n);
+        write_srv(f, s, name, specs, m, n);
 }
 
 static const struct group_kind group_kinds[] = {
@@ -249,27 +249,27 @@ static const struct group_kind group_kinds[] = {
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
                         const struct zone_member *m, size_t n)
 {
-    const struct instance_spec **descs = malloc(n * sizeof(*descs));
+    const struct instance_spec **specs = malloc(n * sizeof(*specs));
     char owner[OWNER_MAX], alias[OWNER_MAX], lower[FORMAT_TEXT_MAX];
-    f->out->failed |= descs == NULL;
-    if (descs == NULL)
+    f->out->failed |= specs == NULL;
+    if (specs == NULL)
         return;
     for (size_t i = 0; i < n; i++)
-        descs[i] = m[i].desc;
+        specs[i] = m[i].spec;
     strcat(strcat(strcpy(owner, m->name), "."), s->folded);
     strcpy(alias, format_lower(m->original != NULL ? m->original : m->name, lower));
     strcat(strcat(alias, "."), format_lower(s->name, lower));
-    kind->write(f, s, owner, m, descs, n);
+    kind->write(f, s, owner, m, specs, n);
     if (strcmp(alias, owner) != 0)
-        kind->write(f, s, alias, m, descs, n);
-    free(descs);
+        kind->write(f, s, alias, m, specs, n);
+    free(specs);
 }
 
 static void write_groups(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind)
 {
     size_t cap = 1, n = 0;
     for (size_t i = 0; i < s->n; i++)
-        cap += s->instances[i].desc->n_tags + (size_t)s->instances[i].desc->n_ports;
+        cap += s->instances[i].spec->n_tags + (size_t)s->instances[i].spec->n_ports;
     struct zone_member *members = malloc(cap * sizeof(*members));
     f->out->failed |= members == NULL;
     if (members == NULL)
@@ -289,26 +289,26 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
 
 /* ── services ── */
 
-/* Writes the names of the whole service in one spelling. `descs` is scratch space for all its instances. */
+/* Writes the names of the whole service in one spelling. `specs` is scratch space for all its instances. */
 static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
-                        const struct instance_spec **descs)
+                        const struct instance_spec **specs)
 {
     char owner[OWNER_MAX];
     static const char *const protocols[] = {"._tcp", "._udp"};
     size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
         if (is_included(f, &s->instances[i]))
-            descs[n++] = s->instances[i].desc;
-    write_all(f, s, name, descs, n);
+            specs[n++] = s->instances[i].spec;
+    write_all(f, s, name, specs, n);
     if (n > 0)
         write_complete_alias(f, name);
     for (size_t p = 0; p < 2; p++) {
         strcat(strcat(strcpy(owner, "_"), name), protocols[p]);
-        write_srv(f, s, owner, descs, NULL, n);
+        write_srv(f, s, owner, specs, NULL, n);
     }
     for (size_t i = 0; i < s->n; i++)
-        descs[i] = s->instances[i].desc;
-    write_peers(f, s, name, descs, s->n);
+        specs[i] = s->instances[i].spec;
+    write_peers(f, s, name, specs, s->n);
 }
 
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct instance_spec *d)
@@ -322,19 +322,19 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 
 static void service(struct format_run *f, const struct catalog_service *s)
 {
-    const struct instance_spec **descs = malloc((s->n > 0 ? s->n : 1) * sizeof(*descs));
+    const struct instance_spec **specs = malloc((s->n > 0 ? s->n : 1) * sizeof(*specs));
     char lower[FORMAT_TEXT_MAX];
-    f->out->failed |= descs == NULL;
-    if (descs == NULL)
+    f->out->failed |= specs == NULL;
+    if (specs == NULL)
         return;
-    write_named(f, s, s->folded, descs);
+    write_named(f, s, s->folded, specs);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
-        write_named(f, s, lower, descs);
+        write_named(f, s, lower, specs);
     for (size_t k = 0; k < sizeof(group_kinds) / sizeof(group_kinds[0]); k++)
         write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
-        write_instance(f, s, s->instances[i].desc);
-    free(descs);
+        write_instance(f, s, s->instances[i].spec);
+    free(specs);
 }
 
 static void begin(struct format_run *f)

@@ -110,10 +110,10 @@ static bool collect_next(struct local_snapshot *s)
     }
     /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
     bool is_protected = instance_is_served(i) && !instance_state_is_served(i->state);
-    const struct sqlite_copy_row row = {s->service, i->desc, is_protected ? STATE_PASSING : instance_own_state(i),
+    const struct sqlite_copy_row row = {s->service, i->spec, is_protected ? STATE_PASSING : instance_own_state(i),
                                         i->is_draining};
     buf_append(&s->rows, &row, sizeof(row));
-    return !s->rows.failed && spec_ref(i->desc) != NULL;
+    return !s->rows.failed && spec_ref(i->spec) != NULL;
 }
 
 static void *write_file(void *arg)
@@ -145,7 +145,7 @@ static void release_slice(struct local_snapshot *s)
 {
     for (size_t i = 0; i < SLICE && s->rows.len > 0; i++) {
         s->rows.len -= sizeof(struct sqlite_copy_row);
-        spec_unref(((struct sqlite_copy_row *)(void *)(s->rows.data + s->rows.len))->desc);
+        spec_unref(((struct sqlite_copy_row *)(void *)(s->rows.data + s->rows.len))->spec);
     }
     if (s->rows.len > 0)
         return;

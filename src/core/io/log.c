@@ -41,7 +41,7 @@ static void log_state(const struct effect *x, struct actor_fields by)
 {
     char reason[CHECKS_REASON_MAX];
     log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
-              x->u.change.new_desc->id, "old", instance_state_name(x->u.change.old_state), "new",
+              x->u.change.new_spec->id, "old", instance_state_name(x->u.change.old_state), "new",
               instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
 }
 
@@ -49,8 +49,8 @@ static void log_tags(const struct effect *x, struct actor_fields by)
 {
     char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
     log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->u.change.service->name, "id",
-              x->u.change.new_desc->id, "old", spec_check_tags(x->u.change.old_desc, before), "new",
-              spec_check_tags(x->u.change.new_desc, after), ACTOR_LOG(by), NULL);
+              x->u.change.new_spec->id, "old", spec_check_tags(x->u.change.old_spec, before), "new",
+              spec_check_tags(x->u.change.new_spec, after), ACTOR_LOG(by), NULL);
     if (x->u.change.old_state != x->u.change.new_state)
         log_state(x, by);
 }
@@ -95,7 +95,7 @@ void core_log_change(void *arg, const struct effect *x)
                   "a service whose name contains a dot is not served in DNS", NULL);
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
-    const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
     char text[OVERRIDE_TEXT_MAX];
     const struct actor_fields by = actor_split(x->u.change.actor);

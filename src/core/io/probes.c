@@ -77,7 +77,7 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
     if (job->fills_share && may_warn(p, &p->share_warned_ms))
         log_event(LOG_LEVEL_WARN, "probe_share_reached", "service", job->service, "remedy",
                   "shorten the timeout of hanging checks, or raise [health] max_probes",
-                  spec_token(job->desc) != NULL ? "token" : NULL, spec_token(job->desc), NULL);
+                  spec_token(job->spec) != NULL ? "token" : NULL, spec_token(job->spec), NULL);
     if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
                   LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "reason",
@@ -157,12 +157,12 @@ void probes_run(struct probes *p, const struct probe_job *job)
 static int verify_targets(void *arg, const struct event *ev, struct err *e)
 {
     struct probes *p = arg;
-    struct probe_job job = {.desc = ev->u.reg.desc, .service = ev->service};
+    struct probe_job job = {.spec = ev->u.reg.spec, .service = ev->service};
     struct probe_target t;
     char label[CHECK_LABEL_MAX];
-    for (size_t k = 0; k < job.desc->n_checks; k++) {
-        job.spec = &job.desc->more->checks[k];
-        if (job.spec->type == CHECK_TTL || refresh_guard(p, NULL) != 0)
+    for (size_t k = 0; k < job.spec->n_checks; k++) {
+        job.check_spec = &job.spec->more->checks[k];
+        if (job.check_spec->type == CHECK_TTL || refresh_guard(p, NULL) != 0)
             continue;
         target_init(&t, &job, &p->guard);
         const char *address = target_address(&t, t.host);
@@ -170,7 +170,7 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
             address = "127.0.0.1";
         const char *denial = target_denial(&t, address, t.port);
         if (denial != NULL)
-            return err_set(e, ERR_BADARG, "check \"%.100s\" is %s", check_label(job.spec, label), denial);
+            return err_set(e, ERR_BADARG, "check \"%.100s\" is %s", check_label(job.check_spec, label), denial);
     }
     return 0;
 }

@@ -24,7 +24,7 @@ FILE *server_leases_write(const struct server *s)
         LIST_FOR_EACH (struct instance, i, &v->ordered, link) {
             uint64_t left_ms = registry_remaining_ms(s->env.registry, i, s->env.time->now_ms);
             if (left_ms != UINT64_MAX)
-                fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->desc->id);
+                fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->spec->id);
         }
     }
     (void)fflush(f);

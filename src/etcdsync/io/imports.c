@@ -32,13 +32,13 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
     if (m->env->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
-    const char *file = registry_origin(m->env->registry, i->service, i->desc->id, ORIGIN_FILE);
+    const char *file = registry_origin(m->env->registry, i->service, i->spec->id, ORIGIN_FILE);
     if (file != NULL) {
-        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", i->desc->id,
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", i->spec->id,
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
-    int rc = registry_add_static(m->env->registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
+    int rc = registry_add_static(m->env->registry, i->service, i->spec, origin, m->time->now_ms, &m->effects, e);
     apply_effects(m);
     return rc;
 }
@@ -48,9 +48,9 @@ static int on_withdraw(void *arg, const struct import_instance *i)
     struct imports *m = arg;
     if (m->env->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
-    int rc = registry_remove_static(m->env->registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
+    int rc = registry_remove_static(m->env->registry, i->service, i->spec->id, m->time->now_ms, &m->effects);
     apply_effects(m);
-    core_delete_saved_health(m->env->core, i->service, i->desc->id);
+    core_delete_saved_health(m->env->core, i->service, i->spec->id);
     return rc;
 }
 

@@ -37,7 +37,7 @@ static int enqueue(struct imports *m, const char *service, const char *id)
 int imports_cluster_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    return m->is_leader ? enqueue(m, i->service, i->desc->id) : 0;
+    return m->is_leader ? enqueue(m, i->service, i->spec->id) : 0;
 }
 
 int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
@@ -52,11 +52,11 @@ static void reconcile(struct imports *m, const struct pending_import *d)
     const struct import_instance *desired = import_find(m->import, d->service, d->id);
     const struct instance *existing = registry_find(m->env->registry, d->service, d->id);
     struct event ev = {.request = m->request, .service = d->service, .id = d->id};
-    if (existing != NULL && !spec_is_imported(existing->desc))
+    if (existing != NULL && !spec_is_imported(existing->spec))
         return;
-    if (desired != NULL && (existing == NULL || !spec_equal(existing->desc, desired->desc))) {
+    if (desired != NULL && (existing == NULL || !spec_equal(existing->spec, desired->spec))) {
         ev.type = EVENT_REGISTER;
-        ev.u.reg.desc = desired->desc;
+        ev.u.reg.spec = desired->spec;
         ev.u.reg.is_imported = true;
         core_event(m->env->core, &ev, m->time);
     } else if (desired == NULL && existing != NULL) {
@@ -80,8 +80,8 @@ void imports_reply(void *arg, const struct effect *reply)
 
 void imports_change(struct imports *m, const struct effect *change)
 {
-    const struct instance_spec *old = change->u.change.old_desc;
-    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_desc)
+    const struct instance_spec *old = change->u.change.old_spec;
+    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_spec)
         return;
     const char *service = change->u.change.service->name;
     if (import_find(m->import, service, old->id) != NULL && enqueue(m, service, old->id) != 0)
@@ -97,8 +97,8 @@ static int enqueue_orphans(struct imports *m)
     for (struct service *s = registry_each(m->env->registry, NULL); s != NULL; s = registry_each(m->env->registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
-            if (spec_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
-                rc = enqueue(m, s->name, i->desc->id);
+            if (spec_is_imported(i->spec) && import_find(m->import, s->name, i->spec->id) == NULL)
+                rc = enqueue(m, s->name, i->spec->id);
         }
     }
     return rc;
@@ -109,7 +109,7 @@ static int enqueue_all(struct imports *m)
     int rc = enqueue_orphans(m);
     for (const struct import_instance *i = import_each(m->import, NULL); i != NULL && rc == 0;
          i = import_each(m->import, i))
-        rc = enqueue(m, i->service, i->desc->id);
+        rc = enqueue(m, i->service, i->spec->id);
     return rc;
 }
 

@@ -261,7 +261,7 @@ static int reuse_connection(struct probe *p, struct connection *c, struct err *e
 
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
 {
-    const struct check_spec *spec = job->spec;
+    const struct check_spec *spec = job->check_spec;
     char sni[CHECK_SPEC_TEXT_MAX];
     struct grpc_options o = {.loop = g->loop,
                              .host = target_address(&p->target, p->target.host),
@@ -299,14 +299,14 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
     Pb__HealthCheckRequest m;
     pb__health_check_request__init(&m);
-    m.service = (char *)(uintptr_t)job->spec->path;
+    m.service = (char *)(uintptr_t)job->check_spec->path;
     p->len = pb__health_check_request__pack(&m, p->request);
     p->owner = g;
     p->target = *target;
     p->id = job->probe;
-    p->spec = job->spec;
+    p->spec = job->check_spec;
     p->has_connect_timeout = job->connect_timeout_ms != 0;
-    double timeout_s = job->spec->timeout_ms / 1e3, period_s = target_connect_period_s(job);
+    double timeout_s = job->check_spec->timeout_ms / 1e3, period_s = target_connect_period_s(job);
     ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);
     ev_timer_init(&p->connect_timer, on_connect_timer, period_s, period_s);
     p->timeout.data = p->connect_timer.data = p;

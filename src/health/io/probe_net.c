@@ -435,8 +435,8 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
     t->probe = job->probe;
     t->endpoint = job->endpoint;
     t->must_reconnect = job->must_reconnect;
-    t->deadline_ms = now_ms + job->spec->timeout_ms;
-    t->request = (struct probe_request){.spec = job->spec, .target = *target};
+    t->deadline_ms = now_ms + job->check_spec->timeout_ms;
+    t->request = (struct probe_request){.spec = job->check_spec, .target = *target};
     int rc = request_init(&t->request);
     if (rc == 0)
         rc = transfer_start(n, t, now_ms);

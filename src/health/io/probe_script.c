@@ -41,7 +41,7 @@ static uint32_t timeout_of(const struct program *s, const struct check_spec *spe
 
 static void put_addresses(struct exec_env *e, const struct probe_job *job)
 {
-    const struct instance_spec *d = job->desc;
+    const struct instance_spec *d = job->spec;
     const struct host_addresses *host = job->resolved;
     char text[ADDRESS_TEXT_MAX];
     exec_env_put(e, "ROLLCALL_ADDRESS", "", spec_target(d, host, text));
@@ -57,7 +57,7 @@ static void put_addresses(struct exec_env *e, const struct probe_job *job)
 
 static void put_instance(struct exec_env *e, const struct probe_job *job)
 {
-    const struct instance_spec *d = job->desc;
+    const struct instance_spec *d = job->spec;
     put_addresses(e, job);
     exec_env_put_number(e, "ROLLCALL_PORT", "", d->port);
     for (uint16_t i = 0; i < d->n_ports; i++)
@@ -89,7 +89,7 @@ int script_start(struct script_runner *r, const struct program *s, const struct 
     if (env == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
     const struct program_job program = {
-        .arg = r, .number = job->probe, .program = s, .env = env, .timeout_ms = timeout_of(s, job->spec)};
+        .arg = r, .number = job->probe, .program = s, .env = env, .timeout_ms = timeout_of(s, job->check_spec)};
     int rc = program_start(r->programs, &program, e);
     free(env);
     return rc;

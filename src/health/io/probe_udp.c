@@ -85,7 +85,7 @@ int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const stru
     struct udp_exchange *x = malloc(sizeof(*x));
     if (x == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
-    *x = (struct udp_exchange){.owner = u, .probe = job->probe, .spec = job->spec, .target = *target};
+    *x = (struct udp_exchange){.owner = u, .probe = job->probe, .spec = job->check_spec, .target = *target};
     const char *host = target_address(target, target->host);
     if (strcasecmp(host, "localhost") == 0) /* UDP has no handshake whose failure would select the next address. */
         host = "127.0.0.1";
@@ -98,7 +98,7 @@ int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const stru
     dial_use_udp(x->dial);
     dial_set_filter(x->dial, target_filter, &x->target);
     ev_io_init(&x->io, on_readable, -1, 0);
-    ev_timer_init(&x->timeout, on_timeout, job->spec->timeout_ms / 1e3, job->spec->timeout_ms / 1e3);
+    ev_timer_init(&x->timeout, on_timeout, job->check_spec->timeout_ms / 1e3, job->check_spec->timeout_ms / 1e3);
     ev_set_priority(&x->timeout, EV_MINPRI); /* After a stall, a pending ICMP error must win over the timeout. */
     x->io.data = x->timeout.data = x;
     ev_timer_start(u->loop, &x->timeout);

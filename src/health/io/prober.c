@@ -75,10 +75,10 @@ static int report_invalid(struct prober *p, const struct probe_job *job, struct 
 /* A script makes its own connections, so the guard can judge only the instance's address and port. */
 static int start_script(struct prober *p, const struct probe_job *job, const struct probe_target *t, struct err *e)
 {
-    const struct program *s = program_table_find(p->scripts, job->spec->script);
+    const struct program *s = program_table_find(p->scripts, job->check_spec->script);
     const char *denial = target_denial(t, t->instance, t->port);
     if (s == NULL)
-        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->spec->script);
+        (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->check_spec->script);
     else if (denial != NULL)
         (void)err_set(e, ERR_BADARG, "%s", denial);
     return s != NULL && denial == NULL ? script_start(p->runner, s, job, e) : report_invalid(p, job, e);
@@ -86,7 +86,7 @@ static int start_script(struct prober *p, const struct probe_job *job, const str
 
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
 {
-    enum check_type type = job->spec->type;
+    enum check_type type = job->check_spec->type;
     struct probe_target target;
     target_init(&target, job, p->guard);
     if (type == CHECK_SCRIPT)

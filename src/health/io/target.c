@@ -28,18 +28,18 @@ static bool is_own(const struct probe_target *t, const char *host)
 
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard)
 {
-    const struct check_spec *spec = job->spec;
-    const char *client = spec_token(job->desc) != NULL ? spec_token(job->desc) : job->service;
+    const struct check_spec *spec = job->check_spec;
+    const char *client = spec_token(job->spec) != NULL ? spec_token(job->spec) : job->service;
     *t = (struct probe_target){.guard = guard,
                                .client = hash_bytes(client, strlen(client), 0),
-                               .port = spec->port != 0 ? spec->port : job->desc->port,
+                               .port = spec->port != 0 ? spec->port : job->spec->port,
                                .is_instance = spec->host[0] == '\0'};
-    snprintf(t->host, sizeof(t->host), "%s", t->is_instance ? spec_target(job->desc, NULL, t->instance) : spec->host);
-    spec_target(job->desc, job->resolved, t->instance);
+    snprintf(t->host, sizeof(t->host), "%s", t->is_instance ? spec_target(job->spec, NULL, t->instance) : spec->host);
+    spec_target(job->spec, job->resolved, t->instance);
     t->replaces_loopback = spec->is_consul && !is_own(t, t->instance);
     /* The author has no influence on a [service NAME] check that names both its host and its port. */
-    bool is_configured = job->desc->n_checks == 0 && spec->port != 0 && target_address(t, t->host) == t->host;
-    t->reach = is_configured ? REACH_SERVERS : author_reach(attribute_text(job->desc, ATTRIBUTE_AUTHOR));
+    bool is_configured = job->spec->n_checks == 0 && spec->port != 0 && target_address(t, t->host) == t->host;
+    t->reach = is_configured ? REACH_SERVERS : author_reach(attribute_text(job->spec, ATTRIBUTE_AUTHOR));
 }
 
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port)
@@ -81,7 +81,7 @@ double target_connect_period_s(const struct probe_job *job)
 {
     if (job->connect_timeout_ms != 0)
         return job->connect_timeout_ms / 1e3;
-    return job->spec->is_adaptive ? CONNECT_LATE_S : 0;
+    return job->check_spec->is_adaptive ? CONNECT_LATE_S : 0;
 }
 
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])

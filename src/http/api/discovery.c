@@ -53,7 +53,7 @@ static bool has_tag(const struct instance_spec *d, const char *tag)
 /* Writes one target group. Skips an instance that lacks the requested port or tag. */
 static void write_target(struct http_call *call, struct json *j, struct instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     const char *port_name = http_param(call, "port"), *tag = http_param(call, "tag");
     const struct named_port *named = port_name != NULL ? spec_any_port(d, port_name) : NULL;
     char address[ADDRESS_TEXT_MAX], target[ADDRESS_TEXT_MAX + 10];
@@ -126,8 +126,8 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_open(j, "address", '{');
     json_open(j, "socket_address", '{');
     /* Envoy requires an IP address here, not a host name. */
-    json_text(j, "address", spec_target(i->desc, registry_addresses(r, i), address));
-    json_uint(j, "port_value", i->desc->port);
+    json_text(j, "address", spec_target(i->spec, registry_addresses(r, i), address));
+    json_uint(j, "port_value", i->spec->port);
     json_close(j, '}');
     json_close(j, '}');
     json_close(j, '}');
@@ -148,7 +148,7 @@ static void list_endpoint(struct http_call *call, struct json *j, struct instanc
 {
     struct discovery *d = call->state;
     uint32_t priority = instance_priority(i);
-    if (i->desc->port == 0 || i->is_unresolved || priority < d->priority)
+    if (i->spec->port == 0 || i->is_unresolved || priority < d->priority)
         return;
     if (priority > d->priority && d->rank < RANK_MAX) {
         d->next_priority = priority < d->next_priority ? priority : d->next_priority;

@@ -80,14 +80,14 @@ static void write_checks(struct json *j, const struct http_call *call, const str
     bool is_local = instance_n_checks(i) > 0, shows_body = http_is_allowed(call, RIGHT_WRITE, i->service->name);
     char text[CHECK_SPEC_TEXT_MAX];
     json_open(j, "checks", '[');
-    for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->desc->n_checks); k++) {
+    for (uint16_t k = 0; k < (is_local ? instance_n_checks(i) : i->spec->n_checks); k++) {
         const struct check_state *c = is_local ? &i->checks->states[k] : &unknown;
-        const struct check_spec *spec = is_local ? &i->checks->specs[k] : &i->desc->more->checks[k];
+        const struct check_spec *spec = is_local ? &i->checks->specs[k] : &i->spec->more->checks[k];
         json_open(j, NULL, '{');
         json_text(j, "check", check_redact(spec, text));
         if (spec->has_tag)
             json_text(j, "tag", check_tag(spec, text));
-        json_text(j, "from", i->desc->n_checks > 0 ? "instance" : "service");
+        json_text(j, "from", i->spec->n_checks > 0 ? "instance" : "service");
         json_text(j, "status", check_status_name(c->status));
         json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
         json_text(j, "output", c->output == NULL ? "" : shows_body ? c->output : check_output_public(c->output, text));
@@ -118,7 +118,7 @@ static void write_lease_end(struct json *j, const struct instance *i, uint64_t n
     if (i->deadline_ms == UINT64_MAX)
         json_text(j, "remaining_ms", NULL);
     else
-        json_uint(j, "remaining_ms", left_ms < i->desc->lease_ms ? left_ms : i->desc->lease_ms);
+        json_uint(j, "remaining_ms", left_ms < i->spec->lease_ms ? left_ms : i->spec->lease_ms);
 }
 
 /* Writes the resolved addresses of the instance's host name, and the reason if they are missing or may be stale. */
@@ -141,14 +141,14 @@ static void write_instance(struct http_call *call, struct json *j, struct instan
     json_open(j, NULL, '{');
     if (call->route->run == api_host)
         json_text(j, "service", i->service->name);
-    json_text(j, "id", i->desc->id);
-    json_text(j, "address", spec_address(i->desc, address));
-    json_uint(j, "port", i->desc->port);
+    json_text(j, "id", i->spec->id);
+    json_text(j, "address", spec_address(i->spec, address));
+    json_uint(j, "port", i->spec->port);
     json_text(j, "state", instance_state_name(i->state));
     json_bool(j, "served", instance_is_served(i));
     json_bool(j, "draining", i->is_draining);
     json_uint(j, "state_remaining_ms", until_ms(now_ms, instance_state_end_ms(i)));
-    json_uint(j, "lease_ms", i->desc->lease_ms);
+    json_uint(j, "lease_ms", i->spec->lease_ms);
     write_lease_end(j, i, now_ms);
     json_uint(j, "registered_ms", now_ms > i->registered_ms ? now_ms - i->registered_ms : 0);
     json_uint(j, "revision", i->revision);
@@ -162,15 +162,15 @@ static void write_instance(struct http_call *call, struct json *j, struct instan
         json_text(j, "host_drain", instance_drain_reason(i));
     if (instance_is_overdue(i))
         json_text(j, "overdue", checks_reason(i->checks, (char[CHECKS_REASON_MAX]){0}));
-    if (i->desc->has_host)
+    if (i->spec->has_host)
         write_host(j, deps, i);
     ATTRIBUTE_FOREACH (id)
         if (id == ATTRIBUTE_PORT)
-            write_ports(j, i->desc);
+            write_ports(j, i->spec);
         else if (id != ATTRIBUTE_CHECK)
-            attribute_json(j, i->desc, id);
-    if (i->desc->n_check_tags > 0)
-        check_tags_json(j, i->desc);
+            attribute_json(j, i->spec, id);
+    if (i->spec->n_check_tags > 0)
+        check_tags_json(j, i->spec);
     write_checks(j, call, i, now_ms);
     json_close(j, '}');
 }
@@ -250,7 +250,7 @@ enum http_outcome api_host(struct http_call *call)
 
 static void write_override(struct http_call *call, struct json *j, struct instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     if (!http_is_allowed(call, RIGHT_READ, spec_meta(d, "service")))
         return;
     json_open(j, NULL, '{');

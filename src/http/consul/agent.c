@@ -16,13 +16,13 @@ static void members(struct json *j, const struct instance *i)
     json_text(j, "Service", i->service->name);
     consul_tags(j, "Tags", i);
     consul_meta(j, "Meta", i, false);
-    json_uint(j, "Port", i->desc->port);
+    json_uint(j, "Port", i->spec->port);
     /* Nomad registers a service without a port again and again unless its address is empty. */
-    json_text(j, "Address", spec_meta(i->desc, META_NO_ADDRESS) != NULL ? "" : consul_address(i, address));
+    json_text(j, "Address", spec_meta(i->spec, META_NO_ADDRESS) != NULL ? "" : consul_address(i, address));
     consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_weights(j, "Weights", i);
     consul_locality(j, i);
-    json_bool(j, "EnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
+    json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
 }
 
 static void agent_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)

@@ -20,9 +20,9 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     consul_tagged_addresses(j, "ServiceTaggedAddresses", i);
     consul_weights(j, "ServiceWeights", i);
     consul_meta(j, "ServiceMeta", i, false);
-    json_uint(j, "ServicePort", i->desc->port);
+    json_uint(j, "ServicePort", i->spec->port);
     json_text(j, "ServiceSocketPath", "");
-    json_bool(j, "ServiceEnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
+    json_bool(j, "ServiceEnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
     consul_proxy(j, "ServiceProxy", "ServiceConnect");
     json_uint(j, "CreateIndex", http_index(call->server, i->revision));
     json_uint(j, "ModifyIndex", http_index(call->server, i->revision));
@@ -66,8 +66,8 @@ static void list_tags(struct http_call *call, struct json *j, struct instance *i
         json_name(j, i->service->name);
         json_open(j, NULL, '[');
     }
-    for (uint16_t k = 0; k < i->desc->n_tags; k++) {
-        const char *tag = i->desc->more->tags[k];
+    for (uint16_t k = 0; k < i->spec->n_tags; k++) {
+        const char *tag = i->spec->more->tags[k];
         if (json_object_get(call->state, tag) == NULL) {
             json_text(j, NULL, tag);
             j->out->failed |= json_object_set_new_nocheck(call->state, tag, json_null()) != 0;
@@ -112,7 +112,7 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
 /* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
-    const char *node = spec_meta(i->desc, META_NODE);
+    const char *node = spec_meta(i->spec, META_NODE);
     if (node != NULL && http_ids_node_instance(call->server->ids, node) == i &&
         consul_cluster_node(call->server, node) == NULL)
         write_node(call, j, i, NULL);

@@ -5,7 +5,7 @@
 /* Prepares an event for an instance. The event can borrow the instance's names, because the registry copies them. */
 static enum http_outcome prepare_event(struct http_call *call, enum event_type type, const struct instance *i)
 {
-    call->event = (struct event){.type = type, .service = i->service->name, .id = i->desc->id};
+    call->event = (struct event){.type = type, .service = i->service->name, .id = i->spec->id};
     return HTTP_EVENT;
 }
 
@@ -84,7 +84,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
     call->event.u.report.status = status;
     call->event.u.report.note = note;
     *decimal_put(call->check_number, (uint16_t)(check + 1)) = '\0';
-    call->event.u.report.check = spec_check_id(i->desc, check, id) != NULL ? call->args[0] : call->check_number;
+    call->event.u.report.check = spec_check_id(i->spec, check, id) != NULL ? call->args[0] : call->check_number;
     return HTTP_EVENT;
 }
 

@@ -12,16 +12,16 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
     if (http_check_spec(i, k)->has_tag)
         return CHECK_PASSING;
     enum check_status status = k < instance_n_checks(i) ? i->checks->states[k].status
-                                                        : check_status_parse(spec_check_meta(i->desc, META_RESULT, k));
+                                                        : check_status_parse(spec_check_meta(i->spec, META_RESULT, k));
     return status != CHECK_NONE ? status : consul_instance_status(i);
 }
 
 static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
 {
     const struct check_spec *spec = http_check_spec(i, k);
-    const char *name = spec_check_meta(i->desc, META_CHECKNAME, k), *notes = spec_check_meta(i->desc, META_NOTES, k);
+    const char *name = spec_check_meta(i->spec, META_CHECKNAME, k), *notes = spec_check_meta(i->spec, META_NOTES, k);
     const char *output = k < instance_n_checks(i) ? i->checks->states[k].output : NULL;
-    output = output != NULL ? output : spec_check_meta(i->desc, META_OUTPUT, k);
+    output = output != NULL ? output : spec_check_meta(i->spec, META_OUTPUT, k);
     snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
              name != NULL ? name : i->service->name);
     http_check_id(i, k, out->id);

@@ -46,7 +46,7 @@ int consul_draft_add_check(struct consul_draft *d, const struct definition_check
 
 static int copy_checks(struct consul_draft *d, const char *without)
 {
-    const struct instance_spec *from = d->old->desc;
+    const struct instance_spec *from = d->old->spec;
     char id[HTTP_ID_MAX];
     int rc = 0;
     for (uint16_t k = 0; rc == 0 && k < from->n_checks; k++) {
@@ -91,7 +91,7 @@ static const struct instance *find_old(const struct consul_draft *d, const struc
     const struct instance *i = http_ids_service(call, d->node, d->service_id);
     if (i != NULL && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return NULL; /* Both services may use the ID, so that neither can reserve it. */
-    if (i == NULL || d->node != NULL || strcmp(spec_address(i->desc, address), d->definition.address.text) == 0)
+    if (i == NULL || d->node != NULL || strcmp(spec_address(i->spec, address), d->definition.address.text) == 0)
         return i;
     return http_is_on_agent(call->server, i) ? i : NULL;
 }
@@ -107,7 +107,7 @@ int consul_draft_merge(struct consul_draft *d, const struct http_call *call, con
     def->first[ATTRIBUTE_CHECK] = NULL;
     d->old = find_old(d, call);
     /* Another token could have prepared this ID with a failing check. */
-    replaces_checks |= d->old != NULL && !access_is_author(&call->access, d->old->desc) &&
+    replaces_checks |= d->old != NULL && !access_is_author(&call->access, d->old->spec) &&
                        d->old->service != registry_service(call->server->deps->registry, d->service);
     if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(call->server->deps->registry, d->old) == NULL)
         rc = copy_checks(d, NULL);
@@ -131,7 +131,7 @@ static bool is_rebuilt(const char *key)
 static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
 {
     struct attribute_item item;
-    attribute_get(d->old->desc, id, k, &item);
+    attribute_get(d->old->spec, id, k, &item);
     if (id == ATTRIBUTE_CHECK || (id == ATTRIBUTE_META && is_rebuilt(item.key)))
         return 0;
     if (id == ATTRIBUTE_META && d->omits_node_meta && strncmp(item.key, META_NODE_META, strlen(META_NODE_META)) == 0)
@@ -146,13 +146,13 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
     d->old = i;
     d->is_copy = true;
     d->service = i->service->name;
-    d->node = spec_meta(i->desc, META_NODE);
-    snprintf(port, sizeof(port), "%u", i->desc->port);
-    int rc = decoder_copy(&d->decoder, spec_address(i->desc, address), &d->definition.address.text);
+    d->node = spec_meta(i->spec, META_NODE);
+    snprintf(port, sizeof(port), "%u", i->spec->port);
+    int rc = decoder_copy(&d->decoder, spec_address(i->spec, address), &d->definition.address.text);
     rc = rc == 0 ? decoder_copy(&d->decoder, port, &d->definition.port.text) : rc;
     rc = rc == 0 ? decoder_copy(&d->decoder, http_service_id(i, service_id), &d->service_id) : rc;
     ATTRIBUTE_FOREACH (id)
-        for (uint16_t k = 0; rc == 0 && k < attribute_count(i->desc, id); k++)
+        for (uint16_t k = 0; rc == 0 && k < attribute_count(i->spec, id); k++)
             rc = copy_item(d, id, k);
     return rc == 0 ? copy_checks(d, without) : rc;
 }
@@ -172,7 +172,7 @@ static bool moves_secrets(const struct check_spec *c, const struct instance_spec
 /* A check that the request does not repeat may be another client's. It must neither gain privileges nor be diverted. */
 static int restrict_kept_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
-    const struct instance_spec *old = d->old->desc;
+    const struct instance_spec *old = d->old->spec;
     for (size_t k = 0; k < old->n_checks; k++) {
         const struct check_spec *c = &old->more->checks[k];
         bool is_kept = false;
@@ -218,10 +218,10 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     }
     bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
     if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && !d->has_id_conflict))
-        id = d->old->desc->id;
+        id = d->old->spec->id;
     if (server->nodes != NULL) /* Removing a node must distinguish its Consul registrations from native ones. */
         meta_id = d->service_id;
-    meta_id = d->is_copy ? spec_meta(d->old->desc, META_ID) : meta_id;
+    meta_id = d->is_copy ? spec_meta(d->old->spec, META_ID) : meta_id;
     /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to distinguish checks. */
     bool needs_ids = meta_id == NULL && def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
     int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
@@ -234,6 +234,6 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     in.id = id;
     in.author = access_author(&call->access, in.author, author);
     set_origin(d, server, client, &in);
-    in.lease_ms = d->is_copy ? d->old->desc->lease_ms : 0;
+    in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
 }

@@ -100,7 +100,7 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     const struct instance *peer =
         f->skips_node.text != NULL ? http_ids_node_instance(call->server->ids, f->node.text) : NULL;
     /* The node's address becomes the instance's, so only this token or an admin may have supplied it. */
-    while (peer != NULL && spec_token(peer->desc) != NULL && !access_is_author(&call->access, peer->desc))
+    while (peer != NULL && spec_token(peer->spec) != NULL && !access_is_author(&call->access, peer->spec))
         peer = http_ids_node_next(call->server->ids, peer);
     int rc = consul_draft_read(d, consul_member(body, "service"), "service");
     if (rc == 0 && peer != NULL)
@@ -112,7 +112,7 @@ static int read_service(const struct http_call *call, json_t *body, const struct
     rc = consul_draft_merge(d, call, address, false);
     if (rc != 0 || d->node == NULL)
         return rc;
-    rc = peer != NULL ? copy_node_meta(d, peer->desc) : read_node_meta(d, consul_member(body, "nodemeta"));
+    rc = peer != NULL ? copy_node_meta(d, peer->spec) : read_node_meta(d, consul_member(body, "nodemeta"));
     if (rc != 0 || strcmp(address, d->definition.address.text) == 0)
         return rc;
     return definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, address);
@@ -168,10 +168,10 @@ static int prepare_registration(struct http_call *call, json_t *body, struct con
     return rc;
 }
 
-static bool node_meta_equals(const struct instance_spec *desc, const json_t *meta)
+static bool node_meta_equals(const struct instance_spec *spec, const json_t *meta)
 {
     size_t n = 0;
-    for (const struct meta *m = desc->more->meta; m < desc->more->meta + desc->n_meta; m++) {
+    for (const struct meta *m = spec->more->meta; m < spec->more->meta + spec->n_meta; m++) {
         if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
             continue;
         const char *value = json_string_value(json_object_get(meta, m->key + strlen(META_NODE_META)));
@@ -195,7 +195,7 @@ static int prepare_node_update(struct http_call *call, json_t *body, struct cons
     if (rc != 0 || f.skips_node.text != NULL || f.address.text == NULL)
         return rc;
     for (struct instance *i = http_ids_node_instance(ids, f.node.text); i != NULL; i = http_ids_node_next(ids, i), n++)
-        if (!node_meta_equals(i->desc, meta) && http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        if (!node_meta_equals(i->spec, meta) && http_is_allowed(call, RIGHT_WRITE, i->service->name))
             stale = i;
     if (stale == NULL || call->n_writes > n)
         return 0;
@@ -245,7 +245,7 @@ static enum http_outcome remove_next(struct http_call *call)
         return consul_done(call, true);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return http_fail(call, 403, "Permission denied");
-    call->event = (struct event){.type = EVENT_DEREGISTER, .service = i->service->name, .id = i->desc->id};
+    call->event = (struct event){.type = EVENT_DEREGISTER, .service = i->service->name, .id = i->spec->id};
     return HTTP_EVENT;
 }
 

@@ -22,7 +22,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     consul_node(j, "Node", call->server, i, NULL);
     consul_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
-    if (spec_meta(i->desc, META_NODE) == NULL)
+    if (spec_meta(i->spec, META_NODE) == NULL)
         consul_node_check(j, consul_node_name(call->server, i),
                           i->owner != NULL && !i->owner->is_live && i->state == STATE_CRITICAL);
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)

@@ -136,7 +136,7 @@ static void add_entry(struct http_ids *ids, const struct consul_id_entry *e)
 
 static void add(struct http_ids *ids, struct instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     const char *node = d != NULL ? spec_local_node(d) : NULL;
     for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
         struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
@@ -189,7 +189,7 @@ void http_ids_free(struct http_ids *ids)
 
 void http_ids_change(struct http_ids *ids, const struct effect *x)
 {
-    if (x->u.change.instance == NULL || (x->u.change.old_desc == x->u.change.new_desc && !x->u.change.is_removed))
+    if (x->u.change.instance == NULL || (x->u.change.old_spec == x->u.change.new_spec && !x->u.change.is_removed))
         return;
     for (struct consul_id_entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
         drop(ids, e);
@@ -218,7 +218,7 @@ static struct instance *find_implicit(const struct http_ids *ids, const char *te
     memcpy(name, text, len);
     name[len] = '\0';
     struct instance *i = registry_find(ids->registry, name, text + len + 1);
-    return i != NULL && spec_meta(i->desc, META_ID) == NULL ? i : NULL;
+    return i != NULL && spec_meta(i->spec, META_ID) == NULL ? i : NULL;
 }
 
 bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
@@ -232,15 +232,15 @@ bool http_has_check(const struct instance *i, const char *check_id, uint16_t *ch
 
 const char *consul_node_name(const struct http_server *s, const struct instance *i)
 {
-    const char *node = i != NULL ? spec_meta(i->desc, META_NODE) : s->node;
+    const char *node = i != NULL ? spec_meta(i->spec, META_NODE) : s->node;
     if (node == NULL && s->nodes != NULL)
-        node = attribute_text(i->desc, ATTRIBUTE_NODE);
+        node = attribute_text(i->spec, ATTRIBUTE_NODE);
     return node != NULL ? node : i->owner != NULL ? i->owner->name : s->node;
 }
 
 bool http_is_on_agent(const struct http_server *s, const struct instance *i)
 {
-    return spec_meta(i->desc, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
+    return spec_meta(i->spec, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
 }
 
 const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX])
@@ -277,7 +277,7 @@ struct id_search {
 static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
 {
     char buffer[IP_ADDRESS_TEXT_MAX];
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     if (s->node != NULL)
         return strcmp(consul_node_name(s->call->server, i), s->node) == 0 ? RANK_HERE : RANK_NONE;
     const char *client = attribute_text(d, ATTRIBUTE_CLIENT);
@@ -292,8 +292,8 @@ static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
 /* Decides between two services with the same ID, so that one token cannot capture the ID of another. */
 static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
 {
-    bool is_author = access_is_author(c, i->desc);
-    return is_author != access_is_author(c, rival->desc) ? is_author : i->order < rival->order;
+    bool is_author = access_is_author(c, i->spec);
+    return is_author != access_is_author(c, rival->spec) ? is_author : i->order < rival->order;
 }
 
 /* Among equals, the first offer wins, which is the newest. */
@@ -377,28 +377,28 @@ struct instance *http_ids_node_next(const struct http_ids *ids, const struct ins
 
 uint16_t http_n_checks(const struct instance *i)
 {
-    return i->desc->n_checks > 0 ? i->desc->n_checks : instance_n_checks(i);
+    return i->spec->n_checks > 0 ? i->spec->n_checks : instance_n_checks(i);
 }
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 {
-    const char *id = spec_meta(i->desc, META_ID);
+    const char *id = spec_meta(i->spec, META_ID);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
     else
-        snprintf(out, HTTP_ID_MAX, "%s:%s", i->service->name, i->desc->id);
+        snprintf(out, HTTP_ID_MAX, "%s:%s", i->service->name, i->spec->id);
     return out;
 }
 
 const struct check_spec *http_check_spec(const struct instance *i, uint16_t check)
 {
-    return i->desc->n_checks > 0 ? &i->desc->more->checks[check] : &i->checks->specs[check];
+    return i->spec->n_checks > 0 ? &i->spec->more->checks[check] : &i->checks->specs[check];
 }
 
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
 {
     char service_id[HTTP_ID_MAX];
-    const char *id = spec_check_meta(i->desc, META_CHECK, check);
+    const char *id = spec_check_meta(i->spec, META_CHECK, check);
     if (id == NULL)
         return check_default_id(http_service_id(i, service_id), check, http_n_checks(i), out);
     snprintf(out, HTTP_ID_MAX, "%s", id);

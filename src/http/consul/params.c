@@ -80,8 +80,8 @@ static bool has_all(const struct http_call *call, const char *name, const struct
 
 static bool has_tag(const struct instance *i, const char *tag)
 {
-    for (uint16_t k = 0; k < i->desc->n_tags; k++)
-        if (strcasecmp(i->desc->more->tags[k], tag) == 0)
+    for (uint16_t k = 0; k < i->spec->n_tags; k++)
+        if (strcasecmp(i->spec->more->tags[k], tag) == 0)
             return true;
     return false;
 }
@@ -93,9 +93,9 @@ static bool has_node_meta(const struct instance *i, const char *pair)
     int len = (int)strcspn(pair, ":");
     const char *wanted = pair + len + (pair[len] == ':');
     snprintf(key, sizeof(key), META_NODE_META "%.*s", len, pair);
-    if (i == NULL || spec_meta(i->desc, META_NODE) == NULL)
+    if (i == NULL || spec_meta(i->spec, META_NODE) == NULL)
         return strcmp(key, META_NODE_META "consul-network-segment") == 0 && wanted[0] == '\0';
-    const char *value = spec_meta(i->desc, key);
+    const char *value = spec_meta(i->spec, key);
     return value != NULL && strcmp(value, wanted) == 0;
 }
 

@@ -83,7 +83,7 @@ enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
 {
     const struct registry *registry = call->server->deps->registry;
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     if (!http_is_allowed(call, RIGHT_WRITE, d->service))
         return http_fail(call, 403, "Permission denied");
     struct consul_registration *r = call->state;
@@ -92,18 +92,18 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     call->state = r;
     call->free_state = free;
     d->has_id_conflict = r->has_id_conflict;
-    if (consul_draft_build(d, call, &desc) != 0)
+    if (consul_draft_build(d, call, &spec) != 0)
         return consul_fail_draft(call, d);
-    bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, desc->id);
+    bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, spec->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;
     if (r->has_old) {
         snprintf(r->old_service, sizeof(r->old_service), "%s", d->old->service->name);
-        snprintf(r->old_id, sizeof(r->old_id), "%s", d->old->desc->id);
+        snprintf(r->old_id, sizeof(r->old_id), "%s", d->old->spec->id);
     }
     snprintf(r->service, sizeof(r->service), "%s", d->service);
-    call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = desc->id};
-    call->event.u.reg.desc = desc;
-    call->event.u.reg.base = is_update ? spec_ref(d->old->desc) : NULL;
+    call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = spec->id};
+    call->event.u.reg.spec = spec;
+    call->event.u.reg.base = is_update ? spec_ref(d->old->spec) : NULL;
     call->event.u.reg.no_takeover = d->node == NULL && !r->has_id_conflict;
     return HTTP_EVENT;
 }
@@ -186,7 +186,7 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
     const struct instance *i = http_ids_check(call, NULL, call->args[0], &check);
     if (strncmp(call->args[0], "_service_maintenance:", strlen("_service_maintenance:")) == 0)
         return err_set(&d->error, ERR_BADARG, "To end maintenance, use /v1/agent/service/maintenance/ID?enable=false");
-    if (i == NULL || check >= i->desc->n_checks) /* checks from a [service NAME] section cannot be removed */
+    if (i == NULL || check >= i->spec->n_checks) /* checks from a [service NAME] section cannot be removed */
         return 0;
     return consul_draft_copy(d, i, call->args[0]);
 }

@@ -95,7 +95,7 @@ enum check_status consul_instance_status(const struct instance *i)
 /* Returns true if catalog/register placed the instance on a node that has no agent. */
 static bool is_external(const struct instance *i)
 {
-    return i != NULL && spec_meta(i->desc, META_NODE) != NULL;
+    return i != NULL && spec_meta(i->spec, META_NODE) != NULL;
 }
 
 const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
@@ -138,7 +138,7 @@ static void node_tagged_addresses(struct json *j, const char *address)
 
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])
 {
-    const char *address = spec_meta(i->desc, META_NODE_ADDRESS);
+    const char *address = spec_meta(i->spec, META_NODE_ADDRESS);
     return address != NULL ? address : consul_address(i, buffer);
 }
 
@@ -170,8 +170,8 @@ void consul_node_meta(struct json *j, const char *key, const struct instance *i)
         json_open(j, key, '{');
         json_text(j, "consul-network-segment", "");
     }
-    for (uint16_t k = 0; i != NULL && k < i->desc->n_meta; k++) {
-        const struct meta *m = &i->desc->more->meta[k];
+    for (uint16_t k = 0; i != NULL && k < i->spec->n_meta; k++) {
+        const struct meta *m = &i->spec->more->meta[k];
         if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
             continue;
         if (!is_open)
@@ -201,14 +201,14 @@ void consul_node(struct json *j, const char *key, const struct http_server *s, c
 void consul_tags(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '[');
-    for (uint16_t k = 0; k < i->desc->n_tags; k++)
-        json_text(j, NULL, i->desc->more->tags[k]);
+    for (uint16_t k = 0; k < i->spec->n_tags; k++)
+        json_text(j, NULL, i->spec->more->tags[k]);
     json_close(j, ']');
 }
 
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
 {
-    return spec_target(i->desc, NULL, out);
+    return spec_target(i->spec, NULL, out);
 }
 
 static void tagged_address(struct json *j, const char *meta_key, const char *address, uint16_t port)
@@ -225,19 +225,19 @@ void consul_tagged_addresses(struct json *j, const char *key, const struct insta
     static const char *const names[2][2] = {{META_TAGGED "lan_ipv4", META_TAGGED "wan_ipv4"},
                                             {META_TAGGED "lan_ipv6", META_TAGGED "wan_ipv6"}};
     char text[ADDRESS_TEXT_MAX];
-    char *comma = strchr(spec_address(i->desc, text), ',');
+    char *comma = strchr(spec_address(i->spec, text), ',');
     if (comma != NULL)
         *comma = '\0';
     json_open(j, key, '{');
-    for (int wan = 0; wan < 2 && !i->desc->has_host; wan++) {
+    for (int wan = 0; wan < 2 && !i->spec->has_host; wan++) {
         for (const char *at = text; at != NULL; at = at == text && comma != NULL ? comma + 1 : NULL) {
             const char *name = names[strchr(at, ':') != NULL][wan];
-            if (spec_meta(i->desc, name) == NULL)
-                tagged_address(j, name, at, i->desc->port);
+            if (spec_meta(i->spec, name) == NULL)
+                tagged_address(j, name, at, i->spec->port);
         }
     }
-    for (uint16_t k = 0; k < i->desc->n_meta; k++) {
-        const struct meta *m = &i->desc->more->meta[k];
+    for (uint16_t k = 0; k < i->spec->n_meta; k++) {
+        const struct meta *m = &i->spec->more->meta[k];
         if (strncmp(m->key, META_TAGGED, strlen(META_TAGGED)) == 0 && strchr(m->value, ' ') != NULL)
             tagged_address(j, m->key, strchr(m->value, ' ') + 1, (uint16_t)strtoul(m->value, NULL, 10));
     }
@@ -246,7 +246,7 @@ void consul_tagged_addresses(struct json *j, const char *key, const struct insta
 
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     uint16_t n = 0;
     for (uint16_t k = 0; k < d->n_meta; k++)
         n += !http_meta_is_reserved(d->more->meta[k].key);
@@ -265,7 +265,7 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
-    const char *warning = spec_meta(i->desc, META_WARNING_WEIGHT);
+    const char *warning = spec_meta(i->spec, META_WARNING_WEIGHT);
     uint16_t weight = warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1;
     json_uint(j, "Warning", i->has_override ? instance_override(i, "weight", weight) : weight);
     json_close(j, '}');
@@ -273,7 +273,7 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
 
 void consul_locality(struct json *j, const struct instance *i)
 {
-    const char *region = attribute_text(i->desc, ATTRIBUTE_REGION), *zone = spec_meta(i->desc, META_ZONE);
+    const char *region = attribute_text(i->spec, ATTRIBUTE_REGION), *zone = spec_meta(i->spec, META_ZONE);
     if (region == NULL && zone == NULL)
         return;
     json_open(j, "Locality", '{');
@@ -306,9 +306,9 @@ void consul_service(struct json *j, const char *key, const struct http_server *s
     json_text(j, "Address", consul_address(i, address));
     consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_meta(j, "Meta", i, true);
-    json_uint(j, "Port", i->desc->port);
+    json_uint(j, "Port", i->spec->port);
     consul_weights(j, "Weights", i);
-    json_bool(j, "EnableTagOverride", spec_meta(i->desc, META_TAG_OVERRIDE) != NULL);
+    json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
     consul_locality(j, i);
     consul_proxy(j, "Proxy", "Connect");
     json_uint(j, "CreateIndex", http_index(s, i->revision));

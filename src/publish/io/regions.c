@@ -65,7 +65,7 @@ static void check_instance(struct region_log *s, const char *service, const stru
 static void on_change(void *self, const struct effect *change)
 {
     struct region_log *s = self;
-    const struct instance_spec *d = change->u.change.new_desc;
+    const struct instance_spec *d = change->u.change.new_spec;
     if (s->config->n_regions > 0 && d != NULL && change->u.change.kind != CHANGE_STATE)
         check_instance(s, change->u.change.service->name, d);
 }
@@ -78,7 +78,7 @@ static void check_all(struct region_log *s)
     for (struct service *service = registry_each(s->env->registry, NULL); service != NULL;
          service = registry_each(s->env->registry, service))
         LIST_FOR_EACH (struct instance, instance, &service->ordered, link)
-            check_instance(s, service->name, instance->desc);
+            check_instance(s, service->name, instance->spec);
 }
 
 /* ── spillover ── */

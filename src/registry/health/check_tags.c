@@ -155,31 +155,31 @@ char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
     out[0] = '\0';
     for (size_t k = 0; k < instance_n_checks(i); k++)
         if (i->checks->states[k].status == CHECK_PASSING)
-            check_tags_add(out, i->desc, &i->checks->specs[k]);
+            check_tags_add(out, i->spec, &i->checks->specs[k]);
     return out;
 }
 
 bool check_tags_are_outdated(const struct entry *e)
 {
     char tags[CHECK_TAGS_SIZE];
-    return !spec_check_tags_are(e->pub.desc, instance_checked_tags(&e->pub, tags));
+    return !spec_check_tags_are(e->pub.spec, instance_checked_tags(&e->pub, tags));
 }
 
 int check_tags_prepare(struct registry *r, struct op *op, const char *tags)
 {
     const struct entry *e = op->entry;
     /* A static instance changes within this step, which can release only one spec. The timer retries immediately. */
-    bool must_wait = e->is_static && r->dead_desc != NULL;
-    if (must_wait || spec_check_tags_are(e->pub.desc, tags))
+    bool must_wait = e->is_static && r->dead_spec != NULL;
+    if (must_wait || spec_check_tags_are(e->pub.spec, tags))
         return 0;
-    return spec_with_check_tags(e->pub.desc, tags, &op->desc);
+    return spec_with_check_tags(e->pub.spec, tags, &op->spec);
 }
 
-void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *desc)
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec)
 {
-    must(r->dead_desc == NULL);
-    r->dead_desc = e->pub.desc;
-    e->pub.desc = spec_ref(desc);
+    must(r->dead_spec == NULL);
+    r->dead_spec = e->pub.spec;
+    e->pub.spec = spec_ref(spec);
 }
 
 void check_tags_restore(struct instance_checks *checks, const char *tags)
@@ -198,7 +198,7 @@ void check_tags_restore(struct instance_checks *checks, const char *tags)
 void check_tags_resume(struct entry *e)
 {
     char tags[CHECK_TAGS_SIZE];
-    check_tags_restore(e->pub.checks, spec_check_tags(e->pub.desc, tags));
+    check_tags_restore(e->pub.checks, spec_check_tags(e->pub.spec, tags));
 }
 
 enum change_kind change_kind_between(const struct instance_spec *before, const struct instance_spec *after)

@@ -109,7 +109,7 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
     if (e->pub.owner != NULL && e->pub.owner->is_down)
         return STATE_CRITICAL;
     if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
-        return spec_has_health_check(e->pub.desc, e->pub.service->policy.check) ? STATE_STARTING : STATE_PASSING;
+        return spec_has_health_check(e->pub.spec, e->pub.service->policy.check) ? STATE_STARTING : STATE_PASSING;
     enum instance_state state = health_state(e->pub.checks);
     return state != STATE_STARTING && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
 }
@@ -338,7 +338,7 @@ static struct ttl_selection select_reported(const struct entry *e, const char *c
         return select_unnamed(e);
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         const struct check_spec *spec = &e->pub.checks->specs[i];
-        const char *id = spec_check_id(e->pub.desc, i, text);
+        const char *id = spec_check_id(e->pub.spec, i, text);
         bool has_id = id != NULL && strcmp(id, check) == 0;
         bool has_tag = spec->has_tag && label_equal(check_tag(spec, tag), check);
         *decimal_put(text, (uint16_t)(i + 1)) = '\0';
@@ -429,7 +429,7 @@ int report_apply(const struct op *op, uint64_t now_ms)
     return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
 }
 
-/* Like report_apply, and sets op->desc if the report changes the check tags. ERR_NOMEM changes nothing. */
+/* Like report_apply, and sets op->spec if the report changes the check tags. ERR_NOMEM changes nothing. */
 static int report_apply_with_tags(struct registry *r, struct op *op, struct ttl_selection reported, uint64_t now_ms)
 {
     const struct instance *i = &op->entry->pub;
@@ -437,14 +437,14 @@ static int report_apply_with_tags(struct registry *r, struct op *op, struct ttl_
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         enum check_status status = is_ttl_due(op->entry, k, reported) ? op->status : i->checks->states[k].status;
         if (status == CHECK_PASSING)
-            check_tags_add(tags, i->desc, &i->checks->specs[k]);
+            check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }
     int rc = check_tags_prepare(r, op, tags);
     if (rc == 0)
         rc = report_apply(op, now_ms);
     if (rc != 0) {
-        spec_unref(op->desc);
-        op->desc = NULL;
+        spec_unref(op->spec);
+        op->spec = NULL;
     }
     return rc;
 }
@@ -460,21 +460,21 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         reply_error(
             r, out, op->request, ERR_BADARG,
             "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID, its tag or its position, counted from 1",
-            e->pub.desc->id, op->check);
+            e->pub.spec->id, op->check);
     } else if (count_ttl_due(e, reported) == 0 && reported.skips_tags) {
         reply_error(r, out, op->request, ERR_BADARG,
-                    "instance \"%s\" has several ttl checks with a tag; select one by its tag", e->pub.desc->id);
+                    "instance \"%s\" has several ttl checks with a tag; select one by its tag", e->pub.spec->id);
     } else if (count_ttl_due(e, reported) == 0) {
         reply_error(r, out, op->request, ERR_BADARG,
                     "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
-                    e->pub.desc->id);
+                    e->pub.spec->id);
     } else {
         int rc = report_apply_with_tags(r, op, reported, now_ms);
         if (rc != 0)
             return rc;
         op->state = flap_next_state(r, e, now_ms);
         op->is_draining = e->pub.is_draining;
-        if (op->desc != NULL || op->state != instance_stored_state(&e->pub)) {
+        if (op->spec != NULL || op->state != instance_stored_state(&e->pub)) {
             op_write_state(r, op, now_ms, out);
             return 0;
         }

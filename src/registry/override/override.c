@@ -38,7 +38,7 @@ static const struct host_addresses *resolved_host(const struct instance *i)
 
 bool override_host_has(const struct override_host *h, const struct instance *i)
 {
-    const struct instance_spec *d = i->desc;
+    const struct instance_spec *d = i->spec;
     const struct host_addresses *a = resolved_host(i);
     const char *node = spec_local_node(d);
     char name[ADDRESS_TEXT_MAX];
@@ -71,18 +71,18 @@ static struct instance_spec *find_record(const struct registry *r, const char *s
 {
     char id[INSTANCE_ID_MAX + 1];
     const struct instance *i = registry_find(r, OVERRIDE_SERVICE, record_id(service, name, id));
-    bool is_match = i != NULL && strcmp(field(i->desc, "service"), service) == 0 &&
-                    strcmp(field(i->desc, service[0] != '\0' ? "id" : "host"), name) == 0;
-    return is_match ? i->desc : NULL;
+    bool is_match = i != NULL && strcmp(field(i->spec, "service"), service) == 0 &&
+                    strcmp(field(i->spec, service[0] != '\0' ? "id" : "host"), name) == 0;
+    return is_match ? i->spec : NULL;
 }
 
 static const struct instance_spec *find_drain(const struct registry *r, const struct instance *i)
 {
     char text[ADDRESS_TEXT_MAX], name[ADDRESS_TEXT_MAX];
     const struct host_addresses *a = resolved_host(i);
-    const char *node = spec_local_node(i->desc);
+    const char *node = spec_local_node(i->spec);
     const struct instance_spec *found = node != NULL ? find_record(r, "", label_fold(node, name)) : NULL;
-    for (char *rest = spec_address(i->desc, text); found == NULL && rest != NULL;)
+    for (char *rest = spec_address(i->spec, text); found == NULL && rest != NULL;)
         found = find_record(r, "", label_fold(strsep(&rest, ","), name));
     for (unsigned k = 0; found == NULL && a != NULL && host_addresses_text(a, k, name) != NULL; k++)
         found = find_record(r, "", name);
@@ -144,7 +144,7 @@ uint32_t override_safe_s(const struct registry *r, const struct entry *e, uint64
 {
     struct override_host host;
     uint32_t max_s = 0;
-    if (!e->pub.service->is_internal || override_host_parse(field(e->pub.desc, "host"), &host, NULL) != 0)
+    if (!e->pub.service->is_internal || override_host_parse(field(e->pub.spec, "host"), &host, NULL) != 0)
         return 0;
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link) {
         uint32_t safe_s = s->pub.is_internal ? 0 : service_safe_s(s, now_ms);
@@ -165,7 +165,7 @@ static bool has_used_share(const struct registry *r, const char *token)
     if (s == NULL || token == NULL || s->n_entries < max / 2)
         return false;
     LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-        n_others += spec_token(i->desc) == NULL || strcmp(spec_token(i->desc), token) != 0;
+        n_others += spec_token(i->spec) == NULL || strcmp(spec_token(i->spec), token) != 0;
     return 2 * s->n_entries - n_others >= max;
 }
 
@@ -290,15 +290,15 @@ static int write_record(struct registry *r, const struct event *ev, uint64_t now
     }
     write.type = EVENT_REGISTER;
     write.u.reg.base = old;
-    rc = record_new(ev, &in, id, old, &write.u.reg.desc, x);
+    rc = record_new(ev, &in, id, old, &write.u.reg.spec, x);
     if (rc != 0)
         return rc;
-    const char *token = spec_token(write.u.reg.desc);
+    const char *token = spec_token(write.u.reg.spec);
     if (old == NULL && has_used_share(r, token))
         rc = err_set(x, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", token);
     else
         rc = register_event(r, &write, now_ms, out);
-    spec_unref(write.u.reg.desc);
+    spec_unref(write.u.reg.spec);
     return rc;
 }
 
@@ -352,12 +352,12 @@ static void mark_target(struct registry *r, const struct instance_spec *record)
 void override_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before)
 {
     struct instance *i = &e->pub;
-    if (i->service->is_internal && (before == NULL || i->desc == NULL || !spec_equal(before, i->desc))) {
-        r->n_overrides += (uint32_t)(before == NULL) - (uint32_t)(i->desc == NULL);
-        if (before != NULL && (i->desc == NULL || strcmp(field(before, "host"), field(i->desc, "host")) != 0))
+    if (i->service->is_internal && (before == NULL || i->spec == NULL || !spec_equal(before, i->spec))) {
+        r->n_overrides += (uint32_t)(before == NULL) - (uint32_t)(i->spec == NULL);
+        if (before != NULL && (i->spec == NULL || strcmp(field(before, "host"), field(i->spec, "host")) != 0))
             mark_target(r, before);
-        mark_target(r, i->desc);
-    } else if (!i->service->is_internal && i->desc != NULL) {
+        mark_target(r, i->spec);
+    } else if (!i->service->is_internal && i->spec != NULL) {
         i->has_override = r->n_overrides > 0 && find_record(r, i->service->folded, e->folded) != NULL;
         i->is_host_drained = r->n_overrides > 0 && find_drain(r, i) != NULL;
     }

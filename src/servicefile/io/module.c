@@ -199,13 +199,13 @@ static int scan_dir(struct dir_scan *r)
 static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
-    const char *key = registry_origin(v->env->registry, item->service, item->desc->id, ORIGIN_ETCD);
+    const char *key = registry_origin(v->env->registry, item->service, item->spec->id, ORIGIN_ETCD);
     if (key != NULL) {
-        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->desc->id,
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->spec->id,
                        item->service, key);
     }
     int rc =
-        registry_add_static(v->env->registry, item->service, item->desc, file, v->env->time->now_ms, &v->effects, e);
+        registry_add_static(v->env->registry, item->service, item->spec, file, v->env->time->now_ms, &v->effects, e);
     if (v->env->core != NULL)
         core_effects(v->env->core, &v->effects, v->env->time);
     effects_clear(&v->effects);

@@ -346,8 +346,8 @@ static const char *copy_string(char **at, const char *text)
 static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *attributes)
 {
     char tags[CHECK_TAGS_SIZE] = "";
-    if (op->desc != NULL)
-        spec_check_tags(op->desc, tags);
+    if (op->spec != NULL)
+        spec_check_tags(op->spec, tags);
     size_t size = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes) + 5;
     struct sqlite_write *w = malloc(sizeof(*w) + size);
     if (w == NULL)
@@ -373,7 +373,7 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
 static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
-    const struct instance_spec *d = op->desc;
+    const struct instance_spec *d = op->spec;
     buf_reset(&s->text);
     spec_text_write(d, &s->text);
     const char *attributes = buf_cstr(&s->text);

@@ -26,7 +26,7 @@ static int os_error(const char *path, struct err *e)
 static int insert_row(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *text)
 {
     char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
-    const struct instance_spec *d = row->desc;
+    const struct instance_spec *d = row->spec;
     buf_reset(text);
     spec_text_write(d, text);
     sqlite3_bind_text(s, 1, row->service, -1, SQLITE_STATIC);

@@ -7,7 +7,7 @@
 
 struct sqlite_copy_row {
     const char *service;
-    struct instance_spec *desc;
+    struct instance_spec *spec;
     uint8_t state; /* enum instance_state */
     bool is_draining;
 };

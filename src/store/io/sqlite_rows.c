@@ -75,7 +75,7 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
     if (rc == 0)
         rc = read_attributes(l, &in, e);
     if (rc == 0)
-        rc = spec_new(&in, &unlimited, &rec->desc, e);
+        rc = spec_new(&in, &unlimited, &rec->spec, e);
     return rc;
 }
 
@@ -107,7 +107,7 @@ static int load_rows(struct loader *l, const char *table, const char *sql,
             rc = each(&rec, arg);
         if (rc != 0)
             rc = row_error(l, table, &rec, rc, e);
-        spec_unref(rec.desc);
+        spec_unref(rec.spec);
     }
     if (rc == 0 && step != SQLITE_DONE)
         rc = sqlite_error(l->from->db, l->from->path, e);

@@ -124,7 +124,7 @@ void dns_fixture_add(struct dns_fixture *s, const char *service, const struct te
     struct instance_spec *d = NULL;
     if (spec_new(&in, &registry_defaults.limits, &d, &e) != 0)
         dns_fixture_fail(e.text, __LINE__);
-    struct event ev = {.type = EVENT_REGISTER, .service = service, .id = i->id, .u.reg.desc = d};
+    struct event ev = {.type = EVENT_REGISTER, .service = service, .id = i->id, .u.reg.spec = d};
     dns_fixture_event(s, &ev);
     spec_unref(d);
 }

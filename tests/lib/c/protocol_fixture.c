@@ -83,10 +83,10 @@ int publish_pick(struct publisher *p, const struct pick_request *wanted, struct 
     for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
         if (!instance_state_is_served(i->state) ||
-            (wanted->tag != NULL && (i->desc->n_tags == 0 || strcmp(wanted->tag, i->desc->more->tags[0]) != 0)))
+            (wanted->tag != NULL && (i->spec->n_tags == 0 || strcmp(wanted->tag, i->spec->more->tags[0]) != 0)))
             continue;
         *out = (struct publish_pick){.instance = i,
-                                     .port = wanted->port != NULL ? i->desc->more->ports[0].number : i->desc->port};
+                                     .port = wanted->port != NULL ? i->spec->more->ports[0].number : i->spec->port};
         return 0;
     }
     return err_set(e, ERR_NOTFOUND, "%u registered, 0 served", s->n_registered);

@@ -87,8 +87,8 @@ static void print_reply(struct registry_fixture *w, const struct effect *x)
         return;
     }
     buf_puts(&w->out, "ok");
-    if (x->u.reply.desc != NULL)
-        buf_printf(&w->out, ", id %s", x->u.reply.desc->id);
+    if (x->u.reply.spec != NULL)
+        buf_printf(&w->out, ", id %s", x->u.reply.spec->id);
     if (x->u.reply.lease_ms != 0)
         buf_printf(&w->out, ", lease %s", duration_format(x->u.reply.lease_ms, text));
     if (x->u.reply.safe_s != 0)
@@ -100,8 +100,8 @@ static void print_reply(struct registry_fixture *w, const struct effect *x)
 
 static void print_change(struct registry_fixture *w, const struct effect *x)
 {
-    const struct instance_spec *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    must(x->u.change.kind != CHANGE_REGISTERED || x->u.change.old_desc == NULL);
+    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
+    must(x->u.change.kind != CHANGE_REGISTERED || x->u.change.old_spec == NULL);
     buf_printf(&w->out, "%s %s", change_kind_name(x->u.change.kind), x->u.change.service->name);
     if (x->u.change.instance != NULL)
         buf_printf(&w->out, "/%s %s -> %s", d->id, instance_state_name(x->u.change.old_state),
@@ -129,7 +129,7 @@ static void print_persist(struct registry_fixture *w, const struct store_op *op)
 
 static void print_lease(struct registry_fixture *w, const struct instance *i)
 {
-    buf_printf(&w->out, "lease of %s/%s ", i->service->name, i->desc->id);
+    buf_printf(&w->out, "lease of %s/%s ", i->service->name, i->spec->id);
     if (i->deadline_ms == UINT64_MAX)
         buf_puts(&w->out, "is permanent\n");
     else
@@ -314,7 +314,7 @@ static void do_register(struct registry_fixture *w, const struct words *a)
     struct event ev = {.type = EVENT_REGISTER,
                        .request = ++w->next_request,
                        .service = a->at[1],
-                       .u.reg = {.desc = d,
+                       .u.reg = {.spec = d,
                                  .session = script_number(script_option(a, "session", 0)),
                                  .is_imported = script_option(a, "imported", 0) != NULL}};
     script_step(w, &ev);
@@ -336,7 +336,7 @@ static void do_restore(struct registry_fixture *w, const struct words *a)
     must(d != NULL || hold != NULL);
     struct store_record rec = {.service = a->at[1],
                                .id = a->at[2],
-                               .desc = d,
+                               .spec = d,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                .is_draining = script_option(a, "draining", 0) != NULL,
                                .downtime_ms = downtime != NULL ? script_ms(downtime) : UINT64_MAX,
@@ -652,8 +652,8 @@ void registry_fixture_fini(struct registry_fixture *w)
 static void dump_instance(const struct instance *i, const char *file, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->desc->id, spec_address(i->desc, address),
-               i->desc->port, instance_state_name(i->state),
+    buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->spec->id, spec_address(i->spec, address),
+               i->spec->port, instance_state_name(i->state),
                i->is_draining && i->state != STATE_DRAINING ? " (draining)" : "",
                i->owner != NULL               ? " of "
                : i->deadline_ms == UINT64_MAX ? " permanent"

@@ -33,7 +33,7 @@ void script_print_shared_op(struct registry_fixture *w, const struct store_op *o
         return;
     if (op->kind == STORE_DELETE)
         buf_printf(&w->out, " %s", change_kind_name((enum change_kind)op->reason));
-    must((op->desc != NULL) == (op->kind != STORE_DELETE));
+    must((op->spec != NULL) == (op->kind != STORE_DELETE));
     buf_printf(&w->out, "%s%s%s%s, base %" PRIu64, op->is_draining ? " (draining)" : "",
                op->has_passed ? ", passed" : "", op->owner != NULL ? ", of " : "",
                op->owner != NULL ? op->owner->name : "", op->base);
@@ -90,7 +90,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
     const char *revision = script_option(a, "revision", 0), *hold = script_option(a, "hold", 0);
     struct store_record rec = {.service = a->at[1],
                                .id = a->at[2],
-                               .desc = is_instance ? script_spec(w, a) : NULL,
+                               .spec = is_instance ? script_spec(w, a) : NULL,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                .is_draining = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
@@ -103,7 +103,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
         rec.state = STATE_PASSING;
     drop_conflicting_ops(w, &rec);
     deliver_update(w, UPDATE_REPLICATED, &rec);
-    spec_unref(rec.desc);
+    spec_unref(rec.spec);
 }
 
 static void do_orphan(struct registry_fixture *w, const struct words *a)

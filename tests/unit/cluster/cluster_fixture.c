@@ -67,7 +67,7 @@ struct tracked_instance *host_find(struct host *h, const char *service, const ch
     return NULL;
 }
 
-static void track(struct host *h, const char *name, uint64_t revision, struct owner *owner, struct instance_spec *desc)
+static void track(struct host *h, const char *name, uint64_t revision, struct owner *owner, struct instance_spec *spec)
 {
     struct tracked_instance *k = NULL;
     for (size_t i = 0; i < h->n_tracked && k == NULL; i++)
@@ -78,12 +78,12 @@ static void track(struct host *h, const char *name, uint64_t revision, struct ow
         *k = (struct tracked_instance){0};
         (void)snprintf(k->name, sizeof(k->name), "%s", name);
     }
-    struct instance_spec *old = k->desc;
+    struct instance_spec *old = k->spec;
     k->revision = revision;
     k->owner = owner;
-    k->desc = desc != NULL ? spec_ref(desc) : NULL;
+    k->spec = spec != NULL ? spec_ref(spec) : NULL;
     spec_unref(old);
-    if (desc == NULL && revision == 0)
+    if (spec == NULL && revision == 0)
         *k = h->tracked[--h->n_tracked]; /* The instance was deleted; stop tracking it. */
 }
 
@@ -118,7 +118,7 @@ uint64_t host_put(struct host *h, const char *service, const char *id, const cha
 {
     struct instance_spec *d = make_spec(id, address);
     uint64_t ticket = submit(
-        h, &(struct store_op){.kind = STORE_PUT, .service = service, .id = id, .desc = d, .state = STATE_PASSING});
+        h, &(struct store_op){.kind = STORE_PUT, .service = service, .id = id, .spec = d, .state = STATE_PASSING});
     track(h, h->submitted[ticket], host_find(h, service, id) != NULL ? host_find(h, service, id)->revision : 0, NULL,
           d);
     spec_unref(d);
@@ -146,11 +146,11 @@ static void on_replicated(struct host *h, const struct store_update *update)
     const struct store_record *r = update->record;
     char name[32];
     (void)snprintf(name, sizeof(name), "%s/%s", r->service, r->id);
-    track(h, name, r->desc != NULL || r->hold_ms > 0 ? r->revision : 0, r->owner, r->desc);
+    track(h, name, r->spec != NULL || r->hold_ms > 0 ? r->revision : 0, r->owner, r->spec);
     h->n_replicated++;
     if (h->is_quiet)
         return;
-    if (r->desc != NULL)
+    if (r->spec != NULL)
         append_trace(h, "%s of %s", name, r->owner != NULL ? r->owner->name : "its own");
     else if (r->hold_ms > 0)
         append_trace(h, "%s held %" PRIu64 " s", name, (r->hold_ms + 500) / 1000);
@@ -355,7 +355,7 @@ void host_kill(struct host *h)
     buf_fini(&h->trace);
     kv_fini(&h->received_kv);
     for (size_t i = 0; i < h->n_tracked; i++)
-        spec_unref(h->tracked[i].desc);
+        spec_unref(h->tracked[i].spec);
 }
 
 /* ── Test helpers ── */

@@ -24,7 +24,7 @@ struct tracked_instance {
     char name[32]; /* "SERVICE/ID", for example "web/x". */
     uint64_t revision;
     struct owner *owner;
-    struct instance_spec *desc;
+    struct instance_spec *spec;
 };
 
 struct host {

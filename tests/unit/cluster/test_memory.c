@@ -18,7 +18,7 @@ static bool is_kv_accepted; /* Whether the store accepted the key-value write. *
 static void assert_converged(const char *id, const char *owner)
 {
     const struct tracked_instance *of_a = host_find(&a, "web", id), *of_b = host_find(&b, "web", id);
-    assert_true(of_a != NULL && of_a->desc != NULL && of_b != NULL && of_b->desc != NULL);
+    assert_true(of_a != NULL && of_a->spec != NULL && of_b != NULL && of_b->spec != NULL);
     assert_true((of_a->owner == NULL) == (*owner == 'a'));
     assert_true((of_b->owner == NULL) == (*owner == 'b'));
     assert_int_equal(of_a->revision / 128, of_b->revision / 128);

@@ -66,11 +66,11 @@ static void check_round_trip(struct instance_spec *d, const struct store_op *op,
     assert_string_equal(r.owner, "node-a");
     assert_string_equal(r.service, "User_Service");
     assert_string_equal(r.id, "Api-1");
-    assert_true(spec_equal(r.desc, d));
+    assert_true(spec_equal(r.spec, d));
     assert_int_equal(r.state, op->state);
     assert_int_equal(r.is_draining, op->is_draining);
     assert_int_equal(r.has_passed, op->has_passed);
-    spec_unref(r.desc);
+    spec_unref(r.spec);
     buf_fini(&value);
 }
 
@@ -81,13 +81,13 @@ static void instance_round_trips(void **state)
     check_round_trip(
         plain,
         &(struct store_op){
-            .kind = STORE_PUT, .service = "User_Service", .id = "Api-1", .desc = plain, .state = STATE_PASSING},
+            .kind = STORE_PUT, .service = "User_Service", .id = "Api-1", .spec = plain, .state = STATE_PASSING},
         "owner node-a\nstate passing\nservice User_Service\nid Api-1\naddress 10.0.0.5\nport 8080\nlease_ms 30000\n");
     check_round_trip(full,
                      &(struct store_op){.kind = STORE_STATE,
                                         .service = "User_Service",
                                         .id = "Api-1",
-                                        .desc = full,
+                                        .spec = full,
                                         .state = STATE_DRAINING,
                                         .is_draining = true,
                                         .has_passed = true},
@@ -111,14 +111,14 @@ static void check_output_is_stored_as_reason(void **state)
     encode(&(struct store_op){.kind = STORE_STATE,
                               .service = "User_Service",
                               .id = "Api-1",
-                              .desc = d,
+                              .spec = d,
                               .state = STATE_CRITICAL,
                               .checks = checks},
            &value);
     assert_non_null(strstr(buf_cstr(&value), "\nwhy ttl 15s: connection refused\n"));
     assert_int_equal(decode("user-service/api-1", buf_cstr(&value), &r, NULL), 0);
     assert_string_equal(r.health_reason, "ttl 15s: connection refused");
-    spec_unref(r.desc);
+    spec_unref(r.spec);
     buf_fini(&value);
     free(checks);
     spec_unref(d);
@@ -135,7 +135,7 @@ static void region_only_attributes_round_trip(void **state)
         char text[200];
         struct store_op op = {.kind = STORE_PUT, .service = "User_Service", .id = "Api-1", .state = STATE_PASSING};
         assert_int_equal(spec_new(&in, &limits, &d, NULL), 0);
-        op.desc = d;
+        op.spec = d;
         snprintf(text, sizeof(text),
                  "owner node-a\nstate passing\nservice User_Service\nid Api-1\naddress 10.0.0.5\nport 80\n\n%s",
                  expected[i]);
@@ -155,7 +155,7 @@ static void blocked_id_round_trips(void **state)
     encode(&(struct store_op){.kind = STORE_DELETE, .service = "web", .id = "x", .hold_ms = 5000}, &value);
     assert_string_equal(buf_cstr(&value), "service web\nid x\nheld_until_ms 1700000005000\n");
     assert_int_equal(decode("web/x", buf_cstr(&value), &r, NULL), 0);
-    assert_null(r.desc);
+    assert_null(r.spec);
     assert_int_equal(r.held_until_ms, WALL_MS + 5000);
     buf_fini(&value);
 }
@@ -168,8 +168,8 @@ static void unknown_fields_are_ignored(void **state)
                             "zone eu 1\nid x\nport 80\nservice web\nowner a\nstate passing\naddress ::2\ncolour red",
                             &r, NULL),
                      0);
-    assert_int_equal(r.desc->lease_ms, 0);
-    spec_unref(r.desc);
+    assert_int_equal(r.spec->lease_ms, 0);
+    spec_unref(r.spec);
 }
 
 static void invalid_values_are_rejected(void **state)
@@ -202,7 +202,7 @@ static void invalid_values_are_rejected(void **state)
         assert_int_not_equal(decode("web/x", rows[i].value, &r, &e), 0);
         if (strncmp(e.text, rows[i].text, strlen(rows[i].text)) != 0)
             fail_msg("\"%s\" was rejected with \"%s\"", rows[i].value, e.text);
-        assert_null(r.desc);
+        assert_null(r.spec);
     }
     struct record r;
     assert_int_equal(record_read(&reader, "web/x", "service web\0", 12, &r, NULL), ERR_FORMAT);
@@ -214,7 +214,7 @@ static void allocation_failure_does_not_leak(void **state)
     struct instance_spec *d = make_spec(true);
     struct buf value;
     struct record r;
-    encode(&(struct store_op){.kind = STORE_PUT, .service = "web", .id = "api-1", .desc = d, .state = STATE_PASSING},
+    encode(&(struct store_op){.kind = STORE_PUT, .service = "web", .id = "api-1", .spec = d, .state = STATE_PASSING},
            &value);
     const char *text = buf_cstr(&value);
     record_reader_fini(&reader);
@@ -226,9 +226,9 @@ static void allocation_failure_does_not_leak(void **state)
         if (!heap_reset())
             break;
         assert_int_equal(rc, ERR_NOMEM);
-        assert_null(r.desc);
+        assert_null(r.spec);
     }
-    spec_unref(r.desc);
+    spec_unref(r.spec);
     record_reader_fini(&reader);
     assert_int_equal(heap_live(), before);
     buf_fini(&value);

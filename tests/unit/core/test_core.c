@@ -119,7 +119,7 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
         e->u.reply.request = ticket;
         e->u.reply.code = ok ? 0 : ERR_UNAVAILABLE;
         set_last_spec((int)ticket);
-        e->u.reply.desc = ok ? last_spec : NULL;
+        e->u.reply.spec = ok ? last_spec : NULL;
         break;
     }
     case EVENT_TIME:
@@ -292,7 +292,7 @@ static void on_reply(void *arg, const struct effect *x)
     w.n_replies++;
     append_trace("reply(%d,%s) ", (int)e->u.reply.request,
                  e->u.reply.code != 0      ? "no"
-                 : e->u.reply.desc != NULL ? e->u.reply.desc->id
+                 : e->u.reply.spec != NULL ? e->u.reply.spec->id
                                            : "ok");
     if (w.feed_on_reply != 0) {
         struct event ev = {.type = EVENT_RENEW, .request = w.feed_on_reply};
@@ -560,7 +560,7 @@ static void static_instance_state_is_saved(void **state)
 {
     struct instance_spec *d = calloc(1, sizeof(*d) + 2);
     struct service service = {.name = "web"};
-    struct instance i = {.service = &service, .desc = d, .state = STATE_DRAINING, .is_draining = true};
+    struct instance i = {.service = &service, .spec = d, .state = STATE_DRAINING, .is_draining = true};
     const struct event drain = {.type = EVENT_DRAIN};
     strcpy(d->id, "a");
     w.changed = &i;

@@ -135,10 +135,10 @@ static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), 
     struct instance_spec *a = make_spec("a", "10.0.0.1", 5000, NULL), *b = make_spec("b", "10.0.0.2", 2000, NULL),
                          *c = make_spec("c", "10.0.0.3", 60000, "tcp://:80 interval=1s");
     inject_failure(n);
-    feed(p, (struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .u.reg = {.desc = a}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .u.reg = {.spec = a}});
     run_iterations(p, 1);
-    feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.desc = b, .session = 7}});
-    feed(p, (struct event){.type = EVENT_REGISTER, .request = 3, .service = "web", .u.reg = {.desc = c}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.spec = b, .session = 7}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 3, .service = "web", .u.reg = {.spec = c}});
     feed(p, (struct event){.type = EVENT_RENEW, .request = 4, .service = "web", .id = "a"});
     run_iterations(p, 2);
     feed(p, (struct event){.type = EVENT_DRAIN, .request = 5, .service = "web", .id = "a"});
@@ -146,7 +146,7 @@ static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), 
     feed(p, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
     run_iterations(p, 2);
     feed(p, (struct event){.type = EVENT_DEREGISTER, .request = 7, .service = "web", .id = "a"});
-    feed(p, (struct event){.type = EVENT_REGISTER, .request = 8, .service = "web", .u.reg = {.desc = a}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 8, .service = "web", .u.reg = {.spec = a}});
     run_iterations(p, 5);
     spec_unref(a);
     spec_unref(b);
@@ -177,7 +177,7 @@ static void acknowledged_write_is_visible(void **state)
         d[i] = make_spec(id, address, 30000, NULL);
     }
     for (unsigned i = 0; i < 4; i++) {
-        feed(&p, (struct event){.type = EVENT_REGISTER, .request = i + 1, .service = "web", .u.reg = {.desc = d[i]}});
+        feed(&p, (struct event){.type = EVENT_REGISTER, .request = i + 1, .service = "web", .u.reg = {.spec = d[i]}});
         run_iterations(&p, 1);
         assert_int_equal(count_addresses(&p), i + 1);
     }

@@ -288,13 +288,13 @@ static void test_exported_keys_are_not_imported(void **state)
                 {"plain", "/svc", "/svc/web/a-rollcall-a", 0},
                 {"plain", "/svc", "/svc/web/rollcall-a/b", 0}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        struct import_instance out = {.desc = NULL};
+        struct import_instance out = {.spec = NULL};
         struct err e;
         const struct etcd_kv kv = {
             .key = rows[i].key, .key_len = strlen(rows[i].key), .value = "10.0.0.5:80", .value_len = 11};
         add_sources(rows[i].form, rows[i].where);
         assert_int_equal(import_read(&fixture.sources[0], &limits, &kv, &out, &e), rows[i].rc);
-        spec_unref(out.desc);
+        spec_unref(out.spec);
     }
     free(fixture.sources);
     fixture.sources = NULL;
@@ -498,7 +498,7 @@ static void assert_exported(uint64_t seed, bool is_exact)
         size_t at = strlen(expected);
         if (i != NULL)
             (void)snprintf(expected + at, sizeof(expected) - at, "%s/svc/web/rollcall-%u=10.0.0.1:%u",
-                           at > 0 ? " " : "", id, i->desc->port);
+                           at > 0 ? " " : "", id, i->spec->port);
         if (strstr(etcd_contents(), expected + at + (at > 0)) == NULL)
             fail_msg("seed %u: no \"%s\" in \"%s\"", (unsigned)seed, expected + at, etcd_contents());
     }

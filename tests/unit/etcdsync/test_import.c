@@ -54,14 +54,14 @@ static const char *parse_key(const char *form, const char *where, const char *ke
         return out;
     }
     char address[ADDRESS_TEXT_MAX];
-    int at = snprintf(out, sizeof(out), "%s/%s %s %d w%d p%d", i.service, i.desc->id, spec_address(i.desc, address),
-                      i.desc->port, i.desc->weight, i.desc->priority);
-    for (size_t k = 0; k < i.desc->n_tags; k++)
-        at += snprintf(out + at, sizeof(out) - (size_t)at, " #%s", i.desc->more->tags[k]);
-    for (size_t k = 0; k < i.desc->n_meta; k++)
-        at += snprintf(out + at, sizeof(out) - (size_t)at, " %s=%s", i.desc->more->meta[k].key,
-                       i.desc->more->meta[k].value);
-    spec_unref(i.desc);
+    int at = snprintf(out, sizeof(out), "%s/%s %s %d w%d p%d", i.service, i.spec->id, spec_address(i.spec, address),
+                      i.spec->port, i.spec->weight, i.spec->priority);
+    for (size_t k = 0; k < i.spec->n_tags; k++)
+        at += snprintf(out + at, sizeof(out) - (size_t)at, " #%s", i.spec->more->tags[k]);
+    for (size_t k = 0; k < i.spec->n_meta; k++)
+        at += snprintf(out + at, sizeof(out) - (size_t)at, " %s=%s", i.spec->more->meta[k].key,
+                       i.spec->more->meta[k].value);
+    spec_unref(i.spec);
     return out;
 }
 
@@ -165,8 +165,8 @@ static void trace_change(const char *sign, const struct import_instance *i)
     char address[ADDRESS_TEXT_MAX];
     size_t at = strlen(fixture.trace);
     (void)snprintf(fixture.trace + at, sizeof(fixture.trace) - at, "%s%s%s/%s%s%s", at > 0 ? ", " : "", sign,
-                   i->service, i->desc->id, sign[0] == '+' ? "=" : "",
-                   sign[0] == '+' ? spec_address(i->desc, address) : "");
+                   i->service, i->spec->id, sign[0] == '+' ? "=" : "",
+                   sign[0] == '+' ? spec_address(i->spec, address) : "");
 }
 
 static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)

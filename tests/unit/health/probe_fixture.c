@@ -43,10 +43,10 @@ static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
 void fixture_init(struct probe_fixture *f, struct prober_options o)
 {
     *f = (struct probe_fixture){.loop = ev_loop_new(0)};
-    f->desc = calloc(1, sizeof(*f->desc) + sizeof("w1"));
-    assert_non_null(f->desc);
-    *f->desc = (struct instance_spec){.refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}};
-    strcpy(f->desc->id, "w1");
+    f->spec = calloc(1, sizeof(*f->spec) + sizeof("w1"));
+    assert_non_null(f->spec);
+    *f->spec = (struct instance_spec){.refs = 1, .more = &f->more, .port = 1, .has_v4 = true, .v4 = {127, 0, 0, 1}};
+    strcpy(f->spec->id, "w1");
     static const struct guard guard;
     o.guard = &guard;
     o.loop = f->loop;
@@ -63,7 +63,7 @@ void fixture_fini(struct probe_fixture *f)
 {
     prober_free(f->prober);
     ev_loop_destroy(f->loop);
-    free(f->desc);
+    free(f->spec);
 }
 
 uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
@@ -78,10 +78,10 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
         spec.host = "";
     f->specs[probe] = spec;
     struct probe_job job = {.probe = probe,
-                            .spec = &f->specs[probe],
-                            .desc = f->desc,
+                            .check_spec = &f->specs[probe],
+                            .spec = f->spec,
                             .service = "web",
-                            .id = f->desc->id,
+                            .id = f->spec->id,
                             .resolved = f->resolved,
                             .endpoint = ENDPOINT,
                             .connect_timeout_ms = f->connect_timeout_ms};

@@ -20,7 +20,7 @@ struct probe_fixture {
         char output[CHECK_OUTPUT_MAX];
     } results[FIXTURE_RESULTS_MAX];
     /* The target instance and the checks that probe jobs point to. There is one target at a time. */
-    struct instance_spec *desc; /* Owned by the fixture; its optional fields are in the next member. */
+    struct instance_spec *spec; /* Owned by the fixture; its optional fields are in the next member. */
     struct spec_more more;
     const struct host_addresses *resolved; /* Addresses of the instance's host name, or NULL if unresolved. */
     struct check_spec specs[FIXTURE_RESULTS_MAX];
@@ -29,7 +29,7 @@ struct probe_fixture {
 /* The caller sets only the CA file and the scripts in `o`; the fixture fills in the rest. */
 void fixture_init(struct probe_fixture *f, struct prober_options o);
 void fixture_fini(struct probe_fixture *f);
-/* Starts a probe of `spec` against instance web/w1 at 127.0.0.1 and desc->port. Returns the probe ID. */
+/* Starts a probe of `spec` against instance web/w1 at 127.0.0.1 and spec->port. Returns the probe ID. */
 uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec);
 /* Runs the event loop until `n` more results have arrived. Fails the test after 30 s. */
 void fixture_wait(struct probe_fixture *f, unsigned n);

@@ -24,7 +24,7 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     fixture_init(&f->probes, (struct prober_options){.ca_file = NULL});
     f->target = grpc_target_new(f->probes.loop);
-    f->probes.desc->port = grpc_target_port(f->target);
+    f->probes.spec->port = grpc_target_port(f->target);
     *state = f;
     return 0;
 }

@@ -33,7 +33,7 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     fixture_init(&f->probes, (struct prober_options){.ca_file = NULL});
     f->target = http_target_new(f->probes.loop, AF_INET);
-    f->probes.desc->port = http_target_port(f->target);
+    f->probes.spec->port = http_target_port(f->target);
     *state = f;
     return 0;
 }
@@ -80,7 +80,7 @@ static void http_request_matches_documentation(void **state)
     unsetenv("http_proxy");
     char expected[128];
     snprintf(expected, sizeof(expected), "GET /ok HTTP/1.1\r\nHost: 127.0.0.1:%u\r\nUser-Agent: rollcall/%s\r\n",
-             f->probes.desc->port, PACKAGE_VERSION);
+             f->probes.spec->port, PACKAGE_VERSION);
     assert_memory_equal(http_target_last(f->target), expected, strlen(expected));
 }
 
@@ -160,7 +160,7 @@ static void http_connections_to_many_targets_are_reused(void **state)
     for (int i = 0; i < 25; i++)
         targets[i] = http_target_new(f->probes.loop, AF_INET);
     for (int i = 0; i < 50; i++) {
-        f->probes.desc->port = http_target_port(targets[i % 25]);
+        f->probes.spec->port = http_target_port(targets[i % 25]);
         fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     }
     for (int i = 0; i < 25; i++) {
@@ -195,10 +195,10 @@ static void http_over_ipv6(void **state)
     struct http_target *t6 = http_target_new(f->probes.loop, AF_INET6);
     if (t6 == NULL)
         skip();
-    f->probes.desc->has_v4 = false;
-    f->probes.desc->has_v6 = true;
+    f->probes.spec->has_v4 = false;
+    f->probes.spec->has_v6 = true;
     f->probes.more.v6[15] = 1;
-    f->probes.desc->port = http_target_port(t6);
+    f->probes.spec->port = http_target_port(t6);
     fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     struct check_spec s = http("/ok"); /* Now set the IPv6 address in the check itself. */
@@ -417,7 +417,7 @@ static void hung_lookups_are_limited(void **state)
         fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 1ms");
     }
     struct err e;
-    struct probe_job job = {.spec = &s, .desc = f->probes.desc, .service = "web"};
+    struct probe_job job = {.check_spec = &s, .spec = f->probes.spec, .service = "web"};
     assert_int_equal(prober_start(f->probes.prober, &job, &e), ERR_LIMIT);
     job.service = "other";
     s.text = "";
@@ -501,7 +501,7 @@ static void https_verifies_the_certificate(void **state)
     struct check_spec s = {.type = CHECK_HTTPS, .host = "", .path = "/"};
     struct probe_fixture without_ca, with_ca;
     fixture_init(&without_ca, (struct prober_options){.ca_file = NULL});
-    without_ca.desc->port = server.port;
+    without_ca.spec->port = server.port;
     const struct fixture_result *r = fixture_probe(&without_ca, s);
     assert_int_equal(r->status, CHECK_CRITICAL);
     assert_non_null(strstr(r->output, "self-signed certificate"));
@@ -513,7 +513,7 @@ static void https_verifies_the_certificate(void **state)
     fixture_fini(&without_ca);
 
     fixture_init(&with_ca, (struct prober_options){.ca_file = server.cert});
-    with_ca.desc->port = server.port;
+    with_ca.spec->port = server.port;
     fixture_expect(&with_ca, s, CHECK_PASSING, "HTTP 200");
     assert_int_equal(with_ca.reported_cost, PROBE_COST_HANDSHAKE);
     /* The certificate is trusted, but the host name does not match. */

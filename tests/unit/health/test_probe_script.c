@@ -227,7 +227,7 @@ static void environment_describes_instance(void **state)
     const struct named_port ports[] = {{.name = "http-alt", .number = 8081}};
     const char *const tags[] = {"blue", "v2"};
     const struct meta meta[] = {{.key = "rack-id", .value = "a b; $(c)"}, {.key = "LD_PRELOAD=x", .value = "no"}};
-    struct instance_spec *d = f->probes.desc;
+    struct instance_spec *d = f->probes.spec;
     struct spec_more *more = &f->probes.more;
     d->port = 8080;
     d->has_v6 = true;
@@ -262,8 +262,8 @@ static void environment_includes_host_name(void **state)
     struct fixture *f = *state;
     struct host_addresses resolved = {.n_v4 = 2, .v4 = {{10, 0, 0, 7}, {10, 0, 0, 8}}};
     char text[256];
-    f->probes.desc->has_v4 = false;
-    f->probes.desc->has_host = true;
+    f->probes.spec->has_v4 = false;
+    f->probes.spec->has_host = true;
     f->probes.more.host = "db.example";
     snprintf(text, sizeof(text), "/usr/bin/env | grep -e ^ROLLCALL_ADDRESS -e ^ROLLCALL_HOST | sort > %s", f->out);
     expect(f, text, CHECK_PASSING, "exit 0");
@@ -437,7 +437,8 @@ static void prober_start_handles_allocation_failure(void **state)
         long live = heap_live(),
              /* The first network probe of a target allocates a libcurl shard, which outlives the probe. */
             n_shards = specs[i].type == CHECK_TCP;
-        struct probe_job job = {.probe = 1, .spec = &specs[i], .desc = f->probes.desc, .service = "web", .id = "w1"};
+        struct probe_job job = {
+            .probe = 1, .check_spec = &specs[i], .spec = f->probes.spec, .service = "web", .id = "w1"};
         struct err e;
         unsigned n = 0;
         for (;; n++) {

@@ -88,7 +88,7 @@ static void put_at(const char *id, const char *address, const char *const *check
     struct err e;
     if (spec_new(&in, &f.options.limits, &d, &e) != 0)
         fail_msg("%s", e.text);
-    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = id, .u.reg = {.desc = d}});
+    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = id, .u.reg = {.spec = d}});
     spec_unref(d);
 }
 
@@ -172,8 +172,8 @@ static void first_probe_is_due_immediately(void **state)
     assert_non_null(job);
     assert_string_equal(job->service, "web");
     assert_string_equal(job->id, "a");
-    assert_string_equal(job->spec->path, "/healthz");
-    assert_int_equal(job->desc->port, 80);
+    assert_string_equal(job->check_spec->path, "/healthz");
+    assert_int_equal(job->spec->port, 80);
     assert_int_equal(job->check, 0);
     assert_null(due()); /* A running probe is not returned again. */
 }
@@ -317,7 +317,7 @@ static void result_of_removed_instance_is_dropped(void **state)
     put("b", NULL); /* The next registry event frees the removed instance. */
     assert_string_equal(saved.service, "web");
     assert_string_equal(saved.id, "a");
-    assert_int_equal(saved.spec->type, CHECK_TCP);
+    assert_int_equal(saved.check_spec->type, CHECK_TCP);
     struct health_counts counts;
     health_counts(f.health, &counts);
     assert_int_equal(counts.running, 1);
@@ -357,7 +357,7 @@ static void same_checks_keep_their_schedule(void **state)
     in.n_checks = 1;
     struct instance_spec *d;
     assert_int_equal(spec_new(&in, &f.options.limits, &d, NULL), 0);
-    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = "a", .u.reg = {.desc = d}});
+    feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = "a", .u.reg = {.spec = d}});
     spec_unref(d);
     assert_null(due());
     assert_true(done(probe));
@@ -372,7 +372,7 @@ static void changed_checks_restart_schedule(void **state)
     put("a", "http:///x interval=10s");
     const struct probe_job *job = due();
     assert_non_null(job);
-    assert_int_equal(job->spec->type, CHECK_HTTP);
+    assert_int_equal(job->check_spec->type, CHECK_HTTP);
     uint64_t now = job->probe;
     assert_false(done(before));
     assert_true(done(now));
@@ -386,7 +386,7 @@ static void changed_address_is_probed_immediately(void **state)
     put_at("a", "10.0.0.2", (const char *const[]){"tcp:// interval=10s"}, 1);
     const struct probe_job *job = due();
     assert_non_null(job);
-    assert_int_equal(job->desc->v4[3], 2);
+    assert_int_equal(job->spec->v4[3], 2);
     uint64_t now = job->probe;
     assert_false(done(before)); /* The result for the old address is discarded. */
     assert_true(done(now));
@@ -412,12 +412,12 @@ static void service_check_follows_reloads(void **state)
     set_service_check("tcp:// interval=10s");
     const struct probe_job *job = due();
     assert_non_null(job);
-    assert_int_equal(job->spec->type, CHECK_TCP);
+    assert_int_equal(job->check_spec->type, CHECK_TCP);
     uint64_t probe = job->probe;
     set_service_check("http:///healthz interval=10s");
-    assert_int_equal(job->spec->interval_ms, 10000); /* The running job's old spec remains valid. */
+    assert_int_equal(job->check_spec->interval_ms, 10000); /* The running job's old spec remains valid. */
     job = due();
-    assert_int_equal(job->spec->type, CHECK_HTTP);
+    assert_int_equal(job->check_spec->type, CHECK_HTTP);
     assert_false(done(probe));
     probe = job->probe;
     set_service_check(NULL);
@@ -720,7 +720,7 @@ static void finish(uint64_t probe, enum check_status status)
 
 static bool is_primary(const char *id)
 {
-    return spec_has_check_tag(registry_find(f.registry, "web", id)->desc, "primary");
+    return spec_has_check_tag(registry_find(f.registry, "web", id)->spec, "primary");
 }
 
 static void report_rival(enum check_status status)

@@ -60,8 +60,8 @@ static void ids_round_trip(void **state)
                  rows[i].service_id);
         assert_int_equal(http_fetch(&f, REGISTER, body), 200);
         struct instance *one = sole_instance(&f, "web");
-        if (strncmp(one->desc->id, rows[i].id, strlen(rows[i].id)) != 0)
-            fail_msg("%s: %s", rows[i].service_id, one->desc->id);
+        if (strncmp(one->spec->id, rows[i].id, strlen(rows[i].id)) != 0)
+            fail_msg("%s: %s", rows[i].service_id, one->spec->id);
         assert_string_equal(http_service_id(one, text), rows[i].service_id);
         assert_string_equal(http_check_id(one, 0, text), rows[i].check_id);
         assert_ptr_equal(http_ids_service(&(struct http_call){.server = &f.server}, NULL, rows[i].service_id), one);
@@ -78,9 +78,9 @@ static void an_id_moves_to_another_service(void **state)
     http_fixture_init(&f, NULL);
     assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"x\",\"Port\":80}"), 200);
     assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"WEB\",\"ID\":\"x\",\"Port\":81}"), 200);
-    assert_int_equal(sole_instance(&f, "web")->desc->port, 81);
+    assert_int_equal(sole_instance(&f, "web")->spec->port, 81);
     assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80}"), 200);
-    assert_int_equal(sole_instance(&f, "api")->desc->port, 80);
+    assert_int_equal(sole_instance(&f, "api")->spec->port, 80);
     assert_null(registry_service(f.registry, "web"));
     http_fixture_fini(&f);
 }
@@ -100,12 +100,12 @@ static void large_node_is_removed_in_linear_time(void **state)
     struct instance *first = sole_instance(&f, "db");
     clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     for (size_t i = 0; i < n; i++) {
-        many[i].desc = first->desc;
-        http_ids_change(f.server.ids, &(struct effect){.u.change = {.instance = &many[i], .new_desc = first->desc}});
+        many[i].spec = first->spec;
+        http_ids_change(f.server.ids, &(struct effect){.u.change = {.instance = &many[i], .new_spec = first->spec}});
     }
     assert_ptr_equal(http_ids_node_instance(f.server.ids, "ext"), &many[n - 1]);
     for (size_t i = 0; i < n; i++) {
-        const struct effect removal = {.u.change = {.instance = &many[i], .old_desc = first->desc, .is_removed = true}};
+        const struct effect removal = {.u.change = {.instance = &many[i], .old_spec = first->spec, .is_removed = true}};
         http_ids_change(f.server.ids, &removal);
     }
     assert_true(clock() - start < 5 * CLOCKS_PER_SEC); /* Typically 50 ms; the limit catches quadratic behaviour. */
@@ -150,13 +150,13 @@ static void locality_maps_to_region(void **state)
         200);
     assert_int_equal(
         http_fetch(&f, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
-    assert_string_equal(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION),
+    assert_string_equal(attribute_text(sole_instance(&f, "web")->spec, ATTRIBUTE_REGION),
                         "eu"); /* Adding a check preserves the region. */
     assert_int_equal(http_fetch(&f, "GET /v1/agent/service/w", ""), 200);
     assert_contains(&f, "\"Locality\":{\"Region\":\"eu\",\"Zone\":\"EU-1\"}");
     assert_int_equal(
         http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
-    assert_null(attribute_text(sole_instance(&f, "web")->desc, ATTRIBUTE_REGION));
+    assert_null(attribute_text(sole_instance(&f, "web")->spec, ATTRIBUTE_REGION));
     assert_int_equal(http_fetch(&f, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
     assert_contains(&f, "Locality: expected {\"region\": \"NAME\"}");
     http_fixture_fini(&f);
@@ -217,8 +217,8 @@ static void metadata_for_missing_checks_is_ignored(void **state)
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
     struct err e;
     http_fixture_init(&f, NULL);
-    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.desc, &e), 0);
-    ev.id = ev.u.reg.desc->id;
+    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.spec, &e), 0);
+    ev.id = ev.u.reg.spec->id;
     core_event(f.core, &ev, &f.time);
     http_event_release(&ev);
     http_advance(&f, 100);
@@ -348,11 +348,11 @@ static void register_at(struct http_fixture *f, unsigned port, unsigned priority
     snprintf(texts[1], sizeof(texts[1]), "%u", priority);
     struct spec_input in = {.address = "10.0.0.5", .port = texts[0], .lease_ms = 9000, .priority = texts[1]};
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
-    assert_int_equal(spec_new(&in, &f->options.limits, &ev.u.reg.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &f->options.limits, &ev.u.reg.spec, NULL), 0);
     core_event(f->core, &ev, &f->time);
     if (core_is_full(f->core))
         http_advance(f, 1);
-    spec_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.spec);
 }
 
 static void envoy_priorities_are_not_quadratic(void **state)

@@ -63,7 +63,7 @@ static void expect_from_file(const char *members, const char *expected)
     struct err e;
     int len = snprintf(text, sizeof(text), "{'service':" SERVICE "}", members);
     int rc = service_file_parse(requote(text), (size_t)len, &options, &file, NULL, &e);
-    expect(text, rc == 0 ? file.items[0].desc : NULL, e.text, expected);
+    expect(text, rc == 0 ? file.items[0].spec : NULL, e.text, expected);
     service_file_fini(&file);
 }
 
@@ -71,7 +71,7 @@ static void expect_from_request(struct http_fixture *f, const char *request, cha
 {
     int status = http_fetch(f, request, requote(body));
     const struct instance *i = registry_find(f->registry, "web", "10-0-0-5-80");
-    expect(body, i != NULL ? i->desc : NULL, f->text, expected);
+    expect(body, i != NULL ? i->spec : NULL, f->text, expected);
     assert_int_equal(status, expected[0] == '!' ? 400 : 200);
 }
 

@@ -72,10 +72,10 @@ static void event_includes_check_output(void **state)
                                               .u.report = {.status = CHECK_CRITICAL, .note = "disk\tfull\nreally"}});
     const struct alert_event *x = alert_history_next(f.nodes[0].events, 0);
     assert_string_equal(x->reason, "ttl 1d: disk full really");
-    assert_string_equal(x->desc->id, "a");
+    assert_string_equal(x->spec->id, "a");
     assert_int_equal(x->severity, SEVERITY_WARNING);
     x = alert_history_next(f.nodes[0].events, x->number);
-    assert_null(x->desc);
+    assert_null(x->spec);
     assert_int_equal(x->severity, SEVERITY_CRITICAL);
 }
 

@@ -152,8 +152,8 @@ static void text_matches_exactly(void **state)
     struct instance_spec *d = make_spec("web-3", "10.0.0.5"), *v6 = make_spec("web-2", "2001:db8::5");
     struct alert_event events[] = {critical("web-3", "HTTP 503, expected 200", 3),
                                    critical("web-2", "connection refused", 4)};
-    events[0].desc = d;
-    events[1].desc = v6;
+    events[0].spec = d;
+    events[1].spec = v6;
     struct notify_message m = message(events, 2);
     m.n_by_kind[ALERT_CRITICAL] = 3;
     notify_text(&m, NOTIFY_LISTED, &out);
@@ -260,7 +260,7 @@ static void json_matches_exactly(void **state)
 {
     struct instance_spec *d = make_spec("web-1", "10.0.0.5");
     struct alert_event n = critical("web-1", "said \"no\"\n", 4);
-    n.desc = d;
+    n.spec = d;
     struct notify_message m = message(&n, 1);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON}, &out);
     assert_out(

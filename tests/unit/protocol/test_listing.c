@@ -196,7 +196,7 @@ static void iteration_visits_stable_instances_once(void **state)
         for (unsigned step = 0;; step++) {
             const struct instance *visited = registry_walk_instance(&c);
             if (visited != NULL)
-                n_visits[atoi(visited->desc->id)]++;
+                n_visits[atoi(visited->spec->id)]++;
             else if (registry_walk_service(&c) == NULL && step > 0)
                 break;
             if (step % 4 != 0)

@@ -249,7 +249,7 @@ static struct effect change_of(struct service *s, struct instance *i, uint64_t r
 {
     return (struct effect){
         .type = EFFECT_CHANGE,
-        .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_desc = i->desc, .revision = revision}};
+        .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_spec = i->spec, .revision = revision}};
 }
 
 static void changelog_keeps_newest_changes(void **state)
@@ -259,7 +259,7 @@ static void changelog_keeps_newest_changes(void **state)
     struct service s = {.name = "web"};
     struct changelog *c;
 
-    assert_int_equal(spec_new(&in, &f.options.limits, &i.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &f.options.limits, &i.spec, NULL), 0);
     assert_int_equal(changelog_new(4, 100, &c), 0);
     assert_null(changelog_after(c, 0));
     assert_true(changelog_covers(c, 100));
@@ -268,7 +268,7 @@ static void changelog_keeps_newest_changes(void **state)
         struct effect x = change_of(&s, &i, revision);
         changelog_record(c, &x, 1);
     }
-    assert_int_equal(i.desc->refs, 5);
+    assert_int_equal(i.spec->refs, 5);
     for (uint64_t after = 0; after < 125; after++) {
         const struct change *found = changelog_after(c, after);
         uint64_t expected = after < 114 ? 114 : after / 2 * 2 + 2;
@@ -283,8 +283,8 @@ static void changelog_keeps_newest_changes(void **state)
     assert_true(changelog_covers(c, 130));
     assert_false(changelog_covers(c, 129));
     changelog_free(c);
-    assert_int_equal(i.desc->refs, 1);
-    spec_unref(i.desc);
+    assert_int_equal(i.spec->refs, 1);
+    spec_unref(i.spec);
 }
 
 /* If copying a service name fails, the change log restarts, and watchers that are behind get WATCH_LOST. */

@@ -286,7 +286,7 @@ static void test_pick_by_id(void **state)
         struct publish_pick pick;
         assert_int_equal(publish_pick(f.publisher, &(struct pick_request){.service = "web", .tag = "B"}, &pick, NULL),
                          0);
-        assert_string_equal(pick.instance->desc->id, "b");
+        assert_string_equal(pick.instance->spec->id, "b");
         assert_int_equal(publish_pick(f.publisher, &(struct pick_request){.service = "web", .tag = "c"}, &pick, NULL),
                          ERR_NOTFOUND);
         dns_fixture_lookup(&f, "b.web.service.local", DNS_A);

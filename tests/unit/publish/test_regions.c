@@ -503,7 +503,7 @@ static void test_pick_follows_regions(void **state)
             inet_pton(AF_INET, clients[i % 3], from);
             const struct pick_request request = {.service = "web", .client = from, .client_len = 4};
             assert_int_equal(publish_pick(f.publisher, &request, &pick, NULL), 0);
-            int region = pick.instance->desc->id[0] == 'a' ? AP : pick.instance->desc->id[0] == 'e' ? EU : US;
+            int region = pick.instance->spec->id[0] == 'a' ? AP : pick.instance->spec->id[0] == 'e' ? EU : US;
             assert_true(region == i % 3 || (failed && i % 3 == EU && region == US));
             counts[region] += failed && i % 3 == EU;
         }

@@ -214,7 +214,7 @@ static void pick_honours_protection(void **state)
     add("a", 10000, NULL, NULL);
     dns_fixture_advance(&f, 10100);
     assert_int_equal(publish_pick(f.publisher, &(struct pick_request){.service = "web"}, &pick, &e), 0);
-    assert_string_equal(pick.instance->desc->id, "a");
+    assert_string_equal(pick.instance->spec->id, "a");
     dns_fixture_advance(&f, PROTECT_MS - 1000);
     policy.protect_threshold = 0; /* Disabling protection by a reload removes the lost instance. */
     dns_fixture_policy(&f, &policy, NULL, 0);

@@ -140,7 +140,7 @@ static struct instance_spec *stored;
 
 static int restore(struct registry_fixture *f)
 {
-    const struct store_record rec = {.service = "Stored", .desc = stored};
+    const struct store_record rec = {.service = "Stored", .spec = stored};
     return registry_restore(f->registry, &rec, f->now_ms, &f->effects);
 }
 
@@ -156,7 +156,7 @@ static void test_restore(void **state)
     assert_int_equal(s->by_state[STATE_STARTING], 1);
     assert_int_equal(registry_instance(s, "0-0-0-0-0-0-0-1-1")->deadline_ms, UINT64_MAX);
     const struct store_record bad[] = {
-        {.service = "no:name", .desc = stored},
+        {.service = "no:name", .spec = stored},
         {.service = "stored", .id = "no.id", .hold_ms = 1},
         {.service = "stored", .id = "held", .hold_ms = 0},
     };

@@ -107,9 +107,9 @@ static void request_add_with(unsigned n, uint64_t session, const char *check, ui
     struct event ev = {.type = EVENT_REGISTER, .request = 1, .service = service, .u.reg.session = session};
     name_service(n, service);
     snprintf(address, sizeof(address), "10.20.%u.%u", 100 + n / 156, 100 + n % 156);
-    assert_int_equal(spec_new(&in, &limits, &ev.u.reg.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &limits, &ev.u.reg.spec, NULL), 0);
     step(&ev, now_ms);
-    spec_unref(ev.u.reg.desc);
+    spec_unref(ev.u.reg.spec);
 }
 
 static void request_add(unsigned n, uint64_t session, uint64_t now_ms)

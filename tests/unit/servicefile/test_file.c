@@ -37,7 +37,7 @@ static void summarize(const struct service_file *f, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
     for (size_t i = 0; i < f->n; i++) {
-        const struct instance_spec *d = f->items[i].desc;
+        const struct instance_spec *d = f->items[i].spec;
         buf_printf(out, "%u: %s %s %s %u w%u p%u", f->items[i].line, f->items[i].service, d->id,
                    spec_address(d, address), d->port, d->weight, d->priority);
         if (d->lease_ms != 0)

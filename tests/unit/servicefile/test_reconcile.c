@@ -39,7 +39,7 @@ static int on_add(void *arg, const struct service_file_item *item, const char *f
         return err_set(e, ERR_BADARG, "cannot be");
     if (strcmp(item->service, f->unblocker) == 0)
         f->rejected[0] = '\0';
-    buf_printf(&f->out, "+%s/%s:%u(%s) ", item->service, item->desc->id, item->desc->port, file);
+    buf_printf(&f->out, "+%s/%s:%u(%s) ", item->service, item->spec->id, item->spec->port, file);
     return 0;
 }
 

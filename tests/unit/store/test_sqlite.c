@@ -123,7 +123,7 @@ static void submit_put(struct fixture *f, const char *service, const char *id)
                           .kind = STORE_PUT,
                           .service = service,
                           .id = id,
-                          .desc = d,
+                          .spec = d,
                           .state = STATE_PASSING,
                           .revision = UINT64_C(1) << 60};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);

@@ -41,11 +41,11 @@ static void minimal_instance_is_parsed(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(parse("*8\r\n" HEAD, &i, NULL), 0);
-    assert_string_equal(i.desc->id, "a");
+    assert_string_equal(i.spec->id, "a");
     assert_int_equal(i.state, STATE_WARNING);
-    assert_int_equal(i.desc->weight, 1);
-    assert_int_equal(i.desc->lease_ms, 0);
-    spec_unref(i.desc);
+    assert_int_equal(i.spec->weight, 1);
+    assert_int_equal(i.spec->lease_ms, 0);
+    spec_unref(i.spec);
 }
 
 static void all_attributes_are_parsed(void **state)
@@ -57,7 +57,7 @@ static void all_attributes_are_parsed(void **state)
                            "+region\r\n+eu\r\n+region_addresses\r\n*2\r\n+office\r\n+203.0.113.7\r\n",
                            &i, NULL),
                      0);
-    const struct instance_spec *d = i.desc;
+    const struct instance_spec *d = i.spec;
     assert_true(d->weight == 7 && d->priority == 3 && d->lease_ms == 1500 && d->n_tags == 2 && d->n_meta == 1);
     assert_string_equal(d->more->tags[1], "y");
     assert_string_equal(d->more->meta[0].value, "v");
@@ -66,7 +66,7 @@ static void all_attributes_are_parsed(void **state)
     assert_int_equal(spec_extra(d)->n_addresses, 1);
     assert_string_equal(spec_extra(d)->addresses[0].region, "office");
     assert_true(d->more->ports[0].is_udp && d->more->ports[0].number == 9 && !d->more->ports[1].is_udp);
-    spec_unref(i.desc);
+    spec_unref(i.spec);
 }
 
 /* A check inherited from the service is not exported, because importing it would turn it into an instance-level
@@ -76,20 +76,20 @@ static void service_level_check_is_omitted(void **state)
     struct catalog_instance i;
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+service\r\n", &i, NULL), 0);
-    assert_int_equal(i.desc->n_checks, 0);
-    spec_unref(i.desc);
+    assert_int_equal(i.spec->n_checks, 0);
+    spec_unref(i.spec);
     assert_int_equal(
         parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+instance\r\n", &i, NULL), 0);
-    assert_int_equal(i.desc->n_checks, 1);
-    spec_unref(i.desc);
+    assert_int_equal(i.spec->n_checks, 1);
+    spec_unref(i.spec);
 }
 
 static void lease_in_seconds_is_accepted(void **state)
 {
     struct catalog_instance i;
     assert_int_equal(parse("*10\r\n" HEAD "+lease\r\n:2\r\n", &i, NULL), 0);
-    assert_int_equal(i.desc->lease_ms, 2000);
-    spec_unref(i.desc);
+    assert_int_equal(i.spec->lease_ms, 2000);
+    spec_unref(i.spec);
 }
 
 static void assert_rejected(const char *resp, const char *reason)

@@ -42,7 +42,7 @@ static void add(struct format_fixture *b, enum instance_state state, const struc
     struct catalog_instance *i = &b->instances[b->service.n++];
     i->state = state;
     i->is_served = instance_state_is_served(state);
-    if (spec_new(in, &limits, &i->desc, &e) != 0)
+    if (spec_new(in, &limits, &i->spec, &e) != 0)
         fail_msg("%s", e.text);
 }
 
@@ -54,7 +54,7 @@ static void service(struct format_fixture *b, const char *name)
     b->service.instances = b->instances;
     b->format->service(&b->run, &b->service);
     while (b->service.n > 0)
-        spec_unref(b->instances[--b->service.n].desc);
+        spec_unref(b->instances[--b->service.n].spec);
 }
 
 static void expect_output(struct format_fixture *b, const char *expected, const char *warnings)
@@ -347,9 +347,9 @@ static void named_port_replaces_default_port(void **state)
     setup(&b, &format_prometheus);
     b.options.port = "DNS";
     add(&b, STATE_PASSING, &hostile);
-    assert_int_equal(format_port(b.instances[0].desc, "m"), 9);
-    assert_int_equal(format_port(b.instances[0].desc, "none"), 0);
-    assert_int_equal(format_port(b.instances[0].desc, NULL), 83);
+    assert_int_equal(format_port(b.instances[0].spec, "m"), 9);
+    assert_int_equal(format_port(b.instances[0].spec, "none"), 0);
+    assert_int_equal(format_port(b.instances[0].spec, NULL), 83);
     service(&b, "web");
     /* The TCP port is preferred to the UDP port of the same name. */
     assert_non_null(strstr(buf_cstr(&b.out), "[\"10.0.0.8:54\"]"));

@@ -45,7 +45,7 @@ static void output_is_complete_or_fails(void **state)
 {
     struct catalog_instance i = {.state = STATE_PASSING};
     const struct catalog_service s = {"My_App", "my-app", &i, 1};
-    assert_int_equal(spec_new(&in, &limits, &i.desc, NULL), 0);
+    assert_int_equal(spec_new(&in, &limits, &i.spec, NULL), 0);
     for (size_t f = 0; format_table[f] != NULL; f++) {
         struct buf expected, out;
         buf_init(&expected, 0);
@@ -66,7 +66,7 @@ static void output_is_complete_or_fails(void **state)
         }
         buf_fini(&expected);
     }
-    spec_unref(i.desc);
+    spec_unref(i.spec);
 }
 
 static int text_read(void *arg, void *to, size_t cap, struct err *e)
@@ -89,7 +89,7 @@ static void parse_failure_does_not_leak(void **state)
         int rc = catalog_parse(&r, false, &i, NULL);
         if (!heap_reset()) {
             assert_int_equal(rc, 0);
-            spec_unref(i.desc);
+            spec_unref(i.spec);
             break;
         }
         assert_int_equal(rc, ERR_NOMEM);
