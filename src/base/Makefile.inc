@@ -3,7 +3,6 @@ libbase_a_SOURCES = \
 	src/base/arena.c \
 	src/base/arena.h \
 	src/base/array.h \
-	src/base/ascii.h \
 	src/base/buf.c \
 	src/base/buf.h \
 	src/base/clock.c \
@@ -26,18 +25,20 @@ libbase_a_SOURCES = \
 	src/base/map.h \
 	src/base/metrics.c \
 	src/base/metrics.h \
+	src/base/minmax.h \
 	src/base/must.h \
-	src/base/nearest.c \
-	src/base/nearest.h \
-	src/base/quote.c \
-	src/base/quote.h \
 	src/base/rcu.c \
 	src/base/rcu.h \
 	src/base/rcu_retire.c \
 	src/base/rcu_retire.h \
 	src/base/rng.h \
-	src/base/utf8.c \
-	src/base/utf8.h \
+	src/base/text/ascii.h \
+	src/base/text/nearest.c \
+	src/base/text/nearest.h \
+	src/base/text/quote.c \
+	src/base/text/quote.h \
+	src/base/text/utf8.c \
+	src/base/text/utf8.h \
 	src/base/wheel.c \
 	src/base/wheel.h
 

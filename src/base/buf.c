@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define BUF_CAP_MIN 64
 

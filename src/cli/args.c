@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 
 const struct arg_row args_global[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "cli/screen.h"
 
 #define TIMEOUT_MAX_MS 3600000

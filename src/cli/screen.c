@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define GREEN  "\x1b[32m"
 #define YELLOW "\x1b[33m"

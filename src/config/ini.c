@@ -15,7 +15,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "config/option.h"
 
 #define INIH_LINE_EXTRA 3 /* inih needs buffer space for CR, LF and NUL */

@@ -1,7 +1,7 @@
 /* The shared sections that control DNS responses: [dns], [service NAME] and [region NAME]. */
 #include <string.h>
 
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "config/option.h"
 
 #define AT(field)             .offset = offsetof(struct config, field)

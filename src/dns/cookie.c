@@ -9,7 +9,7 @@
 #include <endian.h>
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 

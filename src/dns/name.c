@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 #include "base/must.h"
 
 /* Decodes the character or escape sequence at *at and advances past it. Returns -1 for an invalid escape. */

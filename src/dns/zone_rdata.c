@@ -11,7 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 #include "dns/zone_type.h"

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 #include "http/consul/consul.h"
 #include "http/http.h"
 #include "http/list.h"

@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 
 /* Percent-decodes a string in place. In a query string, '+' means a space. */
 static int decode(char *text, bool is_query)

@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 #include "base/must.h"
 
 #define PREFIX       5          /* message prefix: compression flag and 32-bit length */

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "registry/port_set.h"
 
 #define ROWS_MAX       1000  /* registered instances listed, and likewise expired ones */

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "base/duration.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define LINE_MAX_BYTES 900 /* leaves room for the header within syslog's 1024 bytes (RFC 3164) */
 #define US_PER_MS      1000

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "protocol/command_private.h"
 #include "protocol/listing.h"
 #include "protocol/watch.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "protocol/command_private.h"
 
 #define QUOTED_MAX 40 /* maximum bytes of an invalid argument quoted in an error */

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 
 #define HEADER_MAX 24 /* maximum length of a "*N\r\n" or "$L\r\n" header */
 

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define LINE_MAX_BYTES 24 /* holds a type byte, 20 digits and CRLF */
 

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 /* Outlasts a pause of 3 s, with time for another connection attempt. Two timeouts of 2 s exceed it despite rounding. */
 #define FAST_TIMEOUTS_MS 3900

@@ -10,7 +10,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
-#include "base/quote.h"
+#include "base/text/quote.h"
 #include "registry/address.h"
 #include "registry/spec.h"
 

@@ -4,7 +4,7 @@
  *     tcp://:8080 interval=5s   ttl 15s remove=10m   script:NAME interval=30s   grpc://:9000/service timeout=1s
  *     https://user:password@:8443/ method=POST header="Content-Type: text/plain" body=ping expect=2xx match=pong
  *
- * Option values may be quoted (base/quote.h). The input comes from the network and is fully validated. */
+ * Option values may be quoted (base/text/quote.h). The input comes from the network and is fully validated. */
 #ifndef REGISTRY_CHECK_SPEC_H
 #define REGISTRY_CHECK_SPEC_H
 

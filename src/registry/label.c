@@ -7,7 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 
 #define LABEL_MAX   63 /* RFC 1035 section 2.3.4 */
 #define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/quote.h"
+#include "base/text/quote.h"
 
 #define TYPE(name)    (1U << CHECK_##name)
 #define TYPE_KEYS     "\"http\", \"tcp\", \"udp\", \"grpc\" or \"ttl\""

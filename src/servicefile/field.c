@@ -7,7 +7,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "registry/attribute.h"
 
 #define NS_PER_MS 1000000

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "base/quote.h"
+#include "base/text/quote.h"
 #include "registry/check_spec.h"
 
 static void check_bounds(const struct check_spec *s)

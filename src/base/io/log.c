@@ -23,7 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 #define LOG_LINE_MAX  2048
 #define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* Leaves space for a quote, the truncation marker and the line end. */

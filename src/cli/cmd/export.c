@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"

@@ -10,7 +10,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 #include "http/consul/regex.h"
 
 #define DEPTH_MAX   32

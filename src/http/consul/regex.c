@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 
 #define STEPS_MAX 256 /* atoms and class members after expanding {n,m}; bounds the compile time and the recursion */
 #define EMPTY     ((struct regex_part){.is_optional = true})

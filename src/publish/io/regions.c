@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "base/nearest.h"
+#include "base/text/nearest.h"
 #include "publish/publish.h"
 
 #define REGIONS_UNKNOWN_MAX 32

@@ -1,6 +1,6 @@
 /* UTF-8 validation (RFC 3629), for untrusted text that is displayed or written as JSON. */
-#ifndef BASE_UTF8_H
-#define BASE_UTF8_H
+#ifndef BASE_TEXT_UTF8_H
+#define BASE_TEXT_UTF8_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 /* Writes arbitrary bytes as one word of printable ASCII. A word is either bare and taken literally, or enclosed in
  * double quotes, where it may contain spaces and the escapes \" \\ \n \r \t and \xHH. */
-#ifndef BASE_QUOTE_H
-#define BASE_QUOTE_H
+#ifndef BASE_TEXT_QUOTE_H
+#define BASE_TEXT_QUOTE_H
 
 #include "base/buf.h"
 

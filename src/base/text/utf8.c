@@ -1,6 +1,6 @@
 /* The table lists the valid byte sequences of RFC 3629 section 4. The range of the second byte excludes overlong
  * encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
-#include "base/utf8.h"
+#include "base/text/utf8.h"
 
 static const struct utf8_row {
     uint8_t lead_min, lead_max;

@@ -1,8 +1,8 @@
-#include "base/quote.h"
+#include "base/text/quote.h"
 
 #include <string.h>
 
-#include "base/ascii.h"
+#include "base/text/ascii.h"
 
 static const char escaped[] = "\"\\\n\r\t", letters[] = "\"\\nrt";
 

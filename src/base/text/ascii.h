@@ -1,6 +1,6 @@
 /* Character classes that do not depend on the locale and accept any char, unlike those of <ctype.h>. */
-#ifndef BASE_ASCII_H
-#define BASE_ASCII_H
+#ifndef BASE_TEXT_ASCII_H
+#define BASE_TEXT_ASCII_H
 
 #include <stdbool.h>
 

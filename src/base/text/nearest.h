@@ -4,8 +4,8 @@
  *     nearest_init(&n, "tll");
  *     for (each row) nearest_offer(&n, row->key);
  *     if (nearest_best(&n) != NULL) ... "did you mean \"%s\"?" */
-#ifndef BASE_NEAREST_H
-#define BASE_NEAREST_H
+#ifndef BASE_TEXT_NEAREST_H
+#define BASE_TEXT_NEAREST_H
 
 #include <stddef.h>
 
