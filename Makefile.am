@@ -45,6 +45,7 @@ include src/health/Makefile.inc
 include src/core/Makefile.inc
 include src/nameserver/Makefile.inc
 include src/notify/Makefile.inc
+include src/explain/Makefile.inc
 include src/protocol/Makefile.inc
 include src/http/Makefile.inc
 include src/daemon/Makefile.inc
@@ -62,9 +63,9 @@ endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
-PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libnotify.a libcore.a libhealth.a libforward.a \
-	libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a libregistry.a libdns.a \
-	libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
+PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libexplain.a libnotify.a libcore.a libhealth.a \
+	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
+	libregistry.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
 	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \

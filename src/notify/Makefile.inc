@@ -9,8 +9,6 @@ libnotify_a_SOURCES = \
 	src/notify/alerts.c \
 	src/notify/alerts.h \
 	src/notify/compose.c \
-	src/notify/explain.c \
-	src/notify/explain.h \
 	src/notify/formats.c \
 	src/notify/history.c \
 	src/notify/history.h \

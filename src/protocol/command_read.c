@@ -2,7 +2,7 @@
  * regions serve each region's clients. LIST and REGIONS use maps (flat arrays in RESP2), so fields can be added without
  * breaking clients. */
 
-#include "notify/explain.h"
+#include "explain/explain.h"
 #include "protocol/command_private.h"
 #include "protocol/listing.h"
 

@@ -1,5 +1,5 @@
 /* GET /v1/query: runs a DNS query and explains the response. The control thread runs the same code as the DNS workers,
- * with its own answer_reader. The explanation comes from notify/explain.h.
+ * with its own answer_reader. The explanation comes from explain/explain.h.
  *
  *     query ──► response ──► text and explanation
  *       └──► needs other clusters, which this thread cannot query: shows the local result with a note
@@ -14,7 +14,7 @@
 #include "answer/answer.h"
 #include "dns/message.h"
 #include "dns/wire.h"
-#include "notify/explain.h"
+#include "explain/explain.h"
 
 struct query {
     struct dns_name name; /* query name, in the client's letter case */

@@ -1,5 +1,5 @@
 /* See explain.h. Instances store no time of their last state change; the change log and the alerts supply it. */
-#include "notify/explain.h"
+#include "explain/explain.h"
 
 #include <stdio.h>
 

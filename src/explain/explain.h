@@ -1,6 +1,6 @@
 /* Explains why a name does or does not resolve, from the registry, the zone data and the alert table. */
-#ifndef NOTIFY_EXPLAIN_H
-#define NOTIFY_EXPLAIN_H
+#ifndef EXPLAIN_EXPLAIN_H
+#define EXPLAIN_EXPLAIN_H
 
 #include "core/core.h"
 #include "notify/alerts.h"
