@@ -23,9 +23,10 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature; tests/layers enforces their dependency order. The client needs only the first seven.
+# One directory per feature; tests/layers enforces their dependency order. The client needs only the first eight.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
+include src/spec/Makefile.inc
 include src/registry/Makefile.inc
 include src/access/Makefile.inc
 include src/net/Makefile.inc
@@ -65,7 +66,7 @@ http_io_libs = libhttp_io.a
 endif
 PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libexplain.a libnotify.a libcore.a libhealth.a \
 	libforward.a libresolver.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
-	libregistry.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
+	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
 	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \

@@ -14,8 +14,8 @@
 #include <stddef.h>
 
 #include "base/err.h"
-#include "registry/spec.h"
 #include "registry/store.h"
+#include "spec/spec.h"
 
 #define TOKEN_NAME_MAX 63
 #define PASSWORD_NAME  "default" /* the password's token name, which is the default user of Redis clients */
@@ -65,7 +65,7 @@ bool access_allows(const struct access_client *c, enum access_right right, const
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
 
-/* Returns the author (registry/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
+/* Returns the author (spec/spec.h) to store with the client's registration: `given` for an admin, otherwise `out`.
  * `given` comes from the request and may be NULL. It can only lower the privilege. Without access control, only a
  * local client counts as an admin here, because an open registry must not expose the rest of the host. */
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE]);

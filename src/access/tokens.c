@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
 #define TOKEN_MAX 255

@@ -104,5 +104,5 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
 CLI_LIBS = libcli.a libnet_tls.a $(OPENSSL_LIBS)
-rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libdns.a libbase_io.a libbase.a \
+rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
 	$(LDNS_LIBS) $(JANSSON_LIBS)

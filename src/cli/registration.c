@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "registry/check_spec.h"
+#include "spec/check_spec.h"
 
 #define RENEW_TIMEOUT_DEFAULT "10"
 

@@ -6,7 +6,7 @@
 
 #include "cli/args.h"
 #include "cli/cli.h"
-#include "registry/attribute.h"
+#include "spec/attribute.h"
 
 #define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
 #define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */

@@ -12,8 +12,8 @@
 #include "base/err.h"
 #include "base/log.h"
 #include "dns/name.h"
-#include "registry/check_spec.h"
 #include "registry/registry.h"
+#include "spec/check_spec.h"
 
 #define CONFIG_CPUS_MAX     1024 /* capacity of the kernel's cpu_set_t */
 #define CONFIG_LIST_MAX     32

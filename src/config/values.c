@@ -11,7 +11,7 @@
 
 #include "base/duration.h"
 #include "config/option.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 /* ── formatting of bounds ── */
 

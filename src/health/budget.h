@@ -5,7 +5,7 @@
 
 #include <stdint.h>
 
-#include "registry/check_spec.h"
+#include "spec/check_spec.h"
 
 enum probe_cost {
     PROBE_COST_PLAIN = 1,      /* a TCP probe, or a request on an open connection */

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 uint64_t group_tag_hash(const char *folded_service, const char *tag, uint64_t seed)
 {

@@ -6,7 +6,7 @@
 
 #include "notify/alert_json.h"
 #include "notify/text.h"
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1])
 {

@@ -9,7 +9,7 @@
 #include "dns/message.h"
 #include "dns/wire.h"
 #include "querylog/ranking.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #define PAGE_ENTRIES 250 /* Bounds the time that one poll spends on formatting. */
 #define TOP_ROWS     100

@@ -1,15 +1,9 @@
 noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
-	src/registry/address.c \
-	src/registry/address.h \
-	src/registry/attribute.c \
-	src/registry/attribute.h \
 	src/registry/changelog.c \
 	src/registry/changelog.h \
 	src/registry/check.c \
 	src/registry/check.h \
-	src/registry/check_spec.c \
-	src/registry/check_spec.h \
 	src/registry/cursor.c \
 	src/registry/effects.c \
 	src/registry/health/check_tags.c \
@@ -18,7 +12,6 @@ libregistry_a_SOURCES = \
 	src/registry/health/protection.c \
 	src/registry/kv.c \
 	src/registry/kv.h \
-	src/registry/label.c \
 	src/registry/lease.c \
 	src/registry/metrics.c \
 	src/registry/op.c \
@@ -39,10 +32,6 @@ libregistry_a_SOURCES = \
 	src/registry/save.c \
 	src/registry/services.c \
 	src/registry/session.c \
-	src/registry/spec.c \
-	src/registry/spec.h \
-	src/registry/spec_text.c \
-	src/registry/spec_text.h \
 	src/registry/state.c \
 	src/registry/static.c \
 	src/registry/store.h

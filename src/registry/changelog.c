@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 struct changelog {
     struct change *ring; /* owned, `cap` entries */

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
-#include "registry/check_spec.h"
+#include "spec/check_spec.h"
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
 /* The output of a probe that is known to have timed out before its TCP connection was established. */

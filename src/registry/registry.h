@@ -42,8 +42,8 @@
 #include "base/wheel.h"
 #include "dns/name.h"
 #include "registry/check.h"
-#include "registry/spec.h"
 #include "registry/store.h"
+#include "spec/spec.h"
 
 enum instance_state {
     STATE_NONE, /* Not registered. Callers see this only as the old or new state of a change. */

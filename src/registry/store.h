@@ -16,8 +16,8 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "registry/address.h"
 #include "registry/kv.h"
+#include "spec/address.h"
 
 struct instance_spec;
 struct instance_checks;

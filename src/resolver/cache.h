@@ -18,7 +18,7 @@
 
 #include "base/list.h"
 #include "base/metrics.h"
-#include "registry/address.h"
+#include "spec/address.h"
 
 #define HOST_CACHE_RUNNING_MAX    128
 #define HOST_CACHE_IDLE_MAX       1024          /* Maximum number of cached names without subscribers. */

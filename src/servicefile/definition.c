@@ -1,4 +1,4 @@
-/* The fields of a service definition. The rows for instance attributes are generated from registry/attribute.h, so a
+/* The fields of a service definition. The rows for instance attributes are generated from spec/attribute.h, so a
  * new attribute needs a row here only if Consul has a different name for it. */
 #include "servicefile/definition.h"
 

@@ -5,8 +5,8 @@
 #ifndef SERVICEFILE_DEFINITION_H
 #define SERVICEFILE_DEFINITION_H
 
-#include "registry/spec.h"
 #include "servicefile/field.h"
+#include "spec/spec.h"
 
 #define DEFINITION_CHECKS_MAX 64 /* no configuration allows more checks per instance */
 
@@ -17,7 +17,7 @@
     }
 
 struct definition_check {
-    const char *spec;                           /* in the syntax of registry/check_spec.h */
+    const char *spec;                           /* in the syntax of spec/check_spec.h */
     const char *id, *name, *notes, *service_id; /* NULL if not set */
     const char *result, *output;                /* only for an external check (META_RESULT) */
 };

@@ -1,4 +1,4 @@
-/* The fields of a check definition, and their translation to a check spec (registry/check_spec.h).
+/* The fields of a check definition, and their translation to a check spec (spec/check_spec.h).
  *
  * A field that affects health is either translated or rejected. To support a rejected field, change its row to name the
  * check type or option. Checks are compared by their spec strings, so options are always written in table order. */

@@ -8,7 +8,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/text/nearest.h"
-#include "registry/attribute.h"
+#include "spec/attribute.h"
 
 #define NS_PER_MS 1000000
 

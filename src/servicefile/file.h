@@ -22,7 +22,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #define BACKUP_TEXT_MAX  40
 #define SERVICE_FILE_MAX (16 * 1024 * 1024) /* default file size limit, in bytes */

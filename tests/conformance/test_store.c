@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "registry/registry.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 #include "store/io/backends.h"
 #include "tests/lib/c/heap.h"
 

@@ -4,6 +4,7 @@ LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 unit_tests =
 include tests/unit/base/Makefile.inc
 include tests/unit/dns/Makefile.inc
+include tests/unit/spec/Makefile.inc
 include tests/unit/registry/Makefile.inc
 include tests/unit/access/Makefile.inc
 include tests/unit/config/Makefile.inc

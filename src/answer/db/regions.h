@@ -12,7 +12,7 @@
 #include "base/rcu_retire.h"
 #include "config/config.h"
 #include "dns/wire.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 struct regions_options {
     const struct config_region *regions;

@@ -4,7 +4,7 @@
 
 #include "base/io/clock.h"
 #include "cli/cmd/table.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_REASON };
 

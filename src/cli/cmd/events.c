@@ -8,7 +8,7 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 #include "cli/stream.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 enum { KEY_COUNT = 1, KEY_FOLLOW, KEY_ALERTS };
 

@@ -11,8 +11,8 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
-#include "registry/address.h"
-#include "registry/spec.h"
+#include "spec/address.h"
+#include "spec/spec.h"
 
 struct balance {
     struct doctor *d;

@@ -7,7 +7,7 @@
 #include "http/consul/consul.h"
 #include "notify/alerts.h"
 #include "registry/override/override.h"
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 bool api_begin(struct http_call *call, struct json *j)
 {

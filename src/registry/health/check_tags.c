@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 /* ── lists of tags ── */
 

@@ -32,8 +32,8 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
-#include "registry/spec.h"
-#include "registry/spec_text.h"
+#include "spec/spec.h"
+#include "spec/spec_text.h"
 #include "store/io/sqlite_file.h"
 #include "sys/thread.h"
 

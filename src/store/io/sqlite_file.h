@@ -3,7 +3,7 @@
  * The tables are meant to be readable by operators (`sqlite3 -readonly FILE 'SELECT * FROM instance'`):
  *
  *     instance   seq (registration order), service, id, address, port, weight, priority, lease_ms (0 if permanent),
- *                state, draining, more (tags, metadata, ports and checks as in registry/spec_text.h, or NULL),
+ *                state, draining, more (tags, metadata, ports and checks as in spec/spec_text.h, or NULL),
  *                check_tags (the tags of passing checks, separated by commas)
  *     hold       service, id, until_ms (wall clock): IDs blocked from re-registration by DEREGISTER ... HOLD
  *     placed     service, id, state, draining, check_tags: health of static instances, which are not in `instance`

@@ -9,7 +9,7 @@
 
 #include "base/io/clock.h"
 #include "registry/registry.h"
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 #include "store/io/sqlite_schema.h"
 
 struct loader {

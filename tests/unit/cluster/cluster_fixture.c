@@ -10,7 +10,7 @@
 
 #include "base/must.h"
 #include "registry/registry.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 #include "tests/lib/c/heap.h"
 
 #define BOOT_MS 1000

@@ -1,18 +1,11 @@
 unit_tests += \
 	tests/unit/registry/test_check \
-	tests/unit/registry/test_check_spec \
-	tests/unit/registry/test_spec \
-	tests/unit/registry/test_spec_text \
 	tests/unit/registry/test_protection \
 	tests/unit/registry/test_reload \
 	tests/unit/registry/test_scale
 
 tests_unit_registry_test_check_SOURCES = tests/unit/registry/test_check.c $(heap)
 tests_unit_registry_test_check_LDFLAGS = $(WRAP_HEAP)
-tests_unit_registry_test_spec_SOURCES = tests/unit/registry/test_spec.c $(heap)
-tests_unit_registry_test_spec_LDFLAGS = $(WRAP_HEAP)
-tests_unit_registry_test_spec_text_SOURCES = tests/unit/registry/test_spec_text.c $(heap)
-tests_unit_registry_test_spec_text_LDFLAGS = $(WRAP_HEAP)
 tests_unit_registry_test_protection_SOURCES = tests/unit/registry/test_protection.c $(dns_fixture)
 tests_unit_registry_test_reload_SOURCES = tests/unit/registry/test_reload.c $(heap) $(registry_fixture)
 tests_unit_registry_test_reload_LDFLAGS = $(WRAP_HEAP)

@@ -16,7 +16,7 @@
 
 #include "base/io/clock.h"
 #include "registry/registry.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 #include "store/io/sqlite.h"
 
 #define POLLS_MAX 100000 /* Polls are 1 ms apart; the limit allows for a busy disk. */

@@ -1,6 +1,6 @@
 /* Builds an instance spec from untrusted text: validates the fixed part, allocates one block, and fills in the optional
  * attributes while validating them. The block is immutable afterwards and shared by reference. */
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>

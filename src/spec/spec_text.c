@@ -1,6 +1,6 @@
 /* Writes attributes as text and JSON, and parses the text. Operators read and edit stores, so the format has only two
  * escapes and the parser treats it as untrusted. */
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -9,12 +9,12 @@
  *
  * Backslashes and newlines in values are escaped as `\\` and `\n`. A round trip preserves the values and their order
  * within each attribute. The stores save the ID, address, port, lease, weight and priority separately. */
-#ifndef REGISTRY_SPEC_TEXT_H
-#define REGISTRY_SPEC_TEXT_H
+#ifndef SPEC_SPEC_TEXT_H
+#define SPEC_SPEC_TEXT_H
 
 #include "base/buf.h"
 #include "base/json.h"
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 /* Appends one line for each optional attribute value of `d`, without a final newline. */
 void spec_text_write(const struct instance_spec *d, struct buf *out);

@@ -1,6 +1,6 @@
 /* Validates and normalizes service names, instance IDs, tags and region names. All use the same normalization, under
  * which `user_service` equals `User-Service`. The input is untrusted. */
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #include <inttypes.h>
 #include <stdio.h>

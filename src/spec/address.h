@@ -1,6 +1,6 @@
 /* Instance addresses, which are IP addresses or a host name, and the address sets that host names resolve to. */
-#ifndef REGISTRY_ADDRESS_H
-#define REGISTRY_ADDRESS_H
+#ifndef SPEC_ADDRESS_H
+#define SPEC_ADDRESS_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,7 +1,7 @@
 /* An instance spec holds the data that an instance registered with. It is one immutable, reference-counted block,
  * shared by the registry, health checks, the publisher and watchers. Any thread may read it. */
-#ifndef REGISTRY_SPEC_H
-#define REGISTRY_SPEC_H
+#ifndef SPEC_SPEC_H
+#define SPEC_SPEC_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -9,9 +9,9 @@
 #include <strings.h>
 
 #include "base/err.h"
-#include "registry/address.h"
-#include "registry/attribute.h"
-#include "registry/check_spec.h"
+#include "spec/address.h"
+#include "spec/attribute.h"
+#include "spec/check_spec.h"
 
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
 #define NODE_NAME_MAX    63

@@ -1,6 +1,6 @@
 /* Tests instance specs and service names. Each field is accepted up to its limit and rejected beyond it, with an error
  * that names the field. Also covers equality and allocation failure. */
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,12 +1,12 @@
 /* Generic access to the attributes of an instance spec, and the comparison that is built on it. Only the repeatable
  * attributes need code here, because each has its own representation. */
-#include "registry/attribute.h"
+#include "spec/attribute.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "registry/spec.h"
+#include "spec/spec.h"
 
 #define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
     {.keyword = #KEYWORD,                                                                                              \

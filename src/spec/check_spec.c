@@ -1,6 +1,6 @@
 /* Defines the check types and options, and parses check specs. The first word selects a row of type_rows. Each further
  * word is key=value and selects a row of option_rows. The input is untrusted. */
-#include "registry/check_spec.h"
+#include "spec/check_spec.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -11,8 +11,8 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "base/text/quote.h"
-#include "registry/address.h"
-#include "registry/spec.h"
+#include "spec/address.h"
+#include "spec/spec.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
 #define DIGITS             "0123456789"

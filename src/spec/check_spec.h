@@ -5,8 +5,8 @@
  *     https://user:password@:8443/ method=POST header="Content-Type: text/plain" body=ping expect=2xx match=pong
  *
  * Option values may be quoted (base/text/quote.h). The input comes from the network and is fully validated. */
-#ifndef REGISTRY_CHECK_SPEC_H
-#define REGISTRY_CHECK_SPEC_H
+#ifndef SPEC_CHECK_SPEC_H
+#define SPEC_CHECK_SPEC_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* All input is untrusted: host names come from registering clients, and their addresses from name servers. */
 #include "config.h" /* _GNU_SOURCE */
-#include "registry/address.h"
+#include "spec/address.h"
 
 #include <arpa/inet.h>
 #include <fnmatch.h>

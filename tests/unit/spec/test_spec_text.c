@@ -1,6 +1,6 @@
 /* Tests the text form of an instance's optional attributes: arbitrary bytes survive a round trip, and malformed lines
  * are rejected. */
-#include "registry/spec_text.h"
+#include "spec/spec_text.h"
 
 #include <stdarg.h>
 #include <stddef.h>

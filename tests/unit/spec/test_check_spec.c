@@ -1,5 +1,5 @@
 /* Tests the check spec parser with valid specs, invalid specs and their error messages, and random input. */
-#include "registry/check_spec.h"
+#include "spec/check_spec.h"
 
 #include <stdarg.h>
 #include <stddef.h>

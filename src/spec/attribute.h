@@ -1,15 +1,15 @@
 /* The attributes of an instance, defined once. The table drives REGISTER and its help, validation, comparison, LIST,
  * the stores, the HTTP API, service files and the client. A new number, string or flag is one more row at its end.
  * It takes memory only in the instances that set it. */
-#ifndef REGISTRY_ATTRIBUTE_H
-#define REGISTRY_ATTRIBUTE_H
+#ifndef SPEC_ATTRIBUTE_H
+#define SPEC_ATTRIBUTE_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include "base/err.h"
-#include "registry/address.h"
+#include "spec/address.h"
 
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *
