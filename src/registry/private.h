@@ -429,8 +429,6 @@ void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind
 enum change_kind removal_kind(enum op_cause cause);
 
 /* ── check_tags.c: tags that follow a check. `tags` is a list separated by commas. ── */
-/* Appends the tag of a passing check, if it has one, to the check tags for `d`. */
-void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
 /* Returns whether the checks of a locally owned instance call for other check tags than its spec has. */
 bool check_tags_are_outdated(const struct entry *e);
 /* Sets op->spec for a state write if the instance's check tags differ from `tags`. Returns 0 or ERR_NOMEM. */

@@ -6,6 +6,7 @@ libspec_a_SOURCES = \
 	src/spec/attribute.h \
 	src/spec/check_spec.c \
 	src/spec/check_spec.h \
+	src/spec/check_tags.c \
 	src/spec/label.c \
 	src/spec/spec.c \
 	src/spec/spec.h \

@@ -192,6 +192,9 @@ static inline size_t spec_n_registered_tags(const struct instance_spec *d)
 char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE]); /* Returns `out`. */
 bool spec_check_tags_are(const struct instance_spec *d, const char *tags);
 bool spec_has_check_tag(const struct instance_spec *d, const char *tag);
+bool check_tags_contain(const char *list, const char *tag);
+/* Appends the tag of a passing check, if it has one, to the check tags for `d`. */
+void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
 /* Returns ERR_BADARG if a check's tag has another source too, or ERR_LIMIT if the tags of all checks are too long. */
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CHECK;
 /* Gives the caller a reference to a spec that equals `d` and has these check tags. Returns 0, ERR_BADARG or

@@ -1,0 +1,140 @@
+/* The check tags of a spec: those that it has because a check with `tag=` passes. They follow its registered tags. */
+#include "spec/spec.h"
+
+#include <string.h>
+
+#include "base/must.h"
+#include "spec/spec_text.h"
+
+static void list_append(char list[CHECK_TAGS_SIZE], const char *tag)
+{
+    size_t len = strlen(list);
+    if (len > 0)
+        list[len++] = ',';
+    must(len + strlen(tag) < CHECK_TAGS_SIZE); /* spec_new limits the total size. */
+    strcpy(list + len, tag);
+}
+
+bool check_tags_contain(const char *list, const char *tag)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+        if (len == strlen(tag) && memcmp(list, tag, len) == 0)
+            return true;
+        list += len + strspn(list + len, ",");
+    }
+    return false;
+}
+
+char *spec_check_tags(const struct instance_spec *d, char out[CHECK_TAGS_SIZE])
+{
+    out[0] = '\0';
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        list_append(out, d->more->tags[k]);
+    return out;
+}
+
+bool spec_has_check_tag(const struct instance_spec *d, const char *tag)
+{
+    for (size_t k = spec_n_registered_tags(d); k < d->n_tags; k++)
+        if (strcmp(d->more->tags[k], tag) == 0)
+            return true;
+    return false;
+}
+
+static bool has_registered_tag(const struct instance_spec *d, const char *tag)
+{
+    for (size_t k = 0; k < spec_n_registered_tags(d); k++)
+        if (label_equal(d->more->tags[k], tag))
+            return true;
+    return false;
+}
+
+int spec_verify_tag_checks(const struct instance_spec *d, struct err *e)
+{
+    char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];
+    size_t size = 0;
+    for (size_t i = 0; i < d->n_checks; i++) {
+        if (!d->more->checks[i].has_tag)
+            continue;
+        size += strlen(check_tag(&d->more->checks[i], tag)) + 1;
+        if (size >= CHECK_TAGS_SIZE)
+            return err_set(e, ERR_LIMIT, "the tags of the checks have more than %d bytes in total",
+                           CHECK_TAGS_SIZE - 1);
+        if (has_registered_tag(d, tag))
+            return err_set(e, ERR_BADARG, "tag \"%.64s\" follows a check, so it cannot also be a fixed tag; remove one",
+                           tag);
+        for (size_t j = 0; j < i; j++)
+            if (label_equal(check_tag(&d->more->checks[j], other), tag))
+                return err_set(e, ERR_BADARG, "two checks have tag=%.64s; a tag can follow only one check", tag);
+    }
+    return 0;
+}
+
+bool spec_check_tags_are(const struct instance_spec *d, const char *tags)
+{
+    char own[CHECK_TAGS_SIZE];
+    return strcmp(spec_check_tags(d, own), tags) == 0;
+}
+
+bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback)
+{
+    if (d->n_checks == 0)
+        return fallback != NULL && !fallback->has_tag;
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (!d->more->checks[k].has_tag)
+            return true;
+    return false;
+}
+
+/* `attributes` is the text form of `d`, which is parsed in place. */
+static int copy_spec(const struct instance_spec *d, char *attributes, const char *tags, struct instance_spec **out)
+{
+    static const struct spec_limits unlimited = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
+                                                 UINT16_MAX, UINT32_MAX, .is_stored = true};
+    char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
+    struct attribute_item weight, priority;
+    struct spec_text text = {0};
+    *decimal_put(port, d->port) = '\0';
+    attribute_get(d, ATTRIBUTE_WEIGHT, 0, &weight);
+    attribute_get(d, ATTRIBUTE_PRIORITY, 0, &priority);
+    struct spec_input in = {.id = d->id,
+                            .address = spec_address(d, address),
+                            .port = port,
+                            .weight = weight.value,
+                            .priority = priority.value,
+                            .lease_ms = d->lease_ms,
+                            .check_tags = tags};
+    int rc = spec_text_read(&text, attributes, &in, NULL);
+    if (rc == 0)
+        rc = spec_new(&in, &unlimited, out, NULL);
+    spec_text_fini(&text);
+    return rc;
+}
+
+int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
+{
+    if (spec_check_tags_are(d, tags)) {
+        *out = spec_ref(d);
+        return 0;
+    }
+    struct buf attributes;
+    buf_init(&attributes, 0);
+    spec_text_write(d, &attributes);
+    buf_putc(&attributes, '\0');
+    int rc = ERR_NOMEM;
+    if (!attributes.failed)
+        rc = copy_spec(d, (char *)attributes.data, tags, out);
+    buf_fini(&attributes);
+    return rc;
+}
+
+void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing)
+{
+    char tag[CHECK_SPEC_TEXT_MAX];
+    if (!passing->has_tag)
+        return;
+    check_tag(passing, tag);
+    if (!has_registered_tag(d, tag)) /* The check of a [service NAME] section may name a registered tag. */
+        list_append(tags, tag);
+}
