@@ -21,7 +21,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/upgrade/new_process.c \
 	src/daemon/upgrade/new_process.h \
 	src/daemon/upgrade/old_process.c \
-	src/daemon/upgrade/old_process.h
+	src/daemon/upgrade/old_process.h \
+	src/daemon/wiring.c
 
 sbin_PROGRAMS += rollcalld
 rollcalld_SOURCES = src/daemon/main.c

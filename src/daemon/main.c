@@ -41,7 +41,7 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
     s.main_pid = is_init ? 1 : getpid();
     if (rc == 0 && server_join(&s))
         rc = server_take_over(&s, &e);
-    if (rc == 0 && s.env.stop == STOP_NONE) {
+    if (rc == 0 && s.lifecycle.stop == STOP_NONE) {
         server_reload_listen(&s);
         server_report_ready(&s, o->ready_fd);
         if (background_fd >= 0)
@@ -58,9 +58,9 @@ static int run(const struct options *o, struct inputs *in, bool is_init)
         server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
-    if (s.env.stop == STOP_SUPERSEDED)
+    if (s.lifecycle.stop == STOP_SUPERSEDED)
         return EXIT_SUPERSEDED; /* Must not trigger a restart, or the two processes would keep evicting each other. */
-    return rc == 0 && s.env.stop != STOP_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
+    return rc == 0 && s.lifecycle.stop != STOP_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
 static int test_or_run(struct options *o)

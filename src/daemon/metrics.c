@@ -91,7 +91,7 @@ const struct metric_table domain_metrics = METRIC_TABLE(INFO_DNS, domain_rows);
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
     struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
-    const struct nameserver *ns = s->env.nameserver;
+    const struct nameserver *ns = s->nameserver;
     for (unsigned i = 0; ns != NULL && i < ns->n_workers; i++)
         if (worker_cpu(ns->workers[i]) != WORKER_ANY_CPU)
             buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(ns->workers[i]));
@@ -101,8 +101,8 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
     struct process_values v = {
         .version = PACKAGE_VERSION,
-        .node = s->env.node_name,
-        .store = s->env.store_vtable->name,
+        .node = s->node.name,
+        .store = s->store_vtable->name,
         .config_file = s->source.path,
         .cpus = buf_cstr(&cpus),
         .dns = buf_cstr(&dns),
@@ -111,13 +111,13 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .pid = (uint64_t)getpid(),
         .uptime_s = uptime_ms / 1000,
         .start_ms = clock_wall_us() / 1000 - uptime_ms,
-        .workers = s->env.n_workers,
+        .workers = s->n_workers,
         .reloads = s->reloads,
         .failed_reloads = s->failed_reloads,
         .is_dev = s->source.is_dev,
         .is_ready = modules_status(&s->modules).not_ready == NULL,
     };
-    main_loop_stats(s->env.main_loop, &v.loop);
+    main_loop_stats(s->main_loop, &v.loop);
     v.durations = (struct metric_histogram){main_loop_buckets_ms, v.loop.buckets, MAIN_LOOP_BUCKETS, v.loop.sum_ms};
     metrics_emit(sink, &process_metrics, &v);
     buf_fini(&cpus);
@@ -126,14 +126,14 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     buf_fini(&http);
 }
 
-void server_collect(void *env, struct metric_sink *sink)
+void server_collect(void *server, struct metric_sink *sink)
 {
-    struct server *s = CONTAINER_OF(env, struct server, env);
+    struct server *s = server;
     process_collect(s, sink);
     metrics_emit(sink, &domain_metrics, s->inputs->config);
-    modules_collect(&s->modules, &s->env, sink);
-    publish_collect(s->env.publisher, clock_mono_ms(), sink);
-    metrics_emit(sink, &registry_metrics, s->env.registry);
-    host_cache_collect(s->env.host_cache, sink);
-    store_collect(s->env.store_vtable, s->env.store, s->registry_id, sink);
+    modules_collect(&s->modules, sink);
+    publish_collect(s->publisher, clock_mono_ms(), sink);
+    metrics_emit(sink, &registry_metrics, s->registry);
+    host_cache_collect(s->host_cache, sink);
+    store_collect(s->store_vtable, s->store, s->registry_id, sink);
 }

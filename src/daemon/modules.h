@@ -6,28 +6,51 @@
 
 #define MODULES_MAX 16
 
+struct inputs;
+struct server;
+
+/* The point of the startup at which a module starts. */
+enum module_stage {
+    MODULE_STAGE_STORE,    /* The event loop exists. The module may provide the store. */
+    MODULE_STAGE_CORE,     /* The core exists, and its registry is still empty. */
+    MODULE_STAGE_RESTORED, /* The stored instances are in the registry. */
+    MODULE_STAGE_DNS,      /* The first snapshot is published. In an upgrade, MODULE_SYNCED has also passed. */
+};
+
+struct module_entry {
+    const struct module *module;
+    enum module_stage stage;
+    /* Starts the module with its dependencies from `s`, and records in `s` what it provides. `self` is its state. */
+    int (*start)(struct server *s, void *self, const struct module_settings *settings, struct err *e);
+};
+
+/* All modules, defined in wiring.c. They start and receive events in this order, and stop in the reverse order. */
+extern const struct module_entry module_table[];
+extern const size_t n_modules;
+
 struct module_files {
     void *of[MODULES_MAX];
 };
 
 struct modules { /* initially zero */
     void *state[MODULES_MAX];
+    bool is_enabled[MODULES_MAX];
     bool is_running[MODULES_MAX];
 };
 
 int modules_load(struct config *c, struct module_files *files, struct err *e) MUST_CHECK;
 void modules_unload(struct module_files *files);
-int modules_open(struct modules *m, struct module_env *env, struct err *e) MUST_CHECK;
-int modules_start(struct modules *m, enum module_stage stage, struct module_env *env, const struct module_files *files,
-                  struct err *e) MUST_CHECK;
+int modules_init(struct modules *m, const struct config *c) MUST_CHECK; /* allocates the state of each module */
+int modules_start(struct server *s, enum module_stage stage, struct err *e) MUST_CHECK;
 int modules_check(const struct modules *m, const struct module_files *files, struct err *e) MUST_CHECK;
-int modules_configure(struct modules *m, const struct config *c, struct err *e) MUST_CHECK;
-void modules_reloaded(struct modules *m, const struct module_files *files);
+int modules_configure(struct modules *m, const struct inputs *in, const struct connection_limits *limits,
+                      struct err *e) MUST_CHECK;
+void modules_reloaded(struct modules *m, const struct inputs *in, const struct connection_limits *limits);
 void modules_emit(struct modules *m, enum module_event event);
 void modules_change(struct modules *m, const struct effect *change);
 uint64_t modules_next_ms(const struct modules *m);
 struct module_status modules_status(const struct modules *m);
-void modules_collect(const struct modules *m, const struct module_env *env, struct metric_sink *sink);
+void modules_collect(const struct modules *m, struct metric_sink *sink);
 void modules_stop(struct modules *m);
 void modules_free(struct modules *m);
 

@@ -116,7 +116,7 @@ static int apply_names(struct server *s, const struct inputs *in)
         .clusters = in->names.clusters,
         .n_clusters = in->names.n_clusters,
         .has_failover = has_failover(c),
-        .serial_clock = s->env.time,
+        .serial_clock = s->time,
         .regions = {.regions = c->regions,
                     .n = c->n_regions,
                     .local = c->dns.region != NULL ? label_fold(c->dns.region, region) : NULL,
@@ -125,7 +125,7 @@ static int apply_names(struct server *s, const struct inputs *in)
                     .n_resolvers = resolvers.n},
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
-    return publish_configure(s->env.publisher, &o, s->env.time->now_ms);
+    return publish_configure(s->publisher, &o, s->time->now_ms);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
@@ -133,7 +133,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
     *out = c->registry.options;
     out->domains = c->dns.domains;
     out->n_domains = c->dns.n_domains;
-    out->is_shared = s->env.store_vtable->is_shared;
+    out->is_shared = s->store_vtable->is_shared;
     out->lease_slack_ms = out->is_shared ? etcd_config(s->initial->config)->max_staleness_ms : 0;
 }
 
@@ -141,7 +141,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
 static int apply_registry(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
-    const struct loop_time *t = s->env.time;
+    const struct loop_time *t = s->time;
     struct effects x;
     struct registry_options options;
     server_registry_options(s, c, &options);
@@ -151,14 +151,14 @@ static int apply_registry(struct server *s, const struct inputs *in)
     for (size_t i = 0; i < c->n_services; i++)
         sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
     effects_init(&x);
-    int rc = registry_configure(s->env.registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
+    int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
-        core_effects(s->env.core, &x, t);
-        rc = registry_reserve(s->env.registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms,
-                              &x);
+        core_effects(s->core, &x, t);
+        rc =
+            registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
     }
     if (rc == 0)
-        core_effects(s->env.core, &x, t);
+        core_effects(s->core, &x, t);
     effects_fini(&x);
     free(sections);
     return rc;
@@ -172,7 +172,7 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
                        "current sandbox does not allow running programs");
     }
     server_fit_limits(s, in->config);
-    int rc = modules_configure(&s->modules, in->config, e);
+    int rc = modules_configure(&s->modules, in, &s->limits, e);
     if (rc != 0)
         return rc;
     rc = apply_registry(s, in);
@@ -189,7 +189,7 @@ static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
     /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
-    if (publish_stalled_since_ms(s->env.publisher) != 0)
+    if (publish_stalled_since_ms(s->publisher) != 0)
         return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
@@ -215,9 +215,7 @@ static int read_and_apply(struct server *s, struct err *e)
     if (fixed.len > 0)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
     buf_fini(&fixed);
-    s->env.config = next->config;
-    s->env.tokens = next->tokens;
-    modules_reloaded(&s->modules, &next->files);
+    modules_reloaded(&s->modules, next, &s->limits);
     modules_emit(&s->modules, MODULE_CERTIFICATE_CHECK);
     if (s->inputs != s->initial)
         inputs_free(s->inputs);
@@ -246,7 +244,7 @@ static void reply(struct server *s, const char *text)
     handover_send_text(s->reload_client, text);
     close(s->reload_client);
     s->reload_client = -1;
-    ev_io_start(s->env.loop, &s->on_reload_request);
+    ev_io_start(s->loop, &s->on_reload_request);
 }
 
 void server_reload_tick(struct server *s)
@@ -287,7 +285,7 @@ void server_reload_listen(struct server *s)
     char name[LISTEN_TEXT_MAX];
     ev_io_init(&s->on_reload_request, on_request, handover_listen(socket_name(s->main_pid, name)), EV_READ);
     if (s->on_reload_request.fd >= 0)
-        ev_io_start(s->env.loop, &s->on_reload_request);
+        ev_io_start(s->loop, &s->on_reload_request);
     else
         log_event(LOG_LEVEL_WARN, "reload_socket_failed", "remedy", "reload with SIGHUP", NULL);
 }

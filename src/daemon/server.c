@@ -32,6 +32,8 @@
 #define RESERVED_FDS      512   /* descriptors reserved for uses other than connections and probes */
 #define HOST_NAME_MAX_LEN 256
 
+static const struct cluster_role standalone_role = {.is_joining = false, .is_leader = true};
+
 static unsigned usable_cores(void)
 {
     cpu_set_t set;
@@ -41,24 +43,47 @@ static unsigned usable_cores(void)
 
 /* ── callbacks of the modules, the core and the event loop ── */
 
-static void on_module_event(struct module_env *env, enum module_event event)
+static void on_module_event(void *arg, enum module_event event)
 {
-    struct server *s = CONTAINER_OF(env, struct server, env);
+    struct server *s = arg;
     if (event == MODULE_SYNCED) {
         server_restore_health(s);
-        ev_break(env->loop, EVBREAK_ALL); /* ends the wait in server_join */
+        ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
     modules_emit(&s->modules, event);
 }
 
-static const char *not_ready(void *env)
+void server_shut_down(struct server *s, enum stop_reason reason)
 {
-    return modules_status(&CONTAINER_OF(env, struct server, env)->modules).not_ready;
+    s->lifecycle.stop = reason;
+    ev_break(s->loop, EVBREAK_ALL);
+}
+
+static void on_shut_down(void *arg, enum stop_reason reason)
+{
+    server_shut_down(arg, reason);
+}
+
+static const char *not_ready(void *arg)
+{
+    const struct server *s = arg;
+    return modules_status(&s->modules).not_ready;
+}
+
+struct daemon_callbacks server_callbacks(struct server *s)
+{
+    return (struct daemon_callbacks){
+        .arg = s,
+        .emit = on_module_event,
+        .shut_down = on_shut_down,
+        .collect = server_collect,
+        .not_ready = not_ready,
+    };
 }
 
 static void on_probe(void *arg, const struct probe_job *job)
 {
-    probes_run(((struct server *)arg)->env.probes, job);
+    probes_run(((struct server *)arg)->probes, job);
 }
 
 static void on_change(void *arg, const struct effect *change)
@@ -85,7 +110,7 @@ static void on_iteration_end(void *arg)
 {
     struct server *s = arg;
     modules_emit(&s->modules, MODULE_BEFORE_CORE);
-    core_tick(s->env.core, s->env.time);
+    core_tick(s->core, s->time);
     modules_emit(&s->modules, MODULE_AFTER_CORE);
     server_reload_tick(s);
     old_process_tick(s);
@@ -95,20 +120,20 @@ static void on_iteration_end(void *arg)
 static uint64_t on_next_ms(void *arg)
 {
     const struct server *s = arg;
-    const struct loop_time *t = s->env.time;
-    return clock_earlier(core_next_ms(s->env.core), clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms));
+    const struct loop_time *t = s->time;
+    return clock_earlier(core_next_ms(s->core), clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms));
 }
 
 static bool is_full(void *arg)
 {
-    return core_is_full(((struct server *)arg)->env.core);
+    return core_is_full(((struct server *)arg)->core);
 }
 
 static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
     struct server *s = w->data;
     log_event(LOG_LEVEL_INFO, "stopping", "signal", strsignal(w->signum), NULL);
-    module_shut_down(&s->env, STOP_SIGNAL);
+    server_shut_down(s, STOP_SIGNAL);
 }
 
 static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int events)
@@ -120,32 +145,32 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
 /* ── startup ── */
 
 /* Limits each kind of connection to about `share` descriptors. Returns the number that they need together. */
-static uint64_t set_limits(struct module_env *env, const struct config *c, uint64_t share)
+static uint64_t set_limits(struct server *s, const struct config *c, uint64_t share)
 {
-    env->registry_clients = (uint32_t)MIN(c->registry.clients, share);
-    env->http_clients = (uint32_t)MIN(http_config(c)->clients, share);
-    env->tcp_clients = (uint32_t)MIN(c->dns.tcp_clients, share / env->n_workers + 1);
-    env->max_probes = (uint32_t)MIN(health_config(c)->max_probes, share / FDS_PER_PROBE + 1);
-    uint64_t clients = env->registry_clients + env->http_clients;
-    return clients + ADMISSION_RESERVE(clients) + (uint64_t)env->n_workers * env->tcp_clients +
-           FDS_PER_PROBE * (uint64_t)env->max_probes;
+    s->limits.registry_clients = (uint32_t)MIN(c->registry.clients, share);
+    s->limits.http_clients = (uint32_t)MIN(http_config(c)->clients, share);
+    s->limits.tcp_clients = (uint32_t)MIN(c->dns.tcp_clients, share / s->n_workers + 1);
+    s->limits.max_probes = (uint32_t)MIN(health_config(c)->max_probes, share / FDS_PER_PROBE + 1);
+    uint64_t clients = s->limits.registry_clients + s->limits.http_clients;
+    return clients + ADMISSION_RESERVE(clients) + (uint64_t)s->n_workers * s->limits.tcp_clients +
+           FDS_PER_PROBE * (uint64_t)s->limits.max_probes;
 }
 
 /* Eviction protects clients only if each listener reaches its own limit before the process runs out of descriptors. */
 void server_fit_limits(struct server *s, const struct config *c)
 {
-    struct module_env *env = &s->env;
-    uint64_t wanted = set_limits(env, c, UINT32_MAX), used = wanted;
+    uint64_t wanted = set_limits(s, c, UINT32_MAX), used = wanted;
     uint64_t required = RESERVED_FDS + wanted + IDLE_PROBES_MAX, limit = privileges_raise_files(required);
     uint64_t available = limit - MIN(RESERVED_FDS, limit / 4), idle_min = MIN(IDLE_PROBES_MAX, limit / 8);
     for (uint64_t share = available; share > 0 && used + idle_min > available; share -= share / 256 + 1)
-        used = set_limits(env, c, share);
-    if (env->probes == NULL) /* The first call, as root. The prober keeps this value. */
-        env->max_probe_connections = MIN(IDLE_PROBES_MAX, available - MIN(used, available));
+        used = set_limits(s, c, share);
+    if (s->probes == NULL) /* The first call, as root. The prober keeps this value. */
+        s->max_idle_probe_connections = MIN(IDLE_PROBES_MAX, available - MIN(used, available));
     else if (used < wanted)
         log_event(LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(limit), "required", LOG_NUM(required),
-                  "registry_clients", LOG_NUM(env->registry_clients), "http_clients", LOG_NUM(env->http_clients),
-                  "tcp_clients", LOG_NUM(env->tcp_clients), "max_probes", LOG_NUM(env->max_probes), "reason",
+                  "registry_clients", LOG_NUM(s->limits.registry_clients), "http_clients",
+                  LOG_NUM(s->limits.http_clients), "tcp_clients", LOG_NUM(s->limits.tcp_clients), "max_probes",
+                  LOG_NUM(s->limits.max_probes), "reason",
                   "connection limits were reduced to fit the open file limit; raise LimitNOFILE or ulimit -n", NULL);
 }
 
@@ -153,7 +178,7 @@ static void size_resources(struct server *s)
 {
     const struct config *c = s->inputs->config;
     unsigned n_cpus = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
-    s->env.n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
+    s->n_workers = c->server.workers > 0 ? c->server.workers : n_cpus;
     server_fit_limits(s, c);
 }
 
@@ -163,7 +188,7 @@ static int set_id(struct server *s)
     const char *id = s->inputs->config->server.id;
     if (id == NULL && gethostname(host, sizeof(host) - 1) == 0)
         id = host;
-    s->env.node_name = s->id = strdup(id != NULL ? id : "");
+    s->node.name = s->id = strdup(id != NULL ? id : "");
     return s->id != NULL ? 0 : ERR_NOMEM;
 }
 
@@ -171,31 +196,31 @@ static int set_id(struct server *s)
 static int make_core(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    uint64_t now_ms = s->env.time->now_ms, revision = s->env.store_vtable->revision(s->env.store);
+    uint64_t now_ms = s->time->now_ms, revision = s->store_vtable->revision(s->store);
     s->registry_id = random_u64();
     struct registry_options options;
     server_registry_options(s, c, &options);
-    if (revision == 0 && !s->env.store_vtable->is_shared)
-        revision = s->env.time->wall_us; /* keeps revisions increasing across restarts without a durable store */
+    if (revision == 0 && !s->store_vtable->is_shared)
+        revision = s->time->wall_us; /* keeps revisions increasing across restarts without a durable store */
     if (s->upgrade_in.fd >= 0) {
         s->registry_id = s->upgrade_in.registry_id;
         revision = revision > s->upgrade_in.revision ? revision : s->upgrade_in.revision;
     }
-    if (answer_db_new(s->env.n_workers + 1, random_u64(), &s->env.answer_db) != 0 ||
-        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->env.registry) != 0 ||
-        publisher_new(s->env.answer_db, s->env.registry, &s->env.publisher) != 0 ||
-        health_new(s->env.max_probes, random_u64(), now_ms, &s->health) != 0 ||
-        host_instances_new(s->env.host_cache, &s->host_instances) != 0 ||
+    if (answer_db_new(s->n_workers + 1, random_u64(), &s->answer_db) != 0 ||
+        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry) != 0 ||
+        publisher_new(s->answer_db, s->registry, &s->publisher) != 0 ||
+        health_new(s->limits.max_probes, random_u64(), now_ms, &s->health) != 0 ||
+        host_instances_new(s->host_cache, &s->host_instances) != 0 ||
         changelog_new(c->registry.history, revision, &s->changelog) != 0)
         return ERR_NOMEM;
     struct core_deps deps = {
-        .registry = s->env.registry,
-        .publisher = s->env.publisher,
+        .registry = s->registry,
+        .publisher = s->publisher,
         .health = s->health,
         .host_instances = s->host_instances,
         .changelog = s->changelog,
-        .store_vtable = s->env.store_vtable,
-        .store = s->env.store,
+        .store_vtable = s->store_vtable,
+        .store = s->store,
         .first_revision = revision,
     };
     struct core_callbacks callbacks = {.arg = s,
@@ -203,19 +228,14 @@ static int make_core(struct server *s)
                                        .changed = on_history_changed,
                                        .log = core_log_change,
                                        .change = on_change,
-                                       .is_stalled = s->env.store_vtable->is_shared ? has_stalled : NULL};
-    return core_new(&deps, &callbacks, &s->env.core);
-}
-
-static int start_modules(struct server *s, enum module_stage stage, struct err *e)
-{
-    return modules_start(&s->modules, stage, &s->env, &s->inputs->files, e);
+                                       .is_stalled = s->store_vtable->is_shared ? has_stalled : NULL};
+    return core_new(&deps, &callbacks, &s->core);
 }
 
 int server_start_workers(struct server *s, struct err *e)
 {
     int rc = sockets_fill(&s->sockets, e);
-    return rc == 0 ? start_modules(s, MODULE_STAGE_DNS, e) : rc;
+    return rc == 0 ? modules_start(s, MODULE_STAGE_DNS, e) : rc;
 }
 
 /* Log rotation scripts often send SIGUSR1, whose default action would terminate the server. */
@@ -230,7 +250,7 @@ static void watch_signal(struct server *s, struct ev_signal *w, int signo,
 {
     ev_signal_init(w, callback, signo);
     w->data = s;
-    ev_signal_start(s->env.loop, w);
+    ev_signal_start(s->loop, w);
 }
 
 void server_defer_signals(int how)
@@ -258,12 +278,12 @@ static int make_loop(struct server *s)
 {
     struct main_loop_callbacks callbacks = {
         .arg = s, .begin = on_iteration_begin, .end = on_iteration_end, .next_ms = on_next_ms, .is_full = is_full};
-    s->env.loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
-    if (s->env.loop == NULL || main_loop_new(s->env.loop, &callbacks, &s->env.main_loop) != 0 ||
-        host_cache_new(random_u64(), clock_mono_ms(), &s->env.host_cache) != 0 ||
-        resolver_new(s->env.loop, s->env.host_cache, &s->env.resolver) != 0)
+    s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
+    if (s->loop == NULL || main_loop_new(s->loop, &callbacks, &s->main_loop) != 0 ||
+        host_cache_new(random_u64(), clock_mono_ms(), &s->host_cache) != 0 ||
+        resolver_new(s->loop, s->host_cache, &s->resolver) != 0)
         return ERR_NOMEM;
-    s->env.time = main_loop_time(s->env.main_loop);
+    s->time = main_loop_time(s->main_loop);
     return 0;
 }
 
@@ -276,22 +296,25 @@ static int start_components(struct server *s, struct err *e)
     if (rc == 0)
         rc = server_store_open(s, e);
     if (rc == 0)
-        rc = start_modules(s, MODULE_STAGE_STORE, e);
+        rc = modules_start(s, MODULE_STAGE_STORE, e);
+    if (rc == 0 && s->node.store != NULL)
+        s->store = s->node.store;
     if (rc == 0)
         rc = make_core(s);
     if (rc == 0)
-        rc = start_modules(s, MODULE_STAGE_CORE, e);
+        rc = modules_start(s, MODULE_STAGE_CORE, e);
+    if (rc == 0)
+        server_connect_cluster(s);
     if (rc == 0)
         rc = server_apply(s, s->inputs, e);
     if (rc == 0)
         rc = server_store_load(s, e);
     if (rc == 0)
-        rc = start_modules(s, MODULE_STAGE_RESTORED, e);
+        rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
     if (modules_status(&s->modules).is_syncing)
-        answer_db_set_view(s->env.answer_db,
-                           VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
+        answer_db_set_view(s->answer_db, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
     else
         server_restore_health(s);
     modules_emit(&s->modules, MODULE_RESTORED);
@@ -301,14 +324,8 @@ static int start_components(struct server *s, struct err *e)
 int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces, struct err *e)
 {
     memset(s, 0, sizeof(*s));
-    s->env = (struct module_env){.config = in->config,
-                                 .tokens = in->tokens,
-                                 .sockets = &s->sockets,
-                                 .is_leader = true,
-                                 .upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE,
-                                 .emit = on_module_event,
-                                 .collect = server_collect,
-                                 .not_ready = not_ready};
+    s->lifecycle.upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE;
+    s->node.role = &standalone_role;
     s->upgrade_in.fd = s->reload_client = -1;
     list_init(&s->saved_health);
     e->text[0] = '\0';
@@ -318,7 +335,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
     size_resources(s);
     int rc = server_open_sockets(s, replaces, e);
     if (rc == 0)
-        rc = modules_open(&s->modules, &s->env, e);
+        rc = modules_init(&s->modules, in->config);
     if (rc == 0)
         rc = server_store_select(s);
     if (rc == 0)
@@ -326,7 +343,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
     if (rc == 0)
         rc = start_components(s, e);
     if (rc == 0) {
-        core_tick(s->env.core, s->env.time); /* publish a snapshot before the first query arrives */
+        core_tick(s->core, s->time); /* publish a snapshot before the first query arrives */
         watch_signals(s);
     }
     if (rc == 0 && !replaces)
@@ -344,15 +361,15 @@ int server_start(struct server *s, const struct config_source *src, struct input
 bool server_join(struct server *s)
 {
     if (modules_status(&s->modules).is_syncing) {
-        if (s->env.upgrade == UPGRADE_TAKING_OVER)
-            forwarding_configure_resolver(&s->env);
-        main_loop_begin(s->env.main_loop);
-        while (modules_status(&s->modules).is_syncing && s->env.stop == STOP_NONE)
-            ev_run(s->env.loop, 0);
-        if (s->env.upgrade == UPGRADE_NONE && s->env.cluster != NULL)
+        if (s->lifecycle.upgrade == UPGRADE_TAKING_OVER)
+            forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
+        main_loop_begin(s->main_loop);
+        while (modules_status(&s->modules).is_syncing && s->lifecycle.stop == STOP_NONE)
+            ev_run(s->loop, 0);
+        if (s->lifecycle.upgrade == UPGRADE_NONE && s->local_node != NULL)
             server_hosts_restore(s);
     }
-    return s->env.stop == STOP_NONE;
+    return s->lifecycle.stop == STOP_NONE;
 }
 
 /* Writes the listening addresses and the PID as JSON to the --ready-fd descriptor, and closes it. */
@@ -385,8 +402,8 @@ void server_report_ready(const struct server *s, int fd)
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
-              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->env.n_workers), "store",
-              s->env.store_vtable->name, "pid", LOG_NUM(s->main_pid), NULL);
+              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->n_workers), "store",
+              s->store_vtable->name, "pid", LOG_NUM(s->main_pid), NULL);
     sd_notify_send("READY=1\nSTATUS=");
     if (fd >= 0)
         write_ready_fd(s, fd);
@@ -397,10 +414,10 @@ void server_report_ready(const struct server *s, int fd)
 
 void server_run(struct server *s)
 {
-    main_loop_begin(s->env.main_loop);
-    ev_run(s->env.loop, 0);
+    main_loop_begin(s->main_loop);
+    ev_run(s->loop, 0);
     on_iteration_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */
-    if (s->env.stop != STOP_REPLACED)
+    if (s->lifecycle.stop != STOP_REPLACED)
         sd_notify_send("STOPPING=1");
 }
 
@@ -408,11 +425,11 @@ void server_run(struct server *s)
 
 void server_leave(struct server *s)
 {
-    if (s->env.stop == STOP_SUPERSEDED || s->env.stop == STOP_REPLACED)
+    if (s->lifecycle.stop == STOP_SUPERSEDED || s->lifecycle.stop == STOP_REPLACED)
         return;
     modules_emit(&s->modules, MODULE_LEAVE);
     if (modules_status(&s->modules).is_leaving)
-        ev_run(s->env.loop, 0); /* a second signal also ends this wait */
+        ev_run(s->loop, 0); /* a second signal also ends this wait */
 }
 
 /* Ignores signals during shutdown, so that a repeated signal cannot cause an unclean exit. */
@@ -430,25 +447,25 @@ void server_stop(struct server *s)
     ignore_signals();
     old_process_stop(s);
     modules_stop(&s->modules);
-    resolver_free(s->env.resolver);
+    resolver_free(s->resolver);
     sockets_close(&s->sockets); /* Closing the store may block on disk, so first let new clients fail over. */
     server_store_close(s);
 }
 
 void server_free(struct server *s)
 {
-    core_free(s->env.core);
+    core_free(s->core);
     changelog_free(s->changelog);
     health_free(s->health);
     host_instances_free(s->host_instances);
-    publisher_free(s->env.publisher);
-    registry_free(s->env.registry);
+    publisher_free(s->publisher);
+    registry_free(s->registry);
     modules_free(&s->modules);
-    host_cache_free(s->env.host_cache); /* must come after its subscribers have been freed */
-    answer_db_free(s->env.answer_db);
-    main_loop_free(s->env.main_loop);
-    if (s->env.loop != NULL)
-        ev_loop_destroy(s->env.loop);
+    host_cache_free(s->host_cache); /* must come after its subscribers have been freed */
+    answer_db_free(s->answer_db);
+    main_loop_free(s->main_loop);
+    if (s->loop != NULL)
+        ev_loop_destroy(s->loop);
     free(s->id);
     server_store_free(s);
     if (s->initial != s->inputs)

@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+#include "cluster/io/module.h"
 #include "core/core.h"
 #include "daemon/inputs.h"
 #include "daemon/upgrade/new_process.h"
@@ -15,12 +16,14 @@
 #include "net/sockets.h"
 
 struct server {
-    struct module_env env; /* The server owns the objects in it, except those that a module provides. */
-    struct modules modules;
+    struct lifecycle lifecycle;
     struct config_source source; /* borrowed; read again on reload */
     struct inputs *inputs;       /* the current configuration */
     struct inputs *initial;      /* the startup configuration, for options that a reload cannot change */
     struct sockets sockets;
+    unsigned n_workers;
+    struct connection_limits limits;   /* follow the current configuration */
+    size_t max_idle_probe_connections; /* fixed at startup */
     struct incoming_upgrade upgrade_in;
     struct outgoing_upgrade upgrade_out;
     struct ev_signal on_term, on_int, on_hup, on_usr1, on_usr2;
@@ -30,12 +33,37 @@ struct server {
     pid_t main_pid;           /* the PID that the supervisor knows: 1 after daemonize_under_init */
     char *id;                 /* server name returned for CHAOS queries */
 
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct host_cache *host_cache;
+    struct resolver *resolver;
+
+    /* The core and its parts. */
+    struct core *core;
+    struct registry *registry;
+    struct answer_db *answer_db;
+    struct publisher *publisher;
     struct health *health;
     struct host_instances *host_instances;
     struct changelog *changelog;
+
+    const struct store_vtable *store_vtable;
+    struct store *store; /* belongs to the cluster module if it is shared */
     char *store_path;
     uint64_t registry_id;     /* used if the store has no ID of its own */
     struct list saved_health; /* held from server_store_load until server_restore_health */
+
+    /* The modules, and those of them that the daemon or another module uses. Each is NULL until it starts. */
+    struct modules modules;
+    struct local_node *local_node;      /* NULL on a standalone server */
+    struct cluster_module_outputs node; /* On a standalone server, only `name` and `role` are set. */
+    struct probes *probes;
+    struct alerting *alerting;
+    struct querylog_state *querylog;
+    struct protocol_state *protocol;
+    struct forwarding *forwarding;
+    struct nameserver *nameserver;
 
     uint64_t started_ms, reloads, failed_reloads;
     bool is_exec_denied; /* The sandbox forbids exec, because no program was configured at startup. */
@@ -56,10 +84,21 @@ int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
 bool server_join(struct server *s);
 /* Reports readiness. Unless `fd` is -1, writes the listening addresses to it as JSON and closes it. */
 void server_report_ready(const struct server *s, int fd);
-void server_run(struct server *s);   /* returns when env.stop is set */
-void server_leave(struct server *s); /* leaves the cluster, waiting at most one second */
-void server_stop(struct server *s);  /* stops the modules, and closes the sockets and the store */
-void server_free(struct server *s);  /* frees the memory, after server_stop */
+void server_run(struct server *s);                                /* returns after server_shut_down */
+void server_shut_down(struct server *s, enum stop_reason reason); /* makes the event loop return */
+void server_leave(struct server *s);                              /* leaves the cluster, waiting at most one second */
+void server_stop(struct server *s); /* stops the modules, and closes the sockets and the store */
+void server_free(struct server *s); /* frees the memory, after server_stop */
+
+/* Returns the callbacks through which modules reach the server. */
+struct daemon_callbacks server_callbacks(struct server *s);
+
+/* ── wiring.c ── */
+
+/* Returns the store that the cluster module provides with this configuration, or NULL for a standalone server. */
+const struct store_vtable *server_shared_store(const struct config *c);
+/* Gives the cluster module, if it runs, the objects of MODULE_STAGE_CORE. */
+void server_connect_cluster(struct server *s);
 
 /* ── reload.c ── */
 
@@ -69,7 +108,7 @@ void server_reload_tick(struct server *s); /* Reports successful reloads once al
 /* The server and client sides of --reload. Connecting is the request; the reply is "ok" or the reason. */
 void server_reload_listen(struct server *s);
 int server_reload_request(pid_t pid, struct err *e) MUST_CHECK;
-/* Raises the open file limit to fit `c`, and sets the connection limits in s->env to fit the result. */
+/* Raises the open file limit to fit `c`, and sets s->limits to fit the result. */
 void server_fit_limits(struct server *s, const struct config *c);
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
@@ -119,7 +158,7 @@ void server_hosts_restore(struct server *s);
 /* ── metrics.c ── */
 
 extern const struct metric_table process_metrics, domain_metrics;
-/* Emits the metrics of the process and of all features. `env` is the server's struct module_env. */
-void server_collect(void *env, struct metric_sink *sink);
+/* Emits the metrics of the process and of all features. `server` is a struct server. */
+void server_collect(void *server, struct metric_sink *sink);
 
 #endif

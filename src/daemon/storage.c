@@ -52,13 +52,14 @@ int server_store_select(struct server *s)
     snprintf(state_dir, sizeof(state_dir), "%s/", c->server.state_dir);
     if (!c->is_dev) /* Modules keep files there with any store, and report it if they cannot. */
         (void)parent_dir_create(state_dir, c->server.user);
-    if (s->env.store_vtable != NULL) /* a module provides the store */
+    s->store_vtable = server_shared_store(c);
+    if (s->store_vtable != NULL)
         return 0;
-    s->env.store_vtable = store_find(store_config(c)->type);
+    s->store_vtable = store_find(store_config(c)->type);
     s->store_path = store_path(c);
     if (s->store_path == NULL)
         return ERR_NOMEM;
-    if (s->env.store_vtable->is_durable)
+    if (s->store_vtable->is_durable)
         (void)parent_dir_create(s->store_path, c->server.user);
     return 0;
 }
@@ -66,15 +67,15 @@ int server_store_select(struct server *s)
 int server_store_open(struct server *s, struct err *e)
 {
     int rc = s->upgrade_in.fd >= 0 ? new_process_take_registry(s, e) : 0;
-    if (rc != 0 || s->env.store_vtable->is_shared)
+    if (rc != 0 || s->store_vtable->is_shared)
         return rc;
-    return s->env.store_vtable->open(s->store_path, main_loop_wake, s->env.main_loop, &s->env.store, e);
+    return s->store_vtable->open(s->store_path, main_loop_wake, s->main_loop, &s->store, e);
 }
 
 void server_store_close(struct server *s)
 {
-    if (s->env.store != NULL && !s->env.store_vtable->is_shared)
-        s->env.store_vtable->close(s->env.store);
+    if (s->store != NULL && !s->store_vtable->is_shared)
+        s->store_vtable->close(s->store);
 }
 
 /* The stored health state of a static instance, held until the service files have been loaded. */
@@ -111,13 +112,13 @@ static struct saved_health_entry *pop_saved_health(struct server *s)
 
 void server_restore_health(struct server *s)
 {
-    const struct loop_time *t = s->env.time;
+    const struct loop_time *t = s->time;
     struct effects x;
     effects_init(&x);
     for (struct saved_health_entry *n; (n = pop_saved_health(s)) != NULL; free(n)) {
-        if (registry_restore_health(s->env.registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
-            core_delete_saved_health(s->env.core, n->record.service, n->record.id);
-        core_effects(s->env.core, &x, t);
+        if (registry_restore_health(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
+            core_delete_saved_health(s->core, n->record.service, n->record.id);
+        core_effects(s->core, &x, t);
     }
     effects_fini(&x);
 }
@@ -142,7 +143,7 @@ static int restore_one(const struct store_record *rec, void *arg)
     r->instances += rec->spec != NULL;
     r->blocked += rec->spec == NULL;
     r->downtime_ms = rec->downtime_ms;
-    return core_restore(r->server->env.core, rec, r->server->env.time);
+    return core_restore(r->server->core, rec, r->server->time);
 }
 
 static int copy_kv_entry(void *arg, const char *key, const void *value, size_t len)
@@ -160,11 +161,11 @@ int server_store_copy_kv(struct store *from, struct store *to, struct err *e)
 static int load_saved(struct server *s, struct restore_ctx *r, struct err *e)
 {
     struct store *store;
-    int rc = store_sqlite.open(s->upgrade_in.saved_path, main_loop_wake, s->env.main_loop, &store, e);
+    int rc = store_sqlite.open(s->upgrade_in.saved_path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {
         rc = store_sqlite.load(store, restore_one, r, e);
         if (rc == 0)
-            rc = server_store_copy_kv(store, s->env.store, e);
+            rc = server_store_copy_kv(store, s->store, e);
         store_sqlite.close(store);
     }
     return rc;
@@ -174,10 +175,10 @@ int server_store_load(struct server *s, struct err *e)
 {
     struct restore_ctx r = {.server = s};
     uint64_t begin_ms = clock_mono_ms();
-    if (s->env.store_vtable->is_shared)
+    if (s->store_vtable->is_shared)
         return 0; /* The contents of a shared store arrive later, as store updates. */
     int rc = s->upgrade_in.saved_path[0] != '\0' ? load_saved(s, &r, e)
-                                                 : s->env.store_vtable->load(s->env.store, restore_one, &r, e);
+                                                 : s->store_vtable->load(s->store, restore_one, &r, e);
     if (rc == 0 && s->upgrade_in.fd >= 0 && s->upgrade_in.leases_fd >= 0)
         server_leases_read(s, s->upgrade_in.leases_fd);
     if (rc == 0 && r.instances + r.blocked > 0) {
@@ -224,7 +225,7 @@ static int save_one(const struct store_op *op, void *arg)
 static int save_all(const struct server *s, struct store *store)
 {
     struct save_ctx to = {.store = store};
-    int rc = registry_save(s->env.registry, s->env.time->now_ms, save_one, &to);
+    int rc = registry_save(s->registry, s->time->now_ms, save_one, &to);
     while (rc == 0 && to.n_waiting > 0)
         rc = poll_writes(&to);
     return rc;
@@ -238,9 +239,9 @@ int server_store_save(struct server *s, char **path, struct err *e)
         *path = NULL;
         return err_set(e, ERR_IO, "%s: %s", dir, strerror(errno));
     }
-    int rc = store_sqlite.open(*path, main_loop_wake, s->env.main_loop, &store, e);
+    int rc = store_sqlite.open(*path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {
-        rc = server_store_copy_kv(s->env.store, store, e);
+        rc = server_store_copy_kv(s->store, store, e);
         if (rc == 0)
             rc = save_all(s, store);
         store_sqlite.close(store);
@@ -252,7 +253,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
 
 void server_store_repair(struct server *s)
 {
-    if (save_all(s, s->env.store) != 0) {
+    if (save_all(s, s->store) != 0) {
         log_event(LOG_LEVEL_ERROR, "store_incomplete", "reason",
                   "cannot undo the changes that the new process made to the store during the failed upgrade", NULL);
     }

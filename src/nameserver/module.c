@@ -25,21 +25,21 @@
 
 static void fill_options(const struct nameserver *n, struct worker_options *out)
 {
-    const struct config *c = n->env->config;
+    const struct config *c = n->config;
     memset(out, 0, sizeof(*out));
     acl_init(&out->acl);
     out->acl.allows_all = c->dns.n_allow == 0;
     for (size_t i = 0; i < c->dns.n_allow; i++)
         must(acl_add(&out->acl, &c->dns.allow[i])); /* An ACL has room for more networks than the option allows. */
     /* memcpy also copies the padding, because these options are compared with memcmp. */
-    memcpy(&out->forward, &n->env->forwarding->options, sizeof(out->forward));
-    out->out_of_zone = n->env->forwarding->acl;
+    memcpy(&out->forward, &n->deps.forwarding->options, sizeof(out->forward));
+    out->out_of_zone = n->deps.forwarding->acl;
     out->rate = c->dns.rate_limit;
     forwarding_clients(&c->dns.rate_limit_except, &out->rrl_exempt);
     out->rrl_exempt.allows_all = out->rate == 0;
     out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
     out->tcp.idle_ms = c->dns.tcp_idle_ms;
-    out->tcp.clients = n->env->tcp_clients;
+    out->tcp.clients = n->tcp_clients;
     out->tcp.clients_per_address = c->dns.tcp_clients_per_address;
 }
 
@@ -84,7 +84,7 @@ static void update_host(struct nameserver *n)
     int rc = netconf_networks(add_source, &sources);
     uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));
     if (rc == 0)
-        rc = sources.failed ? ERR_NOMEM : answer_db_set_host(n->env->answer_db, (void *)sources.data, count);
+        rc = sources.failed ? ERR_NOMEM : answer_db_set_host(n->deps.answer_db, (void *)sources.data, count);
     if (rc != 0)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
                   "connections from this host may be unevenly balanced; reload to retry", NULL);
@@ -113,11 +113,11 @@ static void on_rrl_review(struct ev_loop *loop, struct ev_timer *timer, int even
 /* A stalled worker delays the RCU grace period, and with it new snapshots and the replies to writes. */
 static void log_stall(struct nameserver *n)
 {
-    uint64_t since_ms = publish_stalled_since_ms(n->env->publisher), now_ms = n->env->time->mono_ms;
+    uint64_t since_ms = publish_stalled_since_ms(n->deps.publisher), now_ms = n->deps.time->mono_ms;
     if (since_ms != 0 && n->stalled_since_ms == 0 && now_ms - since_ms >= STALL_WARN_MS) {
         n->stalled_since_ms = since_ms;
         log_event(
-            LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answer_db_retired(n->env->answer_db)), "reason",
+            LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answer_db_retired(n->deps.answer_db)), "reason",
             "a DNS worker thread is stalled; DNS updates and replies to writes are delayed until it resumes", NULL);
     } else if (since_ms == 0 && n->stalled_since_ms != 0) {
         log_event(LOG_LEVEL_INFO, "publish_resumed", "publish_stalled_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
@@ -167,32 +167,31 @@ static int load(struct config *c, void **files, struct err *e)
 /* An address may have more socket pairs than there are workers, and every pair must be served. */
 static int assign_sockets(struct nameserver *n, unsigned worker)
 {
-    const struct sockets *all = n->env->sockets;
+    const struct sockets *all = n->deps.sockets;
     int rc = 0;
     for (size_t k = 0; k < all->n_dns; k++)
-        for (unsigned i = worker; rc == 0 && i < all->n_pairs[k]; i += n->env->n_workers)
+        for (unsigned i = worker; rc == 0 && i < all->n_pairs[k]; i += n->deps.n_workers)
             rc = worker_listen(n->workers[worker], &all->pairs[k][i], listen_is_wildcard(&all->dns[k]));
     return rc;
 }
 
 static int start_workers(struct nameserver *n, struct err *e)
 {
-    const struct module_env *env = n->env;
-    const struct config *c = env->config;
+    const struct config *c = n->config;
     struct worker_deps deps = {
-        .wake = main_loop_wake, .wake_arg = env->main_loop, .key = random_u64(), .limited = &n->limited};
+        .wake = main_loop_wake, .wake_arg = n->deps.main_loop, .key = random_u64(), .limited = &n->limited};
     struct worker_options o;
     int rc = 0;
     fill_options(n, &o);
-    for (unsigned i = 0; rc == 0 && i < env->n_workers; i++) {
-        deps.reader = answer_db_reader(env->answer_db, i);
-        deps.log = env->query_rings[i];
+    for (unsigned i = 0; rc == 0 && i < n->deps.n_workers; i++) {
+        deps.reader = answer_db_reader(n->deps.answer_db, i);
+        deps.log = n->deps.query_rings[i];
         deps.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANY_CPU;
         rc = worker_new(&deps, &o, &n->workers[i]);
         if (rc != 0)
             break;
-        env->forwarding->workers[i] = worker_forward(n->workers[i]);
-        env->forwarding->n_workers = ++n->n_workers;
+        n->n_workers++;
+        forwarding_add_worker(n->deps.forwarding, worker_forward(n->workers[i]));
         rc = assign_sockets(n, i);
         if (rc == 0)
             rc = worker_start(n->workers[i], e);
@@ -200,26 +199,33 @@ static int start_workers(struct nameserver *n, struct err *e)
     return rc;
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+static void set_settings(struct nameserver *n, const struct module_settings *settings)
 {
-    struct nameserver *n = env->nameserver = self;
-    n->env = env;
-    n->loaded = files;
+    n->config = settings->config;
+    n->tcp_clients = settings->limits.tcp_clients;
+    n->loaded = settings->files;
+}
+
+int nameserver_module_start(struct nameserver *n, const struct nameserver_module_deps *deps,
+                            const struct module_settings *settings, struct err *e)
+{
+    n->deps = *deps;
+    set_settings(n, settings);
     update_host(n);
     rotate_secret(&n->generated);
     ev_timer_init(&n->rrl_review, on_rrl_review, RRL_REVIEW_S, RRL_REVIEW_S);
     ev_timer_init(&n->secret_rotation, on_secret_rotation, SECRET_ROTATION_S, SECRET_ROTATION_S);
     n->rrl_review.data = n->secret_rotation.data = n;
-    ev_timer_start(env->loop, &n->rrl_review);
-    ev_timer_start(env->loop, &n->secret_rotation);
-    n->workers = calloc(env->n_workers, sizeof(struct worker *));
+    ev_timer_start(deps->loop, &n->rrl_review);
+    ev_timer_start(deps->loop, &n->secret_rotation);
+    n->workers = calloc(deps->n_workers, sizeof(struct worker *));
     return n->workers != NULL ? start_workers(n, e) : ERR_NOMEM;
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct nameserver *n = self;
-    n->loaded = files;
+    set_settings(n, settings);
     update_host(n);
     configure_workers(n);
 }
@@ -238,15 +244,15 @@ static void on_event(void *self, enum module_event event)
 static void status(const void *self, struct module_status *out)
 {
     const struct nameserver *n = self;
-    out->is_reloading |= publish_is_catching_up(n->env->publisher);
-    if (out->not_ready == NULL && publish_stalled_since_ms(n->env->publisher) != 0)
+    out->is_reloading |= publish_is_catching_up(n->deps.publisher);
+    if (out->not_ready == NULL && publish_stalled_since_ms(n->deps.publisher) != 0)
         out->not_ready = "cannot publish DNS changes: a worker thread is stalled";
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
     const struct nameserver *n = self;
-    answer_db_collect(env->answer_db, env->n_workers, sink);
+    answer_db_collect(n->deps.answer_db, n->deps.n_workers, sink);
     workers_collect(n->workers, n->n_workers, sink);
 }
 
@@ -256,16 +262,14 @@ static void stop(void *self)
     for (unsigned i = 0; i < n->n_workers; i++)
         worker_free(n->workers[i]);
     free(n->workers);
-    ev_timer_stop(n->env->loop, &n->rrl_review);
-    ev_timer_stop(n->env->loop, &n->secret_rotation);
+    ev_timer_stop(n->deps.loop, &n->rrl_review);
+    ev_timer_stop(n->deps.loop, &n->secret_rotation);
 }
 
 const struct module nameserver_module = {
     .size = sizeof(struct nameserver),
-    .stage = MODULE_STAGE_DNS,
     .load = load,
     .unload = free,
-    .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
     .status = status,

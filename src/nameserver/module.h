@@ -2,17 +2,37 @@
 #ifndef NAMESERVER_MODULE_H
 #define NAMESERVER_MODULE_H
 
+#include "forward/io/module.h"
 #include "nameserver/worker.h"
+#include "publish/publish.h"
 #include "sys/module.h"
 
+struct nameserver;
+
+struct nameserver_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    const struct sockets *sockets;
+    struct answer_db *answer_db;
+    struct publisher *publisher;
+    struct forwarding *forwarding;
+    struct query_ring *const *query_rings; /* one for each worker */
+    unsigned n_workers;
+};
+
 extern const struct module nameserver_module;
+int nameserver_module_start(struct nameserver *n, const struct nameserver_module_deps *deps,
+                            const struct module_settings *settings, struct err *e) MUST_CHECK;
 
 struct nameserver {
     struct worker **workers;
     unsigned n_workers;
 
     /* The remaining members are private to module.c. */
-    struct module_env *env;
+    struct nameserver_module_deps deps;
+    const struct config *config;
+    uint32_t tcp_clients; /* Connection limit of each worker. */
     struct ev_timer rrl_review, secret_rotation;
     struct rrl_networks limited;         /* Networks that are being rate limited. Written by the workers. */
     struct cookie_secrets generated;     /* Random secrets, used if [dns] cookie_secret_file is not set. */

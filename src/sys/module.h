@@ -1,6 +1,10 @@
-/* The interface between the daemon and a feature. daemon/modules.c lists the modules.
+/* The interface between the daemon and a feature.
  *
- *     load ──► open ──► (privileges are dropped) ──► start ──► events, reloads ──► stop ──► fini
+ *     load ──► (privileges are dropped) ──► NAME_module_start ──► events, reloads ──► stop ──► fini
+ *
+ * A module's header declares its callbacks (struct module), the objects that it uses (struct NAME_module_deps) and
+ * NAME_module_start, which copies that struct. The objects are borrowed, and stay valid until `stop`. daemon/wiring.c
+ * lists the modules and fills in the dependencies of each.
  *
  * All callbacks run on the control thread; none is on the query path. See docs/design/daemon.md. */
 #ifndef SYS_MODULE_H
@@ -10,13 +14,7 @@
 #include "config/config.h"
 #include "sys/loop.h"
 
-/* The point of the startup at which a module starts. */
-enum module_stage {
-    MODULE_STAGE_STORE,    /* The event loop exists. The module may provide the store. */
-    MODULE_STAGE_CORE,     /* The core exists, and its registry is still empty. */
-    MODULE_STAGE_RESTORED, /* The stored instances are in the registry. */
-    MODULE_STAGE_DNS,      /* The first snapshot is published. In an upgrade, MODULE_SYNCED has also passed. */
-};
+struct access_tokens;
 
 enum module_event {
     /* Emitted in each event loop iteration, in this order. */
@@ -32,7 +30,7 @@ enum module_event {
     MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; twice a day and on reload. */
 
     /* Startup, graceful upgrade and shutdown. */
-    MODULE_RESTORED, /* All modules of MODULE_STAGE_RESTORED have started. */
+    MODULE_RESTORED, /* The stored instances and the service files are in the registry. */
     MODULE_SYNCED,   /* The initial state has arrived from etcd. */
     MODULE_PAUSE,    /* Do not start to process new client requests. */
     MODULE_RESUME,
@@ -57,6 +55,41 @@ enum stop_reason {
     STOP_FAILED,
 };
 
+/* The daemon owns this state. Modules read it through a const pointer. */
+struct lifecycle {
+    enum upgrade_state upgrade;
+    enum stop_reason stop;
+};
+
+/* The cluster module owns this state. Other modules read it through a const pointer. */
+struct cluster_role {
+    bool is_joining; /* This node has not loaded the registry yet. Always false on a standalone server. */
+    bool is_leader;  /* Always true on a standalone server. */
+};
+
+/* What a module can ask of the daemon. */
+struct daemon_callbacks {
+    void *arg;
+    void (*emit)(void *arg, enum module_event event);      /* calls all running modules before it returns */
+    void (*shut_down)(void *arg, enum stop_reason reason); /* makes the event loop return and the process exit */
+    metrics_collect_fn *collect;                           /* emits all metrics of the process */
+    const char *(*not_ready)(void *arg);                   /* returns module_status.not_ready */
+};
+
+/* The options that limit connections, reduced to fit the open file limit. */
+struct connection_limits {
+    uint32_t registry_clients, http_clients, tcp_clients, max_probes;
+};
+
+/* Everything that a reload replaces. The objects that a module receives at startup stay valid until the process exits.
+ * Those of a reload stay valid until the next call of `reloaded` has returned. */
+struct module_settings {
+    const struct config *config;
+    const struct access_tokens *tokens;
+    struct connection_limits limits;
+    const void *files; /* what this module's `load` has read */
+};
+
 /* The combined state of all modules. A module may set a member, but never clears one. */
 struct module_status {
     const char *not_ready; /* static string that explains why responses may be out of date; NULL if ready */
@@ -68,87 +101,31 @@ struct module_status {
     bool has_stalled;      /* The view of etcd went stale during this iteration. */
 };
 
-/* Objects that modules share. All are borrowed, and valid from the stage that creates them until `stop`. The types are
- * opaque here, so a module can use only those of the features before it in the dependency order. */
-struct module_env {
-    const struct config *config;        /* Replaced by a reload. The initial one stays valid until the process exits. */
-    const struct access_tokens *tokens; /* replaced together with `config` */
-    const struct sockets *sockets;
-    unsigned n_workers;
-    uint32_t registry_clients, http_clients, tcp_clients, max_probes; /* the options, fitted to the open file limit */
-    size_t max_probe_connections; /* number of connections that may stay open between probes */
-    struct ev_loop *loop;
-    struct main_loop *main_loop;
-    const struct loop_time *time;
-    struct host_cache *host_cache;
-    struct resolver *resolver;
-    const struct store_vtable *store_vtable;
-    struct store *store; /* An upgrade replaces it: do not keep a copy of the pointer. */
-    struct answer_db *answer_db;
-    struct registry *registry;
-    struct publisher *publisher;
-    struct core *core;
-
-    /* Set by the module that owns the object. */
-    const struct command_cluster *cluster; /* NULL on a standalone server */
-    const struct node_list *nodes;         /* NULL on a standalone server */
-    struct tls *node_tls;                  /* for connections to other nodes, or NULL; replaced by a reload */
-    struct probes *probes;
-    struct querylog *querylog;
-    struct query_ring **query_rings; /* one per worker, then NULL */
-    struct alerting *alerting;
-    struct forwarding *forwarding;
-    struct nameserver *nameserver;
-
-    /* Returns the next cluster node's address, "" if it is unknown, or NULL past the end. *cursor starts as NULL. */
-    const char *(*node_address)(const struct module_env *env, const void **cursor);
-    const char *node_name;
-    const char *node_ip; /* the address that other nodes connect to; NULL on a standalone server */
-    bool is_joining;     /* This cluster node has not loaded the registry yet. */
-    bool is_leader;      /* Always true on a standalone server. */
-    enum upgrade_state upgrade;
-    enum stop_reason stop;
-
-    void (*emit)(struct module_env *env, enum module_event event); /* calls all running modules before it returns */
-    metrics_collect_fn *collect;                                   /* emits all metrics; the argument is this struct */
-    const char *(*not_ready)(void *env);                           /* see module_status.not_ready */
-};
-
-/* Any callback but `start` may be NULL. One that fails returns ERR_* and may describe the error in `e`. */
+/* Any callback may be NULL. One that fails returns ERR_* and may describe the error in `e`. */
 struct module {
-    size_t size; /* size of the state `self`, which the daemon allocates and zeroes */
-    enum module_stage stage;
-    bool (*is_enabled)(const struct config *c); /* A disabled module is neither opened nor started. */
+    size_t size;                                /* size of the state `self`, which the daemon allocates and zeroes */
+    bool (*is_enabled)(const struct config *c); /* A disabled module is not started. */
 
     /* Reads the files that the configuration names: at startup, for -t and on reload. `*files` lives as long as `c`,
      * and `unload` frees it, also after a failure. */
     int (*load)(struct config *c, void **files, struct err *e);
     void (*unload)(void *files);
-    int (*open)(void *self, struct module_env *env, struct err *e);
-    int (*start)(void *self, struct module_env *env, const void *files, struct err *e);
     /* Compares reloaded files with those in use, before anything changes. An error rejects the reload. */
     int (*check)(const void *self, const void *files, struct err *e);
-    /* Applies the options that can fail: after MODULE_STAGE_CORE, on reload, and to roll a failed reload back. */
-    int (*configure)(void *self, const struct config *c, struct err *e);
-    /* Applies the other options after a successful reload. The previous configuration is freed afterwards. */
-    void (*reloaded)(void *self, const void *files);
+    /* Applies the options that can fail: before the store is loaded, on reload, and to roll a failed reload back. */
+    int (*configure)(void *self, const struct module_settings *settings, struct err *e);
+    /* Applies the other options after a successful reload. */
+    void (*reloaded)(void *self, const struct module_settings *settings);
 
     void (*on_event)(void *self, enum module_event event);
     void (*on_change)(void *self, const struct effect *change); /* receives every registry change, unfiltered */
     uint64_t (*next_ms)(const void *self);                      /* monotonic time of the next work, or UINT64_MAX */
     void (*status)(const void *self, struct module_status *status);
-    /* Also called for a module that is not running, so that INFO lists the same fields. */
-    void (*collect)(const void *self, const struct module_env *env, struct metric_sink *sink);
+    /* Also called for a disabled module, whose state is zero, so that INFO lists the same fields. */
+    void (*collect)(const void *self, struct metric_sink *sink);
 
-    void (*stop)(void *self); /* ends all I/O; also called after a failed `start` */
+    void (*stop)(void *self); /* ends all I/O; also called after a failed start */
     void (*fini)(void *self); /* frees memory after the core is gone; also called if the module never started */
 };
-
-/* Makes the event loop return and the process shut down. */
-static inline void module_shut_down(struct module_env *env, enum stop_reason reason)
-{
-    env->stop = reason;
-    ev_break(env->loop, EVBREAK_ALL);
-}
 
 #endif

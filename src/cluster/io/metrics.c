@@ -75,7 +75,7 @@ const struct metric_table cluster_metrics = METRIC_TABLE(INFO_CLUSTER, rows);
 
 void node_collect(const struct local_node *n, struct metric_sink *sink)
 {
-    struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = !n->env->is_joining};
+    struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = !n->role.is_joining};
     cluster_status(n->cluster, &v.status);
     peers_counts(n->peers, &v.peers);
     v.error = v.status.error;

@@ -65,25 +65,30 @@ static const char *token_of(void *arg, const char *name)
     return cluster_token_of(((struct local_node *)arg)->cluster, name);
 }
 
-static const char *node_address(const struct module_env *env, const void **cursor)
+static const char *next_node_address(void *arg, const void **cursor)
 {
     struct cluster_node node;
-    if (!cluster_node_next(((struct local_node *)env->cluster->arg)->cluster, cursor, &node))
+    if (!cluster_node_next(((struct local_node *)arg)->cluster, cursor, &node))
         return NULL;
     return node.address != NULL ? node.address : "";
+}
+
+static struct tls *node_tls(void *arg)
+{
+    return protocol_module_node_tls(((struct local_node *)arg)->late.protocol);
 }
 
 static void receive(void *arg, const struct proxy_request *q)
 {
     struct local_node *n = arg;
-    if (n->env->upgrade < UPGRADE_SETTLING)
+    if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)
         cluster_receive(n->cluster, q);
 }
 
 /* Another node has saved a value in the store. */
 static int on_kv_changed(void *arg, const char *key, const void *value, size_t len)
 {
-    const struct alerting *alerting = ((struct local_node *)arg)->env->alerting;
+    const struct alerting *alerting = ((struct local_node *)arg)->late.alerting;
     if (alerting != NULL && kv_any_node_may_write(key))
         notify_load(alerting->notify, key, value, len);
     return 0;
@@ -99,7 +104,7 @@ static void on_left(void *arg)
 {
     struct local_node *n = arg;
     n->is_leaving = false;
-    ev_break(n->env->loop, EVBREAK_ALL);
+    ev_break(n->deps.loop, EVBREAK_ALL);
 }
 
 /* ── startup ── */
@@ -109,18 +114,12 @@ static int load(struct config *c, void **files, struct err *e)
     return config_is_cluster(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
 }
 
-static int select_store(void *self, struct module_env *env, struct err *e)
-{
-    env->store_vtable = &store_cluster;
-    return 0;
-}
-
 static void set_identity(struct local_node *n)
 {
     if (n->config->address != NULL)
         snprintf(n->address, sizeof(n->address), "%s", n->config->address);
     else
-        listen_text(&n->env->sockets->registry.at[config_node_listener(n->env->config)], n->address);
+        listen_text(&n->deps.sockets->registry.at[config_node_listener(n->server_config)], n->address);
     struct config_listen at;
     if (config_listen_parse(n->address, &at, NULL) == 0)
         inet_ntop(at.is_v6 ? AF_INET6 : AF_INET, at.address, n->ip, sizeof(n->ip));
@@ -138,9 +137,10 @@ static void add_own_address(void *addresses, const struct config_network *networ
 
 static void read_own_addresses(struct local_node *n)
 {
-    const char *configured = n->env->config->registry.services_address;
+    const char *configured = n->server_config->registry.services_address;
     buf_reset(&n->own_addresses);
-    buf_printf(&n->own_addresses, ",%s,%s,", n->env->nodes->self->host, configured != NULL ? configured : "");
+    buf_printf(&n->own_addresses, ",%s,%s,", cluster_nodes(n->cluster)->self->host,
+               configured != NULL ? configured : "");
     (void)!netconf_networks(add_own_address, &n->own_addresses); /* On failure, the configured addresses remain. */
 }
 
@@ -161,27 +161,29 @@ static int make_cluster(struct local_node *n, struct err *e)
     const struct cluster_deps deps = {.etcd = n->etcd,
                                       .peers = n->peers,
                                       .wake = main_loop_wake,
-                                      .wake_arg = n->env->main_loop,
+                                      .wake_arg = n->deps.main_loop,
                                       .log = on_log,
                                       .kv_changed = on_kv_changed,
                                       .kv_arg = n};
     return cluster_new(&o, &deps, &n->cluster, e);
 }
 
-static int start(void *self, struct module_env *env, const void *password, struct err *e)
+int cluster_module_start(struct local_node *n, const struct cluster_module_deps *deps,
+                         const struct module_settings *settings, struct cluster_module_outputs *out, struct err *e)
 {
-    struct local_node *n = self;
-    *n = (struct local_node){.env = env, .time = env->time, .config = etcd_config(env->config), .view = VIEW_NONE};
+    const char *password = settings->files;
+    *n = (struct local_node){.deps = *deps,
+                             .server_config = settings->config,
+                             .role = {.is_joining = true},
+                             .time = deps->time,
+                             .config = etcd_config(settings->config),
+                             .view = VIEW_NONE};
     n->callbacks =
         (struct command_cluster){.arg = n, .knows_token = verify_token, .token_of = token_of, .receive = receive};
     set_identity(n);
-    const struct peers_options peers = {.loop = env->loop,
-                                        .time = n->time,
-                                        .node = n->name,
-                                        .tls = &env->node_tls,
-                                        .verify_token = verify_token,
-                                        .arg = n};
-    int rc = etcd_open(env->loop, n->config, password, &n->etcd, e);
+    const struct peers_options peers = {
+        .loop = deps->loop, .time = n->time, .node = n->name, .tls = node_tls, .verify_token = verify_token, .arg = n};
+    int rc = etcd_open(deps->loop, n->config, password, &n->etcd, e);
     if (rc == 0)
         rc = peers_new(&peers, &n->peers);
     if (rc == 0)
@@ -191,16 +193,28 @@ static int start(void *self, struct module_env *env, const void *password, struc
     if (rc != 0)
         return rc;
     log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
-    env->store = cluster_store(n->cluster);
-    env->cluster = &n->callbacks;
-    env->node_address = node_address;
-    env->nodes = cluster_nodes(n->cluster);
     read_own_addresses(n);
-    env->node_name = n->name;
-    env->node_ip = n->ip;
-    env->is_joining = true;
-    env->is_leader = false;
+    *out = (struct cluster_module_outputs){
+        .store = cluster_store(n->cluster),
+        .name = n->name,
+        .ip = n->ip,
+        .role = &n->role,
+        .nodes = cluster_nodes(n->cluster),
+        .commands = &n->callbacks,
+        .next_node_address = next_node_address,
+    };
     return 0;
+}
+
+void cluster_module_connect(struct local_node *n, const struct cluster_module_late_deps *deps)
+{
+    n->late = *deps;
+}
+
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    struct local_node *n = self;
+    n->server_config = settings->config;
 }
 
 /* ── events ── */
@@ -248,7 +262,7 @@ static bool may_be_ready(struct local_node *n, bool is_stale)
 static void set_view(struct local_node *n, enum answer_db_view view)
 {
     if (view != n->view)
-        answer_db_set_view(n->env->answer_db, view);
+        answer_db_set_view(n->late.answer_db, view);
     n->view = view;
 }
 
@@ -256,11 +270,11 @@ static void update_view(struct local_node *n)
 {
     bool is_stale = cluster_is_stale(n->cluster);
     set_view(n, is_stale ? VIEW_STALE : VIEW_CURRENT);
-    if (n->env->is_joining && may_be_ready(n, is_stale)) {
-        n->env->is_joining = false;
-        n->env->emit(n->env, MODULE_SYNCED);
+    if (n->role.is_joining && may_be_ready(n, is_stale)) {
+        n->role.is_joining = false;
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SYNCED);
     }
-    if (!n->env->is_joining && is_stale != n->is_stale) {
+    if (!n->role.is_joining && is_stale != n->is_stale) {
         n->is_stale = is_stale;
         n->reporter = (struct outage_reporter){.is_probing = n->reporter.is_probing};
         log_staleness(n);
@@ -270,32 +284,32 @@ static void update_view(struct local_node *n)
 static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
-    if (n->nodes_version != n->env->nodes->version &&
-        publish_nodes(n->env->publisher, n->env->nodes, &n->own_addresses) == 0) {
-        n->nodes_version = n->env->nodes->version;
-        n->env->emit(n->env, MODULE_NODES_CHANGED);
+    const struct node_list *nodes = cluster_nodes(n->cluster);
+    if (n->nodes_version != nodes->version && publish_nodes(n->late.publisher, nodes, &n->own_addresses) == 0) {
+        n->nodes_version = nodes->version;
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_NODES_CHANGED);
     }
     if (cluster_is_superseded(n->cluster)) {
         log_event(
             LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
             "another process joined the cluster with this node name and took over; give each node a unique [etcd] node",
             NULL);
-        module_shut_down(n->env, STOP_SUPERSEDED);
+        n->deps.daemon.shut_down(n->deps.daemon.arg, STOP_SUPERSEDED);
     } else if (cluster_is_ready(n->cluster)) {
         update_view(n);
     } else {
         set_view(n, node_snapshot_view(n));
         log_waiting(n);
     }
-    core_begin(n->env->core, n->time);
-    if (n->env->upgrade < UPGRADE_SETTLING)
-        cluster_run_checks(n->cluster, n->env->core, n->time);
+    core_begin(n->late.core, n->time);
+    if (n->deps.lifecycle->upgrade < UPGRADE_SETTLING)
+        cluster_run_checks(n->cluster, n->late.core, n->time);
 }
 
 static void on_event(void *self, enum module_event event)
 {
     struct local_node *n = self;
-    if (event == MODULE_BEGIN && n->env->upgrade != UPGRADE_HANDED_OVER) {
+    if (event == MODULE_BEGIN && n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER) {
         begin_iteration(n);
     } else if (event == MODULE_FLUSH) {
         peers_flush(n->peers);
@@ -304,7 +318,7 @@ static void on_event(void *self, enum module_event event)
         node_self_check(n);
     } else if (event == MODULE_CERTIFICATE_CHECK) {
         etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
-        alerting_check_certificate(n->env->alerting, "etcd client certificate", n->certificate_expiry_us);
+        alerting_check_certificate(n->late.alerting, "etcd client certificate", n->certificate_expiry_us);
     } else if (event == MODULE_UPSTREAMS_CHANGED) {
         read_own_addresses(n);
     } else if (event == MODULE_RETAKE) {
@@ -312,11 +326,11 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_FINISH) {
         n->is_leaving = cluster_resign(n->cluster, on_resigned, n);
     } else if (event == MODULE_LEAVE) {
-        n->env->emit(n->env, MODULE_SAVE);
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SAVE);
         n->is_leaving = true;
         cluster_leave(n->cluster, on_left, n);
     }
-    n->env->is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
+    n->role.is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
 }
 
 static void on_change(void *self, const struct effect *change)
@@ -327,7 +341,7 @@ static void on_change(void *self, const struct effect *change)
 static uint64_t next_ms(const void *self)
 {
     const struct local_node *n = self;
-    return n->env->upgrade != UPGRADE_HANDED_OVER ? cluster_next_ms(n->cluster) : UINT64_MAX;
+    return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER ? cluster_next_ms(n->cluster) : UINT64_MAX;
 }
 
 static void status(const void *self, struct module_status *out)
@@ -335,21 +349,22 @@ static void status(const void *self, struct module_status *out)
     const struct local_node *n = self;
     struct cluster_status st;
     cluster_status(n->cluster, &st);
-    if (n->env->is_joining)
+    if (n->role.is_joining)
         out->not_ready = "the registry has not been loaded from etcd yet";
     else if (cluster_is_stale(n->cluster))
         out->not_ready = "stale: etcd is unreachable or slow";
     else if (st.is_full)
         out->not_ready = "etcd has reached its quota and rejects writes";
-    out->is_syncing |= n->env->is_joining;
+    out->is_syncing |= n->role.is_joining;
     out->is_leaving |= n->is_leaving;
     out->has_stalled |= cluster_is_stalled(n->cluster, clock_mono_ms());
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
-    if (env->cluster != NULL)
-        node_collect(self, sink);
+    const struct local_node *n = self;
+    if (n->cluster != NULL)
+        node_collect(n, sink);
 }
 
 static void stop(void *self)
@@ -369,12 +384,10 @@ static void fini(void *self)
 
 const struct module cluster_module = {
     .size = sizeof(struct local_node),
-    .stage = MODULE_STAGE_STORE,
     .is_enabled = config_is_cluster,
     .load = load,
     .unload = secret_free,
-    .open = select_store,
-    .start = start,
+    .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
     .next_ms = next_ms,

@@ -6,9 +6,51 @@
 #ifndef CLUSTER_IO_MODULE_H
 #define CLUSTER_IO_MODULE_H
 
+#include "core/core.h"
+#include "net/sockets.h"
+#include "notify/io/module.h"
+#include "protocol/io/module.h"
 #include "sys/module.h"
 
+struct local_node;
+
+struct cluster_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct daemon_callbacks daemon;
+    const struct lifecycle *lifecycle;
+    const struct sockets *sockets;
+};
+
+/* The objects that are created after the module has started, because they need its store. */
+struct cluster_module_late_deps {
+    struct core *core;
+    struct registry *registry;
+    struct publisher *publisher;
+    struct answer_db *answer_db;
+    struct alerting *alerting;
+    const struct protocol_state *protocol; /* for the TLS settings of connections to other nodes */
+};
+
+/* What the module provides to the daemon and to other modules. All of it is valid until `fini`. */
+struct cluster_module_outputs {
+    struct store *store;
+    const char *name;
+    const char *ip; /* The address that other nodes connect to. */
+    const struct cluster_role *role;
+    const struct node_list *nodes;
+    const struct command_cluster *commands;
+    const char *(*next_node_address)(void *node, const void **cursor); /* See struct probes_module_deps. */
+};
+
 extern const struct module cluster_module;
+int cluster_module_start(struct local_node *n, const struct cluster_module_deps *deps,
+                         const struct module_settings *settings, struct cluster_module_outputs *out,
+                         struct err *e) MUST_CHECK;
+/* Completes the startup. Call it before the first event. */
+void cluster_module_connect(struct local_node *n, const struct cluster_module_late_deps *deps);
+
 extern const struct metric_table cluster_metrics;
 
 #endif

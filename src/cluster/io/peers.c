@@ -346,7 +346,7 @@ static int connect_peer(struct peer *peer, struct err *e)
 {
     struct config_listen at;
     struct listen_address address;
-    struct tls *tls = *peer->peers->options.tls;
+    struct tls *tls = peer->peers->options.tls(peer->peers->options.arg);
     char ip[INET6_ADDRSTRLEN];
     int fd, rc = config_listen_parse(peer->address, &at, e);
 
@@ -426,7 +426,7 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
         strcpy(peer->address, to->address);
         peer->reconnect_ms = 0;
     }
-    if (peer->tls == NULL && *p->options.tls != NULL)
+    if (peer->tls == NULL && p->options.tls(p->options.arg) != NULL)
         disconnect(peer); /* A reload has enabled TLS. */
     if (!is_ping && !peer->is_verified && peer->reconnect_ms > now_ms(p))
         return false;

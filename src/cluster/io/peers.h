@@ -22,9 +22,9 @@
 
 struct peers_options { /* All pointers are borrowed until peers_free. */
     struct ev_loop *loop;
-    const struct loop_time *time; /* Time of the current event loop iteration. */
-    const char *node;             /* This node's name. */
-    struct tls *const *tls;       /* The current TLS settings. Connections are not encrypted while *tls is NULL. */
+    const struct loop_time *time;  /* Time of the current event loop iteration. */
+    const char *node;              /* This node's name. */
+    struct tls *(*tls)(void *arg); /* Returns the current TLS settings, or NULL if connections are not encrypted. */
     /* Returns true if the token in a peer's handshake reply is this process's token; see cluster_verify_token. */
     bool (*verify_token)(void *arg, const char *token);
     void *arg;

@@ -44,7 +44,10 @@ struct local_snapshot {
 };
 
 struct local_node {
-    struct module_env *env;
+    struct cluster_module_deps deps;
+    struct cluster_module_late_deps late; /* Zero until cluster_module_connect. */
+    const struct config *server_config;   /* The whole configuration; a reload replaces it. */
+    struct cluster_role role;
     struct etcd *etcd;
     struct peers *peers;
     struct cluster *cluster;

@@ -84,7 +84,7 @@ static void check_quota(struct local_node *n)
                                 .severity = SEVERITY_WARNING,
                                 .is_cluster_wide = true,
                                 .reason = reason[0] != '\0' ? reason : NULL};
-    alerting_report(n->env->alerting, &x);
+    alerting_report(n->late.alerting, &x);
 }
 
 void node_self_check(struct local_node *n)
@@ -97,16 +97,16 @@ void node_self_check(struct local_node *n)
     snprintf(subject, sizeof(subject), "health checks of node %.64s", n->name);
     const struct condition partition = {
         .subject = subject, .severity = SEVERITY_WARNING, .reason = st.partition[0] != '\0' ? st.partition : NULL};
-    alerting_report(n->env->alerting, &partition);
+    alerting_report(n->late.alerting, &partition);
     if (st.is_stale || st.is_full) {
         const struct condition lost = {.subject = "etcd",
                                        .severity = SEVERITY_CRITICAL,
                                        .is_cluster_wide = !is_reporter(n),
                                        .reason = st.error[0] != '\0' ? st.error : "etcd is not responding"};
-        alerting_report(n->env->alerting, &lost);
+        alerting_report(n->late.alerting, &lost);
         return;
     }
-    alerting_report(n->env->alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
+    alerting_report(n->late.alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
     for (const void *at = NULL; cluster_node_next(c, &at, &node);) {
         snprintf(subject, sizeof(subject), "node %s", node.name);
         const struct condition x = {.subject = subject,
@@ -114,7 +114,7 @@ void node_self_check(struct local_node *n)
                                     .is_cluster_wide = true,
                                     .reason =
                                         node.is_live ? NULL : "the node left the cluster or its etcd session expired"};
-        alerting_report(n->env->alerting, &x);
+        alerting_report(n->late.alerting, &x);
     }
     check_quota(n);
 }

@@ -31,8 +31,8 @@ int node_snapshot_init(struct local_node *n)
     s->file.source = hash_bytes(c->prefix, strlen(c->prefix), 0);
     for (size_t i = 0; i < c->n_endpoints; i++)
         s->file.source += hash_bytes(c->endpoints[i], strlen(c->endpoints[i]), 0);
-    if (asprintf(&path, "%s/snapshot-%s-%016" PRIx64 ".db", n->env->config->server.state_dir, n->name, s->file.source) <
-        0)
+    if (asprintf(&path, "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir, n->name,
+                 s->file.source) < 0)
         return ERR_NOMEM;
     s->file.path = s->path = path;
     return 0;
@@ -71,7 +71,8 @@ enum answer_db_view node_snapshot_view(struct local_node *n)
 {
     struct local_snapshot *s = &n->snapshot;
     /* During an upgrade, the old process keeps serving its replica, which is at least as recent. */
-    if (s->path != NULL && !s->was_read && n->env->upgrade == UPGRADE_NONE && cluster_may_preload(n->cluster))
+    if (s->path != NULL && !s->was_read && n->deps.lifecycle->upgrade == UPGRADE_NONE &&
+        cluster_may_preload(n->cluster))
         load(n);
     if (s->expiry_ms != 0 && n->time->mono_ms >= s->expiry_ms) {
         s->expiry_ms = 0;
@@ -87,14 +88,14 @@ static void begin_save(struct local_node *n)
     struct local_snapshot *s = &n->snapshot;
     struct cluster_status st;
     cluster_status(n->cluster, &st);
-    if (n->env->is_joining || n->env->upgrade != UPGRADE_NONE || st.age_ms == UINT64_MAX)
+    if (n->role.is_joining || n->deps.lifecycle->upgrade != UPGRADE_NONE || st.age_ms == UINT64_MAX)
         return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
     s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
     s->file.revision = st.applied_revision;
     s->has_changes = false;
     s->error.code = 0;
     s->stage = SAVE_COLLECTING;
-    registry_walk(n->env->registry, NULL, &s->cursor);
+    registry_walk(n->late.registry, NULL, &s->cursor);
     s->cursor.includes_internal = true;
 }
 
@@ -181,7 +182,7 @@ void node_snapshot_tick(struct local_node *n)
         begin_save(n);
     continue_save(n, false);
     if (s->stage == SAVE_COLLECTING || s->stage == SAVE_RELEASING)
-        main_loop_wake(n->env->main_loop);
+        main_loop_wake(n->deps.main_loop);
 }
 
 void node_snapshot_stop(void *self)
@@ -190,7 +191,7 @@ void node_snapshot_stop(void *self)
     struct local_snapshot *s = &n->snapshot;
     while (s->stage != SAVE_IDLE)
         continue_save(n, true);
-    if (s->path != NULL && s->has_changes && n->env->stop == STOP_SIGNAL)
+    if (s->path != NULL && s->has_changes && n->deps.lifecycle->stop == STOP_SIGNAL)
         begin_save(n);
     while (s->stage != SAVE_IDLE)
         continue_save(n, true);

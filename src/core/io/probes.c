@@ -20,7 +20,8 @@
 #define PROBE_LATE_MS 1000 /* A probe that starts later than this causes a warning. */
 
 struct probes {
-    struct module_env *env;
+    struct probes_module_deps deps;
+    const struct config *config;
     struct health *health;
     struct prober *prober;
     struct guard guard;
@@ -32,7 +33,7 @@ struct probes {
 /* One cause usually affects many probes, so the warnings are rate limited. */
 static bool may_warn(const struct probes *p, uint64_t *warned_ms)
 {
-    uint64_t now_ms = p->env->time->mono_ms;
+    uint64_t now_ms = p->deps.time->mono_ms;
     if (*warned_ms != 0 && now_ms - *warned_ms < PROBE_WARN_MS)
         return false;
     *warned_ms = now_ms;
@@ -53,15 +54,15 @@ static void on_done(void *arg, uint64_t probe, enum check_status status, const c
     struct probes *p = arg;
     if (status == CHECK_NONE)
         warn_not_started(p, output);
-    if (p->env->upgrade >= UPGRADE_SETTLING)
+    if (p->deps.lifecycle->upgrade >= UPGRADE_SETTLING)
         status = CHECK_NONE; /* Discard the result: the registry is being handed to the new process. */
-    core_probe_done(p->env->core, probe, status, output, p->env->time);
+    core_probe_done(p->deps.core, probe, status, output, p->deps.time);
 }
 
 static void on_closed(void *arg, uint64_t endpoint)
 {
     struct probes *p = arg;
-    health_connection_closed(p->health, endpoint, p->env->time->now_ms);
+    health_connection_closed(p->health, endpoint, p->deps.time->now_ms);
 }
 
 static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
@@ -85,11 +86,11 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
                                    : "health checks became due faster than the server could start them",
                   NULL);
     }
-    if (n.checks > p->env->max_probe_connections && !p->has_warned_connections) {
+    if (n.checks > p->deps.max_idle_connections && !p->has_warned_connections) {
         p->has_warned_connections = true;
         log_event(
             LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
-            LOG_NUM((long long)p->env->max_probe_connections), "reason",
+            LOG_NUM((long long)p->deps.max_idle_connections), "reason",
             "too few file descriptors to keep a connection open for every health check; raise LimitNOFILE or ulimit -n",
             NULL);
     }
@@ -109,37 +110,55 @@ static void add_endpoints(struct guard *g, unsigned kind, const struct config_li
     }
 }
 
-static void add_cluster(struct guard *g, const struct module_env *env)
+static void add_nodes(struct guard *g, const struct probes_module_deps *deps)
 {
-    const struct config_etcd *etcd = etcd_config(env->config);
-    struct config_listen at;
-    const char *text;
-    for (const void *node = NULL; env->cluster != NULL && (text = env->node_address(env, &node)) != NULL;)
-        if (config_listen_parse(text, &at, NULL) == 0)
+    const void *cursor = NULL;
+    const char *address;
+    while ((address = deps->next_node_address(deps->node_arg, &cursor)) != NULL) {
+        struct config_listen at;
+        if (config_listen_parse(address, &at, NULL) == 0)
             add_endpoints(g, GUARD_PEER, &at, 1);
-    for (size_t i = 0; (env->cluster != NULL || etcd->n_import + etcd->n_export > 0) && i < etcd->n_endpoints; i++) {
-        bool is_name = config_listen_parse(etcd->endpoints[i], &at, NULL) != 0;
-        if (is_name)
-            at = (struct config_listen){.port = (uint16_t)atoi(strrchr(etcd->endpoints[i], ':') + 1)};
-        add_endpoints(g, is_name ? GUARD_ETCD_NAME : GUARD_ETCD, &at, 1);
     }
+}
+
+static void add_etcd(struct guard *g, const struct config_etcd *etcd)
+{
+    for (size_t i = 0; i < etcd->n_endpoints; i++) {
+        struct config_listen at;
+        if (config_listen_parse(etcd->endpoints[i], &at, NULL) == 0) {
+            add_endpoints(g, GUARD_ETCD, &at, 1);
+        } else { /* NAME:PORT, of which only the port is known */
+            at = (struct config_listen){.port = (uint16_t)atoi(strrchr(etcd->endpoints[i], ':') + 1)};
+            add_endpoints(g, GUARD_ETCD_NAME, &at, 1);
+        }
+    }
+}
+
+static void add_cluster(struct guard *g, const struct probes *p)
+{
+    const struct config_etcd *etcd = etcd_config(p->config);
+    bool is_cluster = p->deps.next_node_address != NULL;
+    if (is_cluster)
+        add_nodes(g, &p->deps);
+    if (is_cluster || etcd->n_import + etcd->n_export > 0)
+        add_etcd(g, etcd);
 }
 
 /* On failure, running probes keep the previous guard. */
 static int refresh_guard(struct probes *p, struct err *e)
 {
-    if (p->env->time->mono_ms < p->guard_expiry_ms)
+    if (p->deps.time->mono_ms < p->guard_expiry_ms)
         return 0;
-    const struct sockets *s = p->env->sockets;
+    const struct sockets *s = p->deps.sockets;
     struct guard next = {.config = p->guard.config}, unused = p->guard;
     add_endpoints(&next, GUARD_LISTENER, s->dns, s->n_dns);
     add_endpoints(&next, GUARD_LISTENER, s->registry.at, s->registry.n);
     add_endpoints(&next, GUARD_LISTENER, s->http.at, s->http.n);
     add_endpoints(&next, GUARD_LISTENER, s->http_tls.at, s->http_tls.n);
-    add_cluster(&next, p->env);
+    add_cluster(&next, p);
     bool is_complete = netconf_networks(add_own, &next.own) == 0 && !next.own.failed && !next.endpoints.failed;
     *(is_complete ? &p->guard : &unused) = next;
-    p->guard_expiry_ms = is_complete ? p->env->time->mono_ms + GUARD_TTL_MS : 0;
+    p->guard_expiry_ms = is_complete ? p->deps.time->mono_ms + GUARD_TTL_MS : 0;
     buf_fini(&unused.own);
     buf_fini(&unused.endpoints);
     return is_complete ? 0 : err_set(e, ERR_IO, "cannot list the addresses of this host");
@@ -175,35 +194,44 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
     return 0;
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
+                        struct err *e)
 {
-    struct probes *p = env->probes = self;
-    const struct prober_options o = {.loop = env->loop,
+    const struct prober_options o = {.loop = deps->loop,
                                      .guard = &p->guard,
-                                     .ca_file = health_config(env->config)->ca_file,
-                                     .max_idle = env->max_probe_connections,
+                                     .ca_file = health_config(settings->config)->ca_file,
+                                     .max_idle = deps->max_idle_connections,
                                      .seed = random_u64(),
                                      .done = on_done,
                                      .closed = on_closed,
                                      .cost = on_cost,
                                      .arg = p};
-    p->env = env;
-    p->health = core_deps(env->core)->health;
-    registry_set_verifier(core_deps(env->core)->registry, verify_targets, p);
+    p->deps = *deps;
+    p->config = settings->config;
+    p->health = core_deps(deps->core)->health;
+    registry_set_verifier(core_deps(deps->core)->registry, verify_targets, p);
     return prober_new(&o, &p->prober, e);
 }
 
-static int configure(void *self, const struct config *c, struct err *e)
+static int configure(void *self, const struct module_settings *settings, struct err *e)
 {
     struct probes *p = self;
+    const struct config *c = settings->config;
     p->guard.config = *health_config(c);
-    health_set_max_probes(p->health, p->env->max_probes);
+    health_set_max_probes(p->health, settings->limits.max_probes);
     return prober_set_scripts(p->prober, c->scripts, c->n_scripts, e);
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void reloaded(void *self, const struct module_settings *settings)
 {
-    health_collect(core_deps(env->core)->health, env->max_probe_connections, sink);
+    struct probes *p = self;
+    p->config = settings->config;
+}
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    const struct probes *p = self;
+    health_collect(p->health, p->deps.max_idle_connections, sink);
 }
 
 static void stop(void *self)
@@ -216,9 +244,8 @@ static void stop(void *self)
 
 const struct module probes_module = {
     .size = sizeof(struct probes),
-    .stage = MODULE_STAGE_CORE,
-    .start = start,
     .configure = configure,
+    .reloaded = reloaded,
     .collect = collect,
     .stop = stop,
 };

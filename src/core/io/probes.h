@@ -2,10 +2,29 @@
 #ifndef CORE_IO_PROBES_H
 #define CORE_IO_PROBES_H
 
+#include "core/core.h"
 #include "health/scheduler.h"
+#include "net/sockets.h"
 #include "sys/module.h"
 
+struct probes;
+
+struct probes_module_deps {
+    struct ev_loop *loop;
+    const struct loop_time *time;
+    const struct lifecycle *lifecycle;
+    const struct sockets *sockets;
+    struct core *core;
+    size_t max_idle_connections; /* number of connections that may stay open between probes */
+    /* Returns the next cluster node's address, "" if it is unknown, or NULL past the end. *cursor starts as NULL. The
+     * callback is NULL on a standalone server. */
+    const char *(*next_node_address)(void *node_arg, const void **cursor);
+    void *node_arg;
+};
+
 extern const struct module probes_module;
+int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
+                        struct err *e) MUST_CHECK;
 
 /* Implements core_callbacks.probe. */
 void probes_run(struct probes *p, const struct probe_job *job);

@@ -26,8 +26,7 @@ static FILE *write_hosts(const struct server *s, int fd)
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     if (f == NULL)
         return NULL;
-    for (const struct host *h = host_cache_each(s->env.host_cache, NULL); h != NULL;
-         h = host_cache_each(s->env.host_cache, h))
+    for (const struct host *h = host_cache_each(s->host_cache, NULL); h != NULL; h = host_cache_each(s->host_cache, h))
         for (unsigned i = 0; host_addresses_text(host_cache_known(h), i, text) != NULL; i++)
             fprintf(f, "%s %s\n", host_cache_name(h), text);
     (void)fflush(f);
@@ -44,8 +43,8 @@ static void publish(struct server *s)
 {
     struct event ev;
     do {
-        core_tick(s->env.core, s->env.time);
-    } while (host_instances_peek(s->host_instances, &ev) && core_next_ms(s->env.core) == 0);
+        core_tick(s->core, s->time);
+    } while (host_instances_peek(s->host_instances, &ev) && core_next_ms(s->core) == 0);
 }
 
 void server_hosts_read(struct server *s, int fd)
@@ -60,14 +59,14 @@ void server_hosts_read(struct server *s, int fd)
     while (fscanf(f, "%253s %45s", name, text) == 2 && !feof(f) /* a truncated line */) {
         bool is_v6 = strchr(text, ':') != NULL;
         if (strcmp(name, last) != 0) {
-            host_cache_restore(s->env.host_cache, last, &all, s->env.time->mono_ms);
+            host_cache_restore(s->host_cache, last, &all, s->time->mono_ms);
             memset(&all, 0, sizeof(all));
             strcpy(last, name);
         }
         if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
             host_addresses_add(&all, is_v6, address);
     }
-    host_cache_restore(s->env.host_cache, last, &all, s->env.time->mono_ms);
+    host_cache_restore(s->host_cache, last, &all, s->time->mono_ms);
     fclose(f);
     publish(s);
 }
@@ -81,7 +80,7 @@ static int open_saved(const struct server *s, int flags)
 
 void server_hosts_save(const struct server *s)
 {
-    int create = host_cache_each(s->env.host_cache, NULL) != NULL ? O_CREAT : 0;
+    int create = host_cache_each(s->host_cache, NULL) != NULL ? O_CREAT : 0;
     FILE *f = write_hosts(s, open_saved(s, O_WRONLY | O_TRUNC | create));
     if (f != NULL)
         fclose(f);
@@ -100,17 +99,17 @@ void server_hosts_restore(struct server *s)
         server_hosts_read(s, fd);
     else if (fd >= 0)
         close(fd);
-    if (s->env.cluster != NULL || !host_cache_is_busy(s->env.host_cache))
+    if (s->local_node != NULL || !host_cache_is_busy(s->host_cache))
         return;
     /* After a crash the file is missing or outdated. Queries wait in the sockets until the first lookups end. */
-    forwarding_configure_resolver(&s->env);
+    forwarding_configure_resolver(s->resolver, s->inputs->config, &s->sockets);
     server_pause(s, true);
-    ev_now_update(s->env.loop);
+    ev_now_update(s->loop);
     ev_timer_init(&limit, on_timeout, FIRST_LOOKUPS_S, 0.);
-    ev_timer_start(s->env.loop, &limit);
-    while (host_cache_is_busy(s->env.host_cache) && ev_is_active(&limit) && s->env.stop == STOP_NONE)
-        ev_run(s->env.loop, EVRUN_ONCE);
-    ev_timer_stop(s->env.loop, &limit);
+    ev_timer_start(s->loop, &limit);
+    while (host_cache_is_busy(s->host_cache) && ev_is_active(&limit) && s->lifecycle.stop == STOP_NONE)
+        ev_run(s->loop, EVRUN_ONCE);
+    ev_timer_stop(s->loop, &limit);
     server_pause(s, false);
     publish(s);
 }

@@ -18,11 +18,11 @@ FILE *server_leases_write(const struct server *s)
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     if (f == NULL)
         return NULL;
-    bool is_shared = s->env.store_vtable->is_shared; /* A cluster tracks its leases itself, so write none. */
-    for (struct service *v = is_shared ? NULL : registry_each(s->env.registry, NULL); v != NULL;
-         v = registry_each(s->env.registry, v)) {
+    bool is_shared = s->store_vtable->is_shared; /* A cluster tracks its leases itself, so write none. */
+    for (struct service *v = is_shared ? NULL : registry_each(s->registry, NULL); v != NULL;
+         v = registry_each(s->registry, v)) {
         LIST_FOR_EACH (struct instance, i, &v->ordered, link) {
-            uint64_t left_ms = registry_remaining_ms(s->env.registry, i, s->env.time->now_ms);
+            uint64_t left_ms = registry_remaining_ms(s->registry, i, s->time->now_ms);
             if (left_ms != UINT64_MAX)
                 fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->spec->id);
         }
@@ -33,7 +33,7 @@ FILE *server_leases_write(const struct server *s)
 
 void server_leases_read(struct server *s, int fd)
 {
-    const struct loop_time *t = s->env.time;
+    const struct loop_time *t = s->time;
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
     uint64_t left_ms;
     struct effects x;
@@ -45,8 +45,8 @@ void server_leases_read(struct server *s, int fd)
     rewind(f);
     effects_init(&x);
     while (fscanf(f, "%" SCNu64 " %62s %63s", &left_ms, service, id) == 3 &&
-           registry_shorten(s->env.registry, service, id, left_ms, t->now_ms, &x) == 0)
-        core_effects(s->env.core, &x, t);
+           registry_shorten(s->registry, service, id, left_ms, t->now_ms, &x) == 0)
+        core_effects(s->core, &x, t);
     effects_fini(&x);
     fclose(f);
 }

@@ -90,8 +90,8 @@ int new_process_take_registry(struct server *s, struct err *e)
     struct handover_message m;
     char store[sizeof(p->store)];
     int at = 0;
-    snprintf(store, sizeof(store), "%s %s", s->env.store_vtable->name,
-             s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    snprintf(store, sizeof(store), "%s %s", s->store_vtable->name,
+             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     if (strcmp(store, p->store) != 0) {
         return err_set(e, ERR_BADARG,
                        "[store] differs from that of the running server (%s); stop the server to change its store",
@@ -137,7 +137,7 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
     if (rc == 0 && replaces)
         rc = connect_to_old_process(&s->upgrade_in, s->inputs->config, &inherited, e);
     if (rc == 0)
-        rc = sockets_open(c, s->env.n_workers, &inherited, &s->sockets, e);
+        rc = sockets_open(c, s->n_workers, &inherited, &s->sockets, e);
     if (rc == 0)
         rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &inherited, &s->sockets.http, e);
     if (rc == 0)
@@ -151,7 +151,7 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
 
 void server_pause(struct server *s, bool is_paused)
 {
-    main_loop_pause_clock(s->env.main_loop, is_paused);
+    main_loop_pause_clock(s->main_loop, is_paused);
     modules_emit(&s->modules, is_paused ? MODULE_PAUSE : MODULE_RESUME);
 }
 
@@ -163,7 +163,7 @@ int server_take_over(struct server *s, struct err *e)
         if (rc != 0)
             return rc;
         retire_old_process(&s->upgrade_in);
-        s->env.upgrade = UPGRADE_NONE;
+        s->lifecycle.upgrade = UPGRADE_NONE;
         sockets_own(&s->sockets);
         server_pause(s, false);
     }

@@ -36,15 +36,15 @@ static void set_stage(struct server *s, enum handover_stage stage)
 {
     s->upgrade_out.stage = stage;
     if (stage >= HANDOVER_REGISTRY_SENT)
-        s->env.upgrade = UPGRADE_HANDED_OVER;
+        s->lifecycle.upgrade = UPGRADE_HANDED_OVER;
     else
-        s->env.upgrade = stage == HANDOVER_SETTLING ? UPGRADE_SETTLING : UPGRADE_NONE;
+        s->lifecycle.upgrade = stage == HANDOVER_SETTLING ? UPGRADE_SETTLING : UPGRADE_NONE;
 }
 
 static void disconnect(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
-    ev_io_stop(s->env.loop, &u->on_message);
+    ev_io_stop(s->loop, &u->on_message);
     if (u->fd >= 0)
         close(u->fd);
     u->fd = -1;
@@ -60,7 +60,7 @@ static void refuse(struct server *s, const char *reason)
     handover_send_text(s->upgrade_out.fd, text); /* If this fails, the peer still sees the disconnect. */
     disconnect(s);
     set_stage(s, HANDOVER_IDLE);
-    ev_io_start(s->env.loop, &s->upgrade_out.on_connect);
+    ev_io_start(s->loop, &s->upgrade_out.on_connect);
 }
 
 /* ── sockets ── */
@@ -104,8 +104,8 @@ static int send_greeting(struct server *s)
         rc = sockets_each(&s->sockets, send_socket, &batch);
     if (rc == 0)
         rc = flush_sockets(s, &batch.message);
-    snprintf(batch.message.text, sizeof(batch.message.text), "store %s %s", s->env.store_vtable->name,
-             s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    snprintf(batch.message.text, sizeof(batch.message.text), "store %s %s", s->store_vtable->name,
+             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     return rc == 0 ? handover_send_text(s->upgrade_out.fd, batch.message.text) : rc;
 }
 
@@ -145,7 +145,7 @@ static const char *refusal_reason(const struct server *s, pid_t pid)
 
 static bool is_settled(const struct server *s)
 {
-    return core_is_idle(s->env.core) && registry_next_ms(s->env.registry) > s->env.time->now_ms &&
+    return core_is_idle(s->core) && registry_next_ms(s->registry) > s->time->now_ms &&
            !modules_status(&s->modules).has_pending;
 }
 
@@ -154,18 +154,18 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
 {
     struct store *store;
     const struct store_vtable *next = vtable != NULL ? vtable : s->upgrade_out.released_store;
-    int rc = next->open(s->store_path, main_loop_wake, s->env.main_loop, &store, e);
+    int rc = next->open(s->store_path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {
-        rc = server_store_copy_kv(s->env.store, store, e);
+        rc = server_store_copy_kv(s->store, store, e);
         if (rc != 0)
             next->close(store);
     }
     if (rc == 0) {
-        s->env.store_vtable->close(s->env.store);
-        s->upgrade_out.released_store = vtable != NULL ? s->env.store_vtable : NULL;
-        s->env.store_vtable = next;
-        s->env.store = store;
-        core_set_store(s->env.core, next, store);
+        s->store_vtable->close(s->store);
+        s->upgrade_out.released_store = vtable != NULL ? s->store_vtable : NULL;
+        s->store_vtable = next;
+        s->store = store;
+        core_set_store(s->core, next, store);
     }
     return rc;
 }
@@ -175,10 +175,10 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
 static int release_registry(struct server *s, struct err *e)
 {
     modules_emit(&s->modules, MODULE_SAVE);
-    if (s->env.store_vtable->is_shared)
+    if (s->store_vtable->is_shared)
         return 0;
-    return s->env.store_vtable->is_durable ? change_store(s, &store_memory, e)
-                                           : server_store_save(s, &s->upgrade_out.saved_path, e);
+    return s->store_vtable->is_durable ? change_store(s, &store_memory, e)
+                                       : server_store_save(s, &s->upgrade_out.saved_path, e);
 }
 
 static void send_registry(struct server *s)
@@ -195,8 +195,8 @@ static void send_registry(struct server *s)
     const size_t n = sizeof(memfds) / sizeof(memfds[0]);
     for (size_t i = 0; i < n && memfds[0] != NULL && memfds[1] != NULL; i++)
         m.fds[m.n_fds++] = fileno(memfds[i]);
-    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id,
-             registry_revision(s->env.registry), s->upgrade_out.saved_path != NULL ? s->upgrade_out.saved_path : "");
+    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id, registry_revision(s->registry),
+             s->upgrade_out.saved_path != NULL ? s->upgrade_out.saved_path : "");
     (void)!handover_send(s->upgrade_out.fd, &m); /* on_message detects it if the new process has exited. */
     for (size_t i = 0; i < n; i++)
         if (memfds[i] != NULL)
@@ -219,11 +219,11 @@ static void reclaim_registry(struct server *s)
     modules_emit(&s->modules, MODULE_RETAKE);
     if (rc != 0) {
         log_event(LOG_LEVEL_ERROR, "store_reopen_failed", "reason", e.text, NULL);
-        module_shut_down(&s->env, STOP_FAILED);
+        server_shut_down(s, STOP_FAILED);
         return;
     }
     server_pause(s, false);
-    ev_io_start(s->env.loop, &s->upgrade_out.on_connect);
+    ev_io_start(s->loop, &s->upgrade_out.on_connect);
 }
 
 /* ── draining and exit ── */
@@ -233,22 +233,22 @@ static void start_draining(struct server *s)
     char state[32];
     struct outgoing_upgrade *u = &s->upgrade_out;
     set_stage(s, HANDOVER_DRAINING);
-    u->deadline_ms = s->env.time->mono_ms + DRAIN_TIMEOUT_MS;
+    u->deadline_ms = s->time->mono_ms + DRAIN_TIMEOUT_MS;
     snprintf(state, sizeof(state), "MAINPID=%d", (int)u->pid);
     sd_notify_send(state);
     sockets_disown(&s->sockets);
     close(u->on_connect.fd); /* releases the socket name for the new process */
     u->on_connect.fd = -1;
-    for (unsigned i = 0; i < s->env.n_workers; i++)
-        worker_drain(s->env.nameserver->workers[i]);
+    for (unsigned i = 0; i < s->n_workers; i++)
+        worker_drain(s->nameserver->workers[i]);
 }
 
 /* The stage that all workers have reached. */
 static enum worker_stage workers_stage(const struct server *s)
 {
     enum worker_stage least = WORKER_DONE;
-    for (unsigned i = 0; i < s->env.n_workers; i++) {
-        enum worker_stage stage = worker_stage(s->env.nameserver->workers[i]);
+    for (unsigned i = 0; i < s->n_workers; i++) {
+        enum worker_stage stage = worker_stage(s->nameserver->workers[i]);
         least = stage < least ? stage : least;
     }
     return least;
@@ -265,8 +265,8 @@ static void exit_when_drained(struct server *s)
     }
     struct module_status status = modules_status(&s->modules);
     bool is_done = u->is_final_sent && workers_stage(s) == WORKER_DONE && !status.has_connections && !status.is_leaving;
-    if (is_done || s->env.time->mono_ms >= u->deadline_ms)
-        module_shut_down(&s->env, STOP_REPLACED);
+    if (is_done || s->time->mono_ms >= u->deadline_ms)
+        server_shut_down(s, STOP_REPLACED);
 }
 
 /* ── events ── */
@@ -286,7 +286,7 @@ static void on_disconnect(struct server *s)
     if (u->stage == HANDOVER_SETTLING)
         server_pause(s, false);
     set_stage(s, HANDOVER_IDLE);
-    ev_io_start(s->env.loop, &u->on_connect);
+    ev_io_start(s->loop, &u->on_connect);
 }
 
 static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
@@ -321,7 +321,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     }
     log_event(LOG_LEVEL_INFO, "upgrade_started", "pid", LOG_NUM(u->pid), NULL);
     set_stage(s, HANDOVER_SOCKETS_SENT);
-    u->deadline_ms = s->env.time->mono_ms + TAKEOVER_TIMEOUT_MS;
+    u->deadline_ms = s->time->mono_ms + TAKEOVER_TIMEOUT_MS;
     ev_io_set(&u->on_message, u->fd, EV_READ);
     ev_io_start(loop, &u->on_message);
     if (send_greeting(s) != 0)
@@ -342,14 +342,14 @@ static void kill_if_overdue(struct outgoing_upgrade *u, uint64_t now_ms)
 
 void old_process_tick(struct server *s)
 {
-    kill_if_overdue(&s->upgrade_out, s->env.time->mono_ms);
+    kill_if_overdue(&s->upgrade_out, s->time->mono_ms);
     switch (s->upgrade_out.stage) {
     case HANDOVER_SETTLING:
         if (is_settled(s))
             send_registry(s);
         break;
     case HANDOVER_FAILED:
-        if (s->env.store_vtable->is_shared || core_is_idle(s->env.core))
+        if (s->store_vtable->is_shared || core_is_idle(s->core))
             reclaim_registry(s);
         break;
     case HANDOVER_DRAINING:
@@ -372,7 +372,7 @@ void old_process_listen(struct server *s)
     ev_io_init(&u->on_connect, on_connect, fd, EV_READ);
     u->on_message.data = u->on_connect.data = s;
     if (fd >= 0) {
-        ev_io_start(s->env.loop, &u->on_connect);
+        ev_io_start(s->loop, &u->on_connect);
     } else {
         log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason",
                   s->sockets.n_dns > 0 ? strerror(errno) : "the server has no DNS listener", NULL);
@@ -384,10 +384,10 @@ void old_process_stop(struct server *s)
     struct outgoing_upgrade *u = &s->upgrade_out;
     if (u->on_connect.data == NULL)
         return;
-    ev_io_stop(s->env.loop, &u->on_connect);
+    ev_io_stop(s->loop, &u->on_connect);
     if (u->on_connect.fd >= 0)
         close(u->on_connect.fd);
-    if (u->stage == HANDOVER_REGISTRY_SENT && s->env.stop == STOP_SIGNAL)
+    if (u->stage == HANDOVER_REGISTRY_SENT && s->lifecycle.stop == STOP_SIGNAL)
         (void)kill(u->pid, SIGTERM); /* The service is being stopped, but the new process would keep running. */
     disconnect(s);
 }

@@ -8,12 +8,13 @@
 
 #include "base/log.h"
 #include "etcd/options.h"
+#include "etcdsync/io/module.h"
 #include "sys/random.h"
 
 #define TTL_MIN_S 60 /* Minimum etcd lease TTL, so that exported keys survive a restart or a leader election. */
 
 struct exports {
-    struct module_env *env;
+    struct etcdsync_module_deps deps;
     struct export *export;
     char error[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 };
@@ -30,12 +31,11 @@ static void on_report(void *arg, const char *reason)
 
 static void on_wake(void *arg)
 {
-    main_loop_wake(((struct exports *)arg)->env->main_loop);
+    main_loop_wake(((struct exports *)arg)->deps.main_loop);
 }
 
-static int make_export(struct exports *x, struct etcd *etcd)
+static int make_export(struct exports *x, const struct config *c, struct etcd *etcd)
 {
-    const struct config *c = x->env->config;
     const struct export_sink sink = {.arg = x, .report = on_report, .wake = on_wake};
     uint32_t ttl_s = 2 * etcd_config(c)->session_s; /* A new leader is elected only after the session expires. */
     struct export_options o = {.ttl_s = ttl_s > TTL_MIN_S ? ttl_s : TTL_MIN_S, .seed = random_u64()};
@@ -44,22 +44,23 @@ static int make_export(struct exports *x, struct etcd *etcd)
                             &sources, &o.n_sources);
     if (rc == 0) {
         o.sources = sources;
-        rc = export_new(&o, &sink, x->env->registry, etcd, &x->export);
+        rc = export_new(&o, &sink, x->deps.registry, etcd, &x->export);
         free(sources);
     }
     return rc;
 }
 
-int exports_new(struct module_env *env, struct etcd *etcd, struct exports **out)
+int exports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct exports **out)
 {
     *out = NULL;
-    if (etcd_config(env->config)->n_export == 0)
+    if (etcd_config(c)->n_export == 0)
         return 0;
     struct exports *x = calloc(1, sizeof(*x));
     if (x == NULL)
         return ERR_NOMEM;
-    x->env = env;
-    int rc = make_export(x, etcd);
+    x->deps = *deps;
+    int rc = make_export(x, c, etcd);
     if (rc != 0) {
         exports_free(x);
         return rc;
@@ -85,8 +86,9 @@ void exports_change(struct exports *x, const struct effect *change)
 void exports_tick(struct exports *x)
 {
     if (x != NULL) {
-        bool has_registry = x->env->upgrade == UPGRADE_NONE || x->env->upgrade == UPGRADE_SETTLING;
-        export_tick(x->export, has_registry && x->env->is_leader, x->env->time->mono_ms);
+        bool has_registry =
+            x->deps.lifecycle->upgrade == UPGRADE_NONE || x->deps.lifecycle->upgrade == UPGRADE_SETTLING;
+        export_tick(x->export, has_registry && x->deps.role->is_leader, x->deps.time->mono_ms);
     }
 }
 

@@ -6,10 +6,12 @@
 #include "etcdsync/export.h"
 #include "sys/module.h"
 
+struct etcdsync_module_deps;
 struct exports;
 
 /* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no export is configured; all other functions accept NULL. */
-int exports_new(struct module_env *env, struct etcd *etcd, struct exports **out) MUST_CHECK;
+int exports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct exports **out) MUST_CHECK;
 void exports_free(struct exports *x); /* Call after the event loop has stopped, before freeing the registry. */
 void exports_change(struct exports *x, const struct effect *change); /* Call for every registry change. */
 /* Call exports_tick at the end of each event loop iteration. exports_next_ms returns its next deadline (mono_ms). */

@@ -20,7 +20,7 @@ static void apply_effects(struct imports *m)
     for (size_t i = 0; i < m->effects.n; i++)
         if (m->startup_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
             m->effects.items[i].u.change.is_quiet = true;
-    core_effects(m->env->core, &m->effects, m->time);
+    core_effects(m->deps.core, &m->effects, m->time);
     effects_clear(&m->effects);
 }
 
@@ -29,16 +29,16 @@ static void apply_effects(struct imports *m)
 static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
-    if (m->env->upgrade == UPGRADE_HANDED_OVER)
+    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
-    const char *file = registry_origin(m->env->registry, i->service, i->spec->id, ORIGIN_FILE);
+    const char *file = registry_origin(m->deps.registry, i->service, i->spec->id, ORIGIN_FILE);
     if (file != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", i->spec->id,
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
-    int rc = registry_add_static(m->env->registry, i->service, i->spec, origin, m->time->now_ms, &m->effects, e);
+    int rc = registry_add_static(m->deps.registry, i->service, i->spec, origin, m->time->now_ms, &m->effects, e);
     apply_effects(m);
     return rc;
 }
@@ -46,11 +46,11 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
 static int on_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    if (m->env->upgrade == UPGRADE_HANDED_OVER)
+    if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
-    int rc = registry_remove_static(m->env->registry, i->service, i->spec->id, m->time->now_ms, &m->effects);
+    int rc = registry_remove_static(m->deps.registry, i->service, i->spec->id, m->time->now_ms, &m->effects);
     apply_effects(m);
-    core_delete_saved_health(m->env->core, i->service, i->spec->id);
+    core_delete_saved_health(m->deps.core, i->service, i->spec->id);
     return rc;
 }
 
@@ -74,13 +74,12 @@ static void on_report(void *arg, const char *key, const char *reason)
 
 static void on_wake(void *arg)
 {
-    main_loop_wake(((struct imports *)arg)->env->main_loop);
+    main_loop_wake(((struct imports *)arg)->deps.main_loop);
 }
 
-static int make_import(struct imports *m, struct etcd *etcd)
+static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
 {
-    const struct config *c = m->env->config;
-    bool is_shared = m->env->cluster != NULL;
+    bool is_shared = m->deps.is_cluster;
     const struct import_sink sink = {.arg = m,
                                      .add = is_shared ? imports_cluster_add : on_add,
                                      .withdraw = is_shared ? imports_cluster_withdraw : on_withdraw,
@@ -100,27 +99,28 @@ static int make_import(struct imports *m, struct etcd *etcd)
     return rc;
 }
 
-int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out)
+int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct imports **out)
 {
     *out = NULL;
-    if (etcd_config(env->config)->n_import == 0)
+    if (etcd_config(c)->n_import == 0)
         return 0;
     struct imports *m = calloc(1, sizeof(*m));
     if (m == NULL)
         return ERR_NOMEM;
-    m->env = env;
-    m->time = env->time;
+    m->deps = *deps;
+    m->time = deps->time;
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
-    m->startup_ms = env->cluster == NULL ? m->time->mono_ms + STARTUP_MS : 0;
+    m->startup_ms = !deps->is_cluster ? m->time->mono_ms + STARTUP_MS : 0;
     m->rescan_ms = UINT64_MAX;
     list_init(&m->pending);
     effects_init(&m->effects);
-    int rc = make_import(m, etcd);
+    int rc = make_import(m, c, etcd);
     if (rc != 0) {
         imports_free(m);
         return rc;
     }
-    m->request = core_add_reply_handler(env->core, imports_reply, m) | 1;
+    m->request = core_add_reply_handler(deps->core, imports_reply, m) | 1;
     *out = m;
     return 0;
 }
@@ -136,24 +136,24 @@ void imports_free(struct imports *m)
 }
 
 /* The initial import has completed or timed out. */
-static void finish_startup(struct module_env *env, bool is_complete)
+static void finish_startup(const struct etcdsync_module_deps *deps, bool is_complete)
 {
-    if (!is_complete && env->upgrade == UPGRADE_TAKING_OVER) {
+    if (!is_complete && deps->lifecycle->upgrade == UPGRADE_TAKING_OVER) {
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason",
                   "cannot read the [etcd] import keys; the upgrade is aborted and the old process continues to serve",
                   NULL);
-        module_shut_down(env, STOP_FAILED);
+        deps->daemon.shut_down(deps->daemon.arg, STOP_FAILED);
         return;
     }
     if (!is_complete) {
         log_event(LOG_LEVEL_WARN, "import_timeout", "reason", "the initial import from etcd did not complete in time",
                   "impact", "DNS responses omit the instances that have not been imported yet", NULL);
     }
-    env->emit(env, MODULE_SYNCED);
+    deps->daemon.emit(deps->daemon.arg, MODULE_SYNCED);
     /* The change log omits the initial import, so watchers must start after it. */
-    changelog_reset(core_deps(env->core)->changelog, registry_revision(env->registry));
-    env->emit(env, MODULE_HISTORY_CHANGED);
-    answer_db_set_view(env->answer_db, VIEW_CURRENT);
+    changelog_reset(core_deps(deps->core)->changelog, registry_revision(deps->registry));
+    deps->daemon.emit(deps->daemon.arg, MODULE_HISTORY_CHANGED);
+    answer_db_set_view(deps->answer_db, VIEW_CURRENT);
 }
 
 void imports_tick(struct imports *m)
@@ -168,11 +168,11 @@ void imports_tick(struct imports *m)
         log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)counts.keys), "instances",
                   LOG_NUM((long long)counts.instances), NULL);
     }
-    if (m->env->cluster != NULL) {
+    if (m->deps.is_cluster) {
         imports_cluster_tick(m);
     } else if (m->startup_ms != 0 && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
         m->startup_ms = 0;
-        finish_startup(m->env, counts.is_complete);
+        finish_startup(&m->deps, counts.is_complete);
     }
 }
 
@@ -181,9 +181,7 @@ uint64_t imports_next_ms(const struct imports *m)
     if (m == NULL)
         return UINT64_MAX;
     uint64_t next_ms = import_next_ms(m->import);
-    uint64_t own_ms = m->env->cluster != NULL ? imports_cluster_next_ms(m)
-                      : m->startup_ms != 0    ? m->startup_ms
-                                              : UINT64_MAX;
+    uint64_t own_ms = m->deps.is_cluster ? imports_cluster_next_ms(m) : m->startup_ms != 0 ? m->startup_ms : UINT64_MAX;
     return own_ms < next_ms ? own_ms : next_ms;
 }
 

@@ -7,11 +7,13 @@
 #include "etcdsync/import.h"
 #include "sys/module.h"
 
+struct etcdsync_module_deps;
 struct imports;
 
 /* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all functions but imports_reply accept
  * NULL. */
-int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out) MUST_CHECK;
+int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
+                struct imports **out) MUST_CHECK;
 void imports_free(struct imports *m); /* Call after the event loop has stopped. */
 /* Call imports_tick at the end of each event loop iteration. imports_next_ms returns its next deadline (mono_ms). */
 void imports_tick(struct imports *m);

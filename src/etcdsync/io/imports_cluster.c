@@ -30,7 +30,7 @@ static int enqueue(struct imports *m, const char *service, const char *id)
     strcpy(d->service, service); /* Both names have been validated, so they fit. */
     strcpy(d->id, id);
     list_push(&m->pending, &d->link);
-    main_loop_wake(m->env->main_loop);
+    main_loop_wake(m->deps.main_loop);
     return 0;
 }
 
@@ -50,7 +50,7 @@ int imports_cluster_add(void *arg, const struct import_instance *i, const char *
 static void reconcile(struct imports *m, const struct pending_import *d)
 {
     const struct import_instance *desired = import_find(m->import, d->service, d->id);
-    const struct instance *existing = registry_find(m->env->registry, d->service, d->id);
+    const struct instance *existing = registry_find(m->deps.registry, d->service, d->id);
     struct event ev = {.request = m->request, .service = d->service, .id = d->id};
     if (existing != NULL && !spec_is_imported(existing->spec))
         return;
@@ -58,10 +58,10 @@ static void reconcile(struct imports *m, const struct pending_import *d)
         ev.type = EVENT_REGISTER;
         ev.u.reg.spec = desired->spec;
         ev.u.reg.is_imported = true;
-        core_event(m->env->core, &ev, m->time);
+        core_event(m->deps.core, &ev, m->time);
     } else if (desired == NULL && existing != NULL) {
         ev.type = EVENT_DEREGISTER;
-        core_event(m->env->core, &ev, m->time);
+        core_event(m->deps.core, &ev, m->time);
     }
 }
 
@@ -94,7 +94,7 @@ void imports_change(struct imports *m, const struct effect *change)
 static int enqueue_orphans(struct imports *m)
 {
     int rc = 0;
-    for (struct service *s = registry_each(m->env->registry, NULL); s != NULL; s = registry_each(m->env->registry, s)) {
+    for (struct service *s = registry_each(m->deps.registry, NULL); s != NULL; s = registry_each(m->deps.registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
             if (spec_is_imported(i->spec) && import_find(m->import, s->name, i->spec->id) == NULL)
@@ -117,11 +117,11 @@ void imports_cluster_tick(struct imports *m)
 {
     struct import_counts counts;
     import_counts(m->import, &counts);
-    bool is_leader = counts.is_complete && m->env->upgrade != UPGRADE_HANDED_OVER && m->env->is_leader;
+    bool is_leader = counts.is_complete && m->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && m->deps.role->is_leader;
     if (is_leader && (!m->is_leader || m->time->mono_ms >= m->rescan_ms))
         m->rescan_ms = enqueue_all(m) == 0 ? UINT64_MAX : m->time->mono_ms + RETRY_MS;
     m->is_leader = is_leader;
-    while (!list_is_empty(&m->pending) && !(is_leader && core_is_full(m->env->core))) {
+    while (!list_is_empty(&m->pending) && !(is_leader && core_is_full(m->deps.core))) {
         struct pending_import *d = CONTAINER_OF(m->pending.next, struct pending_import, link);
         if (is_leader)
             reconcile(m, d);

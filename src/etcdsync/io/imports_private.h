@@ -5,9 +5,10 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "etcdsync/io/imports.h"
+#include "etcdsync/io/module.h"
 
 struct imports {
-    struct module_env *env;
+    struct etcdsync_module_deps deps;
     uint64_t startup_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
     const struct loop_time *time;
     struct import *import;

@@ -8,7 +8,7 @@
 #include "sys/secret.h"
 
 struct etcdsync {
-    struct module_env *env;
+    struct etcdsync_module_deps deps;
     const struct config_etcd *config;
     struct etcd *etcd;
     struct imports *imports; /* NULL if no import is configured. */
@@ -26,15 +26,16 @@ static int load(struct config *c, void **files, struct err *e)
     return is_enabled(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
 }
 
-static int start(void *self, struct module_env *env, const void *password, struct err *e)
+int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps *deps,
+                          const struct module_settings *settings, struct err *e)
 {
-    struct etcdsync *s = self;
-    s->env = env;
-    s->config = etcd_config(env->config);
-    int rc = etcd_open(env->loop, s->config, password, &s->etcd, e);
+    const char *password = settings->files;
+    s->deps = *deps;
+    s->config = etcd_config(settings->config);
+    int rc = etcd_open(deps->loop, s->config, password, &s->etcd, e);
     if (rc == 0)
-        rc = imports_new(env, s->etcd, &s->imports);
-    return rc == 0 ? exports_new(env, s->etcd, &s->exports) : rc;
+        rc = imports_new(deps, settings->config, s->etcd, &s->imports);
+    return rc == 0 ? exports_new(deps, settings->config, s->etcd, &s->exports) : rc;
 }
 
 static void on_event(void *self, enum module_event event)
@@ -44,9 +45,9 @@ static void on_event(void *self, enum module_event event)
         imports_tick(s->imports);
     } else if (event == MODULE_FLUSH) {
         exports_tick(s->exports);
-    } else if (event == MODULE_CERTIFICATE_CHECK && s->env->cluster == NULL) {
+    } else if (event == MODULE_CERTIFICATE_CHECK && !s->deps.is_cluster) {
         etcd_read_certificate_expiry(s->config, &s->certificate_expiry_us);
-        alerting_check_certificate(s->env->alerting, "etcd client certificate", s->certificate_expiry_us);
+        alerting_check_certificate(s->deps.alerting, "etcd client certificate", s->certificate_expiry_us);
     }
 }
 
@@ -71,7 +72,7 @@ static void status(const void *self, struct module_status *out)
     }
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
     const struct etcdsync *s = self;
     etcdsync_collect(s->imports, s->exports, sink);
@@ -87,11 +88,9 @@ static void stop(void *self)
 
 const struct module etcdsync_module = {
     .size = sizeof(struct etcdsync),
-    .stage = MODULE_STAGE_RESTORED,
     .is_enabled = is_enabled,
     .load = load,
     .unload = secret_free,
-    .start = start,
     .on_event = on_event,
     .on_change = on_change,
     .next_ms = next_ms,

@@ -114,11 +114,11 @@ static bool is_switched(const struct sockets *s, const struct forwarding_list *b
  * the servers of that copy after such a switch, and otherwise updates it. */
 static void keep_previous(struct route_builder *g, const struct forwarding_list *now)
 {
-    const struct module_env *env = g->forwarding->env;
+    const struct config *c = g->forwarding->config;
     struct forwarding_list *saved = &g->forwarding->saved;
     char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s/resolv.conf", env->config->server.state_dir);
-    if (saved->n == 0 && !env->config->is_dev)
+    snprintf(path, sizeof(path), "%s/resolv.conf", c->server.state_dir);
+    if (saved->n == 0 && !c->is_dev)
         (void)read_list(path, saved);
     if (is_switched(g->sockets, saved, now)) {
         for (size_t i = 0; i < saved->n; i++)
@@ -126,9 +126,9 @@ static void keep_previous(struct route_builder *g, const struct forwarding_list 
         if (g->servers != 0)
             log_event(LOG_LEVEL_INFO, "upstreams_kept", "file", path, "impact",
                       "the previous upstreams stay in use; to change them, set [forward] upstreams", NULL);
-    } else if (env->forwarding != NULL && memcmp(saved, now, sizeof(*now)) != 0) { /* The module has started. */
+    } else if (g->forwarding->is_running && memcmp(saved, now, sizeof(*now)) != 0) {
         memcpy(saved, now, sizeof(*now));
-        if (!env->config->is_dev && netconf_save_name_servers(path, now->servers, now->n) != 0)
+        if (!c->is_dev && netconf_save_name_servers(path, now->servers, now->n) != 0)
             log_event(LOG_LEVEL_WARN, "upstreams_not_saved", "file", path, "reason", strerror(errno), "impact",
                       "[forward] upstreams must be set before resolv.conf points to this server", NULL);
     }
@@ -136,7 +136,7 @@ static void keep_previous(struct route_builder *g, const struct forwarding_list 
 
 static void add_file(struct route_builder *g, const char *path)
 {
-    const struct config_forward *root = forward_config(g->forwarding->env->config);
+    const struct config_forward *root = forward_config(g->forwarding->config);
     struct forwarding_list list;
     if (!read_list(path, &list))
         log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
@@ -300,8 +300,8 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
 /* Recomputes the options of the workers and the resolver. Logs unreadable files and other problems. */
 static void update_options(struct forwarding *f)
 {
-    const struct config_forward *c = forward_config(f->env->config);
-    struct route_builder g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
+    const struct config_forward *c = forward_config(f->config);
+    struct route_builder g = {.forwarding = f, .sockets = f->deps.sockets, .o = &f->options};
     struct forward_options resolver;
     memset(&f->options, 0, sizeof(f->options));
     if (c->n_upstreams > 0)
@@ -317,18 +317,18 @@ static void update_options(struct forwarding *f)
     f->options.loop_token = f->loop_token;
     f->acl.is_forwarding = f->options.table.n_routes > 0;
     forwarding_clients(&c->allow, &f->acl.allow);
-    resolver_configure(f->env->resolver, &resolver.table);
+    resolver_configure(f->deps.resolver, &resolver.table);
 }
 
-void forwarding_configure_resolver(struct module_env *env)
+void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets)
 {
-    update_options(&(struct forwarding){.env = env});
+    update_options(&(struct forwarding){.deps = {.sockets = sockets, .resolver = resolver}, .config = c});
 }
 
 static void update_workers(struct forwarding *f)
 {
     update_options(f);
-    f->env->emit(f->env, MODULE_UPSTREAMS_CHANGED);
+    f->deps.daemon.emit(f->deps.daemon.arg, MODULE_UPSTREAMS_CHANGED);
 }
 
 /* ── watching files and host names ── */
@@ -376,7 +376,7 @@ static void watch_host(struct forwarding *f, const char *name)
         return;
     struct forwarding_host *host = &f->hosts[f->n_hosts];
     *host = (struct forwarding_host){.owner = f, .name = name, .subscriber = {.on_update = on_host, .is_urgent = true}};
-    if (host_cache_subscribe(f->env->host_cache, name, clock_mono_ms(), &host->subscriber) == 0)
+    if (host_cache_subscribe(f->deps.host_cache, name, clock_mono_ms(), &host->subscriber) == 0)
         f->n_hosts++;
     else
         log_event(LOG_LEVEL_WARN, "upstream_lookup_failed", "name", name, "reason", "out of memory", NULL);
@@ -396,16 +396,17 @@ static void watch_section(struct forwarding *f, const struct config_forward *sec
 static void unwatch(struct forwarding *f)
 {
     for (size_t i = 0; i < f->n_hosts; i++)
-        host_cache_unsubscribe(f->env->host_cache, &f->hosts[i].subscriber);
+        host_cache_unsubscribe(f->deps.host_cache, &f->hosts[i].subscriber);
     f->n_files = f->n_hosts = 0;
 }
 
 /* ── module ── */
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct forwarding *f = self;
-    const struct config_forward *c = forward_config(f->env->config);
+    const struct config_forward *c = forward_config(settings->config);
+    f->config = settings->config;
     unwatch(f);
     watch_section(f, c);
     for (size_t i = 0; i < c->n_domains; i++)
@@ -413,36 +414,40 @@ static void reloaded(void *self, const void *files)
     if (has_only_hosts(c))
         watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
     f->networks = netconf_networks_digest();
-    ev_timer_again(f->env->loop, &f->poll);
+    ev_timer_again(f->deps.loop, &f->poll);
     update_options(f);
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int forward_module_start(struct forwarding *f, const struct forward_module_deps *deps,
+                         const struct module_settings *settings, struct err *e)
 {
-    struct forwarding *f = env->forwarding = self;
-    f->env = env;
+    f->deps = *deps;
+    f->is_running = true;
     f->loop_token = random_u64();
     ev_timer_init(&f->poll, on_poll, POLL_S, POLL_S);
     f->poll.data = f;
-    reloaded(f, files);
+    reloaded(f, settings);
     forwarding_start_monitor(f);
-    f->workers = calloc(env->n_workers, sizeof(*f->workers));
+    f->workers = calloc(deps->n_workers, sizeof(*f->workers));
     return f->workers != NULL ? 0 : ERR_NOMEM;
+}
+
+void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder)
+{
+    f->workers[f->n_workers++] = forwarder;
 }
 
 static void stop(void *self)
 {
     struct forwarding *f = self;
-    ev_timer_stop(f->env->loop, &f->poll);
-    ev_timer_stop(f->env->loop, &f->monitor);
+    ev_timer_stop(f->deps.loop, &f->poll);
+    ev_timer_stop(f->deps.loop, &f->monitor);
     unwatch(f);
     free(f->workers);
 }
 
 const struct module forward_module = {
     .size = sizeof(struct forwarding),
-    .stage = MODULE_STAGE_DNS,
-    .start = start,
     .reloaded = reloaded,
     .collect = forwarding_collect,
     .stop = stop,

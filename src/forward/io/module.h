@@ -7,6 +7,7 @@
 #include "forward/io/acl.h"
 #include "net/sockets.h"
 #include "resolver/cache.h"
+#include "resolver/io/cares.h"
 #include "sys/module.h"
 
 #define FORWARDING_FILES CONFIG_LIST_MAX
@@ -27,14 +28,25 @@ struct forwarding_list { /* The name servers of a resolv.conf file. */
     size_t n;
 };
 
+struct forward_module_deps {
+    struct ev_loop *loop;
+    struct daemon_callbacks daemon;
+    const struct sockets *sockets;
+    struct host_cache *host_cache;
+    struct resolver *resolver; /* receives the upstreams that resolve host names */
+    unsigned n_workers;
+};
+
 struct forwarding {
     struct forward_options options; /* Forwarding options for the workers. */
     struct forward_acl acl;         /* Access list for the workers. */
-    const struct forward **workers; /* The name server adds the forwarder of each worker, up to env->n_workers. */
-    unsigned n_workers;
 
     /* The remaining members are private to the module. */
-    struct module_env *env;
+    struct forward_module_deps deps;
+    const struct config *config;
+    bool is_running; /* False in forwarding_configure_resolver. */
+    const struct forward **workers;
+    unsigned n_workers;
     struct ev_timer poll, monitor;
     uint64_t loop_token;   /* Identifies this process in forwarding loop probes. */
     uint32_t failed_polls; /* Consecutive polls in which all default upstreams were failing. */
@@ -48,17 +60,21 @@ struct forwarding {
 };
 
 extern const struct module forward_module;
+int forward_module_start(struct forwarding *f, const struct forward_module_deps *deps,
+                         const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Includes a worker's forwarder in the metrics and in the health of the upstreams. Call it once for each worker. */
+void forwarding_add_worker(struct forwarding *f, const struct forward *forwarder);
 
 /* Builds the access list `a` from `c`, expanding `local` to the host's current networks. */
 void forwarding_clients(const struct config_clients *c, struct acl *a);
 /* Like forwarding_clients, but passes each network to `add`, which returns false if `list` is full. */
 typedef bool networks_add(void *list, const struct config_network *network);
 void forwarding_networks(const struct config_clients *c, networks_add *add, void *list);
-/* Gives env->resolver its upstreams before the module has started. */
-void forwarding_configure_resolver(struct module_env *env);
+/* Gives the resolver its upstreams before the module has started. */
+void forwarding_configure_resolver(struct resolver *resolver, const struct config *c, const struct sockets *sockets);
 
 /* monitor.c: start the timer that logs upstream failures, and emit the forwarding metrics. */
 void forwarding_start_monitor(struct forwarding *f);
-void forwarding_collect(const void *self, const struct module_env *env, struct metric_sink *sink);
+void forwarding_collect(const void *self, struct metric_sink *sink);
 
 #endif

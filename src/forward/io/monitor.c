@@ -49,7 +49,7 @@ static char *text_of(const struct forward_server *server, char out[LISTEN_TEXT_M
     return listen_text(&at, out);
 }
 
-void forwarding_collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+void forwarding_collect(const void *self, struct metric_sink *sink)
 {
     const struct forwarding *f = self;
     struct forward_values v = {.n_upstreams = f->options.table.n_servers, .is_failing = f->is_failing};
@@ -60,7 +60,7 @@ void forwarding_collect(const void *self, const struct module_env *env, struct m
         struct forward_health h = health(f, i);
         v.upstreams[i] = (struct upstream_values){text_of(&f->options.table.servers[i], addresses[i]), state_of(&h), h};
     }
-    const struct config_forward *c = forward_config(env->config);
+    const struct config_forward *c = forward_config(f->config);
     struct buf files;
     buf_init(&files, 0);
     for (size_t i = 0; i < c->n_upstreams; i++)
@@ -132,5 +132,5 @@ void forwarding_start_monitor(struct forwarding *f)
 {
     ev_timer_init(&f->monitor, on_poll, POLL_S, POLL_S);
     f->monitor.data = f;
-    ev_timer_start(f->env->loop, &f->monitor);
+    ev_timer_start(f->deps.loop, &f->monitor);
 }

@@ -14,7 +14,7 @@
 #include "notify/io/module.h"
 
 struct http_state {
-    struct module_env *env;
+    struct http_module_deps deps;
     struct httpd *httpd;
     struct httpd_tls *tls; /* borrowed from httpd; NULL without HTTPS */
     char address[ADDRESS_TEXT_MAX];
@@ -47,18 +47,17 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
 
 /* Chooses the advertised address: services_address, else the cluster address, else a specific non-loopback listener,
  * else the host's address. A server that listens only on loopback advertises 127.0.0.1. */
-static void set_address(struct http_state *s)
+static void set_address(struct http_state *s, const struct config *c)
 {
-    const struct config *c = s->env->config;
-    const struct socket_list *lists[] = {&s->env->sockets->http, &s->env->sockets->http_tls,
-                                         &s->env->sockets->registry};
+    const struct socket_list *lists[] = {&s->deps.sockets->http, &s->deps.sockets->http_tls,
+                                         &s->deps.sockets->registry};
     if (c->registry.services_address != NULL) {
         snprintf(s->address, sizeof(s->address), "%.*s", (int)strcspn(c->registry.services_address, ","),
                  c->registry.services_address);
         return;
     }
-    bool has_peers = s->env->nodes != NULL && !s->env->nodes->is_one_host;
-    snprintf(s->address, sizeof(s->address), "%s", has_peers ? s->env->nodes->self->host : "127.0.0.1");
+    bool has_peers = s->deps.nodes != NULL && !s->deps.nodes->is_one_host;
+    snprintf(s->address, sizeof(s->address), "%s", has_peers ? s->deps.nodes->self->host : "127.0.0.1");
     for (size_t i = 0; !has_peers && i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             const struct config_listen *at = &lists[i]->at[k];
@@ -72,27 +71,27 @@ static void set_address(struct http_state *s)
     }
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct http_state *s = self;
-    if (files != NULL) {
-        s->tls = (struct httpd_tls *)(uintptr_t)files;
+    if (settings->files != NULL) {
+        s->tls = (struct httpd_tls *)(uintptr_t)settings->files;
         httpd_set_tls(s->httpd, s->tls);
     }
-    httpd_configure(s->httpd, s->env);
+    httpd_configure(s->httpd, settings);
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int http_module_start(struct http_state *s, const struct http_module_deps *deps, const struct module_settings *settings,
+                      struct err *e)
 {
-    struct http_state *s = self;
-    s->env = env;
-    set_address(s);
-    int rc = httpd_new(env, s->address, &s->httpd, e);
+    s->deps = *deps;
+    set_address(s, settings->config);
+    int rc = httpd_new(deps, s->address, &s->httpd, e);
     if (rc != 0)
         return rc;
-    reloaded(s, files);
-    rc = listen_to(s, &env->sockets->http, false);
-    return rc == 0 ? listen_to(s, &env->sockets->http_tls, true) : rc;
+    reloaded(s, settings);
+    rc = listen_to(s, &deps->sockets->http, false);
+    return rc == 0 ? listen_to(s, &deps->sockets->http_tls, true) : rc;
 }
 
 static void on_event(void *self, enum module_event event)
@@ -107,7 +106,7 @@ static void on_event(void *self, enum module_event event)
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
     else if (event == MODULE_CERTIFICATE_CHECK && s->tls != NULL)
-        alerting_check_certificate(s->env->alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
+        alerting_check_certificate(s->deps.alerting, "HTTPS certificate", tls_expiry_us(s->tls->parsed));
 }
 
 static void on_change(void *self, const struct effect *change)
@@ -118,22 +117,22 @@ static void on_change(void *self, const struct effect *change)
 static uint64_t next_ms(const void *self)
 {
     const struct http_state *s = self;
-    return clock_convert(httpd_next_ms(s->httpd), s->env->time->now_ms, s->env->time->mono_ms);
+    return clock_convert(httpd_next_ms(s->httpd), s->deps.time->now_ms, s->deps.time->mono_ms);
 }
 
 static void status(const void *self, struct module_status *out)
 {
     const struct http_state *s = self;
     struct httpd_counts counts;
-    if (s->env->upgrade == UPGRADE_SETTLING) {
+    if (s->deps.lifecycle->upgrade == UPGRADE_SETTLING) {
         out->has_pending |= !httpd_is_settled(s->httpd);
-    } else if (s->env->upgrade == UPGRADE_HANDED_OVER) {
+    } else if (s->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER) {
         httpd_counts(s->httpd, &counts);
         out->has_connections |= counts.open > 0;
     }
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
     httpd_collect(((const struct http_state *)self)->httpd, sink);
 }
@@ -145,12 +144,10 @@ static void stop(void *self)
 
 const struct module http_module = {
     .size = sizeof(struct http_state),
-    .stage = MODULE_STAGE_RESTORED,
     .is_enabled = is_enabled,
     .load = load,
     .unload = httpd_tls_unref,
     .check = check,
-    .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,

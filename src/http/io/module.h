@@ -2,8 +2,32 @@
 #ifndef HTTP_IO_MODULE_H
 #define HTTP_IO_MODULE_H
 
+#include "core/core.h"
+#include "net/sockets.h"
+#include "notify/io/module.h"
+#include "querylog/querylog.h"
 #include "sys/module.h"
 
+struct http_state;
+
+struct http_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct daemon_callbacks daemon;
+    const struct lifecycle *lifecycle;
+    const struct cluster_role *role;
+    const struct sockets *sockets;
+    struct core *core;
+    struct alerting *alerting;
+    struct querylog *querylog;
+    struct answer_reader *reader; /* the control thread's access to the published snapshot */
+    const char *node_name;
+    const struct node_list *nodes; /* NULL on a standalone server */
+};
+
 extern const struct module http_module;
+int http_module_start(struct http_state *s, const struct http_module_deps *deps, const struct module_settings *settings,
+                      struct err *e) MUST_CHECK;
 
 #endif

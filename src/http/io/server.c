@@ -150,37 +150,37 @@ void httpd_finish(struct httpd *h)
 
 /* ── lifecycle ── */
 
-int httpd_new(struct module_env *env, const char *address, struct httpd **out, struct err *e)
+int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e)
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    const struct core_deps *deps = core_deps(env->core);
-    uint64_t revision = registry_revision(deps->registry);
-    h->loop = env->loop;
-    h->requests = main_loop_slices(env->main_loop, SLICES_REQUEST);
-    h->output = main_loop_slices(env->main_loop, SLICES_OUTPUT);
-    h->handshakes = (struct handshakes){h->loop, main_loop_slices(env->main_loop, SLICES_HANDSHAKE), peer_handshake};
-    h->core = env->core;
+    const struct core_deps *parts = core_deps(deps->core);
+    uint64_t revision = registry_revision(parts->registry);
+    h->loop = deps->loop;
+    h->requests = main_loop_slices(deps->main_loop, SLICES_REQUEST);
+    h->output = main_loop_slices(deps->main_loop, SLICES_OUTPUT);
+    h->handshakes = (struct handshakes){h->loop, main_loop_slices(deps->main_loop, SLICES_HANDSHAKE), peer_handshake};
+    h->core = deps->core;
     h->key = random_u64();
     h->server = (struct http_server){
-        .deps = deps,
-        .time = env->time,
+        .deps = parts,
+        .time = deps->time,
         .version = PACKAGE_VERSION,
-        .node = env->node_name,
+        .node = deps->node_name,
         .node_address = address,
-        .nodes = env->nodes,
+        .nodes = deps->nodes,
         .rng = {.state = random_u64()},
         .catalog_revision = revision,
         .removal_revision = revision,
-        .alert_events = env->alerting->tracker,
-        .querylog = env->querylog,
-        .reader = answer_db_reader(env->answer_db, env->n_workers),
-        .notify = env->alerting->notify,
-        .app = {.arg = env,
-                .collect = env->collect,
-                .not_ready_reason = env->not_ready,
-                .is_joining = &env->is_joining},
+        .alert_events = deps->alerting->tracker,
+        .querylog = deps->querylog,
+        .reader = deps->reader,
+        .notify = deps->alerting->notify,
+        .app = {.arg = deps->daemon.arg,
+                .collect = deps->daemon.collect,
+                .not_ready_reason = deps->daemon.not_ready,
+                .is_joining = &deps->role->is_joining},
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
@@ -188,22 +188,22 @@ int httpd_new(struct module_env *env, const char *address, struct httpd **out, s
     list_init(&h->held);
     int rc = peers_init(h);
     if (rc == 0)
-        rc = http_waiters_init(&h->waiters, random_u64(), env->time->now_ms);
+        rc = http_waiters_init(&h->waiters, random_u64(), deps->time->now_ms);
     if (rc == 0)
         rc = map_init(&h->pending);
     if (rc == 0)
-        rc = http_ids_new(deps->registry, random_u64(), &h->server.ids);
+        rc = http_ids_new(parts->registry, random_u64(), &h->server.ids);
     if (rc == 0 && (h->server.cache = http_cache_new(random_u64())) == NULL)
         rc = ERR_NOMEM;
     if (rc == 0)
         rc = start_daemon(h, DAEMON_PLAIN);
-    if (rc == 0 && env->sockets->http_tls.n > 0)
+    if (rc == 0 && deps->sockets->http_tls.n > 0)
         rc = start_daemon(h, DAEMON_TLS);
     if (rc != 0) {
         httpd_free(h);
         return err_set(e, rc, "http: %s", err_string(rc));
     }
-    h->last_id = core_add_reply_handler(env->core, on_reply, h); /* returns the base for this module's request IDs */
+    h->last_id = core_add_reply_handler(deps->core, on_reply, h); /* returns the base for this module's request IDs */
     *out = h;
     return 0;
 }
@@ -232,17 +232,17 @@ void httpd_free(struct httpd *h)
     free(h);
 }
 
-void httpd_configure(struct httpd *h, const struct module_env *env)
+void httpd_configure(struct httpd *h, const struct module_settings *settings)
 {
-    const struct config *c = env->config;
+    const struct config *c = settings->config;
     h->config = http_config(c);
-    h->admission.limit = env->http_clients;
+    h->admission.limit = settings->limits.http_clients;
     h->admission.source_limit = h->config->clients_per_address;
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
     h->server.datacenter = h->config->datacenter;
-    h->server.tokens = env->tokens;
+    h->server.tokens = settings->tokens;
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
         exchange_reauthorize(exchange);
 }

@@ -18,8 +18,8 @@
 #include "base/metrics.h"
 #include "core/core.h"
 #include "http/http.h"
+#include "http/io/module.h"
 #include "protocol/command.h"
-#include "sys/module.h"
 
 struct httpd;
 
@@ -36,15 +36,15 @@ void httpd_tls_unref(void *tls); /* accepts NULL */
 /* Takes a reference to `tls` and uses it for new connections, and to verify the clients of existing ones. */
 void httpd_set_tls(struct httpd *h, struct httpd_tls *tls);
 
-/* Borrows `env` and `address`, the IP address that is reported for this node. Call httpd_configure, and for HTTPS
- * httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
-int httpd_new(struct module_env *env, const char *address, struct httpd **out, struct err *e) MUST_CHECK;
+/* Borrows the objects in `deps`, and `address`, the IP address that is reported for this node. Call httpd_configure,
+ * and for HTTPS httpd_set_tls, before httpd_listen. Returns 0 or ERR_NOMEM. */
+int httpd_new(const struct http_module_deps *deps, const char *address, struct httpd **out, struct err *e) MUST_CHECK;
 /* Closes all connections. Call it before core_free. Accepts NULL. */
 void httpd_free(struct httpd *h);
 /* Accepts connections on a non-blocking listener, which the caller closes after httpd_free. Returns 0 or ERR_NOMEM. */
 int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
 /* Applies a configuration and tokens, both borrowed. Connections stay open; waiting requests are reauthorized. */
-void httpd_configure(struct httpd *h, const struct module_env *env);
+void httpd_configure(struct httpd *h, const struct module_settings *settings);
 
 /* While paused, the server accepts no connections and queues new requests instead of running them. */
 void httpd_pause(struct httpd *h, bool is_paused);

@@ -22,6 +22,12 @@
 
 _Static_assert(NOTIFY_VALUE_MAX <= KV_VALUE_MAX, "a store takes what is to be kept");
 
+/* An upgrade replaces the store, so the pointer must not be kept. */
+static struct store *current_store(const struct alerting *n)
+{
+    return core_deps(n->deps.core)->store;
+}
+
 /* ── callbacks ── */
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
@@ -32,9 +38,10 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
 static void on_save(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
+    struct store *store = current_store(n);
     /* Errors are ignored: at worst, a notification is repeated after a restart. */
-    if (n->env->store_vtable->kv_put(n->env->store, key, value, len) == 0)
-        main_loop_wake(n->env->main_loop); /* the store writes queued values only when the event loop polls it */
+    if (store->vtable->kv_put(store, key, value, len) == 0)
+        main_loop_wake(n->deps.main_loop); /* the store writes queued values only when the event loop polls it */
 }
 
 static unsigned on_minute(void *arg, uint64_t wall_us)
@@ -50,7 +57,7 @@ static void on_sent(void *arg, const struct notifier_result *r)
     struct alerting *n = arg;
     char id[NOTIFY_ID_LEN + 1];
     const struct notify_outcome o = {.code = r->code, .reason = r->reason, .retry_after_s = r->retry_after_s};
-    bool should_log = notify_sent(n->notify, r->notifier, r->message, &o, n->env->time);
+    bool should_log = notify_sent(n->notify, r->notifier, r->message, &o, n->deps.time);
     if (r->code == 0) {
         log_event(r->remedy[0] != '\0' ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier,
                   "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->reason,
@@ -59,7 +66,7 @@ static void on_sent(void *arg, const struct notifier_result *r)
         log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->reason, "impact",
                   "delivery will be retried until it succeeds", NULL);
     }
-    main_loop_wake(n->env->main_loop);
+    main_loop_wake(n->deps.main_loop);
 }
 
 /* ── saved state ── */
@@ -91,11 +98,12 @@ static void apply_state(struct alerting *n, const struct kv *all, bool is_leader
 
 static void restore_state(struct alerting *n, bool is_leader)
 {
+    struct store *store = current_store(n);
     struct kv all;
     struct err e = {.code = 0};
     int rc = kv_init(&all);
     if (rc == 0)
-        rc = n->env->store_vtable->kv_load(n->env->store, gather, &all, &e);
+        rc = store->vtable->kv_load(store, gather, &all, &e);
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_string(rc), "impact",
                   "notifications that were already delivered may be sent again", NULL);
@@ -111,17 +119,17 @@ static void set_leader(struct alerting *n, bool is_leader)
     if (is_leader || !n->has_begun)
         restore_state(n, is_leader);
     if (!n->has_begun)
-        alert_tracker_recall(n->tracker, n->env->time->wall_us);
+        alert_tracker_recall(n->tracker, n->deps.time->wall_us);
     n->has_begun = true;
     n->is_leader = is_leader;
-    notify_set_leader(n->notify, is_leader, n->env->time);
+    notify_set_leader(n->notify, is_leader, n->deps.time);
 }
 
 /* ── self-checks ── */
 
 void alerting_report(struct alerting *n, const struct condition *c)
 {
-    alert_tracker_condition(n->tracker, c, n->env->time->wall_us);
+    alert_tracker_condition(n->tracker, c, n->deps.time->wall_us);
 }
 
 void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us)
@@ -130,7 +138,7 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
     if (expiry_us == 0)
         return;
     snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
-    bool expires_soon = n->env->time->wall_us + EXPIRY_WARNING_US > expiry_us;
+    bool expires_soon = n->deps.time->wall_us + EXPIRY_WARNING_US > expiry_us;
     const struct condition c = {
         .subject = subject, .severity = SEVERITY_WARNING, .reason = expires_soon ? reason : NULL};
     alerting_report(n, &c);
@@ -139,10 +147,11 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
 /* Raises an alert while the local store is failing. A shared store is checked by the cluster module instead. */
 static void check_local_store(struct alerting *n)
 {
+    struct store *store = current_store(n);
     struct store_status now = {.writes = 0};
-    if (n->env->store_vtable->is_shared || n->env->store_vtable->status == NULL)
+    if (store->vtable->is_shared || store->vtable->status == NULL)
         return;
-    n->env->store_vtable->status(n->env->store, &now);
+    store->vtable->status(store, &now);
     const char *reason = now.error[0] != '\0' ? now.error : NULL;
     alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .reason = reason});
 }
@@ -150,16 +159,16 @@ static void check_local_store(struct alerting *n)
 /* Every state change wakes the event loop, so an idle server needs no periodic check. */
 static void run_self_checks(struct alerting *n)
 {
-    uint64_t now_ms = n->env->time->mono_ms;
+    uint64_t now_ms = n->deps.time->mono_ms;
     n->is_check_pending = now_ms < n->check_ms;
     if (n->is_check_pending)
         return;
     n->check_ms = now_ms + SELF_CHECK_MS;
     check_local_store(n);
-    n->env->emit(n->env, MODULE_SELF_CHECK);
+    n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SELF_CHECK);
     if (now_ms >= n->certificate_check_ms) {
         n->certificate_check_ms = now_ms + CERTIFICATE_CHECK_MS;
-        n->env->emit(n->env, MODULE_CERTIFICATE_CHECK);
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_CERTIFICATE_CHECK);
     }
 }
 
@@ -180,50 +189,51 @@ static int load(struct config *c, void **files, struct err *e)
     return 0;
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
+                        const struct module_settings *settings, struct err *e)
 {
-    struct alerting *n = env->alerting = self;
     const struct notify_callbacks callbacks = {.arg = n, .send = on_send, .save = on_save, .minute = on_minute};
-    const struct notifiers_deps deps = {.loop = env->loop, .sender = env->node_name, .sent = on_sent, .arg = n};
-    n->env = env;
-    if (notifiers_new(&deps, &n->notifiers) != 0 ||
-        alert_tracker_new(HISTORY, random_u64(), env->registry, &n->tracker) != 0 ||
-        notify_new(&callbacks, n->tracker, env->node_name, &n->notify) != 0)
+    const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
+    n->deps = *deps;
+    if (notifiers_new(&notifiers, &n->notifiers) != 0 ||
+        alert_tracker_new(HISTORY, random_u64(), core_deps(deps->core)->registry, &n->tracker) != 0 ||
+        notify_new(&callbacks, n->tracker, deps->node_name, &n->notify) != 0)
         return ERR_NOMEM;
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
     return 0;
 }
 
-static int configure(void *self, const struct config *c, struct err *e)
+static int configure(void *self, const struct module_settings *settings, struct err *e)
 {
     struct alerting *n = self;
+    const struct config *c = settings->config;
     int rc = notifiers_configure(n->notifiers, c, e);
     if (rc == 0)
-        notify_configure(n->notify, notify_config(c), notify_config_count(c), n->env->time);
+        notify_configure(n->notify, notify_config(c), notify_config_count(c), n->deps.time);
     return rc;
 }
 
 static bool is_active(const struct alerting *n)
 {
-    return n->env->upgrade != UPGRADE_HANDED_OVER && !n->env->is_joining;
+    return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && !n->deps.role->is_joining;
 }
 
 static void process_alerts(struct alerting *n)
 {
-    set_leader(n, n->env->is_leader);
+    set_leader(n, n->deps.role->is_leader);
     run_self_checks(n);
-    notify_tick(n->notify, n->env->time);
-    n->history_ms = n->is_leader ? history_tick(&n->history, n->env->time) : UINT64_MAX;
+    notify_tick(n->notify, n->deps.time);
+    n->history_ms = n->is_leader ? history_tick(&n->history, n->deps.time) : UINT64_MAX;
     if (alert_history_next(n->tracker, n->seen) != NULL) {
         n->seen = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1))->number;
-        n->env->emit(n->env, MODULE_HISTORY_CHANGED);
+        n->deps.daemon.emit(n->deps.daemon.arg, MODULE_HISTORY_CHANGED);
     }
 }
 
 static void save_state(struct alerting *n)
 {
     if (n->is_leader) {
-        notify_flush(n->notify, n->env->time);
+        notify_flush(n->notify, n->deps.time);
         history_flush(&n->history);
     }
 }
@@ -234,7 +244,7 @@ static void on_event(void *self, enum module_event event)
     if (event == MODULE_AFTER_CORE && is_active(n))
         process_alerts(n);
     else if (event == MODULE_RESTORED && is_active(n))
-        set_leader(n, n->env->is_leader);
+        set_leader(n, n->deps.role->is_leader);
     else if (event == MODULE_SAVE)
         save_state(n);
 }
@@ -242,7 +252,7 @@ static void on_event(void *self, enum module_event event)
 static void on_change(void *self, const struct effect *change)
 {
     struct alerting *n = self;
-    alert_tracker_change(n->tracker, change, n->env->time->wall_us);
+    alert_tracker_change(n->tracker, change, n->deps.time->wall_us);
 }
 
 static uint64_t next_ms(const void *self)
@@ -254,7 +264,7 @@ static uint64_t next_ms(const void *self)
     return clock_earlier(clock_earlier(notify_next_ms(n->notify), n->history_ms), check_ms);
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
     const struct alerting *n = self;
     notify_collect(n->notify, n->is_leader, sink);
@@ -264,7 +274,7 @@ static void stop(void *self)
 {
     struct alerting *n = self;
     notifiers_free(n->notifiers);
-    if (!n->env->store_vtable->is_shared) /* a node saves its state before it leaves the cluster */
+    if (!current_store(n)->vtable->is_shared) /* a node saves its state before it leaves the cluster */
         save_state(n);
 }
 
@@ -277,9 +287,7 @@ static void fini(void *self)
 
 const struct module notify_module = {
     .size = sizeof(struct alerting),
-    .stage = MODULE_STAGE_CORE,
     .load = load,
-    .start = start,
     .configure = configure,
     .on_event = on_event,
     .on_change = on_change,

@@ -7,12 +7,28 @@
 #ifndef NOTIFY_IO_MODULE_H
 #define NOTIFY_IO_MODULE_H
 
+#include "core/core.h"
 #include "notify/history.h"
 #include "notify/io/notifiers.h"
 #include "notify/notify.h"
 #include "sys/module.h"
 
+struct alerting;
+
+struct notify_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct daemon_callbacks daemon;
+    const struct lifecycle *lifecycle;
+    const struct cluster_role *role;
+    struct core *core; /* for the registry, and for the store, which an upgrade replaces */
+    const char *node_name;
+};
+
 extern const struct module notify_module;
+int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
+                        const struct module_settings *settings, struct err *e) MUST_CHECK;
 
 struct alerting {
     struct alert_tracker *tracker;
@@ -20,7 +36,7 @@ struct alerting {
     struct notifiers *notifiers;
 
     /* The remaining members are private to the module. Times are monotonic. */
-    struct module_env *env;
+    struct notify_module_deps deps;
     struct history history;
     bool has_begun, is_leader;
     bool is_check_pending;         /* a self-check was postponed until check_ms */

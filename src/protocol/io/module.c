@@ -13,10 +13,11 @@
 #include "sys/secret.h"
 
 struct protocol_state {
-    struct module_env *env;
+    struct protocol_module_deps deps;
     struct protocol_server *server; /* NULL once the module has stopped */
     struct command_notifiers notifiers;
-    struct tls *tls; /* the loaded files, or NULL */
+    struct tls *tls;      /* the loaded files, or NULL */
+    struct tls *node_tls; /* see protocol_module_node_tls */
 };
 
 /* ── NOTIFY TEST ── */
@@ -58,7 +59,7 @@ static void start_test(void *self, const char *name, uint64_t request)
     struct pending_test *t = malloc(sizeof(*t));
     if (t != NULL) {
         *t = (struct pending_test){.protocol = p, .request = request};
-        if (notifiers_test(p->env->alerting->notifiers, name, on_tested, t, &e) == 0)
+        if (notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e) == 0)
             return;
     } else {
         err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
@@ -90,36 +91,42 @@ static void unload(void *tls)
 static int check(const void *self, const void *tls, struct err *e)
 {
     const struct protocol_state *p = self;
-    bool is_working = p->tls == NULL || tls_check(p->tls, p->env->node_ip, NULL) == 0;
-    return tls != NULL && is_working ? tls_check(tls, p->env->node_ip, e) : 0;
+    bool is_working = p->tls == NULL || tls_check(p->tls, p->deps.node_ip, NULL) == 0;
+    return tls != NULL && is_working ? tls_check(tls, p->deps.node_ip, e) : 0;
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct protocol_state *p = self;
-    const struct config *c = p->env->config;
-    const struct protocol_limits limits = {
-        .clients = p->env->registry_clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
-    protocol_server_configure(p->server, &limits, &c->registry.options, p->env->tokens);
-    p->tls = (struct tls *)(uintptr_t)files;
-    p->env->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;
+    const struct config *c = settings->config;
+    const struct protocol_limits limits = {.clients = settings->limits.registry_clients,
+                                           .line_max = c->registry.line_max,
+                                           .output_max = c->registry.output_max};
+    protocol_server_configure(p->server, &limits, &c->registry.options, settings->tokens);
+    p->tls = (struct tls *)(uintptr_t)settings->files;
+    p->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;
     protocol_server_set_tls(p->server, p->tls, p->tls != NULL && c->registry.tls_mode == CONFIG_TLS_REQUIRE);
     struct err e;
-    if (p->tls != NULL && tls_check(p->tls, p->env->node_ip, &e) != 0) /* not fatal, because DNS still works */
+    if (p->tls != NULL && tls_check(p->tls, p->deps.node_ip, &e) != 0) /* not fatal, because DNS still works */
         log_event(LOG_LEVEL_ERROR, "certificate_invalid", "reason", e.text, NULL);
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
+                          const struct module_settings *settings, struct err *e)
 {
-    struct protocol_state *p = self;
-    p->env = env;
+    p->deps = *deps;
     p->notifiers = (struct command_notifiers){.arg = p, .test = start_test};
-    int rc = protocol_server_new(env, &p->notifiers, &p->server);
+    int rc = protocol_server_new(deps, &p->notifiers, &p->server);
     if (rc == 0)
-        reloaded(p, files);
-    for (size_t i = 0; rc == 0 && i < env->sockets->registry.n; i++)
-        rc = protocol_server_listen(p->server, env->sockets->registry.fds[i]);
+        reloaded(p, settings);
+    for (size_t i = 0; rc == 0 && i < deps->sockets->registry.n; i++)
+        rc = protocol_server_listen(p->server, deps->sockets->registry.fds[i]);
     return rc;
+}
+
+struct tls *protocol_module_node_tls(const struct protocol_state *p)
+{
+    return p->node_tls;
 }
 
 static void on_event(void *self, enum module_event event)
@@ -136,20 +143,20 @@ static void on_event(void *self, enum module_event event)
     else if (event == MODULE_FINISH)
         protocol_server_finish(p->server);
     else if (event == MODULE_CERTIFICATE_CHECK && p->tls != NULL)
-        alerting_check_certificate(p->env->alerting, "registry certificate", tls_expiry_us(p->tls));
+        alerting_check_certificate(p->deps.alerting, "registry certificate", tls_expiry_us(p->tls));
 }
 
 static void status(const void *self, struct module_status *out)
 {
     const struct protocol_state *p = self;
     struct protocol_counts counts;
-    if (p->env->upgrade == UPGRADE_HANDED_OVER) {
+    if (p->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER) {
         protocol_server_counts(p->server, &counts);
         out->has_connections |= counts.open > 0;
     }
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
     protocol_server_collect(((const struct protocol_state *)self)->server, sink);
 }
@@ -163,11 +170,9 @@ static void stop(void *self)
 
 const struct module protocol_module = {
     .size = sizeof(struct protocol_state),
-    .stage = MODULE_STAGE_CORE,
     .load = load,
     .unload = unload,
     .check = check,
-    .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
     .status = status,

@@ -2,8 +2,33 @@
 #ifndef PROTOCOL_IO_MODULE_H
 #define PROTOCOL_IO_MODULE_H
 
+#include "core/core.h"
+#include "net/sockets.h"
+#include "net/tls.h"
+#include "notify/io/module.h"
+#include "protocol/command.h"
 #include "sys/module.h"
 
+struct protocol_state;
+
+struct protocol_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct daemon_callbacks daemon;
+    const struct lifecycle *lifecycle;
+    const struct sockets *sockets;
+    struct core *core;
+    struct alerting *alerting;
+    struct querylog *querylog;
+    const struct command_cluster *cluster; /* NULL on a standalone server */
+    const char *node_ip;                   /* the address that other nodes connect to; NULL on a standalone server */
+};
+
 extern const struct module protocol_module;
+int protocol_module_start(struct protocol_state *p, const struct protocol_module_deps *deps,
+                          const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* Returns the TLS settings for connections to other nodes, or NULL for cleartext. A reload invalidates the result. */
+struct tls *protocol_module_node_tls(const struct protocol_state *p);
 
 #endif

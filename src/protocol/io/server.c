@@ -225,42 +225,43 @@ void protocol_server_flush(struct protocol_server *c)
 
 /* ── lifecycle ── */
 
-int protocol_server_new(struct module_env *env, const struct command_notifiers *notifiers, struct protocol_server **out)
+int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
+                        struct protocol_server **out)
 {
-    const struct core_deps *deps = core_deps(env->core);
+    const struct core_deps *parts = core_deps(deps->core);
     struct protocol_server *c = calloc(1, sizeof(*c));
 
     if (c == NULL || admission_init(&c->admission, on_evicted) != 0) {
         free(c);
         return ERR_NOMEM;
     }
-    c->loop = env->loop;
-    c->main_loop = env->main_loop;
-    c->requests = main_loop_slices(env->main_loop, SLICES_REQUEST);
-    c->output = main_loop_slices(env->main_loop, SLICES_OUTPUT);
-    c->core = env->core;
-    c->request_tag = core_add_reply_handler(env->core, on_reply, c);
+    c->loop = deps->loop;
+    c->main_loop = deps->main_loop;
+    c->requests = main_loop_slices(deps->main_loop, SLICES_REQUEST);
+    c->output = main_loop_slices(deps->main_loop, SLICES_OUTPUT);
+    c->core = deps->core;
+    c->request_tag = core_add_reply_handler(deps->core, on_reply, c);
     c->shared = (struct command_server){
-        .registry = deps->registry,
-        .host_instances = deps->host_instances,
-        .publisher = deps->publisher,
-        .changelog = deps->changelog,
-        .time = env->time,
+        .registry = parts->registry,
+        .host_instances = parts->host_instances,
+        .publisher = parts->publisher,
+        .changelog = parts->changelog,
+        .time = deps->time,
         .version = PACKAGE_VERSION,
-        .collect = env->collect,
-        .collect_arg = env,
-        .cluster = env->cluster,
+        .collect = deps->daemon.collect,
+        .collect_arg = deps->daemon.arg,
+        .cluster = deps->cluster,
         .notifiers = notifiers,
-        .alerts = env->alerting->tracker,
-        .querylog = env->querylog,
-        .notify = env->alerting->notify,
-        .is_starting = env->cluster != NULL,
+        .alerts = deps->alerting->tracker,
+        .querylog = deps->querylog,
+        .notify = deps->alerting->notify,
+        .is_starting = deps->cluster != NULL,
     };
     c->free_slot = NO_SLOT;
     list_init(&c->dirty);
     list_init(&c->watching);
     list_init(&c->lingering);
-    c->handshakes = (struct handshakes){c->loop, main_loop_slices(env->main_loop, SLICES_HANDSHAKE), conn_handshake};
+    c->handshakes = (struct handshakes){c->loop, main_loop_slices(deps->main_loop, SLICES_HANDSHAKE), conn_handshake};
     listeners_init(&c->listeners, c->loop,
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
     ev_timer_init(&c->linger, on_linger, 0., 0.);

@@ -17,7 +17,7 @@
 #include "base/metrics.h"
 #include "core/core.h"
 #include "protocol/command.h"
-#include "sys/module.h"
+#include "protocol/io/module.h"
 
 struct protocol_server;
 
@@ -27,8 +27,8 @@ struct protocol_limits {
     size_t output_max; /* maximum unsent bytes per connection; a larger reply is replaced by -LIMIT */
 };
 
-/* Borrows `env` and `notifiers`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
-int protocol_server_new(struct module_env *env, const struct command_notifiers *notifiers,
+/* Borrows `notifiers` and the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
+int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
                         struct protocol_server **out) MUST_CHECK;
 /* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
 void protocol_server_free(struct protocol_server *c);

@@ -12,7 +12,7 @@
 #define REGIONS_UNKNOWN_MAX 32
 
 struct region_log {
-    struct module_env *env;
+    struct regions_module_deps deps;
     const struct config *config;
     char names[REGIONS_UNKNOWN_MAX][REGION_NAME_MAX + 1]; /* Unknown regions that were already logged. */
     size_t n;
@@ -75,8 +75,8 @@ static void check_all(struct region_log *s)
     s->n = 0;
     if (s->config->n_regions == 0)
         return;
-    for (struct service *service = registry_each(s->env->registry, NULL); service != NULL;
-         service = registry_each(s->env->registry, service))
+    for (struct service *service = registry_each(s->deps.registry, NULL); service != NULL;
+         service = registry_each(s->deps.registry, service))
         LIST_FOR_EACH (struct instance, instance, &service->ordered, link)
             check_instance(s, service->name, instance->spec);
 }
@@ -90,7 +90,7 @@ static void write_shares(const struct region_log *s, size_t region, const struct
         size_t k = (region + i) % now->n;
         unsigned percent = spillover_percent(now->shares[region * now->n + k]);
         if (percent > 0)
-            buf_printf(out, "%s%s %u%%", out->len > 0 ? ", " : "", publish_region_name(s->env->publisher, k), percent);
+            buf_printf(out, "%s%s %u%%", out->len > 0 ? ", " : "", publish_region_name(s->deps.publisher, k), percent);
     }
 }
 
@@ -111,7 +111,7 @@ static void on_spillover(void *self, const struct service *service, size_t regio
     write_shares(s, region, now, &shares);
     bool begins = publish_has_spillover(service, region);
     log_event(LOG_LEVEL_WARN, begins ? "spillover_started" : "spillover_ended", "service", service->name, "region",
-              publish_region_name(s->env->publisher, region), "served", LOG_NUM(now->served[region]), "registered",
+              publish_region_name(s->deps.publisher, region), "served", LOG_NUM(now->served[region]), "registered",
               LOG_NUM(now->present[region]), "expected", LOG_NUM(now->expected[region]), "answered_by",
               buf_cstr(&shares), "reason", spillover_reason(now, region, begins), NULL);
     buf_fini(&shares);
@@ -119,13 +119,13 @@ static void on_spillover(void *self, const struct service *service, size_t regio
 
 /* ── module ── */
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
+                         const struct module_settings *settings, struct err *e)
 {
-    struct region_log *s = self;
-    s->env = env;
-    s->config = env->config;
+    s->deps = *deps;
+    s->config = settings->config;
     check_all(s);
-    publish_on_spillover(env->publisher, on_spillover, s);
+    publish_on_spillover(deps->publisher, on_spillover, s);
     return 0;
 }
 
@@ -138,19 +138,17 @@ static bool has_same_regions(const struct config *a, const struct config *b)
     return is_same;
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct region_log *s = self;
-    bool is_same = has_same_regions(s->config, s->env->config);
-    s->config = s->env->config;
+    bool is_same = has_same_regions(s->config, settings->config);
+    s->config = settings->config;
     if (!is_same)
         check_all(s);
 }
 
 const struct module regions_module = {
     .size = sizeof(struct region_log),
-    .stage = MODULE_STAGE_RESTORED,
-    .start = start,
     .reloaded = reloaded,
     .on_change = on_change,
 };

@@ -2,8 +2,18 @@
 #ifndef PUBLISH_IO_REGIONS_H
 #define PUBLISH_IO_REGIONS_H
 
+#include "publish/publish.h"
 #include "sys/module.h"
 
+struct region_log;
+
+struct regions_module_deps {
+    struct registry *registry;
+    struct publisher *publisher;
+};
+
 extern const struct module regions_module;
+int regions_module_start(struct region_log *s, const struct regions_module_deps *deps,
+                         const struct module_settings *settings, struct err *e) MUST_CHECK;
 
 #endif

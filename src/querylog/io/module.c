@@ -12,7 +12,8 @@
 #define DRAIN_WORK 16384 /* Maximum of entries times readers in one drain, so that renewals are not delayed. */
 
 struct querylog_state {
-    struct module_env *env;
+    struct querylog_module_deps deps;
+    struct query_ring **rings; /* one per worker, then NULL */
     struct querylog log;
     struct dnstap *dnstap; /* NULL if not configured */
     uint64_t dnstap_dropped, next_ms;
@@ -43,7 +44,7 @@ static void on_entry(void *self, const struct query_entry *entry)
 static void drain(struct querylog_state *s, size_t max_per_worker)
 {
     s->log.worker_dropped = 0;
-    for (struct query_ring **ring = s->env->query_rings; *ring != NULL; ring++) {
+    for (struct query_ring **ring = s->rings; *ring != NULL; ring++) {
         query_ring_drain(*ring, max_per_worker, on_entry, s);
         s->log.worker_dropped += (*ring)->dropped;
     }
@@ -57,7 +58,7 @@ static void update_workers(struct querylog_state *s)
     bool is_on = s->log.n_readers > 0 || s->dnstap != NULL;
     if (is_on == (s->next_ms != UINT64_MAX))
         return;
-    for (struct query_ring **ring = s->env->query_rings; *ring != NULL; ring++)
+    for (struct query_ring **ring = s->rings; *ring != NULL; ring++)
         (*ring)->is_on = is_on;
     s->next_ms = is_on ? 0 : UINT64_MAX;
     drain(s, SIZE_MAX);
@@ -66,9 +67,9 @@ static void update_workers(struct querylog_state *s)
 static void on_event(void *self, enum module_event event)
 {
     struct querylog_state *s = self;
-    uint64_t now_ms = s->env->time->mono_ms;
+    uint64_t now_ms = s->deps.time->mono_ms;
     if (event == MODULE_BEGIN && now_ms >= s->next_ms) {
-        drain(s, DRAIN_WORK / (s->log.n_readers + 1) / s->env->n_workers);
+        drain(s, DRAIN_WORK / (s->log.n_readers + 1) / s->deps.n_workers);
         querylog_expire(&s->log, now_ms);
         s->next_ms = now_ms + DRAIN_MS;
     } else if (event == MODULE_AFTER_CORE) {
@@ -89,34 +90,48 @@ static int load(struct config *c, void **files, struct err *e)
                       : err_set(e, ERR_BADARG, "[dns] dnstap is set, but this server was built without libfstrm");
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
     struct querylog_state *s = self;
-    s->log.n_domains = s->env->config->dns.n_domains;
+    const struct config *c = settings->config;
+    s->log.n_domains = c->dns.n_domains;
     for (size_t i = 0; i < s->log.n_domains; i++) {
-        s->log.domains[i] = s->env->config->dns.domains[i];
+        s->log.domains[i] = c->dns.domains[i];
         dns_name_fold_exact(&s->log.domains[i]);
     }
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
+                          const struct module_settings *settings, struct err *e)
 {
-    struct querylog_state *s = self;
-    const struct config *c = env->config;
-    *s = (struct querylog_state){.env = env, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
+    const struct config *c = settings->config;
+    *s = (struct querylog_state){.deps = *deps, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
     list_init(&s->log.readers);
-    reloaded(s, files);
-    env->querylog = &s->log;
-    env->query_rings = calloc(env->n_workers + 1, sizeof(struct query_ring *));
-    for (unsigned i = 0; i < env->n_workers; i++)
-        if (env->query_rings == NULL || (env->query_rings[i] = query_ring_new()) == NULL)
+    reloaded(s, settings);
+    s->rings = calloc(deps->n_workers + 1, sizeof(struct query_ring *));
+    if (s->rings == NULL)
+        return ERR_NOMEM;
+    for (unsigned i = 0; i < deps->n_workers; i++) {
+        s->rings[i] = query_ring_new();
+        if (s->rings[i] == NULL)
             return ERR_NOMEM;
-    int rc = HAVE_FSTRM && c->dns.dnstap != NULL ? dnstap_start(c->dns.dnstap, env->node_name, &s->dnstap, e) : 0;
+    }
+    int rc = HAVE_FSTRM && c->dns.dnstap != NULL ? dnstap_start(c->dns.dnstap, deps->node_name, &s->dnstap, e) : 0;
     update_workers(s);
     return rc;
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+struct querylog *querylog_module_log(struct querylog_state *s)
+{
+    return &s->log;
+}
+
+struct query_ring *const *querylog_module_rings(const struct querylog_state *s)
+{
+    return s->rings;
+}
+
+static void collect(const void *self, struct metric_sink *sink)
 {
     metrics_emit(sink, &querylog_metrics, self);
 }
@@ -129,16 +144,14 @@ static void stop(void *self)
         drain(s, SIZE_MAX);
         dnstap_stop(s->dnstap);
     }
-    for (struct query_ring **ring = s->env->query_rings; ring != NULL && *ring != NULL; ring++)
+    for (struct query_ring **ring = s->rings; ring != NULL && *ring != NULL; ring++)
         free(*ring);
-    free(s->env->query_rings);
+    free(s->rings);
 }
 
 const struct module querylog_module = {
     .size = sizeof(struct querylog_state),
-    .stage = MODULE_STAGE_CORE,
     .load = load,
-    .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
     .next_ms = next_ms,

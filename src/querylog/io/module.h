@@ -2,9 +2,25 @@
 #ifndef QUERYLOG_IO_MODULE_H
 #define QUERYLOG_IO_MODULE_H
 
+#include "querylog/querylog.h"
+#include "querylog/ring.h"
 #include "sys/module.h"
 
+struct querylog_state;
+
+struct querylog_module_deps {
+    const struct loop_time *time;
+    const char *node_name;
+    unsigned n_workers;
+};
+
 extern const struct module querylog_module;
+int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
+                          const struct module_settings *settings, struct err *e) MUST_CHECK;
+/* The log, and the ring to which each worker writes. They are valid until the module stops. */
+struct querylog *querylog_module_log(struct querylog_state *s);
+struct query_ring *const *querylog_module_rings(const struct querylog_state *s);
+
 extern const struct metric_table querylog_metrics;
 
 #endif

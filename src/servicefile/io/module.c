@@ -25,7 +25,8 @@
 enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
 
 struct services {
-    const struct module_env *env; /* for `rollcalld -t`, only config, time and registry are set */
+    struct servicefile_module_deps deps; /* for `rollcalld -t`, only time and registry are set */
+    const struct config *config;         /* NULL if the module is disabled */
     struct services_watch *watch;
     struct static_set *set;
     struct effects effects;
@@ -199,15 +200,15 @@ static int scan_dir(struct dir_scan *r)
 static int on_add(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
-    const char *key = registry_origin(v->env->registry, item->service, item->spec->id, ORIGIN_ETCD);
+    const char *key = registry_origin(v->deps.registry, item->service, item->spec->id, ORIGIN_ETCD);
     if (key != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->spec->id,
                        item->service, key);
     }
     int rc =
-        registry_add_static(v->env->registry, item->service, item->spec, file, v->env->time->now_ms, &v->effects, e);
-    if (v->env->core != NULL)
-        core_effects(v->env->core, &v->effects, v->env->time);
+        registry_add_static(v->deps.registry, item->service, item->spec, file, v->deps.time->now_ms, &v->effects, e);
+    if (v->deps.core != NULL)
+        core_effects(v->deps.core, &v->effects, v->deps.time);
     effects_clear(&v->effects);
     return rc;
 }
@@ -215,10 +216,10 @@ static int on_add(void *arg, const struct service_file_item *item, const char *f
 static int on_remove(void *arg, const char *service, const char *id)
 {
     struct services *v = arg;
-    int rc = registry_remove_static(v->env->registry, service, id, v->env->time->now_ms, &v->effects);
-    if (v->env->core != NULL) {
-        core_effects(v->env->core, &v->effects, v->env->time);
-        core_delete_saved_health(v->env->core, service, id);
+    int rc = registry_remove_static(v->deps.registry, service, id, v->deps.time->now_ms, &v->effects);
+    if (v->deps.core != NULL) {
+        core_effects(v->deps.core, &v->effects, v->deps.time);
+        core_delete_saved_health(v->deps.core, service, id);
     }
     effects_clear(&v->effects);
     return rc;
@@ -254,7 +255,7 @@ static void *run_thread(void *self)
     struct services *v = self;
     run_stage(v);
     v->is_thread_done = true;
-    main_loop_wake(v->env->main_loop);
+    main_loop_wake(v->deps.main_loop);
     return NULL;
 }
 
@@ -283,7 +284,7 @@ static bool apply_step(struct services *v)
 {
     const struct static_sink sink = sink_of(v);
     bool has_more = static_set_step(v->set, &sink);
-    registry_set_changing_static(v->env->registry, has_more);
+    registry_set_changing_static(v->deps.registry, has_more);
     return has_more;
 }
 
@@ -308,7 +309,7 @@ static void continue_scan(struct services *v)
 /* A forced scan parses unchanged files too. Without `may_wait`, the scan is complete on return. */
 static void begin_scan(struct services *v, bool is_forced, bool may_wait)
 {
-    const struct config *c = v->env->config;
+    const struct config *c = v->config;
     if (v->watch != NULL)
         services_watch_set(v->watch, c->registry.services_dir);
     free(v->dir);
@@ -374,23 +375,26 @@ static int load(struct config *c, void **files, struct err *e)
     return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-static int start(void *self, struct module_env *env, const void *files, struct err *e)
+int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                             const struct module_settings *settings, struct err *e)
 {
-    struct services *v = self;
-    v->env = env;
+    v->deps = *deps;
+    v->config = settings->config;
     effects_init(&v->effects);
     int rc = static_set_new(&v->set);
     if (rc == 0)
-        rc = services_watch_new(env->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
+        rc = services_watch_new(deps->loop, &(struct services_watch_callbacks){.arg = v, .changed = on_changed},
                                 &v->watch);
     if (rc == 0)
         begin_scan(v, true, false);
     return rc;
 }
 
-static void reloaded(void *self, const void *files)
+static void reloaded(void *self, const struct module_settings *settings)
 {
-    ((struct services *)self)->is_reload_due = true;
+    struct services *v = self;
+    v->config = settings->config;
+    v->is_reload_due = true;
 }
 
 static void status(const void *self, struct module_status *out)
@@ -399,10 +403,11 @@ static void status(const void *self, struct module_status *out)
     out->is_reloading |= v->is_reload_due || v->is_forced;
 }
 
-static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+static void collect(const void *self, struct metric_sink *sink)
 {
-    if (env->cluster == NULL)
-        services_collect(&((const struct services *)self)->counts, env->config->registry.services_dir, sink);
+    const struct services *v = self;
+    if (v->config != NULL)
+        services_collect(&v->counts, v->config->registry.services_dir, sink);
 }
 
 static void stop(void *self)
@@ -418,10 +423,8 @@ static void stop(void *self)
 
 const struct module servicefile_module = {
     .size = sizeof(struct services),
-    .stage = MODULE_STAGE_RESTORED,
     .is_enabled = is_enabled,
     .load = load,
-    .start = start,
     .reloaded = reloaded,
     .on_event = on_event,
     .next_ms = next_ms,
@@ -434,14 +437,14 @@ const struct module servicefile_module = {
 
 int services_check(const struct config *c, const struct zones *names, void (*report)(const char *text))
 {
-    struct module_env env = {.config = c, .time = &(struct loop_time){.now_ms = 0}};
-    struct services v = {.env = &env, .report = report};
+    const struct loop_time time = {.now_ms = 0};
+    struct services v = {.deps.time = &time, .config = c, .report = report};
     effects_init(&v.effects);
-    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &env.registry);
+    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &v.deps.registry);
     if (rc == 0)
         rc = static_set_new(&v.set);
     if (rc == 0)
-        rc = registry_reserve(env.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
+        rc = registry_reserve(v.deps.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     if (rc == 0) {
         log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
         begin_scan(&v, true, false);
@@ -450,6 +453,6 @@ int services_check(const struct config *c, const struct zones *names, void (*rep
     if (rc == ERR_NOMEM)
         report("out of memory");
     stop(&v);
-    registry_free(env.registry);
+    registry_free(v.deps.registry);
     return rc;
 }

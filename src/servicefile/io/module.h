@@ -7,11 +7,24 @@
 #ifndef SERVICEFILE_IO_MODULE_H
 #define SERVICEFILE_IO_MODULE_H
 
+#include "core/core.h"
 #include "publish/io/zones.h"
 #include "servicefile/reconcile.h"
 #include "sys/module.h"
 
+struct services;
+
+struct servicefile_module_deps {
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    const struct loop_time *time;
+    struct core *core;
+    struct registry *registry;
+};
+
 extern const struct module servicefile_module;
+int servicefile_module_start(struct services *v, const struct servicefile_module_deps *deps,
+                             const struct module_settings *settings, struct err *e) MUST_CHECK;
 
 /* For `rollcalld -t`: loads all service files into a temporary registry, and passes each error to `report`. Returns 0,
  * ERR_BADARG if a file is invalid, or ERR_NOMEM. */

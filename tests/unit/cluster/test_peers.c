@@ -38,6 +38,11 @@ static struct request_result {
     char text[ERR_TEXT_MAX];
 } results[N_RESULTS];
 
+static struct tls *no_tls(void *arg)
+{
+    return NULL;
+}
+
 static bool knows_token(void *arg, const char *token)
 {
     return strcmp(token, LOCAL_TOKEN) == 0;
@@ -58,9 +63,8 @@ static int setup(void **state)
     n_received = 0;
     received[0] = 0;
     memset(results, 0, sizeof(results));
-    static struct tls *const no_tls = NULL;
     return peers_new(
-        &(struct peers_options){.tls = &no_tls, .loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
+        &(struct peers_options){.tls = no_tls, .loop = loop, .time = &now, .node = "a", .verify_token = knows_token},
         &peers);
 }
 

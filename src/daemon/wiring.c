@@ -1,0 +1,246 @@
+/* Lists the modules, and gives each one the objects that it uses. A module can use those of the modules that have
+ * started before it. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cluster/cluster.h"
+#include "cluster/io/module.h"
+#include "core/io/probes.h"
+#include "daemon/server.h"
+#include "etcdsync/io/module.h"
+#include "forward/io/module.h"
+#include "http/io/module.h"
+#include "nameserver/module.h"
+#include "notify/io/module.h"
+#include "protocol/io/module.h"
+#include "publish/io/regions.h"
+#include "querylog/io/module.h"
+#include "servicefile/io/module.h"
+#include "store/options.h"
+
+static int start_probes(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct probes_module_deps deps = {
+        .loop = s->loop,
+        .time = s->time,
+        .lifecycle = &s->lifecycle,
+        .sockets = &s->sockets,
+        .core = s->core,
+        .max_idle_connections = s->max_idle_probe_connections,
+        .next_node_address = s->node.next_node_address,
+        .node_arg = s->local_node,
+    };
+    s->probes = self;
+    return probes_module_start(self, &deps, settings, e);
+}
+
+static int start_notify(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct notify_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .role = s->node.role,
+        .core = s->core,
+        .node_name = s->node.name,
+    };
+    s->alerting = self;
+    return notify_module_start(self, &deps, settings, e);
+}
+
+static int start_querylog(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct querylog_module_deps deps = {
+        .time = s->time,
+        .node_name = s->node.name,
+        .n_workers = s->n_workers,
+    };
+    s->querylog = self;
+    return querylog_module_start(self, &deps, settings, e);
+}
+
+static int start_protocol(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct protocol_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .sockets = &s->sockets,
+        .core = s->core,
+        .alerting = s->alerting,
+        .querylog = querylog_module_log(s->querylog),
+        .cluster = s->node.commands,
+        .node_ip = s->node.ip,
+    };
+    s->protocol = self;
+    return protocol_module_start(self, &deps, settings, e);
+}
+
+static int start_regions(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct regions_module_deps deps = {
+        .registry = s->registry,
+        .publisher = s->publisher,
+    };
+    return regions_module_start(self, &deps, settings, e);
+}
+
+static int start_servicefile(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct servicefile_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .core = s->core,
+        .registry = s->registry,
+    };
+    return servicefile_module_start(self, &deps, settings, e);
+}
+
+static int start_forward(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct forward_module_deps deps = {
+        .loop = s->loop,
+        .daemon = server_callbacks(s),
+        .sockets = &s->sockets,
+        .host_cache = s->host_cache,
+        .resolver = s->resolver,
+        .n_workers = s->n_workers,
+    };
+    s->forwarding = self;
+    return forward_module_start(self, &deps, settings, e);
+}
+
+static int start_nameserver(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct nameserver_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .sockets = &s->sockets,
+        .answer_db = s->answer_db,
+        .publisher = s->publisher,
+        .forwarding = s->forwarding,
+        .query_rings = querylog_module_rings(s->querylog),
+        .n_workers = s->n_workers,
+    };
+    s->nameserver = self;
+    return nameserver_module_start(self, &deps, settings, e);
+}
+
+#if WITH_HTTP
+static int start_http(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct http_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .role = s->node.role,
+        .sockets = &s->sockets,
+        .core = s->core,
+        .alerting = s->alerting,
+        .querylog = querylog_module_log(s->querylog),
+        .reader = answer_db_reader(s->answer_db, s->n_workers),
+        .node_name = s->node.name,
+        .nodes = s->node.nodes,
+    };
+    return http_module_start(self, &deps, settings, e);
+}
+#endif
+
+#if WITH_ETCD
+static int start_etcdsync(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct etcdsync_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .role = s->node.role,
+        .core = s->core,
+        .registry = s->registry,
+        .answer_db = s->answer_db,
+        .alerting = s->alerting,
+        .is_cluster = s->local_node != NULL,
+    };
+    return etcdsync_module_start(self, &deps, settings, e);
+}
+
+static int start_cluster(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct cluster_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .sockets = &s->sockets,
+    };
+    s->local_node = self;
+    return cluster_module_start(self, &deps, settings, &s->node, e);
+}
+
+void server_connect_cluster(struct server *s)
+{
+    const struct cluster_module_late_deps deps = {
+        .core = s->core,
+        .registry = s->registry,
+        .publisher = s->publisher,
+        .answer_db = s->answer_db,
+        .alerting = s->alerting,
+        .protocol = s->protocol,
+    };
+    if (s->local_node != NULL)
+        cluster_module_connect(s->local_node, &deps);
+}
+
+const struct store_vtable *server_shared_store(const struct config *c)
+{
+    return config_is_cluster(c) ? &store_cluster : NULL;
+}
+#else
+void server_connect_cluster(struct server *s)
+{
+}
+
+const struct store_vtable *server_shared_store(const struct config *c)
+{
+    return NULL;
+}
+#endif
+
+const struct module_entry module_table[] = {
+#if WITH_ETCD
+    /* First, because it updates the node's role for the others. */
+    {&cluster_module, MODULE_STAGE_STORE, start_cluster},
+#endif
+    /* Before notify, so that an invalid script fails a reload before deliveries are cancelled. */
+    {&probes_module, MODULE_STAGE_CORE, start_probes},
+    /* Before the first registry change. */
+    {&notify_module, MODULE_STAGE_CORE, start_notify},
+    {&querylog_module, MODULE_STAGE_CORE, start_querylog},
+    {&protocol_module, MODULE_STAGE_CORE, start_protocol},
+    /* Checks the stored instances, then follows the changes. */
+    {&regions_module, MODULE_STAGE_RESTORED, start_regions},
+    /* Overrides stored instances. */
+    {&servicefile_module, MODULE_STAGE_RESTORED, start_servicefile},
+#if WITH_ETCD
+    {&etcdsync_module, MODULE_STAGE_RESTORED, start_etcdsync},
+#endif
+#if WITH_HTTP
+    /* Indexes the complete registry. */
+    {&http_module, MODULE_STAGE_RESTORED, start_http},
+#endif
+    {&forward_module, MODULE_STAGE_DNS, start_forward},
+    /* Last, because the workers read data that the others own. */
+    {&nameserver_module, MODULE_STAGE_DNS, start_nameserver},
+};
+
+const size_t n_modules = sizeof(module_table) / sizeof(module_table[0]);
+_Static_assert(sizeof(module_table) / sizeof(module_table[0]) <= MODULES_MAX, "raise MODULES_MAX");
