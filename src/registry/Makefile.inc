@@ -1,37 +1,74 @@
 noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
+	src/registry/change.c \
+	src/registry/change.h \
 	src/registry/changelog.c \
 	src/registry/changelog.h \
 	src/registry/check.c \
 	src/registry/check.h \
+	src/registry/cluster/proxy.c \
+	src/registry/cluster/proxy.h \
+	src/registry/cluster/replica.c \
+	src/registry/cluster/replica.h \
 	src/registry/cursor.c \
 	src/registry/effects.c \
+	src/registry/effects.h \
+	src/registry/emit.h \
+	src/registry/entry.c \
+	src/registry/entry.h \
 	src/registry/health/check_tags.c \
+	src/registry/health/check_tags.h \
 	src/registry/health/checks.c \
+	src/registry/health/checks.h \
+	src/registry/health/fail_fast.c \
+	src/registry/health/fail_fast.h \
 	src/registry/health/flap.c \
+	src/registry/health/flap.h \
 	src/registry/health/protection.c \
+	src/registry/health/protection.h \
+	src/registry/health/reason.c \
+	src/registry/health/results.c \
+	src/registry/health/results.h \
+	src/registry/instance.h \
 	src/registry/kv.c \
 	src/registry/kv.h \
-	src/registry/lease.c \
+	src/registry/lease/lease.c \
+	src/registry/lease/lease.h \
+	src/registry/lease/overdue.c \
+	src/registry/lease/overdue.h \
+	src/registry/lease/session.c \
+	src/registry/lease/session.h \
+	src/registry/lease/timer.c \
+	src/registry/lease/timer.h \
 	src/registry/metrics.c \
-	src/registry/op.c \
-	src/registry/overdue.c \
+	src/registry/names.c \
+	src/registry/names.h \
+	src/registry/override/apply.h \
 	src/registry/override/override.c \
 	src/registry/override/override.h \
 	src/registry/policy.c \
+	src/registry/policy.h \
 	src/registry/port_set.c \
 	src/registry/port_set.h \
 	src/registry/private.h \
-	src/registry/proxy.c \
-	src/registry/register.c \
 	src/registry/registry.c \
 	src/registry/registry.h \
-	src/registry/removal.c \
-	src/registry/replica.c \
 	src/registry/resolved.c \
+	src/registry/resolved.h \
+	src/registry/restore.c \
 	src/registry/save.c \
-	src/registry/services.c \
-	src/registry/session.c \
-	src/registry/state.c \
-	src/registry/static.c \
-	src/registry/store.h
+	src/registry/store.h \
+	src/registry/write/commit.c \
+	src/registry/write/commit.h \
+	src/registry/write/install.c \
+	src/registry/write/install.h \
+	src/registry/write/op.c \
+	src/registry/write/op.h \
+	src/registry/write/reconcile.c \
+	src/registry/write/reconcile.h \
+	src/registry/write/request.c \
+	src/registry/write/request.h \
+	src/registry/write/start.c \
+	src/registry/write/start.h \
+	src/registry/write/static.c \
+	src/registry/write/static.h

@@ -5,6 +5,9 @@
  *
  * The registry tracks all cursors. When a node is removed, any cursor on it moves back to the previous node. If the
  * node was a service, the cursor returns no more instances until it advances to the next service. */
+#include "registry/registry.h"
+
+#include "registry/entry.h"
 #include "registry/private.h"
 
 static struct service *service_at(struct list *node)

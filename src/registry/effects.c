@@ -1,7 +1,7 @@
 /* The vector of effects that a registry step returns. A step reserves space before it changes any state, so appending
  * cannot fail. Error messages are stored in separate blocks that never move, because few effects have one and the
  * vector may hold 100,000 items. */
-#include "registry/private.h"
+#include "registry/effects.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -9,6 +9,9 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/private.h"
 
 #define EFFECTS_MIN 16
 #define TEXTS_MIN   4096 /* Minimum size in bytes of a block of error messages. */

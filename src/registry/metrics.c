@@ -1,4 +1,6 @@
 /* Metrics of the registry. */
+#include "registry/registry.h"
+
 #include <inttypes.h>
 
 #include "registry/private.h"

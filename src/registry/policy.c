@@ -4,12 +4,21 @@
  * A reload first allocates everything that it needs into a plan. If memory runs out, the plan is discarded and nothing
  * changes. Otherwise the plan is applied, with a CHANGE_POLICY for each affected service. A new check inherits the
  * current health of each instance, so a reload does not remove instances from DNS. */
-#include "registry/private.h"
+#include "registry/policy.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/health/protection.h"
+#include "registry/lease/timer.h"
+#include "registry/names.h"
+#include "registry/private.h"
 
 const char *const answer_mode_names[] = {
     [ANSWER_AUTO] = "auto", [ANSWER_ALL] = "all", [ANSWER_ONE] = "one", [ANSWER_BALANCED] = "balanced", NULL};
@@ -229,17 +238,6 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     p->check = NULL;
 }
 
-struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
-                               struct effects *out)
-{
-    struct effect *at = effects_add(out, EFFECT_CHANGE);
-    memset(&at->u.change, 0, sizeof(at->u.change));
-    at->u.change.kind = kind;
-    at->u.change.service = &s->pub;
-    at->u.change.revision = r->revision;
-    return at;
-}
-
 /* Applies new protection settings. Rearms all instance timers, because the retention of lost instances may change. */
 static void replace_protection(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
                                struct effects *out)
@@ -304,65 +302,5 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     r->defaults.check = plan.default_check != NULL ? plan.default_check->more->checks : NULL;
     plan.default_check = NULL;
     plan_free(r, &plan);
-    return 0;
-}
-
-/* ── names reserved by zone file records ── */
-
-void reserved_free(struct map *names)
-{
-    if (names->buckets == NULL) /* The map was never initialized. */
-        return;
-    for (struct map_node *n = map_each(names, NULL), *next; n != NULL; n = next) {
-        next = map_each(names, n);
-        free(CONTAINER_OF(n, struct reserved_name, node));
-    }
-    map_fini(names);
-}
-
-static int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
-{
-    int rc = map_init(out);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        size_t len = strlen(names[i]);
-        struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);
-        if (one == NULL) {
-            rc = ERR_NOMEM;
-            break;
-        }
-        label_fold(names[i], one->folded);
-        map_insert(out, &one->node, name_hash(r, one->folded, len));
-    }
-    if (rc != 0)
-        reserved_free(out);
-    return rc;
-}
-
-int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)
-{
-    struct map reserved = {0};
-    (void)now_ms;
-    registry_free_dead(r);
-    uint64_t digest = 0;
-    for (size_t i = 0; i < n; i++)
-        digest += name_hash(r, names[i], strlen(names[i]));
-    if (digest == r->reserved_digest)
-        return 0;
-    int rc = effects_reserve(out, r->services.len, 0);
-    if (rc == 0)
-        rc = reserved_make(r, names, n, &reserved);
-    if (rc != 0)
-        return rc;
-    reserved_free(&r->reserved);
-    r->reserved = reserved;
-    r->reserved_digest = digest;
-    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
-        bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
-        if (is_hidden == s->pub.is_hidden)
-            continue;
-        s->pub.is_hidden = is_hidden;
-        if (service_exists(&s->pub))
-            service_changed(r, s, CHANGE_POLICY, out);
-    }
     return 0;
 }

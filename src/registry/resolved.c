@@ -5,12 +5,18 @@
  * CHANGE_RESOLVED informs the publisher, but it does not advance the revision or reach watchers.
  *
  * Few instances use a host name, so the addresses are in a separate map instead of in the entry. */
-#include "registry/private.h"
+#include "registry/resolved.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/protection.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
 
 struct resolved {
     struct map_node node; /* In registry->resolved, keyed by entry. */

@@ -1,4 +1,9 @@
 /* Exports the registry as store operations, so that a new process can take it over. */
+#include "registry/registry.h"
+
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/lease/timer.h"
 #include "registry/private.h"
 
 static int save_instance(const struct registry *r, const struct instance *i,

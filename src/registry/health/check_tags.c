@@ -4,9 +4,12 @@
  * spec sees them. When a check's status calls for other tags, the owner writes a copy of the spec with STORE_STATE,
  * which leaves the lease alone. Specs are compared without their check tags, so a repeated REGISTER is still a
  * renewal. */
-#include "registry/private.h"
+#include "registry/health/check_tags.h"
 
 #include "base/must.h"
+#include "registry/entry.h"
+#include "registry/private.h"
+#include "registry/write/op.h"
 
 char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
 {

@@ -9,15 +9,13 @@
  * The bucket is stored with the check state, as the time at which it will be empty, so an instance without checks
  * cannot flap. It survives re-registration, which would otherwise bypass suppression, but not removal. If a reload
  * disables the feature, a suppressed instance is released at its next check result. */
+#include "registry/health/flap.h"
+
+#include "registry/entry.h"
+#include "registry/health/checks.h"
 #include "registry/private.h"
 
 #define DOUBLINGS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
-
-bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
-{
-    const struct instance_checks *c = e->pub.checks;
-    return c != NULL && c->suppressed_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
-}
 
 static bool is_flap(enum instance_state from, enum instance_state to)
 {

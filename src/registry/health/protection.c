@@ -14,9 +14,24 @@
  *
  * Counters are updated in O(1) at each state change, and the publisher reads `is_protected` and `is_failed`. The only
  * allocation happens when the service is created or a reload sets the threshold. */
-#include "registry/private.h"
+#include "registry/health/protection.h"
 
 #include <stdlib.h>
+
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/private.h"
+
+/* The protection mode state of a service. */
+struct protection {
+    struct wheel_entry timer; /* Armed in registry->protections while protection is active. */
+    struct service_entry *service;
+    uint64_t began_ms;     /* Start of the current protection period, on the lease clock. */
+    uint64_t used_ms;      /* Part of the protect_time budget that earlier periods have consumed. */
+    uint64_t recovered_ms; /* Lease clock time at which the healthy ratio last returned to the threshold. */
+    bool is_low;           /* The ratio of healthy instances is below protect_threshold. */
+};
 
 int protection_new(struct service_entry *s, struct protection **out)
 {

@@ -6,7 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "registry/private.h"
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/health/protection.h"
+#include "registry/names.h"
+#include "registry/override/apply.h"
+#include "registry/write/commit.h"
+#include "registry/write/request.h"
 
 #define RECORD_ADDRESS "192.0.2.0" /* A spec needs an address. This one is reserved by RFC 5737. */
 

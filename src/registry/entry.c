@@ -1,49 +1,17 @@
 /* Looks up, creates, counts and discards services and entries.
  *
  * Discarded objects are not freed until the next step, because effects of the current step may point to them. */
-#include "registry/private.h"
+#include "registry/entry.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "base/must.h"
-
-_Static_assert(FOLDED_MAX > SERVICE_NAME_MAX && FOLDED_MAX > INSTANCE_ID_MAX, "a folded name must fit");
-
-/* ── names ── */
-
-uint64_t name_hash(const struct registry *r, const char *folded, size_t len)
-{
-    return hash_bytes(folded, len, r->key);
-}
-
-size_t fold_name(const char *name, char out[FOLDED_MAX])
-{
-    size_t len = strnlen(name, FOLDED_MAX);
-    if (len == FOLDED_MAX)
-        return 0;
-    label_fold(name, out);
-    return len;
-}
-
-bool is_reserved(const struct registry *r, const char *service, const char *id)
-{
-    char name[2 * FOLDED_MAX];
-    size_t len = 0;
-    if (r->reserved.len == 0)
-        return false;
-    if (id != NULL) {
-        len = fold_name(id, name);
-        name[len++] = '.';
-    }
-    len += fold_name(service, name + len);
-    uint64_t hash = name_hash(r, name, len);
-    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved, node, hash)
-        if (strcmp(item->folded, name) == 0)
-            return true;
-    return false;
-}
+#include "registry/health/checks.h"
+#include "registry/health/protection.h"
+#include "registry/names.h"
+#include "registry/private.h"
 
 /* ── services ── */
 
@@ -94,6 +62,12 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     list_push(&r->order, &s->link);
     *out = s;
     return 0;
+}
+
+void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec)
+{
+    if (s->share == NULL && !s->pub.is_internal && spec_token(spec) != NULL)
+        s->share = fair_get(&r->shares, spec_token(spec), "");
 }
 
 void service_discard_if_unused(struct registry *r, struct service_entry *s)
@@ -281,4 +255,20 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     protection_count(e);
     if (!did_exist && service_exists(s))
         service_move_to_end(r, service_of(e));
+}
+
+void registry_free_dead(struct registry *r)
+{
+    while (!list_is_empty(&r->dead_entries)) {
+        struct instance *i = CONTAINER_OF(r->dead_entries.next, struct instance, link);
+        list_remove(&i->link);
+        entry_free(entry_of(i));
+    }
+    while (!list_is_empty(&r->dead_services)) {
+        struct service_entry *s = CONTAINER_OF(r->dead_services.next, struct service_entry, link);
+        list_remove(&s->link);
+        service_free(s);
+    }
+    spec_unref(r->dead_spec);
+    r->dead_spec = NULL;
 }

@@ -6,12 +6,16 @@
  * A registration that is still pending at the close is shortened when it commits. A session with many instances is
  * processed in batches by later EVENT_TIME steps. An instance that is renewed before its batch was renewed after the
  * close, so it keeps its full lease. */
-#include "registry/private.h"
+#include "registry/lease/session.h"
 
 #include <stdlib.h>
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/lease/timer.h"
+#include "registry/private.h"
 
 static uint64_t session_hash(const struct registry *r, uint64_t id)
 {

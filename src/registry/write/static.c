@@ -6,13 +6,26 @@
  *
  * A file takes precedence over a client's registration or HOLD of the same ID. The stored row is deleted first, with a
  * retry every second, and only then does the instance become static. A restart therefore never finds both. */
-#include "registry/private.h"
+#include "registry/write/static.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/must.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/lease/session.h"
+#include "registry/private.h"
+#include "registry/write/commit.h"
+#include "registry/write/op.h"
+
+/* The definition of a static instance, and the file that it comes from. */
+struct static_def {
+    struct map_node node; /* In registry->static_defs, keyed by entry. */
+    struct entry *entry;
+    struct instance_spec *spec; /* Holds a reference. */
+    char file[];
+};
 
 static uint64_t static_def_hash(const struct registry *r, const struct entry *e)
 {
@@ -134,22 +147,9 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uin
     return rc == 0 ? 1 : rc;
 }
 
-void static_row_deleted(struct entry *e)
-{
-    e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
-    e->retry_ms = 0;
-    if (!entry_is_registered(e))
-        e->pub.deadline_ms = 0; /* End the re-registration block. */
-}
-
 /* ── adding and removing definitions ── */
 
-static int reconcile_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
-{
-    return e->pending == NULL ? entry_reconcile(r, e, NULL, now_ms, out) : 0;
-}
-
-static int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file)
+int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file)
 {
     struct static_def *old = find(r, e);
     if (r->static_defs.buckets == NULL && map_init(&r->static_defs) != 0)
@@ -167,41 +167,12 @@ static int static_def_set(struct registry *r, struct entry *e, struct instance_s
     return 0;
 }
 
-int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
-                        uint64_t now_ms, struct effects *out, struct err *x)
+void static_def_unset(struct registry *r, struct entry *e)
 {
-    struct entry *e;
-    must(spec->lease_ms == 0);
-    registry_free_dead(r);
-    int rc = service_name_check(service, x);
-    if (rc == 0)
-        rc = effects_reserve(out, START_EFFECTS, 0);
-    if (rc == 0)
-        rc = entry_find_or_create(r, service, spec, &e, x);
-    if (rc != 0)
-        return rc;
-    rc = check_name_conflicts(r, e, spec, x);
-    if (rc == 0)
-        rc = static_def_set(r, e, spec, file);
-    if (rc == 0)
-        return reconcile_now(r, e, now_ms, out);
-    entry_discard_if_unused(r, e);
-    return rc;
-}
-
-int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
-                           struct effects *out)
-{
-    registry_free_dead(r);
-    struct entry *e = entry_lookup(r, service, id, 0);
-    int rc = effects_reserve(out, START_EFFECTS, 0);
-    if (rc != 0 || e == NULL || (!e->is_static && !e->is_static_dirty))
-        return rc;
     struct static_def *p = find(r, e);
     if (p != NULL)
         static_def_remove(r, p);
     e->is_static_dirty = true;
-    return reconcile_now(r, e, now_ms, out);
 }
 
 const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind)

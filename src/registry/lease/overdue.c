@@ -3,11 +3,12 @@
  * The client opts in, because only it knows how often it renews. A missing renewal counts as a timeout, so it applies
  * only while the service can spare the instance. Time in which the client could not have renewed does not count: the
  * timeout restarts after a restart or pause of the server, and waits for the next renewal after most adoptions. */
-#include "registry/private.h"
+#include "registry/lease/overdue.h"
 
 #include <string.h>
 
 #include "base/clock.h"
+#include "registry/entry.h"
 
 uint32_t renew_timeout_ms(const struct instance_spec *d)
 {

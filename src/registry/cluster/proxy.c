@@ -13,9 +13,22 @@
  * A delete with an unknown outcome may still commit. A renewal is then acknowledged only after rewriting the instance,
  * which makes the delete fail (rule 6 of docs/design/lease-protocol.md). A failed write never takes effect; expiry and
  * health changes are retried after RETRY_MS. */
-#include "registry/private.h"
+#include "registry/cluster/proxy.h"
 
 #include <string.h>
+
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/health/results.h"
+#include "registry/lease/overdue.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
+#include "registry/write/commit.h"
+#include "registry/write/install.h"
+#include "registry/write/op.h"
 
 #define TRIES_MAX    5
 #define HOLD_DOWN_MS 60000 /* Minimum time from a takeover until failing probes cause the next one. */
@@ -238,28 +251,17 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
 bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                        struct effects *out)
 {
-    bool must_restart = false;
-    if (op->entry == NULL) {
-        if (update->kind == UPDATE_DONE)
-            reply_ok(r, out, op->request);
-        else
-            reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", sync_failed_message);
-        op_free(r, op);
+    if (op->kind == STORE_PROXY)
+        return handle_owner_reply(r, op, update, out);
+    if (update->kind != UPDATE_DONE) {
+        handle_failure(r, op, update->kind, now_ms, out);
+        return false;
+    }
+    if (op->kind == STORE_SYNC) {
+        op->sync = SYNC_DONE;
         return true;
     }
-    if (op->kind == STORE_PROXY)
-        must_restart = handle_owner_reply(r, op, update, out);
-    else if (update->kind != UPDATE_DONE)
-        handle_failure(r, op, update->kind, now_ms, out);
-    else if (op->kind != STORE_SYNC)
-        must_restart = handle_commit(r, op, update, now_ms, out);
-    else {
-        op->sync = SYNC_DONE;
-        must_restart = true;
-    }
-    if (must_restart)
-        op_restart(r, op, now_ms, out);
-    return must_restart;
+    return handle_commit(r, op, update, now_ms, out);
 }
 
 /* ── waiting for the replica to catch up ── */
@@ -283,6 +285,15 @@ int sync_event(struct registry *r, const struct event *ev, struct effects *out)
     struct store_op *to = &op_send(r, op, STORE_SYNC, out)->u.persist;
     to->service = to->id = "";
     return 0;
+}
+
+void sync_complete(struct registry *r, struct op *op, const struct store_update *update, struct effects *out)
+{
+    if (update->kind == UPDATE_DONE)
+        reply_ok(r, out, op->request);
+    else
+        reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", sync_failed_message);
+    op_free(r, op);
 }
 
 void syncs_free(struct registry *r)

@@ -12,62 +12,25 @@
  *   its duration. entry_extend_after_pause applies this when a timer fires, to avoid scanning all entries.
  * - Records arrive out of order, during the initial load or a full resync. They are not reported individually;
  *   EFFECT_GAP makes watchers resynchronize afterwards. */
-#include "registry/private.h"
+#include "registry/cluster/replica.h"
+
+#include <string.h>
 
 #include "base/must.h"
-
-void entry_set_owner(struct entry *e, struct owner *owner)
-{
-    if (e->pub.owner != NULL)
-        e->pub.owner->n_instances--;
-    if (owner != NULL)
-        owner->n_instances++;
-    e->pub.owner = owner;
-    e->pub.service->check_changes++; /* The callers drop or restore the results. */
-}
-
-void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
-{
-    entry_unbind(r, e);
-    checks_clear(e->pub.checks);
-    e->pub.deadline_ms = UINT64_MAX;
-    entry_set_owner(e, owner);
-}
-
-/* ── change history ── */
-
-void replica_advance_revision(struct registry *r, uint64_t revision)
-{
-    if (revision > r->revision)
-        r->revision = revision;
-    else if (revision > r->stored_revision && revision <= r->overlay_revision) /* The overlay has used this number. */
-        r->overlay_revision = ++r->revision;
-    else
-        r->has_gap = true;
-    r->stored_revision = revision > r->stored_revision ? revision : r->stored_revision;
-}
-
-/* The gap gets a revision of its own, so that even watchers that have seen the latest revision resynchronize. */
-static void close_gap(struct registry *r, struct effects *out)
-{
-    r->has_gap = false;
-    effects_add(out, EFFECT_GAP)->u.gap.revision = ++r->revision;
-}
-
-/* Returns whether watchers should see a change. A mere change of the owning node affects only health checking. */
-static bool is_visible(const struct effect *x)
-{
-    return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;
-}
-
-void replica_finish_write(struct registry *r, struct effects *out, size_t from)
-{
-    for (size_t i = from; i < out->n; i++)
-        if (out->items[i].type == EFFECT_CHANGE && out->items[i].u.change.instance != NULL)
-            out->items[i].u.change.is_quiet = r->has_gap || !is_visible(&out->items[i]);
-    if (r->has_gap && !r->is_paused)
-        close_gap(r, out);
-}
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/health/protection.h"
+#include "registry/lease/lease.h"
+#include "registry/lease/overdue.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
+#include "registry/resolved.h"
+#include "registry/write/install.h"
+#include "registry/write/op.h"
+#include "registry/write/reconcile.h"
 
 /* ── replicated writes ── */
 
@@ -263,16 +226,6 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
 
 /* ── pauses ── */
 
-struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
-                                enum instance_state old)
-{
-    uint64_t revision = e->pub.revision;
-    r->overlay_revision = ++r->revision;
-    struct effect *at = change_add(r, out, e, kind, old);
-    e->pub.revision = r->options.is_shared ? revision : r->revision;
-    return at;
-}
-
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
@@ -339,34 +292,8 @@ static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *o
         return 0;
     LIST_FOR_EACH (struct service_entry, entry, &r->order, link)
         protection_update(r, entry, true, now_ms, out);
-    close_gap(r, out);
+    replica_close_gap(r, out);
     return 0;
-}
-
-static void extend_ttl_checks(struct registry *r, struct entry *e)
-{
-    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
-        struct check_state *c = &e->pub.checks->states[i];
-        uint64_t earliest_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
-        if (c->expiry_ms < earliest_ms)
-            c->expiry_ms = earliest_ms;
-    }
-}
-
-void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
-{
-    uint64_t old_ms = e->pub.deadline_ms;
-    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
-        return;
-    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.spec->lease_ms) / 2;
-    uint64_t earliest_ms = r->resumed_ms + half_ms + lease_slack(r, e);
-    if (old_ms < earliest_ms) {
-        e->pub.deadline_ms = earliest_ms;
-        lease_changed(out, e, old_ms);
-    }
-    overdue_extend(e, r->resumed_ms);
-    if (e->pub.state != STATE_CRITICAL) /* An instance that the overlay has filtered needs a REPORT to return. */
-        extend_ttl_checks(r, e);
 }
 
 int replica_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)

@@ -1,0 +1,105 @@
+/* The private state of services and instances, and their lookup, creation and removal.
+ *
+ * Each instance is embedded in a `struct entry`, which is created by the first REGISTER of its ID:
+ *
+ *     reserved  ──put commits──►  registered  ──delete commits──►  blocked (HOLD)  ──timeout──►  freed
+ *     (spec NULL, pending)        (spec set)                       (spec NULL) */
+#ifndef REGISTRY_ENTRY_H
+#define REGISTRY_ENTRY_H
+
+#include "registry/private.h"
+
+#define RETRY_MS 1000 /* Delay before a failed delete or state write is retried. */
+
+/* The private state of an instance. There may be millions, so rarely needed data is allocated separately. */
+struct entry {
+    struct instance pub; /* Must be the first member. */
+    struct wheel_entry timer;
+    struct op *pending;          /* The operation in flight, or NULL. Owned. */
+    struct binding *binding;     /* Link to the client session, or NULL. Owned. */
+    uint64_t retry_ms : 58;      /* Earliest lease clock time to retry a failed write, or 0. */
+    bool is_shortened : 1;       /* The lease was shortened because its session closed. */
+    bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
+    bool is_unsaved : 1;         /* Writing the current state to the store failed. */
+    bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
+    bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
+    bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */
+    char folded[];               /* Instance ID, normalized by label_fold. */
+};
+
+struct service_entry {
+    struct service pub; /* Must be the first member. */
+    const struct registry *registry;
+    struct list link;   /* In the registry->order list. */
+    uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
+    bool is_override_dirty;
+    bool is_answer_dirty; /* The override of the answer mode has changed, and overrides_apply must report that. */
+    struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
+    struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
+    struct fair_share *share;          /* Of the token that created the service, or NULL. */
+    uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
+    char names[];                      /* The original name, followed by the normalized name if it differs. */
+};
+
+static inline struct entry *entry_of(struct instance *i)
+{
+    return CONTAINER_OF(i, struct entry, pub);
+}
+static inline struct service_entry *service_of(const struct entry *e)
+{
+    return CONTAINER_OF(e->pub.service, struct service_entry, pub);
+}
+static inline bool entry_is_registered(const struct entry *e)
+{
+    return e->pub.spec != NULL;
+}
+/* Returns whether an unregistered entry still has a record (left by HOLD) in the cluster store. The entry must then
+ * stay, because the next write of this ID needs the record's revision. */
+static inline bool entry_has_tombstone(const struct entry *e)
+{
+    return e->pub.spec == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
+}
+static inline bool service_exists(const struct service *s)
+{
+    return s->n_registered > 0 || s->is_configured;
+}
+
+/* Finds a service, even one that clients cannot see because it has no registered instances. Returns NULL if absent. */
+struct service_entry *service_find(const struct registry *r, const char *name);
+/* Adds a service with a valid, unused name. Returns 0 or ERR_NOMEM. */
+int service_create(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
+/* Counts the service towards the share of the instance's token. It stays uncounted if memory is short. */
+void service_charge(struct registry *r, struct service_entry *s, const struct instance_spec *spec);
+/* Moves a service that has just become visible to the end of the iteration order. */
+void service_move_to_end(struct registry *r, struct service_entry *s);
+/* Unlinks a service that has no entries and no configuration section. The next step calls service_free. */
+void service_discard_if_unused(struct registry *r, struct service_entry *s);
+void service_free(struct service_entry *s);
+
+/* Finds an entry, registered or not. Returns NULL if absent. */
+struct entry *entry_find(const struct service_entry *s, const char *id);
+/* Like entry_find, but by service name. `hash` is the result of entry_hash, or 0 to compute it. */
+struct entry *entry_lookup(const struct registry *r, const char *service, const char *id, uint64_t hash);
+/* Returns the lookup hash of an instance, or 0 if either name is empty or too long. */
+uint64_t entry_hash(const struct registry *r, const char *service, const char *id);
+/* Prefetches the rest of an entry whose map node is already in the CPU cache. */
+void entry_prefetch(const struct registry *r, uint64_t hash);
+/* Adds an unregistered entry with a valid, unused ID. Returns 0 or ERR_NOMEM. */
+int entry_create(struct registry *r, struct service_entry *s, const char *id, struct entry **out) MUST_CHECK;
+/* Creates an entry and, if needed, its service, ignoring the limits. Returns 0, ERR_BADARG or ERR_NOMEM. */
+int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
+/* Unlinks an unregistered entry. The next step calls entry_free. */
+void entry_discard(struct registry *r, struct entry *e);
+/* Discards an entry that was created for a request that then failed, unless it is otherwise in use. */
+void entry_discard_if_unused(struct registry *r, struct entry *e);
+void entry_free(struct entry *e);
+/* These two setters also update the counters of the service and the registry. */
+void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
+void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
+
+/* Frees the removed objects that effects of the previous step could point to. */
+void registry_free_dead(struct registry *r);
+/* Moves all cursors off a service or instance list node. Must be called before the node is unlinked. */
+void cursors_step_back(struct registry *r, const struct list *node);
+
+#endif

@@ -1,0 +1,17 @@
+/* Flap suppression, which excludes an instance from DNS while its health changes too often. */
+#ifndef REGISTRY_HEALTH_FLAP_H
+#define REGISTRY_HEALTH_FLAP_H
+
+#include "registry/entry.h"
+
+/* Returns whether flap suppression is in effect for the entry. */
+static inline bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
+{
+    const struct instance_checks *c = e->pub.checks;
+    return c != NULL && c->suppressed_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
+}
+
+/* Returns the state to write next. Counts the transition, and starts suppression if the instance is flapping. */
+enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms);
+
+#endif

@@ -1,0 +1,51 @@
+/* Explains the health of an instance in one line, for logs, alerts and the other nodes of a cluster. */
+#include "registry/effects.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+/* Returns the index of the first health check with the worst status, or -1. */
+static int find_worst(const struct instance_checks *checks)
+{
+    int worst = -1;
+    for (int i = 0; checks != NULL && i < checks->n; i++) {
+        bool is_worse = worst < 0 || checks->states[i].status > checks->states[worst].status;
+        if (is_worse && !checks->specs[i].has_tag)
+            worst = i;
+    }
+    return worst;
+}
+
+char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
+{
+    char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
+    int worst = find_worst(checks);
+    out[0] = '\0';
+    if (checks != NULL && checks->is_overdue)
+        (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
+    if (worst < 0)
+        return out;
+    const char *output =
+        checks->states[worst].output != NULL ? check_output_public(checks->states[worst].output, text) : "";
+    (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", check_label(&checks->specs[worst], label),
+                   output[0] != '\0' ? ": " : "", output);
+    for (char *c = out; *c != '\0'; c++)
+        *c = iscntrl((unsigned char)*c) ? ' ' : *c;
+    return out;
+}
+
+char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
+{
+    const struct instance *i = change->u.change.instance;
+    if (change->u.change.reason != NULL)
+        snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
+    else if (i->owner != NULL && i->owner->is_down)
+        snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
+    else if (i->owner != NULL && i->owner->unreachable_ms != 0 && instance_n_checks(i) == 0)
+        snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
+    else if (i->owner != NULL && instance_n_checks(i) == 0)
+        snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
+    else
+        (void)checks_reason(i->checks, out);
+    return out;
+}

@@ -1,0 +1,211 @@
+/* Applies probe results, REPORT commands and the expiry of TTL checks to the state of an instance's checks.
+ *
+ * A result is dropped if the instance was removed or its checks were replaced, which the epoch detects. The state of
+ * the instance follows when it is next reconciled, which waits for any pending write. */
+#include "registry/health/results.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/write/op.h"
+
+/* ── probes ── */
+
+struct check_result instance_probe_result(const struct instance *i, const struct event *ev)
+{
+    struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
+    if (result.status == CHECK_CRITICAL) {
+        const char *previous_output = i->checks->states[ev->u.probe.check].output;
+        result.kind = check_failure_kind(ev->u.probe.output);
+        result.is_reachable_again = check_is_reachable_again(previous_output, ev->u.probe.output);
+        bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
+        /* A node that hears from no peer is more likely to be cut off than the instance. */
+        result.may_fail_fast = can_spare && !ev->u.probe.is_unconfirmed;
+    }
+    return result;
+}
+
+static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
+{
+    struct check_state *c = &e->pub.checks->states[i];
+    bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
+    bool has_new_output = strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0;
+    if (has_new_status || has_new_output)
+        e->pub.service->check_changes++;
+    free(c->output);
+    c->output = output;
+}
+
+struct entry *probe_find_entry(const struct registry *r, const struct event *ev)
+{
+    struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
+    if (e == NULL || !entry_is_registered(e))
+        return NULL;
+    uint16_t k = ev->u.probe.check;
+    if (k >= instance_n_checks(&e->pub))
+        return NULL;
+    bool is_current = e->pub.checks->epoch == ev->u.probe.epoch;
+    if (!is_current || e->pub.checks->specs[k].type == CHECK_TTL)
+        return NULL;
+    return e;
+}
+
+void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t now_ms)
+{
+    const struct check_result result = instance_probe_result(&e->pub, ev);
+    apply_result(e, ev->u.probe.check, &result, output, now_ms);
+    if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
+        e->pub.checks->states[ev->u.probe.check].is_unconfirmed = ev->u.probe.is_unconfirmed;
+}
+
+/* ── REPORT and TTL check expiry ── */
+
+/* The TTL checks to update: those with an index in [first, end) that expire by `until_ms` (UINT64_MAX for a REPORT). */
+struct ttl_selection {
+    size_t first, end;
+    uint64_t until_ms;
+    bool skips_tags;
+};
+
+static bool is_ttl_due(const struct entry *e, size_t i, struct ttl_selection s)
+{
+    const struct check_state *c = &e->pub.checks->states[i];
+    if (s.skips_tags && e->pub.checks->specs[i].has_tag)
+        return false;
+    return i >= s.first && i < s.end && e->pub.checks->specs[i].type == CHECK_TTL && !c->is_external &&
+           c->expiry_ms <= s.until_ms;
+}
+
+static size_t count_ttl_due(const struct entry *e, struct ttl_selection s)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
+        n += is_ttl_due(e, i, s);
+    return n;
+}
+
+static struct ttl_selection select_one(size_t i)
+{
+    return (struct ttl_selection){.first = i, .end = i + 1, .until_ms = UINT64_MAX};
+}
+
+/* A heartbeat must not also claim a tag, so a tag check is selected only if it is the instance's only TTL check. */
+static struct ttl_selection select_unnamed(const struct entry *e)
+{
+    struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX};
+    s.skips_tags = count_ttl_due(e, s) > 1;
+    return s;
+}
+
+/* A CheckID takes precedence over a number or a tag. */
+static struct ttl_selection select_reported(const struct entry *e, const char *check)
+{
+    struct ttl_selection s = {.end = 0};
+    char text[CHECK_ID_SIZE], tag[CHECK_SPEC_TEXT_MAX];
+    if (check == NULL)
+        return select_unnamed(e);
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        const struct check_spec *spec = &e->pub.checks->specs[i];
+        const char *id = spec_check_id(e->pub.spec, i, text);
+        bool has_id = id != NULL && strcmp(id, check) == 0;
+        bool has_tag = spec->has_tag && label_equal(check_tag(spec, tag), check);
+        *decimal_put(text, (uint16_t)(i + 1)) = '\0';
+        bool has_other_name = has_tag || strcmp(text, check) == 0;
+        if (has_id || (s.end == 0 && has_other_name))
+            s = select_one(i);
+    }
+    return s;
+}
+
+/* Allocates an array with `n` copies of the note. On ERR_NOMEM, nothing remains allocated. */
+static int copy_notes(const char *note, size_t n, char ***out)
+{
+    char **notes = calloc(n, sizeof(*notes));
+    if (notes == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < n; i++) {
+        if (check_output_copy(note, &notes[i]) == 0)
+            continue;
+        while (i-- > 0)
+            free(notes[i]);
+        free(notes);
+        return ERR_NOMEM;
+    }
+    *out = notes;
+    return 0;
+}
+
+/* Sets the status of the selected TTL checks. ERR_NOMEM changes nothing. */
+static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
+                             uint64_t now_ms)
+{
+    char **notes = NULL;
+    size_t n = count_ttl_due(e, s);
+    int rc = n > 0 ? copy_notes(note, n, &notes) : 0;
+    if (rc != 0 || n == 0)
+        return rc;
+    const struct check_result result = {.status = status, .is_immediate = true};
+    bool has_reported = s.until_ms == UINT64_MAX;
+    for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
+        if (!is_ttl_due(e, i, s))
+            continue;
+        apply_result(e, i, &result, notes[at++], now_ms);
+        e->pub.checks->states[i].expiry_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
+    }
+    free(notes);
+    return 0;
+}
+
+int checks_expire(struct entry *e, uint64_t now_ms)
+{
+    const struct ttl_selection due = {.end = SIZE_MAX, .until_ms = now_ms};
+    return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+}
+
+int report_check(const struct op *op, struct err *x)
+{
+    const struct entry *e = op->entry;
+    if (!entry_is_registered(e))
+        return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
+                       e->pub.service->name);
+    const struct ttl_selection reported = select_reported(e, op->check);
+    if (count_ttl_due(e, reported) > 0)
+        return 0;
+    const char *id = e->pub.spec->id;
+    if (op->check != NULL)
+        return err_set(
+            x, ERR_BADARG,
+            "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID, its tag or its position, counted from 1", id,
+            op->check);
+    if (reported.skips_tags)
+        return err_set(x, ERR_BADARG, "instance \"%s\" has several ttl checks with a tag; select one by its tag", id);
+    return err_set(x, ERR_BADARG, "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
+                   id);
+}
+
+int report_apply(const struct op *op, uint64_t now_ms)
+{
+    return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
+}
+
+int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    const struct ttl_selection reported = select_reported(op->entry, op->check);
+    const struct instance *i = &op->entry->pub;
+    char tags[CHECK_TAGS_SIZE] = "";
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        enum check_status status = is_ttl_due(op->entry, k, reported) ? op->status : i->checks->states[k].status;
+        if (status == CHECK_PASSING)
+            check_tags_add(tags, i->spec, &i->checks->specs[k]);
+    }
+    int rc = check_tags_prepare(r, op, tags);
+    if (rc == 0)
+        rc = report_apply(op, now_ms);
+    if (rc != 0) {
+        spec_unref(op->spec);
+        op->spec = NULL;
+    }
+    return rc;
+}

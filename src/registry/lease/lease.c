@@ -1,0 +1,73 @@
+/* Lease deadlines.
+ *
+ * A renewal normally only moves the deadline, without touching the store, the timing wheel or the allocator. A lease
+ * can still be renewed after its deadline if the expiry has not been processed yet. */
+#include "registry/lease/lease.h"
+
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/lease/overdue.h"
+#include "registry/lease/session.h"
+#include "registry/lease/timer.h"
+#include "registry/private.h"
+
+#define DRIFT_DIVISOR 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
+
+uint64_t lease_slack(const struct registry *r, const struct entry *e)
+{
+    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR : 0;
+}
+
+uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
+{
+    uint64_t end = e->pub.spec->lease_ms == 0 ? UINT64_MAX : now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
+    uint64_t grace_end = now_ms + r->options.session_grace_ms;
+    e->is_shortened = is_shortened && grace_end < end;
+    return e->is_shortened ? grace_end : end;
+}
+
+void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out)
+{
+    uint64_t old = e->pub.deadline_ms;
+    if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
+    e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
+    lease_changed(out, e, old);
+    bool has_new_timeout = overdue_restart(e, now_ms);
+    if (e->pub.deadline_ms < old || has_new_timeout)
+        entry_arm(r, e, now_ms);
+}
+
+void reply_renewed(struct registry *r, uint64_t request, const struct entry *e, struct effects *out)
+{
+    r->counts.renews++;
+    reply_ok(r, out, request)->u.reply.lease_ms = e->pub.spec->lease_ms;
+}
+
+/* ── after a pause of this node ── */
+
+static void extend_ttl_checks(struct registry *r, struct entry *e)
+{
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        struct check_state *c = &e->pub.checks->states[i];
+        uint64_t earliest_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
+        if (c->expiry_ms < earliest_ms)
+            c->expiry_ms = earliest_ms;
+    }
+}
+
+void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
+{
+    uint64_t old_ms = e->pub.deadline_ms;
+    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
+        return;
+    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.spec->lease_ms) / 2;
+    uint64_t earliest_ms = r->resumed_ms + half_ms + lease_slack(r, e);
+    if (old_ms < earliest_ms) {
+        e->pub.deadline_ms = earliest_ms;
+        lease_changed(out, e, old_ms);
+    }
+    overdue_extend(e, r->resumed_ms);
+    if (e->pub.state != STATE_CRITICAL) /* An instance that the overlay has filtered needs a REPORT to return. */
+        extend_ttl_checks(r, e);
+}

@@ -1,0 +1,40 @@
+/* Instances that are bound to a client connection. */
+#ifndef REGISTRY_LEASE_SESSION_H
+#define REGISTRY_LEASE_SESSION_H
+
+#include "registry/entry.h"
+
+/* A client connection that registered instances with SESSION. It is freed with its last binding. */
+struct session {
+    struct map_node node; /* In registry->sessions while the connection is open. */
+    struct list link;     /* In registry->closing after the close, until all its leases are shortened. */
+    struct list bindings; /* Bindings of registered instances. */
+    uint64_t id;
+    uint64_t expiry_ms; /* Once closed, the lease clock time at which its instances expire. */
+    size_t n_bindings;  /* Includes the bindings of pending operations. */
+    bool is_closed;
+};
+
+/* Binds an instance to a session. It is allocated with the request, so that applying the commit cannot fail. */
+struct binding {
+    struct list link; /* In session->bindings once the registration has committed. */
+    struct session *session;
+    struct entry *entry;
+};
+
+/* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
+int binding_new(struct registry *r, uint64_t session, struct binding **out) MUST_CHECK;
+void binding_free(struct registry *r, struct binding *t); /* Accepts NULL. */
+static inline bool binding_is_closed(const struct binding *t)
+{
+    return t != NULL && t->session->is_closed;
+}
+/* Replaces the entry's binding and takes ownership of *t. Only unbinds if *t is NULL or its session is closed. */
+void entry_bind(struct registry *r, struct entry *e, struct binding **t);
+void entry_unbind(struct registry *r, struct entry *e);
+/* Shortens up to `max` leases of closed sessions. Returns their number, or ERR_NOMEM if it made no progress. */
+int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Handles EVENT_SESSION_CLOSED. */
+int session_closed_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+
+#endif

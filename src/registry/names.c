@@ -1,0 +1,129 @@
+/* The names that zone file records reserve, and the other names that an instance cannot have. */
+#include "registry/names.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/private.h"
+
+struct reserved_name {
+    struct map_node node;
+    char folded[];
+};
+
+bool is_reserved(const struct registry *r, const char *service, const char *id)
+{
+    char name[2 * FOLDED_MAX];
+    size_t len = 0;
+    if (r->reserved.len == 0)
+        return false;
+    if (id != NULL) {
+        len = fold_name(id, name);
+        name[len++] = '.';
+    }
+    len += fold_name(service, name + len);
+    uint64_t hash = name_hash(r, name, len);
+    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved, node, hash)
+        if (strcmp(item->folded, name) == 0)
+            return true;
+    return false;
+}
+
+/* Rejects a host name in one of this server's own domains, because resolving it could lead back to the instance. */
+static int check_host(const struct registry *r, const struct instance_spec *spec, struct err *x)
+{
+    struct dns_name name;
+    if (!spec->has_host || dns_name_parse(spec->more->host, &name, NULL) != 0)
+        return 0;
+    dns_name_fold_exact(&name);
+    for (size_t i = 0; i < r->options.n_domains; i++) {
+        struct dns_name domain = r->options.domains[i];
+        dns_name_fold_exact(&domain);
+        if (dns_name_is_under(&name, &domain))
+            return err_set(x, ERR_BADARG,
+                           "invalid address \"%.128s\": the name is in this server's own domain; use an IP address or "
+                           "an external host name",
+                           spec->more->host);
+    }
+    return 0;
+}
+
+int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
+                         struct err *x)
+{
+    const char *service = e->pub.service->name, *id = spec->id;
+    if (!service_name_is_in_dns(service))
+        return check_host(r, spec, x);
+    if (is_reserved(r, service, NULL))
+        return err_set(x, ERR_BADARG,
+                       "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "
+                       "choose another name",
+                       service);
+    if (is_reserved(r, service, id))
+        return err_set(x, ERR_BADARG, "id \"%s\" conflicts with the static name %s.%s in the zone; choose another id",
+                       id, id, service);
+    return check_host(r, spec, x);
+}
+
+/* ── replacing the reserved names ── */
+
+void reserved_free(struct map *names)
+{
+    if (names->buckets == NULL) /* The map was never initialized. */
+        return;
+    for (struct map_node *n = map_each(names, NULL), *next; n != NULL; n = next) {
+        next = map_each(names, n);
+        free(CONTAINER_OF(n, struct reserved_name, node));
+    }
+    map_fini(names);
+}
+
+static int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
+{
+    int rc = map_init(out);
+    for (size_t i = 0; rc == 0 && i < n; i++) {
+        size_t len = strlen(names[i]);
+        struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);
+        if (one == NULL) {
+            rc = ERR_NOMEM;
+            break;
+        }
+        label_fold(names[i], one->folded);
+        map_insert(out, &one->node, name_hash(r, one->folded, len));
+    }
+    if (rc != 0)
+        reserved_free(out);
+    return rc;
+}
+
+int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)
+{
+    struct map reserved = {0};
+    (void)now_ms;
+    registry_free_dead(r);
+    uint64_t digest = 0;
+    for (size_t i = 0; i < n; i++)
+        digest += name_hash(r, names[i], strlen(names[i]));
+    if (digest == r->reserved_digest)
+        return 0;
+    int rc = effects_reserve(out, r->services.len, 0);
+    if (rc == 0)
+        rc = reserved_make(r, names, n, &reserved);
+    if (rc != 0)
+        return rc;
+    reserved_free(&r->reserved);
+    r->reserved = reserved;
+    r->reserved_digest = digest;
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
+        bool is_hidden = !service_name_is_in_dns(s->pub.name) || is_reserved(r, s->pub.name, NULL);
+        if (is_hidden == s->pub.is_hidden)
+            continue;
+        s->pub.is_hidden = is_hidden;
+        if (service_exists(&s->pub))
+            service_changed(r, s, CHANGE_POLICY, out);
+    }
+    return 0;
+}

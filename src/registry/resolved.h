@@ -1,0 +1,14 @@
+/* The addresses of instances that were registered by host name. */
+#ifndef REGISTRY_RESOLVED_H
+#define REGISTRY_RESOLVED_H
+
+#include "registry/entry.h"
+
+/* Handles EVENT_RESOLVED. */
+int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Discards the resolved addresses if the entry's host name differs from that in `before`. Either spec may be NULL. */
+void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before);
+/* Frees all resolved addresses at shutdown. */
+void resolved_free(struct registry *r);
+
+#endif

@@ -1,0 +1,103 @@
+/* Restores stored records at startup. */
+#include "registry/registry.h"
+
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/lease/lease.h"
+#include "registry/lease/overdue.h"
+#include "registry/lease/timer.h"
+#include "registry/private.h"
+#include "registry/write/install.h"
+#include "registry/write/op.h"
+#include "registry/write/reconcile.h"
+
+static bool is_recent(const struct registry *r, const struct instance_spec *d, const struct store_record *rec)
+{
+    uint32_t lease_ms = d->lease_ms != 0 ? d->lease_ms : r->options.lease_default_ms;
+    return rec->downtime_ms < lease_ms;
+}
+
+/* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
+static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
+{
+    bool is_healthy = is_recent(r, e->pub.spec, rec) && instance_state_is_served((enum instance_state)rec->state);
+    /* A check's initial status must not revive an instance that has failed since its registration. */
+    checks_restore(e->pub.checks, is_healthy ? (enum instance_state)rec->state : STATE_STARTING);
+}
+
+static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
+                         struct effects *out)
+{
+    struct instance_checks *checks;
+    struct instance_spec *spec = NULL;
+    char tags[CHECK_TAGS_SIZE] = "";
+    if (is_recent(r, rec->spec, rec)) /* After a long downtime, another instance may have taken over a role. */
+        spec_check_tags(rec->spec, tags);
+    int rc = effects_reserve(out, 1, 0);
+    if (rc == 0)
+        rc = spec_with_check_tags(rec->spec, tags, &spec);
+    if (rc == 0)
+        rc = checks_alloc(spec, &checks);
+    if (rc != 0) {
+        spec_unref(spec);
+        return rc;
+    }
+    entry_install(r, e, spec, checks, now_ms);
+    e->is_unsaved = spec != rec->spec;
+    spec_unref(spec);
+    e->pub.is_draining = rec->is_draining;
+    restore_health(r, e, rec);
+    check_tags_resume(e);
+    overdue_restore(e, (enum instance_state)rec->state);
+    entry_append(r, e, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    entry_set_state(r, e, entry_desired_state(e, now_ms));
+    change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->u.change.old_spec = NULL;
+    entry_arm(r, e, now_ms);
+    return 0;
+}
+
+static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
+{
+    uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */
+    e->pub.deadline_ms = now_ms + (hold_ms < max_ms ? hold_ms : max_ms);
+    entry_arm(r, e, now_ms);
+}
+
+int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e;
+    registry_free_dead(r);
+    const char *id = rec->spec != NULL ? rec->spec->id : rec->id;
+    if ((rec->spec == NULL && rec->hold_ms == 0) || entry_lookup(r, rec->service, id, 0) != NULL)
+        return ERR_BADARG;
+    int rc = entry_create_unlimited(r, rec->service, id, &e);
+    if (rc != 0)
+        return rc;
+    if (rec->spec == NULL)
+        restore_hold(r, e, rec->hold_ms, now_ms);
+    else
+        rc = restore_entry(r, e, rec, now_ms, out);
+    if (rc != 0)
+        entry_discard(r, e);
+    return rc;
+}
+
+int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
+    registry_free_dead(r);
+    if (e == NULL || !e->is_static || !entry_is_registered(e))
+        return ERR_NOTFOUND;
+    int rc = effects_reserve(out, START_EFFECTS, 0);
+    if (rc != 0)
+        return rc;
+    e->pub.is_draining = rec->is_draining;
+    restore_health(r, e, rec);
+    if (is_recent(r, e->pub.spec, rec))
+        check_tags_restore(e->pub.checks, rec->check_tags);
+    return entry_reconcile(r, e, NULL, now_ms, out);
+}

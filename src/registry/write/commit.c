@@ -1,0 +1,247 @@
+/* Applies the result of a write to the registry, and replies to the client.
+ *
+ * If the write has failed, a client's request is rejected and nothing changes. In standalone mode, a health change is
+ * applied regardless, and an expired instance becomes `lost` and is no longer served. Their writes are retried every
+ * second, and a RENEW or REGISTER in the meantime restores a lost instance. */
+#include "registry/write/commit.h"
+
+#include "registry/change.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/health/protection.h"
+#include "registry/lease/lease.h"
+#include "registry/lease/session.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
+#include "registry/write/install.h"
+#include "registry/write/op.h"
+
+/* ── registrations ── */
+
+void reply_registered(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct effect *at = reply_ok(r, out, op->request);
+    at->u.reply.safe_s = override_safe_s(r, op->entry, now_ms);
+    at->u.reply.spec = op->entry->pub.spec;
+    at->u.reply.lease_ms = op->entry->pub.spec->lease_ms;
+}
+
+/* Allocating check state now means that the commit cannot fail. */
+int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    struct entry *e = op->entry;
+    struct instance_spec *tagged;
+    char tags[CHECK_TAGS_SIZE];
+    int rc = spec_with_check_tags(op->spec, entry_check_tags_with(e, op->spec, now_ms, tags), &tagged);
+    if (rc != 0)
+        return rc;
+    spec_unref(op->spec);
+    op->spec = tagged;
+    rc = checks_alloc(op->spec, &op->checks);
+    if (rc != 0)
+        return rc;
+    op->state = op->cause == OP_ADOPT ? instance_own_state(&e->pub) : entry_state_with(e, op->spec, now_ms);
+    op->is_draining = e->pub.is_draining;
+    return 0;
+}
+
+int put_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    int rc = put_prepare(r, op, now_ms);
+    if (rc == 0)
+        op_persist(r, op, STORE_PUT, out);
+    return rc;
+}
+
+int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    bool has_spec = op->spec != NULL;
+    if (!has_spec)
+        op->spec = spec_ref(op->entry->pub.spec);
+    int rc = put_start(r, op, now_ms, out);
+    if (rc != 0 && !has_spec) {
+        spec_unref(op->spec);
+        op->spec = NULL;
+    }
+    return rc;
+}
+
+static void put_failed(struct registry *r, const struct op *op, struct effects *out)
+{
+    reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                "cannot write the registration to the store; nothing has changed, try again");
+}
+
+void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+               struct effects *out)
+{
+    struct entry *e = op->entry;
+    if (update->kind != UPDATE_DONE) {
+        put_failed(r, op, out);
+        return;
+    }
+    struct instance_spec *old_spec = e->pub.spec;
+    enum instance_state old_state = e->pub.state;
+    enum change_kind kind = change_kind_between(old_spec, op->spec);
+    entry_install(r, e, op->spec, op->checks, now_ms);
+    op->checks = NULL;
+    if (old_spec == NULL)
+        entry_append(r, e, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
+    if (op->cause == OP_REGISTER)
+        entry_bind(r, e, &op->binding);
+    else if (binding_is_closed(e->binding))
+        entry_unbind(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
+    e->retry_ms = 0;
+    e->is_unsaved = false;
+    e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
+    entry_set_state(r, e, op->state);
+    revision_advance(r, update->revision);
+    change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
+    protection_update(r, service_of(e), false, now_ms, out);
+    r->counts.registers += op->cause == OP_REGISTER;
+    r->counts.renews += op->cause == OP_RENEW;
+    r->counts.state_changes += kind == CHANGE_STATE && op->state != old_state;
+    reply_registered(r, op, now_ms, out);
+}
+
+/* ── removals ── */
+
+/* Handles a delete that the store failed to commit. */
+static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    if (op->cause == OP_DEREGISTER) {
+        reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                    "cannot write the change to the store; nothing has changed, try again");
+        return;
+    }
+    e->retry_ms = now_ms + RETRY_MS;
+    if (op->cause != OP_EXPIRE || old == STATE_LOST)
+        return;
+    entry_set_state(r, e, STATE_LOST);
+    e->is_unsaved = true;
+    revision_advance(r, 0);
+    change_add(r, out, e, CHANGE_STATE, old);
+    protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+    r->counts.state_changes++;
+}
+
+/* Called when the store has deleted the registration that a static definition replaces. */
+static void static_row_deleted(struct entry *e)
+{
+    e->is_static = true; /* The store no longer has the instance, but the definition is not yet installed. */
+    e->retry_ms = 0;
+    if (!entry_is_registered(e))
+        e->pub.deadline_ms = 0; /* End the re-registration block. */
+}
+
+void delete_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                  struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum change_kind kind = removal_kind(op->cause);
+    if (update->kind != UPDATE_DONE) {
+        delete_failed(r, op, now_ms, out);
+        return;
+    }
+    if (op->cause == OP_ADD_STATIC) {
+        static_row_deleted(e);
+        return;
+    }
+    revision_advance(r, update->revision);
+    entry_unregister(r, e, kind, now_ms, out);
+    e->pub.deadline_ms = op->hold_ms > 0 ? now_ms + op->hold_ms : 0;
+    r->counts.expiries += kind == CHANGE_EXPIRED;
+    r->counts.deregisters += kind == CHANGE_DEREGISTERED;
+    reply_ok(r, out, op->request)->u.reply.removed = true;
+}
+
+/* ── state changes ── */
+
+/* Safety margin added to the TTL when draining: one second for caches that count whole seconds, such as nginx's, and
+ * one for requests that are still in flight. */
+enum { DRAIN_MARGIN_S = 2 };
+
+/* A short TTL does not reach every client in time: caches in a chain each add a second, and proxies poll. */
+enum { DRAIN_MIN_S = 5 };
+
+/* Allows for a longer TTL from before a reload. */
+uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
+{
+    uint32_t cached_s = s->pub.policy.ttl_s;
+    if (s->old_ttl_until_ms > now_ms + (uint64_t)cached_s * 1000)
+        cached_s = (uint32_t)((s->old_ttl_until_ms - now_ms + 999) / 1000);
+    if (cached_s + DRAIN_MARGIN_S < DRAIN_MIN_S)
+        return DRAIN_MIN_S;
+    return cached_s + DRAIN_MARGIN_S;
+}
+
+void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out)
+{
+    reply_ok(r, out, request)->u.reply.safe_s = e->pub.is_draining ? service_safe_s(service_of(e), now_ms) : 0;
+}
+
+static void state_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                        struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    bool ok = update->kind == UPDATE_DONE;
+    if (!ok && op->cause == OP_DRAIN) {
+        reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                    "cannot write the change to the store; nothing has changed, try again");
+        return;
+    }
+    bool is_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
+    e->is_unsaved = !ok;
+    e->retry_ms = ok ? 0 : now_ms + RETRY_MS;
+    if (op->spec != NULL || is_new_state) {
+        struct instance_spec *old_spec = e->pub.spec;
+        if (op->spec != NULL)
+            check_tags_install(r, e, op->spec);
+        e->pub.is_draining = op->is_draining;
+        entry_set_state(r, e, op->state);
+        revision_advance(r, update->revision);
+        change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old)->u.change.old_spec = old_spec;
+        protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+        if (is_new_state)
+            r->counts.state_changes++;
+    }
+    if (op->cause == OP_DRAIN)
+        reply_drained(r, op->request, e, now_ms, out);
+    else
+        reply_ok(r, out, op->request);
+}
+
+/* ── all writes ── */
+
+static void (*const appliers[])(struct registry *, struct op *, const struct store_update *, uint64_t,
+                                struct effects *) = {
+    [STORE_PUT] = put_apply,
+    [STORE_DELETE] = delete_apply,
+    [STORE_STATE] = state_apply,
+};
+
+void op_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+              struct effects *out)
+{
+    size_t from = out->n;
+    appliers[op->kind](r, op, update, now_ms, out);
+    effects_set_actor(out, from, op->actor);
+}
+
+void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    static const struct store_update done = {.kind = UPDATE_DONE};
+    if (!op->entry->is_static) {
+        op_persist(r, op, STORE_STATE, out);
+        return;
+    }
+    op->kind = STORE_STATE;
+    op_apply(r, op, &done, now_ms, out);
+    op_free(r, op);
+}

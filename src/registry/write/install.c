@@ -1,0 +1,203 @@
+/* Gives an entry a spec, an owner and check state, or takes them away. Unchanged checks keep their state.
+ *
+ * Nothing here allocates memory or can fail, because the store has already committed the change. */
+#include "registry/write/install.h"
+
+#include <string.h>
+
+#include "registry/change.h"
+#include "registry/entry.h"
+#include "registry/health/checks.h"
+#include "registry/health/flap.h"
+#include "registry/health/protection.h"
+#include "registry/lease/overdue.h"
+#include "registry/lease/session.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
+#include "registry/resolved.h"
+
+/* ── preserving check state across re-registration ── */
+
+static struct instance_spec *owner_for(const struct entry *e, struct instance_spec *spec)
+{
+    return spec->n_checks > 0 ? spec : service_of(e)->check_owner;
+}
+
+/* Returns the index of the entry's check that check `k` of `owner` continues, or -1. Checks are matched by CheckID if
+ * both have one. Otherwise the first check with the same text matches. */
+static int previous_check(const struct entry *e, const struct instance_spec *owner, size_t k)
+{
+    char a[CHECK_ID_SIZE], b[CHECK_ID_SIZE];
+    const char *id = spec_check_id(owner, k, a), *text = owner->more->checks[k].text;
+    size_t first = 0;
+    while (first < k && strcmp(owner->more->checks[first].text, text) != 0)
+        first++;
+    for (uint16_t i = 0; i < instance_n_checks(&e->pub); i++) {
+        const char *old_id = id != NULL ? spec_check_id(e->pub.checks->owner, i, b) : NULL;
+        if (old_id != NULL ? strcmp(old_id, id) == 0 : first == k && strcmp(e->pub.checks->specs[i].text, text) == 0)
+            return i;
+    }
+    return -1;
+}
+
+/* Computes the state with which check `k` of `owner` starts. Returns the check that still owns out->output, or NULL. */
+static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *owner, size_t k,
+                                         uint64_t now_ms, struct check_state *out)
+{
+    const struct check_spec *spec = &owner->more->checks[k];
+    enum check_status result = check_status_parse(spec_check_meta(owner, META_RESULT, k));
+    int i = previous_check(e, owner, k);
+    check_begin(out, spec, now_ms);
+    if (result != CHECK_NONE)
+        *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
+    if (out->is_external || i < 0 || e->pub.checks->states[i].is_external)
+        return NULL;
+    uint64_t expiry_ms = out->expiry_ms;
+    *out = e->pub.checks->states[i];
+    if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0)
+        out->expiry_ms = expiry_ms;
+    return &e->pub.checks->states[i];
+}
+
+enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
+{
+    const struct instance_spec *owner = owner_for(e, spec);
+    enum instance_state state = STATE_PASSING, own = instance_own_state(&e->pub);
+    if (e->pub.is_draining)
+        return STATE_DRAINING;
+    for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
+        struct check_state c;
+        if (owner->more->checks[i].has_tag)
+            continue;
+        (void)inherit_check(e, owner, i, now_ms, &c);
+        enum instance_state one = check_health(&c);
+        if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
+            one = own <= STATE_CRITICAL && spec_same_checks(e->pub.spec, spec) ? own : STATE_STARTING;
+        if (one == STATE_STARTING)
+            return STATE_STARTING;
+        state = one > state ? one : state;
+    }
+    return owner != NULL && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
+}
+
+char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
+                            char out[CHECK_TAGS_SIZE])
+{
+    const struct instance_spec *owner = owner_for(e, spec);
+    /* Another node runs the checks, so they have no local state. */
+    if (e->pub.owner != NULL && spec_same_checks(e->pub.spec, spec))
+        return spec_check_tags(e->pub.spec, out);
+    out[0] = '\0';
+    for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
+        struct check_state c;
+        if (!owner->more->checks[i].has_tag)
+            continue;
+        (void)inherit_check(e, owner, i, now_ms, &c);
+        if (c.status == CHECK_PASSING)
+            check_tags_add(out, spec, &owner->more->checks[i]);
+    }
+    return out;
+}
+
+/* Returns whether the endpoint and checks are unchanged, so that the results of running probes remain valid. */
+static bool is_same_target(const struct entry *e, const struct instance_spec *spec, const struct instance_spec *owner)
+{
+    const struct instance_spec *old = e->pub.spec;
+    size_t n = owner->n_checks;
+    if (old == NULL || n != instance_n_checks(&e->pub) || !spec_same_endpoint(old, spec) ||
+        !spec_same_author(old, spec))
+        return false;
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(e->pub.checks->specs[i].text, owner->more->checks[i].text) != 0)
+            return false;
+    return true;
+}
+
+static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
+{
+    for (size_t i = 0; i < checks->n; i++) {
+        struct check_state *previous = inherit_check(e, checks->owner, i, now_ms, &checks->states[i]);
+        if (previous != NULL)
+            previous->output = NULL; /* The new state now owns the string. */
+    }
+}
+
+/* ── installing and removing ── */
+
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
+{
+    e->pub.registered_ms = now_ms;
+    e->pub.order = ++r->last_order;
+    list_push(&e->pub.service->ordered, &e->pub.link);
+}
+
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
+                   uint64_t now_ms)
+{
+    struct instance_spec *owner = owner_for(e, spec);
+    if (owner != NULL) {
+        bool is_same = is_same_target(e, spec, owner);
+        checks_attach(checks, owner, is_same ? e->pub.checks->epoch : ++r->next_epoch);
+        begin_checks(e, checks, now_ms);
+        checks_replace(e, checks);
+    } else if (renew_timeout_ms(spec) > 0) {
+        checks_replace(e, checks); /* It holds no checks, but the state of the timeout. */
+    } else {
+        checks_clear(e->pub.checks);
+        checks_free(checks);
+    }
+    service_charge(r, service_of(e), spec);
+    r->dead_spec = e->pub.spec;
+    e->pub.spec = spec_ref(spec);
+    (void)overdue_restart(e, now_ms);
+    resolved_spec_changed(r, e, r->dead_spec);
+    override_spec_changed(r, e, r->dead_spec);
+}
+
+void entry_set_owner(struct entry *e, struct owner *owner)
+{
+    if (e->pub.owner != NULL)
+        e->pub.owner->n_instances--;
+    if (owner != NULL)
+        owner->n_instances++;
+    e->pub.owner = owner;
+    e->pub.service->check_changes++; /* The callers drop or restore the results. */
+}
+
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
+{
+    entry_unbind(r, e);
+    checks_clear(e->pub.checks);
+    e->pub.deadline_ms = UINT64_MAX;
+    entry_set_owner(e, owner);
+}
+
+static void uninstall(struct registry *r, struct entry *e)
+{
+    entry_set_owner(e, NULL);
+    entry_unbind(r, e);
+    checks_clear(e->pub.checks);
+    r->dead_spec = e->pub.spec;
+    cursors_step_back(r, &e->pub.link);
+    list_remove(&e->pub.link);
+    e->pub.spec = NULL;
+    resolved_spec_changed(r, e, r->dead_spec);
+    override_spec_changed(r, e, r->dead_spec);
+    e->pub.is_draining = e->is_unsaved = e->is_static = false;
+    e->pub.deadline_ms = 0;
+    e->retry_ms = 0;
+    entry_set_state(r, e, STATE_NONE);
+}
+
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
+{
+    enum instance_state old = e->pub.state;
+    struct instance_spec *spec = e->pub.spec;
+    uninstall(r, e);
+    /* This must precede the removal effect, which may announce that the service no longer exists. */
+    protection_update(r, service_of(e), false, now_ms, out);
+    struct effect *at = change_add(r, out, e, kind, old);
+    at->u.change.old_spec = spec;
+    at->u.change.is_removed = true;
+    at->u.change.is_service_removed = !service_exists(e->pub.service);
+}

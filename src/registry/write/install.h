@@ -1,0 +1,25 @@
+/* Changes to an entry's spec, checks and owner. None of them can fail. */
+#ifndef REGISTRY_WRITE_INSTALL_H
+#define REGISTRY_WRITE_INSTALL_H
+
+#include "registry/entry.h"
+
+/* Returns the state that the entry would have if `spec` were installed now. */
+enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms);
+/* Lists the check tags that the entry would have if `spec` were installed now. Returns `out`. */
+char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
+                            char out[CHECK_TAGS_SIZE]);
+
+/* Appends a newly registered instance to its service's list. */
+void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
+/* Sets an entry's spec and checks; unchanged checks keep their state. Takes ownership of `checks`. */
+void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
+                   uint64_t now_ms);
+/* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
+void entry_set_owner(struct entry *e, struct owner *owner);
+/* Like entry_set_owner for another node, and also drops the local lease, session and checks. */
+void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner);
+/* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
+
+#endif

@@ -1,0 +1,258 @@
+/* Queues the operations of an entry, and starts the changes that are due.
+ *
+ * op_submit queues the operation if the instance already has a pending write, and otherwise starts it. When EVENT_STORE
+ * reports the result, op_complete applies it and reconciles the entry: it starts queued requests, then any state change
+ * or removal that is due, and rearms the timer. A probe result and the entry's timer also reconcile it.
+ *
+ * If memory runs out, op_submit and op_complete change nothing and can be called again, a queued request fails with
+ * ERR_NOMEM, and internal changes are retried by the timer. */
+#include "registry/write/reconcile.h"
+
+#include <stdlib.h>
+
+#include "base/must.h"
+#include "registry/cluster/proxy.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/health/check_tags.h"
+#include "registry/health/checks.h"
+#include "registry/health/flap.h"
+#include "registry/health/protection.h"
+#include "registry/health/results.h"
+#include "registry/lease/lease.h"
+#include "registry/lease/overdue.h"
+#include "registry/lease/session.h"
+#include "registry/lease/timer.h"
+#include "registry/private.h"
+#include "registry/write/commit.h"
+#include "registry/write/op.h"
+#include "registry/write/start.h"
+#include "registry/write/static.h"
+
+/* ── the queue ── */
+
+static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    int rc = r->options.is_shared ? proxy_op_start(r, op, now_ms, out) : 0;
+    if (rc != 0)
+        return rc < 0 ? rc : 0;
+    return request_start(r, op, now_ms, out);
+}
+
+int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    op->since_ms = now_ms;
+    if (e->pending != NULL) {
+        list_push(&e->pending->waiting, &op->link);
+        e->pending->n_waiting++;
+        return 0;
+    }
+    int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
+    if (rc == 0)
+        rc = start(r, op, now_ms, out);
+    if (rc == 0)
+        entry_reconcile(r, e, NULL, now_ms, out);
+    return rc;
+}
+
+static void op_end(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    op_clear(r, op);
+    entry_reconcile(r, op->entry, op, now_ms, out);
+}
+
+int op_complete(struct registry *r, const struct store_update *update, uint64_t now_ms, struct effects *out)
+{
+    struct op *op = op_find(r, update->ticket);
+    must(op != NULL || r->options.is_shared); /* In a cluster, a conflict may have cancelled the operation. */
+    if (op == NULL)
+        return 0;
+    int rc = effects_reserve(out, (size_t)START_EFFECTS * (op->n_waiting + 3), op->n_waiting + 1);
+    if (rc != 0)
+        return rc;
+    op_untrack(r, op);
+    bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
+    r->counts.store_failures += update->kind != UPDATE_DONE && !is_deferred;
+    if (!r->options.is_shared) {
+        op_apply(r, op, update, now_ms, out);
+        op_end(r, op, now_ms, out);
+        return 0;
+    }
+    if (op->cause == OP_SYNC) {
+        sync_complete(r, op, update, out);
+        return 0;
+    }
+    bool must_restart = proxy_op_complete(r, op, update, now_ms, out);
+    if (must_restart)
+        op_restart(r, op, now_ms, out);
+    else
+        op_end(r, op, now_ms, out);
+    return 0;
+}
+
+/* Starts the operations queued behind `completed`. Once one is sent to the store, the rest are queued behind it. */
+static void start_waiting(struct registry *r, struct entry *e, struct op *completed, uint64_t now_ms,
+                          struct effects *out)
+{
+    while (e->pending == NULL && completed->n_waiting > 0) {
+        struct op *op = op_pop_waiting(completed);
+        if (start(r, op, now_ms, out) == 0)
+            continue;
+        reply_error(r, out, op->request, ERR_NOMEM, "out of memory");
+        op_free(r, op);
+    }
+    if (completed->n_waiting == 0)
+        return;
+    list_splice(&e->pending->waiting, &completed->waiting);
+    e->pending->n_waiting = completed->n_waiting;
+    completed->n_waiting = 0;
+}
+
+void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct op queue = {.n_waiting = op->n_waiting + 1};
+    struct entry *e = op->entry;
+    put_release(r, op);
+    if (op->cause != OP_REGISTER) {
+        spec_unref(op->spec);
+        op->spec = NULL;
+    }
+    if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND) {
+        op_end(r, op, now_ms, out);
+        return;
+    }
+    op->n_tries++;
+    list_init(&queue.waiting);
+    list_push(&queue.waiting, &op->link);
+    list_splice(&queue.waiting, &op->waiting);
+    op->n_waiting = 0;
+    start_waiting(r, e, &queue, now_ms, out);
+    entry_reconcile(r, e, NULL, now_ms, out);
+}
+
+/* ── reconciliation ── */
+
+/* Returns whether an expiry, removal or state change is due for a registered entry, and sets *cause accordingly. */
+static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
+{
+    bool may_retry = e->retry_ms <= now_ms;
+    if (instance_end_ms(&e->pub) <= now_ms && (may_retry || e->pub.state != STATE_LOST))
+        *cause = OP_EXPIRE;
+    else if (may_retry && remove_due_ms(e) <= now_ms)
+        *cause = OP_REMOVE;
+    else if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || (e->is_unsaved && may_retry))
+        *cause = OP_STATE;
+    else if (check_tags_are_outdated(e))
+        *cause = OP_STATE;
+    else
+        return false;
+    return true;
+}
+
+static int start_due_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+                            struct effects *out)
+{
+    enum op_cause cause;
+    int rc = 0;
+    if (r->is_paused || entry_due_ms(e, now_ms) > now_ms)
+        return 0;
+    bool has_expired_check = checks_due_ms(e) <= now_ms;
+    if (*spare == NULL)
+        rc = op_new(OP_STATE, e, NULL, spare);
+    if (rc == 0)
+        rc = checks_expire(e, now_ms);
+    if (rc != 0)
+        return rc;
+    overdue_expire(e, now_ms);
+    if (r->options.is_shared)
+        checks_reconsider(e, now_ms);
+    if (!find_due_change(e, now_ms, &cause))
+        return 0;
+    char tags[CHECK_TAGS_SIZE];
+    if (cause == OP_STATE && check_tags_prepare(r, *spare, instance_checked_tags(&e->pub, tags)) != 0)
+        return has_expired_check ? 0 : ERR_NOMEM; /* ERR_NOMEM means that nothing changed. The timer retries both. */
+    struct op *op = *spare;
+    *spare = NULL;
+    op->cause = cause;
+    op->state = cause == OP_STATE ? flap_next_state(r, e, now_ms) : instance_own_state(&e->pub);
+    op->is_draining = e->pub.is_draining;
+    if (cause == OP_STATE)
+        op_write_state(r, op, now_ms, out);
+    else
+        op_persist(r, op, STORE_DELETE, out);
+    return 0;
+}
+
+int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out)
+{
+    int rc = 0;
+    if (spare != NULL)
+        start_waiting(r, e, spare, now_ms, out);
+    if (r->resumed_ms != 0)
+        entry_extend_after_pause(r, e, out);
+    if (e->pending == NULL && e->is_static_dirty)
+        rc = static_reconcile(r, e, &spare, now_ms, out);
+    if (rc == 0 && e->pending == NULL && entry_is_registered(e))
+        rc = start_due_change(r, e, &spare, now_ms, out);
+    rc = rc < 0 ? rc : 0;
+    op_free(r, spare);
+    if (e->pending == NULL && !entry_is_registered(e) && e->pub.deadline_ms <= now_ms && !e->is_static_dirty &&
+        !entry_has_tombstone(e))
+        entry_discard(r, e);
+    else
+        entry_arm(r, e, now_ms);
+    return rc;
+}
+
+/* Allocates everything first, including an operation that may not be needed, so that ERR_NOMEM changes nothing. */
+int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = probe_find_entry(r, ev);
+    struct op *op = NULL;
+    char *output;
+    if (e == NULL)
+        return 0;
+    int rc = effects_reserve(out, 2 * START_EFFECTS, 0);
+    if (rc == 0)
+        rc = check_output_copy(ev->u.probe.output, &output);
+    if (rc != 0)
+        return rc;
+    if (e->pending == NULL)
+        rc = op_new(OP_STATE, e, NULL, &op);
+    if (rc != 0) {
+        free(output);
+        return rc;
+    }
+    probe_apply(e, ev, output, now_ms);
+    if (e->pending == NULL)
+        entry_reconcile(r, e, op, now_ms, out);
+    return 0;
+}
+
+/* Processes at most expiry_slice timers. Protection timeouts and the leases of closed sessions get up to half of this
+ * budget. If memory runs out, the current entry stays due and the step ends. */
+int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
+{
+    if (r->is_paused)
+        return 0;
+    uint32_t half = (r->options.expiry_slice + 1) / 2;
+    int n_protections = protections_expire(r, half, now_ms, out);
+    if (n_protections < 0)
+        return n_protections;
+    int n_shortened = sessions_shorten_leases(r, half - (uint32_t)n_protections, now_ms, out);
+    if (n_shortened < 0)
+        return n_protections > 0 ? 0 : n_shortened;
+    for (uint32_t n = (uint32_t)(n_protections + n_shortened); n < r->options.expiry_slice; n++) {
+        int rc = effects_reserve(out, START_EFFECTS, 0);
+        struct wheel_entry *w = rc == 0 ? wheel_pop(&r->wheel, now_ms) : NULL;
+        if (w == NULL)
+            return n > 0 ? 0 : rc;
+        struct entry *e = CONTAINER_OF(w, struct entry, timer);
+        if (entry_reconcile(r, e, NULL, now_ms, out) != 0)
+            return n > 0 ? 0 : ERR_NOMEM;
+        if (r->dead_spec != NULL)
+            return 0; /* A static instance changed, and a step can release only one spec. */
+    }
+    return 0;
+}

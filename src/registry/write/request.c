@@ -1,0 +1,305 @@
+/* Turns the requests of clients and the definitions of service files into operations on an entry.
+ *
+ * A request is validated here as far as it does not depend on earlier writes of the instance; start.c does the rest.
+ * Most renewals need no operation and are answered here. */
+#include "registry/write/request.h"
+
+#include <string.h>
+
+#include "base/duration.h"
+#include "base/must.h"
+#include "registry/emit.h"
+#include "registry/entry.h"
+#include "registry/lease/lease.h"
+#include "registry/lease/session.h"
+#include "registry/names.h"
+#include "registry/override/apply.h"
+#include "registry/private.h"
+#include "registry/write/op.h"
+#include "registry/write/reconcile.h"
+#include "registry/write/static.h"
+
+/* ── DEREGISTER, DRAIN and REPORT ── */
+
+/* Replies to a request for an unknown instance: success for DEREGISTER, otherwise an error. */
+static void reply_not_found(struct registry *r, const struct event *ev, struct effects *out)
+{
+    struct err x;
+    if (service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
+        reply_err(r, out, ev->request, &x);
+    else if (ev->type == EVENT_DEREGISTER)
+        reply_ok(r, out, ev->request); /* Deregistering an unknown instance succeeds with removed = false. */
+    else
+        reply_error(r, out, ev->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", ev->id,
+                    ev->service);
+}
+
+/* Copies the request's arguments from the event to the operation. */
+static int copy_arguments(struct op *op, const struct event *ev)
+{
+    op->is_proxied = ev->is_proxied;
+    if (ev->type == EVENT_DEREGISTER)
+        op->hold_ms = ev->u.deregister.hold_ms;
+    else if (ev->type == EVENT_DRAIN)
+        op->is_draining = !ev->u.drain.off;
+    else if (ev->type == EVENT_REPORT)
+        op->status = ev->u.report.status;
+    if (ev->type == EVENT_REPORT && ev->u.report.check != NULL &&
+        (op->check = strndup(ev->u.report.check, CHECK_ID_SIZE)) == NULL)
+        return ERR_NOMEM;
+    return ev->type == EVENT_REPORT ? check_output_copy(ev->u.report.note, &op->note) : 0;
+}
+
+int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
+                   struct effects *out)
+{
+    struct op *op = NULL;
+    int rc = e == NULL && r->options.is_shared ? entry_create_unlimited(r, ev->service, ev->id, &e) : 0;
+    if (e == NULL && rc != ERR_NOMEM) {
+        reply_not_found(r, ev, out);
+        return 0;
+    }
+    if (rc == 0)
+        rc = op_new(cause, e, ev, &op);
+    if (rc == 0)
+        rc = copy_arguments(op, ev);
+    if (rc == 0)
+        rc = op_submit(r, op, now_ms, out);
+    if (rc == 0)
+        return 0;
+    op_free(r, op);
+    if (e != NULL)
+        entry_discard_if_unused(r, e);
+    return rc;
+}
+
+int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    static const enum op_cause causes[] = {
+        [EVENT_DEREGISTER] = OP_DEREGISTER, [EVENT_DRAIN] = OP_DRAIN, [EVENT_REPORT] = OP_REPORT};
+    int rc = effects_reserve(out, 1, 1);
+    if (rc != 0)
+        return rc;
+    return request_submit(r, ev, causes[ev->type], entry_lookup(r, ev->service, ev->id, 0), now_ms, out);
+}
+
+/* ── RENEW ── */
+
+/* Returns whether a pending write will remove the instance or mark it as lost. */
+static bool is_leaving(const struct entry *e)
+{
+    const struct op *op = e->pending;
+    return op != NULL && (op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST));
+}
+
+/* Returns whether this node can renew the lease without consulting the cluster. Always true in standalone mode. */
+static bool can_renew_locally(const struct registry *r, const struct entry *e)
+{
+    return e->pub.owner == NULL && !e->is_delete_in_doubt && !r->is_paused;
+}
+
+int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = entry_lookup(r, ev->service, ev->id, ev->u.renew.hash);
+    bool is_registered = e != NULL && entry_is_registered(e);
+    int rc = effects_reserve(out, 2, 1);
+    if (rc != 0)
+        return rc;
+    if (is_registered && can_renew_locally(r, e) && !entry_has_waiting(e) && e->pub.state != STATE_LOST &&
+        !is_leaving(e)) {
+        lease_renew(r, e, false, now_ms, out);
+        reply_renewed(r, ev->request, e, out);
+        return 0;
+    }
+    if (!r->options.is_shared && !is_registered && (e == NULL || e->pending == NULL)) {
+        reply_not_found(r, ev, out);
+        return 0;
+    }
+    return request_submit(r, ev, OP_RENEW, e, now_ms, out);
+}
+
+void registry_prefetch(const struct registry *r, struct event *renewals, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        renewals[i].u.renew.hash = entry_hash(r, renewals[i].service, renewals[i].id);
+        map_prefetch_bucket(&r->instances, renewals[i].u.renew.hash);
+    }
+    for (size_t i = 0; i < n; i++)
+        map_prefetch_first(&r->instances, renewals[i].u.renew.hash);
+    for (size_t i = 0; i < n; i++)
+        entry_prefetch(r, renewals[i].u.renew.hash);
+}
+
+/* ── REGISTER ── */
+
+static int check_lease(const struct registry_options *o, uint32_t lease_ms, struct err *e)
+{
+    char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], requested[DURATION_TEXT_MAX];
+    if (lease_ms == 0 ? o->allow_permanent : lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms)
+        return 0;
+    duration_format(o->lease_min_ms, min);
+    duration_format(o->lease_max_ms, max);
+    if (lease_ms == 0)
+        return err_set(e, ERR_BADARG,
+                       "TTL 0: permanent instances are not allowed (allow_permanent); use a TTL from %s to %s", min,
+                       max);
+    return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, requested), min, max);
+}
+
+/* Only the etcd importer may set META_ETCD_KEY, which makes the instance's lifetime depend on that key. Other clients
+ * may only repeat an imported registration unchanged. */
+static int check_import_key(const struct registry *r, const struct event *ev, struct err *e)
+{
+    const struct instance_spec *spec = ev->u.reg.spec;
+    if (ev->u.reg.is_imported || !spec_is_imported(spec))
+        return 0;
+    const struct instance *existing = registry_find(r, ev->service, spec->id);
+    if (existing != NULL && spec_equal(existing->spec, spec))
+        return 0;
+    return err_set(e, ERR_BADARG,
+                   "metadata \"%s\" is reserved for instances created by [etcd] import; edit the etcd key instead, or "
+                   "omit this metadata",
+                   META_ETCD_KEY);
+}
+
+/* A token may create half of the services that the others leave, so that it cannot lock them out. */
+static int add_service(struct registry *r, const char *name, const struct instance_spec *spec,
+                       struct service_entry **out, struct err *x)
+{
+    uint32_t max = r->options.max_services;
+    if (r->services.len >= max)
+        return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached", max);
+    int rc = service_create(r, name, out);
+    if (rc != 0)
+        return rc;
+    service_charge(r, *out, spec);
+    if ((*out)->share == NULL || (*out)->share->refs - 1 <= max - r->services.len)
+        return 0;
+    service_discard_if_unused(r, *out);
+    return err_set(x, ERR_LIMIT, "cannot add a service: token \"%s\" has used its share of [registry] max_services",
+                   spec_token(spec));
+}
+
+int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
+                         struct err *x)
+{
+    if (service_name_is_internal(service))
+        return override_entry(r, spec, out, x);
+    struct service_entry *s = service_find(r, service);
+    int rc = s == NULL ? add_service(r, service, spec, &s, x) : 0;
+    if (rc != 0 || (*out = entry_find(s, spec->id)) != NULL)
+        return rc;
+    if (s->n_entries >= r->options.max_instances)
+        rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
+                     r->options.max_instances);
+    else
+        rc = entry_create(r, s, spec->id, out);
+    if (rc != 0)
+        service_discard_if_unused(r, s);
+    return rc;
+}
+
+static int reject(struct registry *r, const struct event *ev, const struct err *x, struct effects *out)
+{
+    int rc = effects_reserve(out, 1, 1);
+    if (rc == 0)
+        reply_err(r, out, ev->request, x);
+    return rc;
+}
+
+static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct op *op;
+    int rc = op_new(OP_REGISTER, e, ev, &op);
+    if (rc != 0)
+        return rc;
+    op->spec = spec_ref(ev->u.reg.spec);
+    op->base = ev->u.reg.base != NULL ? spec_ref(ev->u.reg.base) : NULL;
+    op->no_takeover = ev->u.reg.no_takeover;
+    if (ev->u.reg.session != 0)
+        rc = binding_new(r, ev->u.reg.session, &op->binding);
+    if (rc == 0)
+        rc = op_submit(r, op, now_ms, out);
+    if (rc != 0)
+        op_free(r, op);
+    return rc;
+}
+
+void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg)
+{
+    r->verify = fn;
+    r->verify_arg = arg;
+}
+
+/* An identical registration is a renewal, which must still succeed after the configuration has changed. */
+static int verify_checks(struct registry *r, const struct event *ev, struct err *x)
+{
+    if (r->verify == NULL || ev->u.reg.spec->n_checks == 0)
+        return 0;
+    const struct instance *old = registry_find(r, ev->service, ev->u.reg.spec->id);
+    return old != NULL && spec_equal(old->spec, ev->u.reg.spec) ? 0 : r->verify(r->verify_arg, ev, x);
+}
+
+int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    struct err x = {0};
+    struct entry *e;
+    int rc = service_name_check(ev->service, &x);
+    if (rc == 0 && !service_name_is_internal(ev->service))
+        rc = check_lease(&r->options, ev->u.reg.spec->lease_ms, &x);
+    if (rc == 0)
+        rc = check_import_key(r, ev, &x);
+    if (rc == 0)
+        rc = verify_checks(r, ev, &x);
+    if (rc == 0)
+        rc = entry_find_or_create(r, ev->service, ev->u.reg.spec, &e, &x);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0)
+        return reject(r, ev, &x, out);
+    rc = submit(r, e, ev, now_ms, out);
+    if (rc != 0)
+        entry_discard_if_unused(r, e);
+    return rc;
+}
+
+/* ── static definitions ── */
+
+static int reconcile_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
+{
+    return e->pending == NULL ? entry_reconcile(r, e, NULL, now_ms, out) : 0;
+}
+
+int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
+                        uint64_t now_ms, struct effects *out, struct err *x)
+{
+    struct entry *e;
+    must(spec->lease_ms == 0);
+    registry_free_dead(r);
+    int rc = service_name_check(service, x);
+    if (rc == 0)
+        rc = effects_reserve(out, START_EFFECTS, 0);
+    if (rc == 0)
+        rc = entry_find_or_create(r, service, spec, &e, x);
+    if (rc != 0)
+        return rc;
+    rc = check_name_conflicts(r, e, spec, x);
+    if (rc == 0)
+        rc = static_def_set(r, e, spec, file);
+    if (rc == 0)
+        return reconcile_now(r, e, now_ms, out);
+    entry_discard_if_unused(r, e);
+    return rc;
+}
+
+int registry_remove_static(struct registry *r, const char *service, const char *id, uint64_t now_ms,
+                           struct effects *out)
+{
+    registry_free_dead(r);
+    struct entry *e = entry_lookup(r, service, id, 0);
+    int rc = effects_reserve(out, START_EFFECTS, 0);
+    if (rc != 0 || e == NULL || (!e->is_static && !e->is_static_dirty))
+        return rc;
+    static_def_unset(r, e);
+    return reconcile_now(r, e, now_ms, out);
+}
