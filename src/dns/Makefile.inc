@@ -2,6 +2,7 @@ noinst_LIBRARIES += libdns.a
 libdns_a_SOURCES = \
 	src/dns/cookie.c \
 	src/dns/cookie.h \
+	src/dns/header.h \
 	src/dns/message.c \
 	src/dns/message.h \
 	src/dns/name.c \
@@ -9,6 +10,8 @@ libdns_a_SOURCES = \
 	src/dns/proto.h \
 	src/dns/query.c \
 	src/dns/query.h \
+	src/dns/records.c \
+	src/dns/records.h \
 	src/dns/resolv_conf.c \
 	src/dns/resolv_conf.h \
 	src/dns/reverse.c \

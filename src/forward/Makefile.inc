@@ -3,22 +3,28 @@ libforward_a_SOURCES = \
 	src/forward/cache.c \
 	src/forward/cache.h \
 	src/forward/chase.c \
+	src/forward/chase.h \
 	src/forward/delegation.c \
+	src/forward/delegation.h \
 	src/forward/failover.c \
+	src/forward/failover.h \
 	src/forward/forward.c \
 	src/forward/forward.h \
+	src/forward/inflight.h \
 	src/forward/loop.c \
+	src/forward/loop.h \
 	src/forward/metrics.c \
 	src/forward/options.c \
 	src/forward/options.h \
-	src/forward/private.h \
-	src/forward/records.c \
-	src/forward/records.h \
 	src/forward/rename.c \
 	src/forward/rename.h \
 	src/forward/retry.c \
+	src/forward/retry.h \
+	src/forward/state.h \
 	src/forward/submit.c \
+	src/forward/submit.h \
 	src/forward/upstream.c \
+	src/forward/upstream.h \
 	src/forward/wire.c \
 	src/forward/wire.h
 

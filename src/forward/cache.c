@@ -19,7 +19,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "dns/wire.h"
-#include "forward/records.h"
+#include "dns/records.h"
 
 #define TTL_MAX_S        86400 /* RFC 8767 section 4 recommends at most one week. */
 #define NEGATIVE_MAX_S   3600  /* RFC 2308 section 5 recommends at most three hours. */
@@ -186,9 +186,9 @@ static bool scan_response(struct ttl_scan *g, const struct forward_query *q, con
 
 static void find_addresses(struct cache_entry *e, const struct forward_query *q, const uint8_t *packet)
 {
-    struct forward_records r = {.packet = packet, .len = e->len, .at = q->end};
+    struct dns_records r = {.packet = packet, .len = e->len, .at = q->end};
     struct dns_name owner = {0};
-    while (forward_records_next(&r) && r.section == SECTION_ANSWER && r.type != DNS_OPT) {
+    while (dns_records_next(&r) && r.section == DNS_SECTION_ANSWER && r.type != DNS_OPT) {
         bool is_address = r.type == forward_query_type(q) && forward_is_address(r.type, r.rdata_len);
         if (e->n_addresses > 0 && (!is_address || !dns_name_is_equal(&r.owner, &owner)))
             return;

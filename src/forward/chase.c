@@ -8,9 +8,13 @@
  * Remote steps are ordinary forwarded queries, so they are cached and coalesced. The assembled response is never
  * cached, so local records are current and selected for this client. A loop, a failed step or the timeout ends the
  * chase with SERVFAIL. */
-#include "forward/private.h"
+#include "forward/chase.h"
 
 #include "dns/wire.h"
+#include "forward/delegation.h"
+#include "forward/failover.h"
+#include "forward/inflight.h"
+#include "forward/submit.h"
 
 #define RESTARTS_MAX 12 /* Changes of source and referrals per chase. */
 
@@ -40,25 +44,25 @@ static struct walk read_chain(const struct forward *f, const struct forward_rout
 {
     struct walk c = {0};
     struct dns_name target;
-    struct forward_records r = {.packet = packet, .len = len};
-    r.at = forward_read_name(packet, len, DNS_HEADER_LEN, &c.end) + 4;
+    struct dns_records r = {.packet = packet, .len = len};
+    r.at = dns_read_name(packet, len, DNS_HEADER_LEN, &c.end) + 4;
     dns_name_fold_exact(&c.end);
     uint16_t type = wire_get16(packet + r.at - 4);
-    while (!c.has_data && forward_records_next(&r) && r.section == SECTION_ANSWER) {
+    while (!c.has_data && dns_records_next(&r) && r.section == DNS_SECTION_ANSWER) {
         if (!dns_name_is_equal(&r.owner, &c.end)) {
             c.n_records += r.type == DNS_RRSIG && r.n == c.n_records + 1U && r.n > 1; /* It signs the last CNAME. */
         } else if (c.is_partial) {
             break;
         } else if (r.type == type || type == DNS_ANY) {
             c.has_data = true;
-        } else if (r.type == DNS_CNAME && forward_records_target(&r, &target)) {
+        } else if (r.type == DNS_CNAME && dns_records_target(&r, &target)) {
             c.end = target;
             c.n_records = (uint16_t)r.n;
             c.is_partial =
                 cut != NULL ? !dns_name_is_under(&target, cut) : route != NULL && locate(f, &target) == PLACE_LOCAL;
         }
     }
-    bool is_nodata = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && r.section == SECTION_AUTHORITY &&
+    bool is_nodata = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && r.section == DNS_SECTION_AUTHORITY &&
                      r.type == DNS_SOA && dns_name_is_under(&c.end, &r.owner);
     if (c.n_records > 0 && !c.has_data && !is_nodata && !c.is_partial && !forward_is_truncated(packet)) {
         const struct forward_route *next = forward_route_find(&f->o.table, c.end.wire, c.end.len);
@@ -97,11 +101,11 @@ bool forward_chase_inspect(const struct forward *f, const struct forward_query *
  * 9). */
 size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t at)
 {
-    struct forward_records r = {.packet = packet, .len = len, .at = at};
+    struct dns_records r = {.packet = packet, .len = len, .at = at};
     size_t opt_at = 0, opt_len = 0;
     bool has_local = false;
-    while (wire_get16(packet + 10) > 0 && forward_records_next(&r)) {
-        if (r.section != SECTION_ADDITIONAL) {
+    while (wire_get16(packet + 10) > 0 && dns_records_next(&r)) {
+        if (r.section != DNS_SECTION_ADDITIONAL) {
             at = r.at;
         } else if (r.type == DNS_OPT) {
             opt_len = DNS_OPT_LEN + (size_t)r.rdata_len;

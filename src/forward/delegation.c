@@ -1,8 +1,9 @@
 /* Turns a referral (RFC 1034 section 4.3.2) into a route. The servers of delegated zones occupy the upstream slots that
  * the configuration leaves free, so they get the same selection, retries and spoofing protection as upstreams. */
-#include "forward/private.h"
+#include "forward/delegation.h"
 
 #include "dns/wire.h"
+#include "forward/upstream.h"
 
 #define DNS_PORT 53
 #define NS_MAX   13 /* NS records read per referral. */
@@ -10,9 +11,9 @@
 bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name *name, const uint8_t *packet,
                                 size_t len, size_t at)
 {
-    struct forward_records r = {.packet = packet, .len = len, .at = at};
+    struct dns_records r = {.packet = packet, .len = len, .at = at};
     size_t before = zone->n_servers;
-    while (zone->n_servers < FORWARD_ZONE_SERVERS && forward_records_next(&r)) {
+    while (zone->n_servers < FORWARD_ZONE_SERVERS && dns_records_next(&r)) {
         if (!forward_is_address(r.type, r.rdata_len) || !dns_name_is_equal(&r.owner, name))
             continue;
         struct forward_server *s = &zone->servers[zone->n_servers++];
@@ -25,15 +26,15 @@ bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name
 bool forward_referral_read(struct forward_referral *out, const struct dns_name *name, const uint8_t *packet, size_t len,
                            size_t at)
 {
-    struct forward_records r = {.packet = packet, .len = len, .at = at};
+    struct dns_records r = {.packet = packet, .len = len, .at = at};
     struct dns_name target;
     int n = 0;
     out->zone.n_servers = out->n_names = 0;
-    while (n < NS_MAX && forward_records_next(&r)) {
+    while (n < NS_MAX && dns_records_next(&r)) {
         if (r.type == DNS_SOA)
             return false; /* A negative response may list name servers too (RFC 2308 section 2.2). */
-        if (r.section != SECTION_AUTHORITY || r.type != DNS_NS || !dns_name_is_under(name, &r.owner) ||
-            !forward_records_target(&r, &target))
+        if (r.section != DNS_SECTION_AUTHORITY || r.type != DNS_NS || !dns_name_is_under(name, &r.owner) ||
+            !dns_records_target(&r, &target))
             continue;
         n++;
         out->zone.cut = r.owner;
@@ -47,15 +48,15 @@ bool forward_referral_read(struct forward_referral *out, const struct dns_name *
 
 uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
 {
-    struct forward_records r = {.packet = packet, .len = *len, .at = fl->query.end};
+    struct dns_records r = {.packet = packet, .len = *len, .at = fl->query.end};
     struct dns_name cut = {.len = fl->domain_len};
     memcpy(cut.wire, fl->query.bytes + fl->query.end - 4 - cut.len, cut.len);
     bool is_clean = true, is_final = (wire_get16(packet + 2) & (DNS_AA | DNS_TC | DNS_RCODE_MASK)) != 0,
          is_lame = false;
-    while (forward_records_next(&r)) {
-        is_clean &= forward_records_is_in(&r, &cut);
-        is_final |= r.section == SECTION_ANSWER || r.type == DNS_SOA;
-        is_lame |= r.type == DNS_NS && (r.owner.len == cut.len || !forward_records_is_in(&r, &cut));
+    while (dns_records_next(&r)) {
+        is_clean &= dns_records_is_in(&r, &cut);
+        is_final |= r.section == DNS_SECTION_ANSWER || r.type == DNS_SOA;
+        is_lame |= r.type == DNS_NS && (r.owner.len == cut.len || !dns_records_is_in(&r, &cut));
     }
     if (is_lame && !is_final)
         *len = 0;

@@ -10,13 +10,14 @@
  *
  * An unresponsive cluster delays clients once, by one second. It is then skipped, and background queries detect its
  * recovery. If no cluster has an instance, the client gets the local response with an EDE that lists the clusters. */
-#include "forward/private.h"
+#include "forward/failover.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "dns/wire.h"
-#include "forward/rename.h"
+#include "forward/inflight.h"
+#include "forward/upstream.h"
 
 #define PROBE_MS     1000  /* Minimum interval between background queries to an unresponsive cluster. */
 #define SKIP_MS      30000 /* A cluster not queried for this long may have recovered and is no longer skipped. */

@@ -4,14 +4,18 @@
  * A client may hold as many waiter slots as remain free, so one client gets at most half and leaves room for others.
  * Excess queries receive SERVFAIL immediately, which makes the client try another server. While more than half of the
  * slots are in use, the timeout is shortened, so that many clients cannot fill them with names that time out. */
-#include "forward/private.h"
+#include "forward/inflight.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "dns/wire.h"
-#include "forward/rename.h"
+#include "forward/chase.h"
+#include "forward/failover.h"
+#include "forward/loop.h"
+#include "forward/retry.h"
+#include "forward/upstream.h"
 
 #define CLUSTER_MS      1000 /* Timeout for a remote cluster, which responds from memory. */
 #define OVERLOAD_MS     1000 /* Timeout while over half of the waiter slots are in use; most responses are faster. */

@@ -6,10 +6,13 @@
  * it is excluded completely only if it has never returned a usable response, until a probe finds no loop.
  *
  * Loop detection covers only the default route. A per-domain upstream may legitimately forward other names to us. */
+#include "forward/loop.h"
+
 #include <string.h>
 
 #include "dns/wire.h"
-#include "forward/private.h"
+#include "forward/inflight.h"
+#include "forward/upstream.h"
 
 #define PROBE_MS 30000 /* Minimum interval between loop probes to one upstream. */
 

@@ -4,7 +4,7 @@
 #include "forward/rename.h"
 
 #include "base/rng.h"
-#include "forward/records.h"
+#include "dns/records.h"
 #include "forward/wire.h"
 
 #define NO_NAMES    UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
@@ -43,7 +43,7 @@ static void read_renamed(struct rename_context *j, struct dns_name *name)
 {
     name->len = 1;
     name->wire[0] = 0;
-    size_t next = forward_read_name(j->packet, j->len, j->at, name);
+    size_t next = dns_read_name(j->packet, j->len, j->at, name);
     j->is_malformed |= next == 0;
     j->at = next != 0 ? next : j->at;
     if (!j->is_malformed && j->r->from != NULL)
@@ -158,8 +158,8 @@ static bool rewrite_record(struct rename_context *j)
 /* Skips the next record and returns true if it is outside the zone. */
 static bool skip_foreign(struct rename_context *j)
 {
-    struct forward_records r = {.packet = j->packet, .len = j->len, .at = j->at};
-    if (j->r->zone == NULL || !forward_records_next(&r) || forward_records_is_in(&r, j->r->zone))
+    struct dns_records r = {.packet = j->packet, .len = j->len, .at = j->at};
+    if (j->r->zone == NULL || !dns_records_next(&r) || dns_records_is_in(&r, j->r->zone))
         return false;
     j->at = r.at;
     return true;

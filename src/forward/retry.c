@@ -7,13 +7,17 @@
  * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
  * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
  * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
-#include "forward/private.h"
+#include "forward/retry.h"
 
 #include <stdlib.h>
 
 #include "base/hash.h"
 #include "dns/wire.h"
-#include "forward/rename.h"
+#include "forward/chase.h"
+#include "forward/delegation.h"
+#include "forward/inflight.h"
+#include "forward/loop.h"
+#include "forward/upstream.h"
 
 #define UNMATCHED_MAX 16
 #define BUSY_MS       50   /* Retry delay while no TCP socket is free. */

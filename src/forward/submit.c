@@ -1,9 +1,13 @@
 /* Accepts a client query. It is answered at once from the cache or a locally served zone, or else becomes a waiter. */
-#include "forward/private.h"
+#include "forward/submit.h"
 
 #include "base/must.h"
 #include "dns/reverse.h"
 #include "dns/wire.h"
+#include "forward/chase.h"
+#include "forward/failover.h"
+#include "forward/inflight.h"
+#include "forward/loop.h"
 
 struct submission {
     const struct forward_request *req;

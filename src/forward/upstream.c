@@ -4,7 +4,7 @@
  *
  * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. An unreachable
  * upstream is skipped briefly, so that a flood of queries does not keep replacing sockets. */
-#include "forward/private.h"
+#include "forward/upstream.h"
 
 #define RECHECK_MS      10000 /* A healthy upstream receives a duplicate query after being idle this long. */
 #define BACKOFF_MIN_MS  1000  /* Recheck interval after a timeout. Doubles per timeout, up to BACKOFF_MAX_MS. */

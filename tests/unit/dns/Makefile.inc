@@ -2,6 +2,7 @@ unit_tests += \
 	tests/unit/dns/test_cookie \
 	tests/unit/dns/test_heap \
 	tests/unit/dns/test_name \
+	tests/unit/dns/test_records \
 	tests/unit/dns/test_resolv_conf \
 	tests/unit/dns/test_zone
 

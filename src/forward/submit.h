@@ -1,0 +1,12 @@
+/* Responses that need no upstream query. */
+#ifndef FORWARD_SUBMIT_H
+#define FORWARD_SUBMIT_H
+
+#include "forward/state.h"
+
+/* Writes a response that needs no upstream query to `out`, with ID 0. Returns its length, or 0 if there is none. If
+ * `route` is NULL, it is looked up when needed. */
+size_t forward_respond_now(struct forward *f, const struct forward_query *q, const struct forward_route *route,
+                           uint8_t *out, size_t limit, uint64_t now_ms);
+
+#endif
