@@ -23,7 +23,7 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature; tests/layers enforces their dependency order. The client needs only the first eight.
+# One directory per feature; tests/tree/layers enforces their dependency order. The client needs only the first eight.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/spec/Makefile.inc

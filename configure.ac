@@ -63,7 +63,7 @@ AS_IF([test $with_http = yes], [
   RC_PKG([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
 ])
 AC_SEARCH_LIBS([pthread_create], [pthread])
-# Functions that musl or an older glibc lacks. tests/libc reads this line.
+# Functions that musl or an older glibc lacks. tests/variants/libc reads this line.
 AC_CHECK_FUNCS([close_range scandirat strerrordesc_np])
 
 AC_ARG_ENABLE([tests], [AS_HELP_STRING([--disable-tests], [do not build the unit tests (they need cmocka)])],

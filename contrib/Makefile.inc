@@ -17,8 +17,8 @@ EXTRA_DIST += \
 	contrib/test \
 	contrib/try \
 	contrib/try-cluster \
-	tests/count \
-	tests/twice \
+	tests/runner/summarize \
+	tests/runner/retry_once \
 	tests/install
 
 # Both targets need root and a Debian mirror. The scripts list their variables.

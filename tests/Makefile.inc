@@ -1,17 +1,17 @@
 # Checks that apply to the whole source tree.
-lint_tests = tests/lint_can_fail
+lint_tests = tests/tree/lint_can_fail
 tree_tests = \
-	tests/documents \
-	tests/generated_man \
-	tests/headers \
-	tests/layers \
-	tests/layers_can_fail \
+	tests/tree/documents \
+	tests/tree/generated_man \
+	tests/tree/headers \
+	tests/tree/layers \
+	tests/tree/layers_can_fail \
 	$(lint_tests)
-dist_check_SCRIPTS += $(tree_tests) tests/reduced_build
+dist_check_SCRIPTS += $(tree_tests) tests/variants/reduced_build
 if FULL_BUILD
 TESTS += $(tree_tests)
 else
-TESTS += tests/reduced_build
+TESTS += tests/variants/reduced_build
 endif
 
 # Automake and cmocka accept skipped tests.
@@ -21,12 +21,12 @@ check-local: check-TESTS
 	fi
 
 # Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
-EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/lint
+EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/tree/lint
 .PHONY: format lint
 format:
-	$(srcdir)/tests/lint --format
+	$(srcdir)/tests/tree/lint --format
 lint:
-	$(srcdir)/tests/lint
+	$(srcdir)/tests/tree/lint
 
 # Python modules and the files of the system tests are distributed by pattern, so a new one cannot be left out.
 # Naming their directories in EXTRA_DIST would also distribute logs and objects.
@@ -50,22 +50,28 @@ check-interop: rollcalld rollcall
 
 # Compile checks against other C libraries. The old glibc is installed in SYSROOT unless it is already there.
 SYSROOT = $(abs_builddir)/sysroot
-EXTRA_DIST += tests/libc
+EXTRA_DIST += tests/variants/libc
 .PHONY: check-musl check-old-glibc
 check-musl: $(BUILT_SOURCES) config.h
-	$(srcdir)/tests/libc musl
+	$(srcdir)/tests/variants/libc musl
 check-old-glibc: $(BUILT_SOURCES) config.h
-	$(srcdir)/tests/libc glibc "$(SYSROOT)"
+	$(srcdir)/tests/variants/libc glibc "$(SYSROOT)"
 
 # Runs `make check` in an instrumented copy of the sources, and prints the report even if a test fails.
 # gcc's wrapper for execve would save the counters as a script's user, and its errors would become the script's output.
-EXTRA_DIST += tests/coverage
+EXTRA_DIST += tests/runner/coverage
 .PHONY: coverage
 coverage: distdir
 	rm -rf build-coverage && mv $(distdir) build-coverage
 	cd build-coverage && ./configure -q CC=gcc CFLAGS='-O0 --coverage -fprofile-update=atomic -fno-builtin-execve'
 	GCOV_ERROR_FILE=/dev/null $(MAKE) -C build-coverage check tree_tests= model_tests=; \
-	status=$$?; $(srcdir)/tests/coverage build-coverage && exit $$status
+	status=$$?; $(srcdir)/tests/runner/coverage build-coverage && exit $$status
+
+# Lists the mutations that no test notices. MUTATE holds the arguments; try MUTATE=--help.
+EXTRA_DIST += tests/mutation/mutate
+.PHONY: mutate
+mutate:
+	$(srcdir)/tests/mutation/mutate $(MUTATE)
 
 # Builds what `make check` runs, without running it.
 .PHONY: check-programs

@@ -1,5 +1,5 @@
-"""A pytest plugin that decides which failures tests/twice may retry, and whether a skipped test is a failure. It also
-lists the measurements that waiting.sometimes() repeated.
+"""A pytest plugin that decides which failures tests/runner/retry_once may retry, and whether a skipped test is a
+failure. It also lists the measurements that waiting.sometimes() repeated.
 
 See docs/design/testing.md."""
 

@@ -50,11 +50,11 @@ def judged_run(kinds):
     the retry. A run with any other violation is final."""
     only = [f"--only={name}" for name, (_, kind, _) in cluster_failures.FAULTS.items() if kind in kinds]
     seen = cluster_failures.run(SEED, 0, *only)
-    if seen["violations"] and seen["violations"] == seen.get("wrong answers") and "TESTS_TWICE" in os.environ:
+    if seen["violations"] and seen["violations"] == seen.get("wrong answers") and "TESTS_RETRIED" in os.environ:
         late, seen = seen["violations"], cluster_failures.run(SEED, 0, *only)
         if seen["violations"]:
             return {**seen, "violations of the first run": late}
-        with open(f"{os.environ['TESTS_TWICE']}/fault schedule ({kinds[0]}).log", "a", encoding="utf-8") as log:
+        with open(f"{os.environ['TESTS_RETRIED']}/fault schedule ({kinds[0]}).log", "a", encoding="utf-8") as log:
             print(*late, sep="\n", file=log)
     return seen
 

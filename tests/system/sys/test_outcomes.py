@@ -1,4 +1,4 @@
-"""tests/twice, tests/count and the plugin outcomes.py, applied to small test suites."""
+"""tests/runner/retry_once, tests/runner/summarize and the plugin outcomes.py, applied to small test suites."""
 
 import os
 import subprocess
@@ -9,7 +9,8 @@ import pytest
 
 pytestmark = pytest.mark.third_party
 
-TESTS = Path(__file__).resolve().parents[2]
+RETRY_ONCE = Path(__file__).resolve().parents[2] / "runner/retry_once"
+SUMMARIZE = RETRY_ONCE.with_name("summarize")
 FAILS_ONCE = """
 def test_{0}():
     with open("{0}", "a") as f:
@@ -19,20 +20,20 @@ def test_{0}():
 """
 
 
-def run_twice(folder, source, *args, required=""):
+def run_with_retry(directory, source, *args, required=""):
     """Runs `source` as the only system test module, and returns the exit status."""
-    (folder / "test_sample.py").write_text(f"import os, random, pytest\n{source}\ndef test_passes(): pass\n")
-    runner = folder / "tests/system/run"
+    (directory / "test_sample.py").write_text(f"import os, random, pytest\n{source}\ndef test_passes(): pass\n")
+    runner = directory / "tests/system/run"
     runner.parent.mkdir(parents=True)
     runner.symlink_to(sys.executable)
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": os.pathsep.join(sys.path), "PYTHONDONTWRITEBYTECODE": "1",
-           "TESTS_TWICE": folder, "ROLLCALL_TESTS_REQUIRED": required}
-    return subprocess.call([TESTS / "twice", runner, "-m", "pytest", "-p", "outcomes", *args], cwd=folder, env=env)
+           "TESTS_RETRIED": directory, "ROLLCALL_TESTS_REQUIRED": required}
+    return subprocess.call([RETRY_ONCE, runner, "-m", "pytest", "-p", "outcomes", *args], cwd=directory, env=env)
 
 
 def test_retry_repeats_the_seed_and_keeps_the_log(tmp_path):
     source = FAILS_ONCE.format("a") + "@pytest.mark.xdist_group('g')" + FAILS_ONCE.format("b")
-    assert run_twice(tmp_path, source, "-n1", "--dist=loadgroup") == 0
+    assert run_with_retry(tmp_path, source, "-n1", "--dist=loadgroup") == 0
     for name in "ab":
         first, second = (tmp_path / name).read_text().splitlines()
         assert first == second
@@ -43,7 +44,7 @@ def test_retry_repeats_the_seed_and_keeps_the_log(tmp_path):
 @pytest.mark.parametrize("directory, marker", [("http", "@pytest.mark.invariant"), ("store", "")])
 def test_invariant_is_not_retried(tmp_path, directory, marker):
     (tmp_path / directory).mkdir()
-    assert run_twice(tmp_path / directory, FAILS_ONCE.format("a") + marker + FAILS_ONCE.format("b")) == 1
+    assert run_with_retry(tmp_path / directory, FAILS_ONCE.format("a") + marker + FAILS_ONCE.format("b")) == 1
 
 
 @pytest.mark.parametrize("directory, marker, status", [
@@ -51,10 +52,10 @@ def test_invariant_is_not_retried(tmp_path, directory, marker):
 def test_failed_attempt_is_reported_or_final(tmp_path, capfd, directory, marker, status):
     (tmp_path / directory).mkdir()
     source = f"import waiting\n{marker}\ndef test_a(): waiting.sometimes([True, False].pop, what='prompt')"
-    assert run_twice(tmp_path / directory, source, "-n1") == status
+    assert run_with_retry(tmp_path / directory, source, "-n1") == status
     (tmp_path / "a.trs").write_text(":test-result: PASS\n")
     (tmp_path / "a.log").write_text(capfd.readouterr().out)
-    lines = subprocess.check_output(["sh", TESTS / "count", tmp_path], text=True).splitlines()
+    lines = subprocess.check_output(["sh", SUMMARIZE, tmp_path], text=True).splitlines()
     assert ("repeated measurement: test_sample.py::test_a: attempt 1 of 10 failed: prompt" in lines) == (status == 0)
 
 
@@ -63,7 +64,7 @@ def test_failed_attempt_is_reported_or_final(tmp_path, capfd, directory, marker,
     ("@pytest.mark.skip\ndef test_a(): pass", "1", 1),
     ("@pytest.mark.skip\ndef test_a(): pass", "", 0)])
 def test_skip_fails_only_if_tests_are_required(tmp_path, source, required, status):
-    assert run_twice(tmp_path, source, required=required) == status
+    assert run_with_retry(tmp_path, source, required=required) == status
 
 
 @pytest.mark.parametrize("required, total", [("", "3 passed, 0 failed"), ("1", "3 passed, 2 failed")])
@@ -73,6 +74,6 @@ def test_count_lists_skips(tmp_path, required, total):
                                             "[  SKIPPED ] 1 test(s), listed below:\n[  SKIPPED ] ipv6\n")]:
         (tmp_path / f"{name}.trs").write_text(f":test-result: {result}\n")
         (tmp_path / f"{name}.log").write_text(log)
-    output = subprocess.check_output(["sh", TESTS / "count", tmp_path], text=True,
+    output = subprocess.check_output(["sh", SUMMARIZE, tmp_path], text=True,
                                      env={**os.environ, "ROLLCALL_TESTS_REQUIRED": required})
     assert output.splitlines() == ["skipped: a: no etcd", "skipped: b: ipv6", total]
