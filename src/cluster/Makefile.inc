@@ -1,33 +1,51 @@
 noinst_LIBRARIES += libcluster.a
 libcluster_a_SOURCES = \
-	src/cluster/adopt.c \
-	src/cluster/audit.c \
-	src/cluster/checks.c \
-	src/cluster/checks.h \
 	src/cluster/cluster.c \
 	src/cluster/cluster.h \
-	src/cluster/confirm.c \
-	src/cluster/epoch.c \
-	src/cluster/events.c \
+	src/cluster/context.c \
+	src/cluster/context.h \
+	src/cluster/etcd_members.c \
+	src/cluster/etcd_members.h \
 	src/cluster/fields.c \
 	src/cluster/fields.h \
-	src/cluster/freshness.c \
-	src/cluster/heartbeat.c \
-	src/cluster/history.c \
-	src/cluster/keys.c \
-	src/cluster/kv.c \
-	src/cluster/leader.c \
-	src/cluster/liveness.c \
-	src/cluster/members.c \
-	src/cluster/nodes.c \
-	src/cluster/overlay.c \
-	src/cluster/private.h \
-	src/cluster/record.c \
-	src/cluster/record.h \
-	src/cluster/replica.c \
-	src/cluster/session.c \
-	src/cluster/updates.c \
-	src/cluster/writes.c
+	src/cluster/layout.h \
+	src/cluster/health/confirm.c \
+	src/cluster/health/confirm.h \
+	src/cluster/health/health.c \
+	src/cluster/health/health.h \
+	src/cluster/health/overlay.c \
+	src/cluster/health/overlay.h \
+	src/cluster/membership/heartbeat.c \
+	src/cluster/membership/leader.c \
+	src/cluster/membership/liveness.c \
+	src/cluster/membership/membership.h \
+	src/cluster/membership/messages.c \
+	src/cluster/membership/nodes.c \
+	src/cluster/membership/private.h \
+	src/cluster/membership/session.c \
+	src/cluster/store/adopt.c \
+	src/cluster/store/audit.c \
+	src/cluster/store/cleanup.c \
+	src/cluster/store/epoch.c \
+	src/cluster/store/events.c \
+	src/cluster/store/freshness.c \
+	src/cluster/store/freshness.h \
+	src/cluster/store/history.c \
+	src/cluster/store/keys.c \
+	src/cluster/store/keys.h \
+	src/cluster/store/kv.c \
+	src/cluster/store/private.h \
+	src/cluster/store/proxy.c \
+	src/cluster/store/record.c \
+	src/cluster/store/record.h \
+	src/cluster/store/replica.c \
+	src/cluster/store/replica.h \
+	src/cluster/store/store.c \
+	src/cluster/store/store.h \
+	src/cluster/store/updates.c \
+	src/cluster/store/updates.h \
+	src/cluster/store/writes.c \
+	src/cluster/store/writes.h
 
 noinst_LIBRARIES += libcluster_io.a
 libcluster_io_a_SOURCES = \

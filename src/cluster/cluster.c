@@ -1,118 +1,78 @@
-/* Lifecycle, store interface and status of a cluster node. private.h describes its components. */
-#include "cluster/private.h"
+/* Connects the three parts of a cluster node. Each has its own state, and uses only those below it:
+ *
+ *     health/       confirmation of failed probes, and the overlay
+ *     store/        the replica of etcd, and the writes to it
+ *     membership/   this node's session, the other nodes and the leader
+ *
+ * This file runs them in each event loop iteration, passes them the messages of peers, and implements the callbacks
+ * through which a part reports to one above it. */
+#include "cluster/cluster.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "access/access.h"
-#include "base/hash.h"
+#include "cluster/context.h"
+#include "cluster/etcd_members.h"
+#include "cluster/health/health.h"
+#include "cluster/membership/membership.h"
+#include "cluster/store/store.h"
+#include "spec/spec.h"
 
-#define PREFIX_MAX      128
-#define ADDRESS_MAX     256
-#define LEAVE_MS        1000
-#define LOG_INTERVAL_MS 10000
-#define RETRY_MIN_MS    50
-#define RETRY_MAX_MS    2000
+#define PREFIX_MAX  128
+#define ADDRESS_MAX 256
 
-/* ── shared helpers ── */
+struct cluster {
+    struct cluster_context ctx;
+    struct membership *membership;
+    struct cluster_store *store;
+    struct shared_health *health; /* NULL until cluster_run_checks. */
+    struct etcd_members etcd_members;
+};
 
-void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *subject, const char *reason)
+/* ── callbacks of the parts ── */
+
+static void on_etcd_recovered(struct cluster_context *ctx)
 {
-    if (c->deps.log != NULL)
-        c->deps.log(c->deps.log_arg, level, event, subject, reason);
+    struct cluster *c = CONTAINER_OF(ctx, struct cluster, ctx);
+    membership_cancel_backoffs(c->membership);
+    cluster_store_cancel_backoffs(c->store);
 }
 
-void cluster_wake(struct cluster *c)
+static int on_node_reached(void *arg, const struct node *n)
 {
-    c->deps.wake(c->deps.wake_arg);
+    struct cluster *c = arg;
+    return cluster_store_save_reached(c->store, n);
 }
 
-bool cluster_can_write(const struct cluster *c)
+static bool on_saved_failure(void *arg, const struct store_record *r)
 {
-    return !c->is_paused && c->counts.error[0] == '\0' && session_fence(c) != 0;
-}
-
-uint64_t jitter(struct cluster *c, uint64_t ms)
-{
-    return ms / 2 + rng_below(&c->rng, (uint32_t)ms + 1);
-}
-
-void retry_later(struct cluster *c, struct retry *r)
-{
-    uint32_t longer = 2 * r->wait_ms;
-    r->wait_ms = longer < RETRY_MIN_MS ? RETRY_MIN_MS : longer > RETRY_MAX_MS ? RETRY_MAX_MS : longer;
-    r->at_ms = due_in(c, jitter(c, r->wait_ms));
-}
-
-/* Logs etcd failures and recoveries. They can alternate quickly, so at most one failure is logged per interval. */
-static void log_etcd(struct cluster *c, bool is_failing)
-{
-    bool is_too_soon = c->error_logged_ms != 0 && c->now_ms - c->error_logged_ms < LOG_INTERVAL_MS;
-    if (is_failing == c->is_error_logged || (is_failing && is_too_soon))
-        return;
-    c->is_error_logged = is_failing;
-    if (is_failing)
-        c->error_logged_ms = c->now_ms;
-    cluster_log(c, is_failing ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, is_failing ? "etcd_failing" : "etcd_recovered", "etcd",
-                c->counts.error);
-}
-
-bool etcd_succeeded(struct cluster *c, int code, const char *reason)
-{
-    if (code != 0) {
-        (void)snprintf(c->counts.error, sizeof(c->counts.error), "%s", reason[0] != '\0' ? reason : err_string(code));
-        c->full_ms = code == ERR_LIMIT ? c->now_ms : 0;
-    } else if (c->full_ms != 0) { /* A full etcd still serves reads, so this success is not a recovery. */
-        return true;
-    } else if (c->counts.error[0] != '\0') { /* etcd has recovered: cancel the backoffs. */
-        c->counts.error[0] = '\0';
-        retry_reset(&c->session.retry);
-        retry_reset(&c->replica.retry);
-        retry_reset(&c->leader.retry);
-    }
-    log_etcd(c, code != 0);
-    return code == 0;
-}
-
-void etcd_clear_full(struct cluster *c)
-{
-    if (c->full_ms == 0)
-        return;
-    c->full_ms = 0;
-    (void)etcd_succeeded(c, 0, "");
-}
-
-uint64_t cluster_hash(const struct cluster *c, const char *name)
-{
-    return hash_bytes(name, strlen(name), c->options.seed);
-}
-
-struct map_node *find_named(const struct cluster *c, const struct map *m, const char *name, size_t name_at)
-{
-    struct map_node *n = map_first(m, cluster_hash(c, name));
-    while (n != NULL && strcmp((const char *)n + name_at, name) != 0)
-        n = map_next(n);
-    return n;
-}
-
-size_t key_name(const struct cluster *c, const char *name, const char *path, char out[KEY_MAX])
-{
-    return (size_t)snprintf(out, KEY_MAX, "%s%s%s", c->options.prefix, name, path);
+    struct cluster *c = arg;
+    if (c->health == NULL)
+        return false;
+    shared_health_restore_failure(c->health, r);
+    return true;
 }
 
 /* ── lifecycle ── */
 
+static bool is_valid_prefix(const char *prefix)
+{
+    size_t len = strlen(prefix);
+    if (len == 0 || len > PREFIX_MAX || prefix[len - 1] != '/')
+        return false;
+    for (size_t i = 0; i < len; i++)
+        if (prefix[i] <= ' ' || prefix[i] > '~')
+            return false;
+    return true;
+}
+
 static int check_options(const struct cluster_options *o, struct err *e)
 {
-    size_t len = strnlen(o->prefix, PREFIX_MAX + 1);
     if (node_name_check(o->node, e) != 0)
         return ERR_BADARG;
-    bool is_valid = len > 0 && len <= PREFIX_MAX && o->prefix[len - 1] == '/';
-    for (size_t i = 0; i < len; i++)
-        is_valid = is_valid && o->prefix[i] > ' ' && o->prefix[i] <= '~';
-    if (!is_valid)
+    if (!is_valid_prefix(o->prefix))
         return err_set(e, ERR_BADARG,
                        "invalid prefix \"%.64s\": expected at most %d printable characters that end with a slash",
                        o->prefix, PREFIX_MAX);
@@ -121,264 +81,219 @@ static int check_options(const struct cluster_options *o, struct err *e)
     return 0;
 }
 
-/* Copies the string `from` to `*at`, advances `*at` past it and returns the copy. */
-static const char *copy_string(char **at, const char *from)
+/* Returns 0 or ERR_NOMEM. */
+static int create_parts(struct cluster *c, const struct cluster_options *o, const struct cluster_deps *deps)
 {
-    size_t size = strlen(from) + 1;
-    const char *out = memcpy(*at, from, size);
-    *at += size;
-    return out;
-}
-
-static int copy_options(struct cluster *c, const struct cluster_options *o)
-{
-    char *at = c->strings = malloc(strlen(o->prefix) + strlen(o->node) + strlen(o->address) + 3);
-    if (at == NULL)
+    if (context_init(&c->ctx, o, deps, on_etcd_recovered) != 0)
         return ERR_NOMEM;
-    c->options = *o;
-    c->options.prefix = copy_string(&at, o->prefix);
-    c->options.node = copy_string(&at, o->node);
-    c->options.address = copy_string(&at, o->address);
-    c->prefix_len = strlen(o->prefix);
+    c->etcd_members.ctx = &c->ctx;
+    c->membership = membership_new(&c->ctx, on_node_reached, c);
+    if (c->membership == NULL)
+        return ERR_NOMEM;
+    c->store = cluster_store_new(&c->ctx, c->membership, on_saved_failure, c);
+    if (c->store == NULL)
+        return ERR_NOMEM;
     return 0;
-}
-
-static void init_lists(struct cluster *c)
-{
-    struct list *const lists[] = {&c->nodes,   &c->unowned, &c->queued, &c->batches, &c->resolved,
-                                  &c->proxied, &c->results, &c->events, &c->syncs,   &c->abandoned};
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
-        list_init(lists[i]);
-    for (size_t i = 0; i < READS_MAX; i++) {
-        c->reads[i].cluster = c;
-        list_init(&c->reads[i].syncs);
-    }
 }
 
 int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps, struct cluster **out, struct err *e)
 {
     int rc = check_options(o, e);
-    struct cluster *c = rc == 0 ? calloc(1, sizeof(*c)) : NULL;
+    if (rc != 0)
+        return rc;
+    struct cluster *c = calloc(1, sizeof(*c));
     if (c == NULL)
-        return rc != 0 ? rc : err_set(e, ERR_NOMEM, "out of memory");
-    c->vtable = &store_cluster;
-    c->deps = *deps;
-    c->rng.state = o->seed;
-    c->replica.needs_resync = c->is_paused = true;
-    init_lists(c);
-    uint64_t token[] = {rng_u64(&c->rng), rng_u64(&c->rng)};
-    (void)snprintf(c->token, sizeof(c->token), "%016" PRIx64 "%016" PRIx64, token[0], token[1]);
-    if (cluster_kv_init(c) != 0 || copy_options(c, o) != 0 || map_init(&c->nodes_by_name) != 0 ||
-        map_init(&c->keys) != 0 || map_init(&c->writes) != 0 || (c->self = node_find_or_add(c, o->node)) == NULL) {
+        return err_set(e, ERR_NOMEM, "out of memory");
+    if (create_parts(c, o, deps) != 0) {
         cluster_free(c);
         return err_set(e, ERR_NOMEM, "out of memory");
     }
-    node_list_init(c);
     *out = c;
     return 0;
-}
-
-static void free_items(struct list *items)
-{
-    while (!list_is_empty(items))
-        item_free(CONTAINER_OF(items->next, struct item, link));
 }
 
 void cluster_free(struct cluster *c)
 {
     if (c == NULL)
         return;
-    replica_stop(c);
-    item_free(c->delivering);
-    writes_free(c);
-    free_items(&c->proxied);
-    free_items(&c->results);
-    free_items(&c->events);
-    free_items(&c->syncs);
-    for (size_t i = 0; i < READS_MAX; i++)
-        free_items(&c->reads[i].syncs);
-    keys_free(c);
-    cluster_kv_free(c);
-    nodes_free(c);
-    record_reader_fini(&c->reader);
-    buf_fini(&c->value);
-    free(c->strings);
+    cluster_store_free(c->store);
+    membership_free(c->membership);
+    context_fini(&c->ctx);
     free(c);
 }
 
-static void on_revoked(void *arg, int code, const char *reason)
+struct store *cluster_store(struct cluster *c)
 {
-    struct cluster *c = arg;
-    (void)code, (void)reason; /* If the revocation failed, the session expires by itself. */
-    c->leave_ms = c->now_ms;
-    cluster_wake(c);
-}
-
-/* Advances cluster_leave. A pending key-value write may finish first, because writes fail without the session. */
-static void leave_begin(struct cluster *c)
-{
-    void (*done)(void *) = c->on_left;
-    if (done == NULL)
-        return;
-    if (!c->is_revoking && c->session.lease != 0 && (!c->kv.is_pending || is_due(c, c->leave_ms - LEAVE_MS / 2))) {
-        c->is_revoking = true;
-        c->deps.etcd->vtable->revoke(c->deps.etcd, c->session.lease, LEAVE_MS, on_revoked, c);
-    }
-    if (!is_due(c, c->leave_ms))
-        return;
-    c->on_left = NULL;
-    done(c->leave_arg);
-}
-
-void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
-{
-    c->now_ms = boot_ms;
-    c->wall_us = wall_us;
-    c->wall_ms = wall_us / 1000;
-    c->next_ms = UINT64_MAX;
-    writes_begin(c);
-    session_begin(c);
-    replica_begin(c);
-    view_begin(c);
-    liveness_begin(c);
-    adopt_begin(c);
-    leader_begin(c);
-    audit_begin(c);
-    members_begin(c);
-    cluster_kv_begin(c);
-    leave_begin(c);
-}
-
-uint64_t cluster_next_ms(const struct cluster *c)
-{
-    return c->next_ms;
+    return cluster_store_interface(c->store);
 }
 
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg)
 {
-    c->has_left = c->is_paused = true;
-    c->on_left = done;
-    c->leave_arg = arg;
-    c->leave_ms = c->session.lease != 0 ? due_in(c, LEAVE_MS) : c->now_ms;
-    cluster_wake(c);
+    cluster_store_pause(c->store);
+    session_leave(c->membership, done, arg);
 }
 
-/* ── store interface ── */
-
-struct store *cluster_store(struct cluster *c)
+bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg)
 {
-    return (struct store *)(void *)c;
+    return leader_resign(c->membership, done, arg);
 }
 
-static int submit(struct store *s, const struct store_op *op)
+void cluster_reclaim_name(struct cluster *c, uint64_t wall_us)
 {
-    struct cluster *c = (struct cluster *)(void *)s;
-    switch (op->kind) {
-    case STORE_PUT:
-    case STORE_STATE:
-    case STORE_DELETE:
-        return op->reason == CHANGE_REMOVED && !checks_may_remove(c) ? ERR_UNAVAILABLE : writes_submit(c, op);
-    case STORE_PROXY:
-        return nodes_proxy(c, op);
-    case STORE_SYNC:
-        return view_sync(c, op);
-    case STORE_HEALTH:
-        break; /* The health of static (file-defined) instances is not shared with other nodes. */
+    session_reclaim_name(c->membership, wall_us);
+}
+
+bool cluster_may_preload(const struct cluster *c)
+{
+    return cluster_store_may_preload(c->store);
+}
+
+int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision)
+{
+    return cluster_store_preload(c->store, saved, snapshot_revision);
+}
+
+/* ── each event loop iteration ── */
+
+void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
+{
+    context_begin(&c->ctx, boot_ms, wall_us);
+    session_begin(c->membership);
+    cluster_store_begin(c->store);
+    liveness_begin(c->membership, cluster_store_progress(c->store));
+    if (cluster_store_is_current(c->store))
+        leader_begin(c->membership);
+    cluster_store_run_tasks(c->store);
+    etcd_members_begin(&c->etcd_members);
+    session_continue_leaving(c->membership, cluster_store_is_saving(c->store));
+}
+
+uint64_t cluster_next_ms(const struct cluster *c)
+{
+    return c->ctx.next_ms;
+}
+
+void cluster_run_checks(struct cluster *c, struct core *core, const struct loop_time *time)
+{
+    if (c->health == NULL) {
+        const struct shared_health_deps deps = {
+            .ctx = &c->ctx, .membership = c->membership, .store = c->store, .core = core, .time = time};
+        c->health = shared_health_new(&deps);
     }
-    return 0;
+    if (c->health == NULL)
+        return; /* Out of memory: the next iteration tries again. */
+    shared_health_confirm(c->health);
+    if (!cluster_store_is_ready(c->store) || session_status(c->membership)->has_left)
+        return;
+    bool have_nodes_changed = heartbeat_begin(c->membership);
+    shared_health_run_overlay(c->health, have_nodes_changed);
 }
 
-static uint64_t revision(const struct store *s)
+void cluster_stop_checks(struct cluster *c)
 {
-    const struct cluster *c = (const struct cluster *)(const void *)s;
-    return c->received > 0 ? epoch_public(c, c->received, 0) : 0;
+    if (c == NULL)
+        return;
+    shared_health_free(c->health);
+    c->health = NULL;
 }
 
-static uint64_t first_revision(const struct store *s)
+void cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
-    return ((const struct cluster *)(const void *)s)->epoch.offset;
+    const struct node *from = node_find(c->membership, q->from);
+    if (from == NULL || c->health == NULL || q->kind == PEER_PING)
+        return;
+    if (q->kind == PEER_FAILED)
+        heartbeat_receive(c->membership, q);
+    else
+        shared_health_receive(c->health, from, q);
 }
-
-static void store_status(struct store *s, struct store_status *out)
-{
-    const struct cluster *c = (const struct cluster *)(void *)s;
-    *out = (struct store_status){.registry_id = c->epoch.offset, /* Changes when etcd is replaced or restored. */
-                                 .writes = c->counts.writes,
-                                 .commits = c->counts.transactions,
-                                 .waiting = c->writes.len};
-    (void)snprintf(out->error, sizeof(out->error), "%s", c->counts.error);
-}
-
-const struct store_vtable store_cluster = {
-    .name = "etcd",
-    .is_durable = true,
-    .is_shared = true,
-    .revision = revision,
-    .first_revision = first_revision,
-    .submit = submit,
-    .poll = updates_poll,
-    .status = store_status,
-    .kv_put = cluster_kv_put,
-    .kv_load = cluster_kv_load,
-};
 
 /* ── status ── */
 
+bool cluster_is_stalled(const struct cluster *c, uint64_t boot_ms)
+{
+    return cluster_store_is_stalled(c->store, boot_ms);
+}
+
 bool cluster_is_ready(const struct cluster *c)
 {
-    return c->is_ready;
+    return cluster_store_is_ready(c->store);
 }
 
 bool cluster_is_stale(const struct cluster *c)
 {
-    return c->options.stale_ms > 0 && (c->fresh_ms == 0 || c->now_ms - c->fresh_ms > c->options.stale_ms);
+    return c->ctx.options.stale_ms > 0 && cluster_store_age_ms(c->store) > c->ctx.options.stale_ms;
+}
+
+bool cluster_is_leader(const struct cluster *c)
+{
+    return leader_is_self(c->membership);
 }
 
 bool cluster_is_superseded(const struct cluster *c)
 {
-    return c->is_superseded;
+    return session_status(c->membership)->is_superseded;
 }
 
 void cluster_status(const struct cluster *c, struct cluster_status *out)
 {
-    *out = c->counts;
-    out->is_fresh = !c->is_paused;
-    out->is_stale = cluster_is_stale(c);
-    out->applied_revision = c->replica.needs_resync ? 0 : epoch_public(c, updates_delivered(c), SIZE_MAX);
-    out->is_full = c->full_ms != 0;
-    out->age_ms = c->fresh_ms != 0 ? c->now_ms - c->fresh_ms : UINT64_MAX;
-    out->etcd_revision = c->newest > c->received ? c->newest : c->received;
-    out->lag = c->newest_last > c->received ? c->newest_last - c->received : 0;
-    out->leader = c->leader.node != NULL ? c->leader.node->name : NULL;
+    *out = (struct cluster_status){.is_stale = cluster_is_stale(c), .is_full = c->ctx.full_ms != 0};
+    (void)snprintf(out->error, sizeof(out->error), "%s", c->ctx.etcd_error);
+    const struct node *leader = leader_node(c->membership);
+    if (leader != NULL)
+        out->leader = leader->name;
+    cluster_store_status(c->store, out);
+    if (c->health != NULL)
+        shared_health_status(c->health, out);
 }
 
+/* The cursor is the link of the node that the previous call returned. */
 bool cluster_node_next(const struct cluster *c, const void **cursor, struct cluster_node *out)
 {
-    struct list *at = (*cursor != NULL ? (const struct list *)*cursor : &c->nodes)->next;
-    while (at != &c->nodes && !node_is_listed(c, CONTAINER_OF(at, struct node, link)))
-        at = at->next;
-    if (at == &c->nodes)
+    const struct list *nodes = membership_nodes(c->membership);
+    const struct list *previous = *cursor;
+    if (previous == NULL)
+        previous = nodes;
+    for (struct list *at = previous->next; at != nodes; at = at->next) {
+        const struct node *n = CONTAINER_OF(at, struct node, link);
+        if (!node_is_listed(n))
+            continue;
+        *cursor = at;
+        *out = (struct cluster_node){
+            .name = n->name,
+            .address = node_has_session(n) ? n->address : "",
+            .is_live = node_has_session(n),
+            .is_leader = n == leader_node(c->membership),
+            .is_self = node_is_self(n),
+            .n_instances = n->n_instances,
+        };
+        return true;
+    }
+    return false;
+}
+
+const struct node_list *cluster_nodes(const struct cluster *c)
+{
+    return liveness_node_list(c->membership);
+}
+
+bool cluster_member_at(const struct cluster *c, size_t index, struct cluster_member *out)
+{
+    if (index >= c->etcd_members.n)
         return false;
-    const struct node *n = CONTAINER_OF(at, struct node, link);
-    *cursor = at;
-    *out = (struct cluster_node){
-        .name = n->name,
-        .address = n->mod != 0 ? n->address : "",
-        .is_live = n->mod != 0,
-        .is_leader = n == c->leader.node,
-        .is_self = n == c->self,
-        .n_instances = n->n_keys,
-    };
+    *out = c->etcd_members.members[index];
     return true;
 }
 
 bool cluster_verify_token(const struct cluster *c, const char *token)
 {
-    return access_secret_equals(c->token, token);
+    return access_secret_equals(session_status(c->membership)->token, token);
 }
 
 const char *cluster_token_of(const struct cluster *c, const char *node)
 {
-    const struct node *n = node_find(c, node);
-    return n != NULL ? n->token : NULL;
+    const struct node *n = node_find(c->membership, node);
+    if (n == NULL)
+        return NULL;
+    return n->token;
 }

@@ -9,14 +9,7 @@
  * if the watch delivers no result. A write is therefore acknowledged once etcd has committed it and this node serves
  * it.
  *
- * Keys below the prefix (see record.h for the values):
- *     instances/SERVICE/ID   owner, registration and state; the names are folded; no etcd lease
- *     last                   written by every instance transaction: the writer and the reason for removals
- *     actors                 a line "SERVICE/ID ACTOR" for each client's write in one transaction
- *     nodes/NODE             address, token and incarnation; attached to the node's session (an etcd lease)
- *     leader                 the node that performs cluster-wide tasks; attached to that node's session
- *     epoch                  the offset of public revisions
- *     kept/KEY               key-value state outside the registry (store_vtable.kv_put)
+ * layout.h lists the keys in etcd, and cluster.c describes the parts of a node.
  *
  * Clients see public revisions: offset + 128 x etcd revision + position of the change in its transaction. They are
  * unique and equal on all nodes. The first node to notice that etcd was replaced or restored raises the offset, so

@@ -19,7 +19,7 @@ struct peer_address {
     const char *token;
 };
 
-/* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/checks.h). */
+/* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/cluster.h). */
 enum peer_kind {
     PEER_LEASE,    /* RENEW or REPORT */
     PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */

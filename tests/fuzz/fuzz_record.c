@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "cluster/record.h"
+#include "cluster/store/record.h"
 
 static void check_round_trip(struct record_reader *reader, const char *path, const struct record *r)
 {

@@ -1,4 +1,4 @@
-/* Reads the cluster's records from the etcd model's log, independently of the parser under test. cluster/record.h
+/* Reads the cluster's records from the etcd model's log, independently of the parser under test. cluster/store/record.h
  * defines their format. */
 #ifndef TESTS_SIM_ETCD_LOG_H
 #define TESTS_SIM_ETCD_LOG_H

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/record.h"
+#include "cluster/store/record.h"
 #include "registry/registry.h"
 #include "tests/lib/c/heap.h"
 

@@ -1,0 +1,158 @@
+#include "cluster/context.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+
+#define LOG_INTERVAL_MS 10000
+#define RETRY_MIN_MS    50
+#define RETRY_MAX_MS    2000
+
+/* Copies the string `from` to `*at`, advances `*at` past it and returns the copy. */
+static const char *copy_string(char **at, const char *from)
+{
+    size_t size = strlen(from) + 1;
+    const char *copy = memcpy(*at, from, size);
+    *at += size;
+    return copy;
+}
+
+int context_init(struct cluster_context *ctx, const struct cluster_options *o, const struct cluster_deps *deps,
+                 void (*on_recovered)(struct cluster_context *ctx))
+{
+    *ctx = (struct cluster_context){.options = *o, .deps = *deps, .rng.state = o->seed, .on_recovered = on_recovered};
+    ctx->strings = malloc(strlen(o->prefix) + 1 + strlen(o->node) + 1 + strlen(o->address) + 1);
+    if (ctx->strings == NULL)
+        return ERR_NOMEM;
+    char *at = ctx->strings;
+    ctx->options.prefix = copy_string(&at, o->prefix);
+    ctx->options.node = copy_string(&at, o->node);
+    ctx->options.address = copy_string(&at, o->address);
+    ctx->prefix_len = strlen(o->prefix);
+    return 0;
+}
+
+void context_fini(struct cluster_context *ctx)
+{
+    free(ctx->strings);
+}
+
+void context_log(struct cluster_context *ctx, enum log_level level, const char *event, const char *subject,
+                 const char *reason)
+{
+    if (ctx->deps.log != NULL)
+        ctx->deps.log(ctx->deps.log_arg, level, event, subject, reason);
+}
+
+void context_wake(struct cluster_context *ctx)
+{
+    ctx->deps.wake(ctx->deps.wake_arg);
+}
+
+/* ── time ── */
+
+void context_begin(struct cluster_context *ctx, uint64_t boot_ms, uint64_t wall_us)
+{
+    ctx->now_ms = boot_ms;
+    ctx->wall_us = wall_us;
+    ctx->wall_ms = wall_us / 1000;
+    ctx->next_ms = UINT64_MAX;
+}
+
+bool context_is_due(struct cluster_context *ctx, uint64_t at_ms)
+{
+    if (at_ms <= ctx->now_ms)
+        return true;
+    ctx->next_ms = MIN(ctx->next_ms, at_ms);
+    return false;
+}
+
+uint64_t context_due_in(struct cluster_context *ctx, uint64_t ms)
+{
+    uint64_t at_ms = ctx->now_ms + ms;
+    ctx->next_ms = MIN(ctx->next_ms, at_ms);
+    return at_ms;
+}
+
+uint64_t context_jitter(struct cluster_context *ctx, uint64_t ms)
+{
+    return ms / 2 + rng_below(&ctx->rng, (uint32_t)ms + 1);
+}
+
+void retry_later(struct cluster_context *ctx, struct retry *r)
+{
+    uint32_t longer_ms = MAX(2 * r->wait_ms, RETRY_MIN_MS);
+    r->wait_ms = MIN(longer_ms, RETRY_MAX_MS);
+    r->at_ms = context_due_in(ctx, context_jitter(ctx, r->wait_ms));
+}
+
+void retry_reset(struct retry *r)
+{
+    *r = (struct retry){0};
+}
+
+/* ── etcd ── */
+
+/* Failures and recoveries can alternate quickly, so at most one failure is logged per interval. */
+static void record_failure(struct cluster_context *ctx, int code, const char *reason)
+{
+    if (reason[0] == '\0')
+        reason = err_string(code);
+    (void)snprintf(ctx->etcd_error, sizeof(ctx->etcd_error), "%s", reason);
+    ctx->full_ms = 0;
+    if (code == ERR_LIMIT)
+        ctx->full_ms = ctx->now_ms;
+
+    bool is_too_soon = ctx->error_logged_ms != 0 && ctx->now_ms - ctx->error_logged_ms < LOG_INTERVAL_MS;
+    if (ctx->is_error_logged || is_too_soon)
+        return;
+    ctx->is_error_logged = true;
+    ctx->error_logged_ms = ctx->now_ms;
+    context_log(ctx, LOG_LEVEL_WARN, "etcd_failing", "etcd", ctx->etcd_error);
+}
+
+/* Ends the current failure, if there is one. */
+static void record_success(struct cluster_context *ctx)
+{
+    if (!context_is_etcd_failing(ctx))
+        return;
+    ctx->etcd_error[0] = '\0';
+    ctx->on_recovered(ctx);
+    if (ctx->is_error_logged)
+        context_log(ctx, LOG_LEVEL_INFO, "etcd_recovered", "etcd", "");
+    ctx->is_error_logged = false;
+}
+
+void context_record_outcome(struct cluster_context *ctx, int code, const char *reason)
+{
+    if (code != 0)
+        record_failure(ctx, code, reason);
+    else if (ctx->full_ms == 0) /* A full etcd still serves reads, so a success does not show that it has recovered. */
+        record_success(ctx);
+}
+
+void context_clear_full(struct cluster_context *ctx)
+{
+    if (ctx->full_ms == 0)
+        return;
+    ctx->full_ms = 0;
+    record_success(ctx);
+}
+
+bool context_is_etcd_failing(const struct cluster_context *ctx)
+{
+    return ctx->etcd_error[0] != '\0';
+}
+
+size_t context_key(const struct cluster_context *ctx, const char *name, const char *rest, char out[KEY_MAX])
+{
+    return (size_t)snprintf(out, KEY_MAX, "%s%s%s", ctx->options.prefix, name, rest);
+}
+
+uint64_t context_hash(const struct cluster_context *ctx, const char *name)
+{
+    return hash_bytes(name, strlen(name), ctx->options.seed);
+}

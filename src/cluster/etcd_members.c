@@ -1,0 +1,62 @@
+#include "cluster/etcd_members.h"
+
+#include <stdio.h>
+
+#include "base/minmax.h"
+
+#define POLL_MS 10000
+
+/* Stores the status of the current member. A node that writes nothing learns only here whether etcd is full. */
+static void record_status(struct etcd_members *m, const struct etcd_status *status)
+{
+    struct cluster_member *member = &m->members[m->current];
+    *member = (struct cluster_member){
+        .is_leader = status->leader == status->header.member,
+        .has_no_space = status->has_no_space,
+        .db_bytes = status->db_bytes,
+        .db_in_use_bytes = status->db_in_use_bytes,
+        .revision = status->header.revision,
+    };
+    (void)snprintf(member->version, sizeof(member->version), "%s", status->version);
+    if (status->has_no_space && m->ctx->full_ms == 0)
+        context_record_outcome(m->ctx, ERR_LIMIT, "etcd has exceeded its database space quota");
+    bool is_later_than_rejection = m->sent_ms > m->ctx->full_ms;
+    if (!status->has_no_space && is_later_than_rejection)
+        context_clear_full(m->ctx);
+}
+
+static void on_status(void *arg, int code, const char *reason, const struct etcd_status *status)
+{
+    struct etcd_members *m = arg;
+    struct cluster_member *member = &m->members[m->current];
+    m->is_pending = false;
+    if (code == ERR_BADARG) { /* The index is past the last endpoint, so this round is complete. */
+        m->n = m->current;
+        m->current = 0;
+        return;
+    }
+    if (code == 0)
+        record_status(m, status);
+    else
+        (void)snprintf(member->error, sizeof(member->error), "%s", reason);
+    if (status != NULL)
+        (void)snprintf(member->endpoint, sizeof(member->endpoint), "%s", status->endpoint);
+    m->n = MAX(m->n, m->current + 1);
+    m->current = (m->current + 1) % ETCD_MEMBERS_MAX;
+    context_wake(m->ctx);
+}
+
+void etcd_members_begin(struct etcd_members *m)
+{
+    struct etcd *etcd = m->ctx->deps.etcd;
+    if (m->is_pending)
+        return;
+    if (m->current == 0) {
+        if (!context_is_due(m->ctx, m->round_ms))
+            return;
+        m->round_ms = context_due_in(m->ctx, POLL_MS);
+    }
+    m->is_pending = true;
+    m->sent_ms = m->ctx->now_ms;
+    etcd->vtable->status(etcd, m->current, CALL_MS, on_status, m);
+}

@@ -1,0 +1,479 @@
+/* Confirms that an instance is unreachable before its check becomes critical.
+ *
+ * The owner withholds the probe result and sends PEER_PROBE or PEER_TAKE to two peers. The first successful verdict
+ * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. Any
+ * other kind of result from the owner's own probes cancels the confirmation.
+ *
+ * An adaptive check has no time for that. The peers are asked at its first timeout and probe while the owner retries,
+ * so their failures are usually known when the deciding result arrives. An early success is ignored, because a single
+ * timeout may be a lost packet.
+ *
+ * Every further failure is confirmed again, because only the peers can see a recovery while the owner is cut off. */
+#include "cluster/health/confirm.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/fair.h"
+#include "base/hash.h"
+#include "core/core.h"
+#include "registry/registry.h"
+
+#define RUNNING_MAX     512    /* Concurrent confirmations of one owner. */
+#define PEER_PROBES_MAX 1024   /* Concurrent probes on behalf of other nodes. */
+#define BATCH_MS        100    /* Also gives the peers time to receive an instance that has just registered. */
+#define BATCH_MAX       100    /* Confirmations started per BATCH_MS. */
+#define TRANSIT_MS      500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
+#define CONNECT_MS      1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
+#define EARLY_MS        3000   /* Lifetime of an early verdict. */
+#define ALERT_MS        300000 /* The alert about a partition lasts this long after the latest refuted failure. */
+
+enum stage {
+    STAGE_QUEUED,    /* In confirmer.queue. */
+    STAGE_RUNNING,   /* In confirmer.running. The peers have been asked. */
+    STAGE_CONFIRMED, /* In confirmer.confirmed. A peer has failed too, before the owner's deciding result. */
+};
+
+struct confirmation {
+    struct map_node by_check; /* The hash is the check's fingerprint. */
+    struct list link;
+    enum stage stage;
+    struct fair_share *share;
+    struct event result; /* The owner's failure. Its strings are those below. */
+    uint64_t serial;     /* Distinguishes it from earlier confirmations of the same check. */
+    uint64_t due_ms;     /* When the stage ends. */
+    uint32_t timeout_ms; /* Of the check. */
+    unsigned n_awaited;  /* Verdicts that are outstanding. */
+    bool may_move;       /* A peer that reaches the instance may take it over. */
+    bool is_early;       /* No result is withheld yet. */
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1], output[];
+};
+
+/* A probe on behalf of another node. */
+struct peer_probe {
+    const struct node *from;    /* NULL if the slot is free. */
+    struct instance_spec *spec; /* Holds a reference. */
+    struct check_spec *check;   /* Owned, because a reload can free a service's default check. */
+    struct fair_share *share;
+    struct proxy_request request; /* Its strings are no longer valid. */
+    char service[SERVICE_NAME_MAX + 1];
+};
+
+struct confirmer {
+    struct shared_health_deps deps;
+    struct cluster_context *ctx;
+    struct registry *registry;
+
+    struct map confirmations;
+    struct fair_queue queue; /* Hanging checks of one client must not delay those of others. */
+    struct list running;
+    struct list confirmed; /* In order of expiry. */
+    uint64_t batch_ms;     /* When confirm_begin next runs. */
+    uint64_t serial;       /* Of the latest confirmation. */
+    uint64_t n_started, n_refuted;
+    char partition[ERR_TEXT_MAX]; /* The alert: a failure that a peer has refuted, or "". */
+    uint64_t alert_until_ms;
+
+    struct fair_queue peer_slots;
+    struct peer_probe probes[PEER_PROBES_MAX];
+};
+
+/* Identifies a check and its target on all nodes, even if their replicas are at different revisions. */
+static uint64_t fingerprint(const struct instance *i, const struct check_spec *spec, uint16_t index)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const char *const parts[] = {i->service->folded, i->spec->id, spec_address(i->spec, address), spec->text};
+    uint64_t hash = (uint64_t)i->spec->port << 16 | index;
+    for (size_t k = 0; k < sizeof(parts) / sizeof(parts[0]); k++)
+        hash = hash_bytes(parts[k], strlen(parts[k]), hash);
+    return hash;
+}
+
+/* Returns true if the check would test something else on another node. */
+static bool is_local(const struct instance *i, const struct check_spec *spec)
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (spec->type == CHECK_SCRIPT)
+        return true;
+    bool probes_instance = spec->host[0] == '\0' || (spec->is_consul && host_is_loopback(spec->host));
+    if (probes_instance)
+        return host_is_loopback(spec_target(i->spec, NULL, address));
+    return host_is_loopback(spec->host);
+}
+
+/* ── the owner ── */
+
+static struct confirmation *find(const struct confirmer *c, uint64_t check_fingerprint)
+{
+    return map_entry(map_first(&c->confirmations, check_fingerprint), offsetof(struct confirmation, by_check));
+}
+
+/* Unlinks a queued or running confirmation, and releases its share. */
+static void leave_queue(struct confirmer *c, struct confirmation *x)
+{
+    fair_remove(x->share, &x->link);
+    if (x->stage == STAGE_RUNNING)
+        fair_finish(&c->queue, x->share);
+    fair_put(&c->queue, x->share);
+}
+
+static void discard(struct confirmer *c, struct confirmation *x)
+{
+    map_remove(&c->confirmations, &x->by_check);
+    if (x->stage == STAGE_CONFIRMED)
+        list_remove(&x->link);
+    else
+        leave_queue(c, x);
+    free(x);
+}
+
+/* Returns true if another node could own the instance and run all of its checks. */
+static bool may_move(const struct confirmer *c, struct instance *i)
+{
+    for (uint16_t k = 0; k < i->checks->n; k++)
+        if (is_local(i, &i->checks->specs[k]))
+            return false;
+    return instance_is_movable(i, c->deps.time->now_ms);
+}
+
+/* Queues a confirmation of the failed probe `ev`. If out of memory, the result is lost until the next probe. */
+static void enqueue(struct confirmer *c, struct instance *i, const struct event *ev, uint64_t check_fingerprint,
+                    bool is_early)
+{
+    struct confirmation *x = calloc(1, sizeof(*x) + strlen(ev->u.probe.output) + 1);
+    if (x == NULL)
+        return;
+    /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
+    bool is_repeated = i->checks->states[ev->u.probe.check].status == CHECK_CRITICAL;
+    x->share = fair_get(&c->queue, spec_token(i->spec), is_repeated ? "" : ev->service);
+    if (x->share == NULL) {
+        free(x);
+        return;
+    }
+    x->result = *ev;
+    x->result.service = strcpy(x->service, ev->service);
+    x->result.id = strcpy(x->id, ev->id);
+    x->result.u.probe.output = strcpy(x->output, ev->u.probe.output);
+    c->serial++;
+    x->serial = c->serial;
+    x->is_early = is_early;
+    x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
+    x->may_move = may_move(c, i);
+    if (c->batch_ms <= c->ctx->now_ms)
+        c->batch_ms = context_due_in(c->ctx, BATCH_MS);
+    map_insert(&c->confirmations, &x->by_check, check_fingerprint);
+    fair_push(x->share, &x->link);
+}
+
+/* Returns true if the check would be critical after this result. */
+static bool is_deciding(const struct confirmer *c, const struct instance *i, uint16_t check,
+                        const struct check_result *result)
+{
+    struct check_state next = i->checks->states[check];
+    (void)check_step(&next, &i->checks->specs[check], result, c->deps.time->now_ms);
+    return next.status == CHECK_CRITICAL;
+}
+
+/* Implements core_confirmer: sees each result of this node's own probes, and returns true to withhold it. */
+static bool intercept(void *arg, const struct event *ev)
+{
+    struct confirmer *c = arg;
+    bool is_unreachable = ev->u.probe.status == CHECK_CRITICAL && check_output_is_unreachable(ev->u.probe.output);
+    if (!is_unreachable && c->confirmations.len == 0)
+        return false;
+    struct instance *i = registry_find(c->registry, ev->service, ev->id);
+    const struct check_spec *spec = &i->checks->specs[ev->u.probe.check];
+    uint64_t check_fingerprint = fingerprint(i, spec, ev->u.probe.check);
+    struct confirmation *x = find(c, check_fingerprint);
+    if (x != NULL) {
+        bool has_check_restarted = x->result.u.probe.epoch != ev->u.probe.epoch;
+        if (!is_unreachable || has_check_restarted) {
+            discard(c, x);
+            x = NULL;
+        }
+    }
+    if (!is_unreachable || is_local(i, spec) || cluster_store_is_bound(c->deps.store, ev->service, ev->id))
+        return false;
+
+    const struct check_result result = instance_probe_result(i, ev);
+    if (!is_deciding(c, i, ev->u.probe.check, &result)) {
+        bool decides_soon = spec->is_adaptive && result.may_fail_fast;
+        if (x == NULL && decides_soon)
+            enqueue(c, i, ev, check_fingerprint, true);
+        return false;
+    }
+    if (x == NULL) {
+        enqueue(c, i, ev, check_fingerprint, false);
+        return true;
+    }
+    if (x->stage == STAGE_CONFIRMED) {
+        discard(c, x);
+        return false;
+    }
+    x->is_early = false; /* Its copy of an earlier timeout stands for this one. */
+    return true;
+}
+
+/* Ends a running confirmation in which no peer has succeeded. A withheld failure now applies. */
+static void finish(struct confirmer *c, struct confirmation *x)
+{
+    if (!x->is_early) {
+        core_event(c->deps.core, &x->result, c->deps.time);
+        discard(c, x);
+    } else if (x->result.u.probe.is_unconfirmed) {
+        discard(c, x);
+    } else { /* Keep the verdict for the deciding result. */
+        leave_queue(c, x);
+        x->stage = STAGE_CONFIRMED;
+        x->due_ms = c->ctx->now_ms + EARLY_MS;
+        list_push(&c->confirmed, &x->link);
+    }
+}
+
+/* Replaces the withheld failure with a peer's success, and raises the alert. */
+static void refute(struct confirmer *c, struct confirmation *x, const struct proxy_request *verdict)
+{
+    char output[CHECK_OUTPUT_MAX];
+    (void)snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can", c->ctx->options.node,
+                   x->service, x->id, verdict->from);
+    if (c->partition[0] == '\0') {
+        (void)snprintf(c->partition, sizeof(c->partition), "%.*s", ERR_TEXT_MAX - 1, output);
+        context_log(c->ctx, LOG_LEVEL_WARN, "instance_unreachable", x->id, output);
+        cluster_store_suspend_rebalancing(c->deps.store, true); /* The instances would only have to move back. */
+    }
+    c->alert_until_ms = c->ctx->now_ms + ALERT_MS;
+    c->n_refuted++;
+    x->result.u.probe.status = verdict->status;
+    x->result.u.probe.output = output;
+    x->result.u.probe.is_unconfirmed = true;
+    core_event(c->deps.core, &x->result, c->deps.time);
+}
+
+void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
+{
+    struct confirmation *x = find(c, q->value);
+    if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
+        return;
+    bool has_succeeded = q->status != CHECK_NONE && q->status != CHECK_CRITICAL;
+    if (has_succeeded) {
+        if (!x->is_early)
+            refute(c, x, q);
+        discard(c, x);
+        return;
+    }
+    if (q->status == CHECK_CRITICAL)
+        x->result.u.probe.is_unconfirmed = false;
+    x->n_awaited--;
+    if (x->n_awaited == 0)
+        finish(c, x);
+}
+
+/* Asks the peers to probe. Without working peers, the failure counts as confirmed and applies in the next batch. */
+static void start(struct confirmer *c, struct confirmation *x)
+{
+    struct proxy_request q = {
+        .kind = PEER_PROBE, .service = x->service, .id = x->id, .serial = x->serial, .value = x->by_check.hash};
+    if (x->may_move && !x->is_early)
+        q.kind = PEER_TAKE;
+    x->n_awaited = message_send_to_witnesses(c->deps.membership, q);
+    x->due_ms = c->ctx->now_ms;
+    if (x->n_awaited > 0)
+        x->due_ms += x->timeout_ms + TRANSIT_MS;
+    x->result.u.probe.is_unconfirmed = x->n_awaited > 0;
+    c->n_started++;
+    x->stage = STAGE_RUNNING;
+    fair_start(x->share, &x->link);
+    list_push(&c->running, &x->link);
+}
+
+void confirm_begin(struct confirmer *c)
+{
+    uint64_t now_ms = c->ctx->now_ms;
+    if (now_ms >= c->alert_until_ms) {
+        c->partition[0] = '\0';
+        cluster_store_suspend_rebalancing(c->deps.store, false);
+    }
+    if (c->confirmations.len == 0)
+        return;
+    if (!context_is_due(c->ctx, c->batch_ms))
+        return;
+    c->batch_ms = context_due_in(c->ctx, BATCH_MS);
+    LIST_FOR_EACH_SAFE (struct confirmation, x, &c->running, link)
+        if (x->due_ms <= now_ms)
+            finish(c, x);
+    LIST_FOR_EACH_SAFE (struct confirmation, x, &c->confirmed, link) {
+        if (x->due_ms > now_ms)
+            break;
+        discard(c, x);
+    }
+    for (size_t n = 0; n < BATCH_MAX; n++) {
+        struct list *next = fair_peek(&c->queue);
+        if (next == NULL)
+            return;
+        start(c, CONTAINER_OF(next, struct confirmation, link));
+    }
+}
+
+void confirm_status(const struct confirmer *c, struct cluster_status *out)
+{
+    out->confirmations = c->n_started;
+    out->refuted = c->n_refuted;
+    strcpy(out->partition, c->partition);
+}
+
+/* ── the peer ── */
+
+static void send_verdict(struct confirmer *c, const struct node *to, const struct proxy_request *request,
+                         enum check_status status)
+{
+    const struct proxy_request verdict = {.kind = PEER_VERDICT,
+                                          .service = "",
+                                          .id = "",
+                                          .status = (uint8_t)status,
+                                          .serial = request->serial,
+                                          .value = request->value};
+    message_send(c->deps.membership, to, verdict);
+}
+
+/* Returns the instance's check with this fingerprint if a peer can run it, or NULL. The check comes from the replica,
+ * so a peer cannot make this node probe anything that is not registered. */
+static const struct check_spec *find_check(const struct instance *i, uint64_t check_fingerprint)
+{
+    const struct check_spec *specs = i->service->policy.check;
+    uint16_t n_specs = specs != NULL ? 1 : 0;
+    if (i->spec->n_checks > 0) {
+        specs = i->spec->more->checks;
+        n_specs = i->spec->n_checks;
+    }
+    for (uint16_t k = 0; k < n_specs; k++) {
+        bool can_run_here = specs[k].type != CHECK_TTL && !is_local(i, &specs[k]);
+        if (can_run_here && fingerprint(i, &specs[k], k) == check_fingerprint)
+            return &specs[k];
+    }
+    return NULL;
+}
+
+/* Takes a slot for a probe of the instance, until fair_finish. Returns NULL if its share has none left. */
+static struct fair_share *take_slot(struct confirmer *c, const struct instance *i)
+{
+    struct fair_share *share = fair_get(&c->peer_slots, spec_token(i->spec), i->service->name);
+    if (share == NULL)
+        return NULL;
+    if (fair_is_full(&c->peer_slots, share)) {
+        fair_put(&c->peer_slots, share);
+        return NULL;
+    }
+    struct list item;
+    fair_push(share, &item);
+    fair_start(share, &item);
+    fair_put(&c->peer_slots, share);
+    return share;
+}
+
+/* Starts the probe that `q` requests. Returns false if this node does not know the check or is too busy. */
+static bool start_peer_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
+{
+    const struct instance *i = registry_find(c->registry, q->service, q->id);
+    if (i == NULL)
+        return false;
+    const struct check_spec *spec = find_check(i, q->value);
+    if (spec == NULL)
+        return false;
+    struct fair_share *share = take_slot(c, i);
+    if (share == NULL)
+        return false;
+    struct check_spec *copy;
+    if (check_spec_new(spec->text, &copy, NULL) != 0) {
+        fair_finish(&c->peer_slots, share);
+        return false;
+    }
+    size_t slot = 0;
+    while (c->probes[slot].from != NULL)
+        slot++;
+    struct peer_probe *p = &c->probes[slot];
+    *p = (struct peer_probe){.from = from, .spec = spec_ref(i->spec), .check = copy, .share = share, .request = *q};
+    struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .check_spec = p->check, .spec = p->spec, .instance = i};
+    job.service = strcpy(p->service, i->service->name);
+    job.id = p->spec->id;
+    if (spec->is_adaptive)
+        job.connect_timeout_ms = CONNECT_MS;
+    core_start_probe(c->deps.core, &job);
+    return true;
+}
+
+void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
+{
+    if (!start_peer_probe(c, from, q))
+        send_verdict(c, from, q, CHECK_NONE);
+}
+
+/* Returns true if this node has reached the instance, and its owner has offered it and still has it. */
+static bool should_take_over(const struct confirmer *c, const struct peer_probe *p, enum check_status status)
+{
+    bool has_succeeded = status == CHECK_PASSING || status == CHECK_WARNING;
+    if (!has_succeeded || p->request.kind != PEER_TAKE || !cluster_store_can_write(c->deps.store))
+        return false;
+    const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
+    return i != NULL && i->owner == &p->from->owner;
+}
+
+/* Implements core_confirmer: receives the result of a probe on behalf of another node. */
+static void on_peer_probe_done(void *arg, uint64_t probe, enum check_status status)
+{
+    struct confirmer *c = arg;
+    struct peer_probe *p = &c->probes[probe & ~CORE_PEER_PROBE];
+    send_verdict(c, p->from, &p->request, status);
+    if (should_take_over(c, p, status)) /* If out of memory, the owner's next failure repeats the request. */
+        (void)!cluster_store_take_over(c->deps.store, p->service, p->spec->id);
+    fair_finish(&c->peer_slots, p->share);
+    spec_unref(p->spec);
+    free(p->check);
+    *p = (struct peer_probe){.from = NULL};
+}
+
+/* ── lifecycle ── */
+
+static int init_containers(struct confirmer *c)
+{
+    list_init(&c->running);
+    list_init(&c->confirmed);
+    int rc = map_init(&c->confirmations);
+    if (rc != 0)
+        return rc;
+    rc = fair_init(&c->queue, RUNNING_MAX, c->ctx->options.seed);
+    if (rc != 0)
+        return rc;
+    return fair_init(&c->peer_slots, PEER_PROBES_MAX, c->ctx->options.seed);
+}
+
+struct confirmer *confirmer_new(const struct shared_health_deps *deps)
+{
+    struct confirmer *c = calloc(1, sizeof(*c));
+    if (c == NULL)
+        return NULL;
+    c->deps = *deps;
+    c->ctx = deps->ctx;
+    c->registry = core_deps(deps->core)->registry;
+    if (init_containers(c) != 0) {
+        confirmer_free(c);
+        return NULL;
+    }
+    core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done});
+    return c;
+}
+
+void confirmer_free(struct confirmer *c)
+{
+    if (c == NULL)
+        return;
+    for (size_t i = 0; i < PEER_PROBES_MAX; i++) {
+        spec_unref(c->probes[i].spec);
+        free(c->probes[i].check);
+    }
+    MAP_FOR_EACH_SAFE (struct confirmation, x, &c->confirmations, by_check)
+        free(x);
+    map_fini(&c->confirmations);
+    fair_fini(&c->queue);
+    fair_fini(&c->peer_slots);
+    free(c);
+}

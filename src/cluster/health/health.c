@@ -1,0 +1,67 @@
+#include "cluster/health/health.h"
+
+#include <stdlib.h>
+
+#include "cluster/health/confirm.h"
+#include "cluster/health/overlay.h"
+
+struct shared_health {
+    struct confirmer *confirmer;
+    struct overlay *overlay;
+};
+
+struct shared_health *shared_health_new(const struct shared_health_deps *deps)
+{
+    struct shared_health *h = calloc(1, sizeof(*h));
+    if (h == NULL)
+        return NULL;
+    h->overlay = overlay_new(deps);
+    if (h->overlay != NULL)
+        h->confirmer = confirmer_new(deps); /* Last, because the core keeps a pointer to it. */
+    if (h->confirmer == NULL) {
+        shared_health_free(h);
+        return NULL;
+    }
+    return h;
+}
+
+void shared_health_free(struct shared_health *h)
+{
+    if (h == NULL)
+        return;
+    confirmer_free(h->confirmer);
+    overlay_free(h->overlay);
+    free(h);
+}
+
+void shared_health_confirm(struct shared_health *h)
+{
+    confirm_begin(h->confirmer);
+}
+
+void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed)
+{
+    if (have_nodes_changed)
+        overlay_scan_now(h->overlay);
+    overlay_begin(h->overlay);
+}
+
+void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q)
+{
+    if (q->kind == PEER_PROBE || q->kind == PEER_TAKE)
+        confirm_probe(h->confirmer, from, q);
+    else if (q->kind == PEER_VERDICT)
+        confirm_verdict(h->confirmer, q);
+    else
+        overlay_receive(h->overlay, from, q);
+}
+
+void shared_health_restore_failure(struct shared_health *h, const struct store_record *r)
+{
+    overlay_restore_failure(h->overlay, r);
+}
+
+void shared_health_status(const struct shared_health *h, struct cluster_status *out)
+{
+    confirm_status(h->confirmer, out);
+}

@@ -1,0 +1,34 @@
+/* Shared health: what the nodes do together for health checks ("Health checks" in docs/design/lease-protocol.md).
+ * confirm.c has peers confirm failed probes, and overlay.h shares check results while etcd cannot. This part uses the
+ * store and the membership, which do not know it. */
+#ifndef CLUSTER_HEALTH_HEALTH_H
+#define CLUSTER_HEALTH_HEALTH_H
+
+#include "cluster/membership/membership.h"
+#include "cluster/store/store.h"
+
+struct shared_health;
+
+struct shared_health_deps { /* All pointers are borrowed. */
+    struct cluster_context *ctx;
+    struct membership *membership;
+    struct cluster_store *store;
+    struct core *core;
+    const struct loop_time *time; /* The core's clock. Times in this part's own state are on that of `ctx`. */
+};
+
+/* Makes the new object the core's confirmer. Returns NULL if out of memory. */
+struct shared_health *shared_health_new(const struct shared_health_deps *deps);
+void shared_health_free(struct shared_health *h); /* Must follow the last callback of a probe. Accepts NULL. */
+
+void shared_health_confirm(struct shared_health *h); /* Starts and ends the confirmations that are due. */
+/* Runs the overlay. `have_nodes_changed` is the result of heartbeat_begin. */
+void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed);
+/* Handles a message other than PEER_LEASE, PEER_PING and PEER_FAILED. */
+void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q);
+/* Keeps an instance critical as the local snapshot had it, although etcd has the record `r`. */
+void shared_health_restore_failure(struct shared_health *h, const struct store_record *r);
+/* Fills in `confirmations`, `refuted` and `partition`. */
+void shared_health_status(const struct shared_health *h, struct cluster_status *out);
+
+#endif

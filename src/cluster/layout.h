@@ -1,0 +1,22 @@
+/* The keys of a cluster in etcd. All are below the configured prefix, and fields.h describes their values. */
+#ifndef CLUSTER_LAYOUT_H
+#define CLUSTER_LAYOUT_H
+
+#define KEY_MAX 384 /* Buffer size that fits any etcd key written by rollcall. */
+
+/* + SERVICE/ID, folded: the owner, registration and state of an instance (store/record.h). */
+#define KEY_INSTANCES "instances/"
+/* Written by every instance transaction: the writer, and the reason for removals. */
+#define KEY_LAST "last"
+/* A line "SERVICE/ID ACTOR" for each write in one transaction that a client requested. */
+#define KEY_ACTORS "actors"
+/* The offset of public revisions. */
+#define KEY_EPOCH "epoch"
+/* + KEY: key-value state outside the registry (store_vtable.kv_put). */
+#define KEY_STATE "kept/"
+/* + NODE: address, token and incarnation. Attached to the node's session, which is an etcd lease. */
+#define KEY_NODES "nodes/"
+/* The node that performs cluster-wide tasks. Attached to that node's session. */
+#define KEY_LEADER "leader"
+
+#endif

@@ -1,0 +1,172 @@
+/* Detects failed nodes sooner than their etcd sessions can ("Failed nodes" in docs/design/lease-protocol.md).
+ *
+ * The nodes form a ring, and each one pings its successors. When a ping fails, it notifies all nodes, which then ping
+ * that node as well. A node acts only if its own ping fails and a peer reports the same, so being cut off or receiving
+ * an outdated report has no effect. The conclusions are never written to etcd. */
+#include "cluster/membership/private.h"
+
+#define WATCHERS    2    /* Responsive successors that each node pings. */
+#define INTERVAL_MS 500  /* Between the starts of two pings of one node. */
+#define LATE_MS     300  /* A timeout that is noticed this much too late shows that this node is overloaded. */
+#define REPORT_MS   2500 /* Lifetime of a report. It is repeated after every failed ping. */
+/* Connection attempts must go unanswered for this long. The first starts a second after the host's last sign of life,
+ * so a pause of three seconds does not qualify. */
+#define SILENT_MS 3500
+
+/* A node without a session matters until its instances are adopted or critical. */
+static bool is_in_ring(const struct node *n)
+{
+    if (node_is_self(n) || n->token == NULL)
+        return false;
+    if (node_has_session(n))
+        return true;
+    return n->n_instances > 0 && !n->owner.is_down;
+}
+
+static bool is_responsive_in_ring(const struct node *n)
+{
+    return is_in_ring(n) && !n->heartbeat.has_failed;
+}
+
+/* Returns how far ahead of this node `n` is in the ring. Positions are hashes, because neighbouring names often share a
+ * rack. The subtraction wraps around. */
+static uint64_t distance(const struct membership *m, const struct node *n)
+{
+    return n->name_hash - m->self->name_hash;
+}
+
+/* Returns the distance of the nearest responsive node that is further away than `after`, or UINT64_MAX. */
+static uint64_t next_distance(const struct membership *m, uint64_t after)
+{
+    uint64_t nearest = UINT64_MAX;
+    LIST_FOR_EACH (const struct node, n, &m->nodes, link) {
+        uint64_t d = distance(m, n);
+        if (is_responsive_in_ring(n) && d > after && d < nearest)
+            nearest = d;
+    }
+    return nearest;
+}
+
+/* Returns the distance up to which this node pings. Failing nodes do not count, because they cannot report. */
+static uint64_t watched_distance(const struct membership *m)
+{
+    uint64_t watched = 0;
+    for (unsigned i = 0; i < WATCHERS; i++)
+        watched = next_distance(m, watched);
+    return watched;
+}
+
+static void report_failure(struct membership *m, const struct node *failed)
+{
+    const struct proxy_request q = {
+        .kind = PEER_FAILED, .service = "", .id = failed->name, .value = failed->heartbeat.is_timed_out};
+    LIST_FOR_EACH (const struct node, n, &m->nodes, link)
+        if (is_responsive_in_ring(n))
+            message_send(m, n, q);
+}
+
+void heartbeat_receive(struct membership *m, const struct proxy_request *q)
+{
+    struct node *n = node_find(m, q->id);
+    if (n == NULL)
+        return;
+    bool is_silent = q->value != 0;
+    n->heartbeat.reported_until_ms = m->ctx->now_ms + REPORT_MS;
+    if (is_silent)
+        n->heartbeat.reported_silent_until_ms = m->ctx->now_ms + REPORT_MS;
+    context_wake(m->ctx);
+}
+
+static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
+{
+    struct node *n = arg;
+    struct heartbeat *beat = &n->heartbeat;
+    struct cluster_context *ctx = n->membership->ctx;
+    beat->is_pending = false;
+    beat->has_failed = !peer_has_replied(code);
+    /* If this node is overloaded, reports to all nodes would only add to that. */
+    bool is_late = ctx->now_ms - beat->sent_ms > PING_MS + LATE_MS;
+    beat->needs_report = beat->has_failed && !is_late;
+    bool is_host_unreachable = code == ERR_IO;
+    if (!is_host_unreachable)
+        beat->unreachable_since_ms = 0;
+    else if (beat->unreachable_since_ms == 0)
+        beat->unreachable_since_ms = beat->sent_ms;
+    beat->is_timed_out = is_host_unreachable && ctx->now_ms - beat->unreachable_since_ms >= SILENT_MS;
+    if (beat->has_failed)
+        context_wake(ctx);
+}
+
+static void ping_if_due(struct membership *m, struct node *n)
+{
+    struct heartbeat *beat = &n->heartbeat;
+    if (!context_is_due(m->ctx, beat->sent_ms + INTERVAL_MS))
+        return;
+    if (beat->is_pending)
+        return;
+    beat->is_pending = true;
+    beat->sent_ms = m->ctx->now_ms;
+    (void)context_due_in(m->ctx, INTERVAL_MS);
+    node_ping(n, on_reply, n);
+}
+
+/* Silence lasts until the node itself replies, so that the instances of a rebooting host do not return too early. */
+static bool is_host_silent(const struct node *n, bool is_unresponsive, uint64_t now_ms)
+{
+    const struct heartbeat *beat = &n->heartbeat;
+    if (n->owner.is_down) /* The pings have ended. The conclusion stands until the critical states are stored. */
+        return beat->is_silent;
+    if (!is_unresponsive)
+        return false;
+    bool is_silent_to_two = beat->is_timed_out && now_ms < beat->reported_silent_until_ms;
+    return beat->is_silent || is_silent_to_two;
+}
+
+/* Combines this node's pings with the reports of its peers. Returns true if the conclusion has changed. */
+static bool conclude(struct membership *m, struct node *n)
+{
+    struct heartbeat *beat = &n->heartbeat;
+    uint64_t now_ms = m->ctx->now_ms;
+    bool is_unresponsive = beat->has_failed && now_ms < beat->reported_until_ms;
+    bool is_silent = is_host_silent(n, is_unresponsive, now_ms);
+    bool has_changed = is_unresponsive != beat->is_unresponsive || is_silent != beat->is_silent;
+    if (is_silent && !beat->is_silent)
+        context_log(m->ctx, LOG_LEVEL_WARN, "node_silent", n->name,
+                    "its host does not respond to this node and a peer");
+    beat->is_unresponsive = is_unresponsive;
+    beat->is_silent = is_silent;
+    n->owner.unreachable_ms = 0;
+    if (beat->unreachable_since_ms != 0) /* The first ping timed out on the established connection. */
+        n->owner.unreachable_ms = PING_MS + now_ms - beat->unreachable_since_ms;
+    return has_changed;
+}
+
+/* Pings the node if it is a successor of this one (within `watched`), or if a peer has reported it. */
+static void monitor(struct membership *m, struct node *n, uint64_t watched)
+{
+    struct heartbeat *beat = &n->heartbeat;
+    bool is_watched = is_in_ring(n) && distance(m, n) <= watched;
+    bool is_reported = is_in_ring(n) && m->ctx->now_ms < beat->reported_until_ms;
+    if (is_watched && beat->needs_report)
+        report_failure(m, n);
+    beat->needs_report = false;
+    if (is_watched || is_reported) {
+        ping_if_due(m, n);
+    } else {
+        beat->has_failed = false;
+        beat->is_timed_out = false;
+        beat->unreachable_since_ms = 0;
+    }
+}
+
+bool heartbeat_begin(struct membership *m)
+{
+    uint64_t watched = watched_distance(m);
+    bool has_changed = false;
+    LIST_FOR_EACH (struct node, n, &m->nodes, link) {
+        monitor(m, n, watched);
+        if (conclude(m, n))
+            has_changed = true;
+    }
+    return has_changed;
+}

@@ -1,0 +1,116 @@
+/* Leader election. Any node that finds no `leader` key tries to create it. The key is attached to that node's session
+ * and expires with it. */
+#include "cluster/membership/private.h"
+
+#include <string.h>
+
+#include "spec/spec.h"
+
+const struct node *leader_node(const struct membership *m)
+{
+    return m->leader.node;
+}
+
+/* The name alone is not enough, because the key may belong to an earlier session of this node. */
+static bool holds_leader_key(const struct membership *m)
+{
+    return m->leader.node == m->self && m->leader.lease == m->session.lease;
+}
+
+bool leader_is_self(const struct membership *m)
+{
+    return holds_leader_key(m) && session_fence(m) != 0;
+}
+
+struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX])
+{
+    size_t len = context_key(m->ctx, KEY_LEADER, "", key);
+    return (struct etcd_compare){ETCD_MOD, key, len, m->leader.key_revision};
+}
+
+/* Copies the leader's name from its key. Returns false if the key is invalid. */
+static bool parse_name(const struct etcd_kv *kv, char name[NODE_NAME_MAX + 1])
+{
+    if (kv->value_len > NODE_NAME_MAX)
+        return false;
+    if (kv->lease == 0)
+        return false; /* The key would never expire. */
+    memcpy(name, kv->value, kv->value_len);
+    name[kv->value_len] = '\0';
+    return node_name_is_valid(name);
+}
+
+int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete)
+{
+    struct leader *l = &m->leader;
+    char name[NODE_NAME_MAX + 1];
+    const struct node *elected = NULL;
+    if (!is_delete && parse_name(kv, name)) {
+        elected = node_find_or_add(m, name);
+        if (elected == NULL)
+            return ERR_NOMEM;
+    }
+    if (elected != l->node)
+        context_log(m->ctx, LOG_LEVEL_INFO, "leader", elected != NULL ? elected->name : "none", "");
+    l->node = elected;
+    l->lease = kv->lease;
+    l->key_revision = is_delete ? 0 : kv->mod_revision;
+    return 0;
+}
+
+void leader_forget(struct membership *m)
+{
+    m->leader = (struct leader){.is_campaigning = m->leader.is_campaigning};
+}
+
+/* The result is ignored, because the watch reports which node won the election. */
+static void on_campaign_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
+{
+    struct membership *m = arg;
+    m->leader.is_campaigning = false;
+    context_record_outcome(m->ctx, code, reason);
+    retry_later(m->ctx, &m->leader.retry);
+    context_wake(m->ctx);
+}
+
+/* Writes this node's name to the key `leader`, unless another node is faster. */
+static void campaign(struct membership *m)
+{
+    struct etcd *etcd = m->ctx->deps.etcd;
+    char leader_key[KEY_MAX], node_key[KEY_MAX];
+    const struct etcd_compare compares[] = {leader_compare(m, leader_key),
+                                            session_compare(m, session_fence(m), node_key)};
+    const struct etcd_op put = {.type = ETCD_PUT,
+                                .key = leader_key,
+                                .key_len = compares[0].key_len,
+                                .value = m->self->name,
+                                .value_len = strlen(m->self->name),
+                                .lease = m->session.lease};
+    const struct etcd_txn txn = {.compares = compares, .n_compares = 2, .then = &put, .n_then = 1};
+    m->leader.is_campaigning = true;
+    etcd->vtable->txn(etcd, &txn, CALL_MS, on_campaign_done, m);
+}
+
+void leader_begin(struct membership *m)
+{
+    struct leader *l = &m->leader;
+    if (leader_is_self(m))
+        retry_reset(&l->retry);
+    if (l->node != NULL || l->is_campaigning)
+        return;
+    if (context_is_due(m->ctx, l->retry.at_ms))
+        campaign(m);
+}
+
+bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg)
+{
+    struct etcd *etcd = m->ctx->deps.etcd;
+    char key[KEY_MAX];
+    if (!holds_leader_key(m))
+        return false;
+    const struct etcd_compare compare = leader_compare(m, key);
+    const struct etcd_op op = {.type = ETCD_DELETE, .key = key, .key_len = compare.key_len};
+    const struct etcd_txn txn = {.compares = &compare, .n_compares = 1, .then = &op, .n_then = 1};
+    etcd->vtable->txn(etcd, &txn, CALL_MS, done, arg);
+    return true;
+}

@@ -1,0 +1,135 @@
+/* Decides when a node is down ("Host-bound instances" in docs/design/lease-protocol.md), and maintains the node list
+ * that the registry and clients see.
+ *
+ * A missing node key may only mean that the node cannot reach etcd. While such a node owns instances, its peers ping
+ * it. A peer that gets a reply records this in etcd, which restarts the grace period on all nodes, including those that
+ * cannot reach the node or never saw its address. */
+#include "cluster/membership/private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define PINGS 6 /* Average number of opportunities to ping in a grace period. */
+
+/* ── the node list ── */
+
+/* Implements node_list.find. */
+static const struct owner *find_owner(const struct node_list *list, const char *name)
+{
+    const struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
+    const struct node *n = node_find(m, name);
+    if (n == NULL)
+        return NULL;
+    return &n->owner;
+}
+
+void node_set_host(struct node *n, const char *address)
+{
+    char host[IP_ADDRESS_TEXT_MAX];
+    const char *terminator = ":";
+    if (address[0] == '[') { /* "[IPv6]:PORT" */
+        address++;
+        terminator = "]";
+    }
+    (void)snprintf(host, sizeof(host), "%.*s", (int)strcspn(address, terminator), address);
+    if (strcmp(host, n->owner.host) == 0)
+        return;
+    strcpy(n->owner.host, host);
+    n->membership->is_list_dirty = true;
+}
+
+void node_assume_host(struct node *n, const char *host)
+{
+    if (n->owner.host[0] == '\0')
+        (void)snprintf(n->owner.host, sizeof(n->owner.host), "%s", host);
+}
+
+void liveness_init(struct membership *m)
+{
+    const struct owner *self = &m->self->owner;
+    node_set_host(m->self, m->ctx->options.address);
+    m->node_list = (struct node_list){.self = self, .find = find_owner};
+    m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
+}
+
+const struct node_list *liveness_node_list(const struct membership *m)
+{
+    return &m->node_list;
+}
+
+/* ── the grace period ── */
+
+void node_restart_grace(struct node *n)
+{
+    n->grace_from_ms = n->membership->ctx->now_ms;
+}
+
+static void on_ping_reply(void *arg, int code, uint32_t lease_ms, const char *text)
+{
+    struct node *n = arg;
+    if (peer_has_replied(code))
+        n->was_reached = true;
+}
+
+/* Pings a node that has no session, and restarts its grace period on all nodes after a reply. */
+static void try_to_reach(struct membership *m, struct node *n)
+{
+    uint32_t interval_ms = m->ctx->options.grace_ms / PINGS;
+    if (n->was_reached) {
+        if (m->on_reached(m->reached_arg, n) == 0)
+            n->was_reached = false;
+        node_restart_grace(n);
+    }
+    if (!context_is_due(m->ctx, n->ping_ms))
+        return;
+    n->ping_ms = context_due_in(m->ctx, context_jitter(m->ctx, interval_ms));
+    if (m->ctx->now_ms >= n->grace_from_ms + interval_ms) /* One peer's success spares the others their pings. */
+        node_ping(n, on_ping_reply, n);
+}
+
+/* Runs the grace period of a node that has no session. Returns true if it has ended, so that the node is down. */
+static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd)
+{
+    if (!n->owner.is_down) {
+        if (!has_etcd)
+            node_restart_grace(n); /* The node cannot return during an outage. */
+        else if (n->n_instances > 0 && n->address != NULL)
+            try_to_reach(m, n);
+    }
+    return context_is_due(m->ctx, n->grace_from_ms + m->ctx->options.grace_ms);
+}
+
+/* Updates the node's flags in the node list. Returns true if any of them has changed. */
+static bool update_flags(struct membership *m, struct node *n, bool has_etcd)
+{
+    struct owner *o = &n->owner;
+    bool is_live = node_has_session(n) || node_is_self(n);
+    bool is_listed = node_is_listed(n) && o->host[0] != '\0';
+    bool is_down = false;
+    if (!is_live)
+        is_down = run_grace_period(m, n, has_etcd);
+    if (is_down && !o->is_down && n->n_instances > 0)
+        context_log(m->ctx, LOG_LEVEL_WARN, "node_down", n->name,
+                    "its host-bound instances are critical until it returns");
+    bool has_changed = is_live != o->is_live || is_down != o->is_down || is_listed != o->is_listed;
+    o->is_live = is_live;
+    o->is_down = is_down;
+    o->is_listed = is_listed;
+    return has_changed;
+}
+
+void liveness_begin(struct membership *m, struct replica_progress replica)
+{
+    bool has_etcd = !replica.is_paused && session_fence(m) != 0 && m->ctx->full_ms == 0;
+    LIST_FOR_EACH (struct node, n, &m->nodes, link)
+        if (update_flags(m, n, has_etcd))
+            m->is_list_dirty = true;
+    if (!m->is_list_dirty)
+        return;
+    m->node_list.version++;
+    /* The revision must not run ahead of the registry, or a blocking query would miss the events in between. */
+    if (!replica.is_delivered)
+        return;
+    m->is_list_dirty = false;
+    m->node_list.revision = replica.revision;
+}

@@ -1,0 +1,152 @@
+/* Membership: which nodes exist, whether they work, and which of them leads. It knows nothing of the store or of shared
+ * health. The store passes it the events for the keys nodes/NODE and `leader`.
+ *
+ *     session.c     this node's etcd lease and node key, whose revision is the fence that every write compares
+ *     nodes.c       the table of nodes
+ *     leader.c      leader election
+ *     liveness.c    decides when a node without a session is down, and maintains the public node list
+ *     heartbeat.c   detects failed nodes before their sessions end
+ *     messages.c    sends messages to peers, and detects from the replies whether this node is isolated */
+#ifndef CLUSTER_MEMBERSHIP_MEMBERSHIP_H
+#define CLUSTER_MEMBERSHIP_MEMBERSHIP_H
+
+#include "base/list.h"
+#include "cluster/context.h"
+
+struct membership;
+
+/* What this node knows from pinging another one. */
+struct heartbeat {
+    uint64_t sent_ms;
+    uint64_t unreachable_since_ms;     /* Since when the host has left connection attempts unanswered, or 0. */
+    uint64_t reported_until_ms;        /* Expiry of the latest PEER_FAILED. */
+    uint64_t reported_silent_until_ms; /* Expiry of the latest one that called the host silent. */
+    bool is_pending, needs_report;
+    bool has_failed;      /* The latest ping got no reply. */
+    bool is_timed_out;    /* unreachable_since_ms is too long ago for a pause. */
+    bool is_unresponsive; /* has_failed, and a peer agrees. */
+    bool is_silent;       /* is_timed_out, and a peer agrees. */
+};
+
+/* A cluster node, possibly this one. Freed only with the membership, because the registry holds pointers to `owner`.
+ * Other parts only read it. */
+struct node {
+    struct owner owner;
+    struct membership *membership;
+    struct map_node by_name;
+    struct list link;       /* In membership_nodes. */
+    uint64_t name_hash;     /* Equal on all nodes. */
+    uint64_t n_instances;   /* The instances that it owns in etcd, which the registry may not have received yet. */
+    char *address, *token;  /* From the latest node key, or NULL if none was seen. */
+    int64_t key_revision;   /* Revision of the node key, or 0 if there is none. */
+    uint64_t joined_ms;     /* When the node key last appeared. */
+    uint64_t dead_ms;       /* When the node key was found to be missing. */
+    uint64_t grace_from_ms; /* Without a node key: start of the grace period. */
+    uint64_t ping_ms;       /* Without a node key: time of the next ping. */
+    bool was_reached;       /* It has replied to such a ping, and the other nodes have not been informed yet. */
+    struct heartbeat heartbeat;
+    char name[];
+};
+
+/* Informs all nodes that `n` has replied although it has no session. They then call node_restart_grace. Returns 0, or
+ * an error if it must be called again. */
+typedef int membership_reached_fn(void *arg, const struct node *n);
+
+/* Borrows `ctx`. Returns NULL if out of memory. */
+struct membership *membership_new(struct cluster_context *ctx, membership_reached_fn *on_reached, void *arg);
+void membership_free(struct membership *m);            /* Accepts NULL. */
+void membership_cancel_backoffs(struct membership *m); /* For use when etcd has recovered. */
+
+/* ── nodes ── */
+
+struct node *membership_self(const struct membership *m);
+const struct list *membership_nodes(const struct membership *m);      /* All nodes ever seen, starting with this one. */
+struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
+struct node *node_find_or_add(struct membership *m, const char *name); /* Returns NULL if out of memory. */
+/* Returns the node that the registry knows as `owner`, where NULL stands for this node. */
+const struct node *node_of_owner(const struct membership *m, const struct owner *owner);
+
+bool node_is_self(const struct node *n);
+bool node_has_session(const struct node *n);
+bool node_is_working_peer(const struct node *n); /* It is another node, has a session and responds. */
+bool node_is_listed(const struct node *n);       /* It has a session, owns instances, or has left recently. */
+
+/* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
+int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+uint64_t node_incarnation(const struct etcd_kv *kv); /* Returns 0 if `kv` is not a valid node key. */
+void node_add_instance(struct node *n);
+void node_remove_instance(struct node *n);
+/* Sets the IP address of a node whose key this process has never seen. Has no effect on other nodes. */
+void node_assume_host(struct node *n, const char *host);
+
+/* ── this node's session ── */
+
+void session_begin(struct membership *m); /* Opens or renews the session and writes the node key, as needed. */
+/* Returns the node key revision that writes must compare, or 0 if the node cannot write now. */
+int64_t session_fence(const struct membership *m);
+/* Returns the condition that the node key still has the revision `fence`. It points to `key`. */
+struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX]);
+/* Schedules a rewrite of the node key, so that no write that compares `fence` can commit afterwards. Does nothing if the
+ * key has changed since. FENCE_CURRENT always causes a rewrite. */
+void session_advance_fence(struct membership *m, int64_t fence);
+#define FENCE_CURRENT INT64_MAX
+void session_reset_key(struct membership *m); /* Forgets the node key's revisions after etcd was replaced. */
+
+struct session_status {
+    const char *token;    /* With which peers authenticate to this process. */
+    uint64_t incarnation; /* Identifies this process. A later process with the same node name has a higher one. */
+    bool had_key;         /* This process has held the node key at least once. */
+    bool has_failed;      /* At least one attempt to open the session has failed. */
+    bool is_superseded;   /* A newer process has taken over the node name. */
+    bool has_left;        /* session_leave was called. */
+};
+const struct session_status *session_status(const struct membership *m);
+
+/* See cluster_reclaim_name and cluster_leave. */
+void session_reclaim_name(struct membership *m, uint64_t wall_us);
+void session_leave(struct membership *m, void (*done)(void *arg), void *arg);
+/* Advances session_leave. A pending write gets some time to finish, because it would fail without the session. */
+void session_continue_leaving(struct membership *m, bool has_pending_write);
+
+/* ── the leader ── */
+
+/* Stands for election if there is no leader. Call it only while the replica is current. */
+void leader_begin(struct membership *m);
+int leader_event(struct membership *m, const struct etcd_kv *kv, bool is_delete) MUST_CHECK; /* 0 or ERR_NOMEM */
+void leader_forget(struct membership *m);                   /* For the start of a resync, which reads the key again. */
+const struct node *leader_node(const struct membership *m); /* Returns NULL if there is no leader. */
+bool leader_is_self(const struct membership *m);            /* This process leads and can write. */
+/* Returns the condition that the key `leader` has not changed. It points to `key`. */
+struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX]);
+bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg); /* See cluster_resign. */
+
+/* ── failed nodes ── */
+
+/* What liveness_begin needs to know of the store. */
+struct replica_progress {
+    bool is_paused;    /* The replica may be out of date. */
+    bool is_delivered; /* The registry has all events that the store has received. */
+    uint64_t revision; /* The public revision of the latest of them, or 0 if there is none. */
+};
+void liveness_begin(struct membership *m, struct replica_progress replica);
+const struct node_list *liveness_node_list(const struct membership *m);
+void node_restart_grace(struct node *n); /* A peer has reached the node. */
+
+/* Sends the due pings and reports. Returns true if is_unresponsive or is_silent has changed for any node. */
+bool heartbeat_begin(struct membership *m);
+void heartbeat_receive(struct membership *m, const struct proxy_request *q); /* Handles PEER_FAILED. */
+
+/* ── messages ── */
+
+#define MESSAGE_WITNESSES 2 /* Peers that are asked in parallel, so that one of them may be dead or cut off. */
+
+/* Sends a health message. Does nothing if `to` is this node or its address is unknown. */
+void message_send(struct membership *m, const struct node *to, struct proxy_request q);
+/* Sends a message to up to MESSAGE_WITNESSES random working peers, and returns their number. */
+unsigned message_send_to_witnesses(struct membership *m, struct proxy_request q);
+size_t messages_unanswered(const struct membership *m);
+/* Returns true if this node is known not to be isolated, now or recently. Only then may `remove=` delete an instance.
+ * Pings peers if necessary, so that a later call can succeed. */
+bool membership_confirm_contact(struct membership *m);
+
+#endif

@@ -1,0 +1,235 @@
+/* The table of nodes: those with a node key, and those that etcd names as the leader or as the owner of an instance. */
+#include "cluster/membership/private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "cluster/fields.h"
+
+#define DEAD_LISTED_MS 3600000 /* How long a dead node without instances stays in the node list, for operators. */
+
+/* The value of the key nodes/NODE. */
+struct node_value {
+    const char *address, *token;
+    uint64_t incarnation;
+};
+
+static const struct record_field rows[] = {
+    {"address", offsetof(struct node_value, address), false},
+    {"token", offsetof(struct node_value, token), false},
+    {"incarnation", offsetof(struct node_value, incarnation), true},
+};
+#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+
+/* ── lifecycle ── */
+
+static void create_token(struct membership *m)
+{
+    uint64_t high = rng_u64(&m->ctx->rng);
+    uint64_t low = rng_u64(&m->ctx->rng);
+    (void)snprintf(m->session.token, sizeof(m->session.token), "%016" PRIx64 "%016" PRIx64, high, low);
+    m->session.status.token = m->session.token;
+}
+
+struct membership *membership_new(struct cluster_context *ctx, membership_reached_fn *on_reached, void *arg)
+{
+    struct membership *m = malloc(sizeof(*m));
+    if (m == NULL)
+        return NULL;
+    *m = (struct membership){.ctx = ctx, .on_reached = on_reached, .reached_arg = arg};
+    list_init(&m->nodes);
+    if (map_init(&m->nodes_by_name) == 0)
+        m->self = node_find_or_add(m, ctx->options.node);
+    if (m->self == NULL) {
+        membership_free(m);
+        return NULL;
+    }
+    create_token(m);
+    liveness_init(m);
+    return m;
+}
+
+void membership_free(struct membership *m)
+{
+    if (m == NULL)
+        return;
+    LIST_FOR_EACH_SAFE (struct node, n, &m->nodes, link) {
+        free(n->address);
+        free(n->token);
+        free(n);
+    }
+    map_fini(&m->nodes_by_name);
+    free(m);
+}
+
+void membership_cancel_backoffs(struct membership *m)
+{
+    retry_reset(&m->session.retry);
+    retry_reset(&m->leader.retry);
+}
+
+/* ── the table ── */
+
+struct node *membership_self(const struct membership *m)
+{
+    return m->self;
+}
+
+const struct list *membership_nodes(const struct membership *m)
+{
+    return &m->nodes;
+}
+
+struct node *node_find(const struct membership *m, const char *name)
+{
+    MAP_FOR_EACH_HASH (struct node, n, &m->nodes_by_name, by_name, context_hash(m->ctx, name))
+        if (strcmp(n->name, name) == 0)
+            return n;
+    return NULL;
+}
+
+struct node *node_find_or_add(struct membership *m, const char *name)
+{
+    struct node *n = node_find(m, name);
+    if (n != NULL)
+        return n;
+    size_t len = strlen(name);
+    n = malloc(sizeof(*n) + len + 1);
+    if (n == NULL)
+        return NULL;
+    *n = (struct node){.membership = m, .dead_ms = m->ctx->now_ms, .grace_from_ms = m->ctx->now_ms};
+    memcpy(n->name, name, len + 1);
+    n->owner.name = n->name;
+    n->name_hash = hash_bytes(name, len, 0);
+    if (!list_is_empty(&m->nodes)) {
+        struct node *previous = CONTAINER_OF(m->nodes.prev, struct node, link);
+        previous->owner.next = &n->owner;
+    }
+    list_push(&m->nodes, &n->link);
+    map_insert(&m->nodes_by_name, &n->by_name, context_hash(m->ctx, name));
+    return n;
+}
+
+const struct node *node_of_owner(const struct membership *m, const struct owner *owner)
+{
+    if (owner == NULL)
+        return m->self;
+    return CONTAINER_OF((uintptr_t)owner, struct node, owner);
+}
+
+bool node_is_self(const struct node *n)
+{
+    return n == n->membership->self;
+}
+
+bool node_has_session(const struct node *n)
+{
+    return n->key_revision != 0;
+}
+
+bool node_is_working_peer(const struct node *n)
+{
+    return !node_is_self(n) && node_has_session(n) && !n->heartbeat.is_unresponsive;
+}
+
+bool node_is_listed(const struct node *n)
+{
+    if (node_has_session(n) || node_is_self(n) || n->n_instances > 0)
+        return true;
+    return n->membership->ctx->now_ms - n->dead_ms < DEAD_LISTED_MS;
+}
+
+void node_add_instance(struct node *n)
+{
+    n->n_instances++;
+}
+
+void node_remove_instance(struct node *n)
+{
+    n->n_instances--;
+}
+
+/* ── node keys ── */
+
+void node_format_own_key(const struct membership *m, struct buf *out)
+{
+    const struct node_value value = {
+        .address = m->ctx->options.address, .token = m->session.token, .incarnation = m->session.status.incarnation};
+    fields_format(rows, N_ROWS, &value, out);
+}
+
+/* Returns false if the value is invalid. The strings in `out` point into `scratch`. */
+static bool parse_value(const struct etcd_kv *kv, char scratch[FIELDS_SHORT_MAX], struct node_value *out)
+{
+    *out = (struct node_value){0};
+    if (fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, out) != 0)
+        return false;
+    return out->address != NULL && out->token != NULL && strlen(out->token) < PEER_TOKEN_MAX;
+}
+
+uint64_t node_incarnation(const struct etcd_kv *kv)
+{
+    char scratch[FIELDS_SHORT_MAX];
+    struct node_value value;
+    if (!parse_value(kv, scratch, &value))
+        return 0;
+    return value.incarnation;
+}
+
+/* The address and the token remain, because the node may only have lost etcd. */
+static void node_left(struct node *n)
+{
+    struct cluster_context *ctx = n->membership->ctx;
+    if (node_has_session(n))
+        context_log(ctx, LOG_LEVEL_INFO, "node_left", n->name, "the node's etcd session ended");
+    n->key_revision = 0;
+    n->dead_ms = ctx->now_ms;
+    n->grace_from_ms = ctx->now_ms;
+}
+
+/* Applies a new or rewritten node key. Returns 0 or ERR_NOMEM. */
+static int node_joined(struct node *n, const struct node_value *value, int64_t revision)
+{
+    struct cluster_context *ctx = n->membership->ctx;
+    char *address = strdup(value->address);
+    char *token = strdup(value->token);
+    if (address == NULL || token == NULL) {
+        free(address);
+        free(token);
+        return ERR_NOMEM;
+    }
+    if (!node_has_session(n)) {
+        context_log(ctx, LOG_LEVEL_INFO, "node_joined", n->name, address);
+        n->joined_ms = ctx->now_ms;
+    }
+    /* Two processes reject each other until both have read the node keys, so the first ping waits for an interval. */
+    bool is_new_process = n->token == NULL || strcmp(n->token, token) != 0;
+    if (is_new_process)
+        n->heartbeat.sent_ms = ctx->now_ms;
+    free(n->address);
+    free(n->token);
+    n->address = address;
+    n->token = token;
+    n->key_revision = revision;
+    node_set_host(n, address);
+    return 0;
+}
+
+int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete)
+{
+    char scratch[FIELDS_SHORT_MAX];
+    struct node_value value = {0};
+    if (!is_delete && parse_value(kv, scratch, &value)) {
+        int rc = node_joined(n, &value, kv->mod_revision);
+        if (rc != 0)
+            return rc;
+    } else {
+        node_left(n);
+    }
+    if (node_is_self(n))
+        session_event(n->membership, kv, value.incarnation, is_delete);
+    return 0;
+}

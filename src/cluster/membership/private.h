@@ -1,0 +1,72 @@
+/* The state of the membership, for the files of this directory only. */
+#ifndef CLUSTER_MEMBERSHIP_PRIVATE_H
+#define CLUSTER_MEMBERSHIP_PRIVATE_H
+
+#include "base/buf.h"
+#include "cluster/membership/membership.h"
+
+#define PING_MS 1000 /* Timeout of a ping to another node. */
+
+struct etcd_session {
+    struct session_status status;
+    char token[PEER_TOKEN_MAX];
+    int64_t lease;          /* etcd lease ID, or 0 if there is no session. */
+    int64_t key_revision;   /* Latest known revision of the node key, or 0 if it does not exist. */
+    int64_t event_revision; /* Revision of the latest event for the node key. */
+    int64_t fence;          /* Node key revision that writes compare, from its event; 0 if not held. */
+    bool has_key;           /* This process holds the node key, as far as it knows. */
+    bool is_pending;        /* A grant or a write of the node key is in flight. */
+    bool is_renewing;       /* A keepalive is in flight. */
+    uint64_t renew_ms;
+    struct retry retry;
+};
+
+/* The progress of session_leave. */
+struct departure {
+    void (*done)(void *); /* NULL unless the node is leaving. */
+    void *arg;
+    uint64_t done_ms; /* When to call `done`. */
+    bool is_revoking; /* The request to revoke the session has been sent. */
+};
+
+struct leader {
+    const struct node *node; /* NULL if there is no leader. */
+    int64_t lease, key_revision;
+    bool is_campaigning;
+    struct retry retry;
+};
+
+/* The recent exchanges with peers. */
+struct peer_contact {
+    size_t n_unanswered; /* Messages that await their acknowledgement. */
+    uint64_t reached_ms; /* The latest reply. */
+    uint64_t pinged_ms;  /* The latest attempt to get one. */
+    uint64_t settled_ms; /* The end of the delay after an isolation. */
+};
+
+struct membership {
+    struct cluster_context *ctx;
+    membership_reached_fn *on_reached;
+    void *reached_arg;
+
+    struct node *self;
+    struct list nodes;
+    struct map nodes_by_name;
+    struct node_list node_list;
+    bool is_list_dirty; /* The version or revision of node_list must be raised. */
+
+    struct etcd_session session;
+    struct departure departure;
+    struct leader leader;
+    struct peer_contact contact;
+};
+
+/* Appends the value of this node's key to `out`. */
+void node_format_own_key(const struct membership *m, struct buf *out);
+/* Handles an event for this node's own key. `incarnation` is that in its value. */
+void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete);
+void liveness_init(struct membership *m);
+void node_set_host(struct node *n, const char *address);             /* `address` is "IP:PORT". */
+void node_ping(const struct node *n, peer_done_fn *done, void *arg); /* `n` must have a token. */
+
+#endif

@@ -1,0 +1,302 @@
+/* The node's session: an etcd lease, renewed at a third of its TTL, with the key nodes/NODE attached. The key shows
+ * other nodes that this process is alive (rules 5 and 8).
+ *
+ * The revision at which this process last wrote the key is the fence, which each of its writes compares. A delayed
+ * write can therefore never commit after the session has expired, a newer process has taken the key, or this process
+ * has rewritten the key. The node rewrites it on purpose when the outcome of a transaction is unknown.
+ *
+ * The node obtains a lease, overwrites any existing key and keeps renewing. If the key expires, it opens a new session.
+ * If another process holds the key, the newer process wins and the older one must exit. */
+#include "cluster/membership/private.h"
+
+#define RANDOM_BITS      20   /* The low bits of an incarnation. */
+#define RENEWALS_PER_TTL 3    /* Keepalives per session duration. */
+#define RETRIES_PER_TTL  20   /* The same while they fail. */
+#define LEAVE_MS         1000 /* The longest time for which leaving delays a shutdown. */
+
+/* Returns a unique process identity: the start time followed by random bits, so later processes compare higher. */
+static uint64_t new_incarnation(struct membership *m, uint64_t wall_ms)
+{
+    return wall_ms << RANDOM_BITS | rng_below(&m->ctx->rng, 1 << RANDOM_BITS);
+}
+
+const struct session_status *session_status(const struct membership *m)
+{
+    return &m->session.status;
+}
+
+int64_t session_fence(const struct membership *m)
+{
+    if (!m->session.has_key || m->session.status.is_superseded)
+        return 0;
+    return m->session.fence;
+}
+
+struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX])
+{
+    size_t len = context_key(m->ctx, KEY_NODES, m->self->name, key);
+    return (struct etcd_compare){ETCD_MOD, key, len, fence};
+}
+
+void session_advance_fence(struct membership *m, int64_t fence)
+{
+    if (fence >= m->session.key_revision)
+        m->session.has_key = false; /* session_begin then writes the key. */
+}
+
+/* Forgets an expired session, so that session_begin opens a new one. */
+static void drop_session(struct etcd_session *s)
+{
+    s->lease = 0;
+    s->fence = 0;
+    s->has_key = false;
+}
+
+void session_reset_key(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    s->key_revision = 0;
+    s->event_revision = 0;
+    s->fence = 0;
+    s->has_key = false;
+}
+
+/* Handles a node key that the process `incarnation` has written under this node's name. */
+static void handle_name_conflict(struct membership *m, uint64_t incarnation)
+{
+    struct session_status *status = &m->session.status;
+    if (incarnation <= status->incarnation)
+        return; /* It is this process, or an older one whose key this process will overwrite. */
+    if (status->had_key) {
+        status->is_superseded = true;
+        return;
+    }
+    /* This process started later, but the clock went back. It must still outrank the other one. */
+    uint64_t other_start_ms = incarnation >> RANDOM_BITS;
+    status->incarnation = new_incarnation(m, other_start_ms + 1);
+}
+
+void session_reclaim_name(struct membership *m, uint64_t wall_us)
+{
+    /* Outrank the other process, whose key may still arrive. */
+    m->session.status.incarnation = new_incarnation(m, wall_us / 1000);
+    m->session.status.is_superseded = false;
+    m->session.has_key = false;
+}
+
+/* ── the node key ── */
+
+static void on_key_deleted(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    s->key_revision = 0;
+    if (!s->has_key)
+        return;
+    if (!s->status.has_left)
+        context_log(m->ctx, LOG_LEVEL_WARN, "session_lost", m->self->name, "this node's etcd session expired");
+    drop_session(s);
+}
+
+void session_event(struct membership *m, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete)
+{
+    struct etcd_session *s = &m->session;
+    bool is_latest = kv->mod_revision >= s->key_revision; /* The response to a later put may have arrived first. */
+    s->event_revision = kv->mod_revision;
+    s->fence = 0;
+    if (is_delete) {
+        if (is_latest)
+            on_key_deleted(m);
+        return;
+    }
+    if (is_latest) {
+        bool is_ours = incarnation == s->status.incarnation && kv->lease == s->lease;
+        s->key_revision = kv->mod_revision;
+        if (is_ours)
+            s->fence = kv->mod_revision;
+        else
+            s->has_key = false;
+    }
+    handle_name_conflict(m, incarnation);
+}
+
+/* Handles a write of the node key that failed its comparison, and returned the current key instead. */
+static void on_key_differs(struct membership *m, const struct etcd_txn_result *result)
+{
+    if (result->n == 0 || result->ops[0].kv == NULL) {
+        m->session.key_revision = 0;
+        return;
+    }
+    const struct etcd_kv *kv = result->ops[0].kv;
+    m->session.key_revision = kv->mod_revision;
+    handle_name_conflict(m, node_incarnation(kv));
+}
+
+static void on_key_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
+{
+    struct membership *m = arg;
+    struct etcd_session *s = &m->session;
+    s->is_pending = false;
+    context_wake(m->ctx);
+    context_record_outcome(m->ctx, code, reason);
+    if (code != 0) {
+        if (code != ERR_UNAVAILABLE && code != ERR_LIMIT)
+            s->lease = 0; /* The lease expired before the key was written. */
+        s->status.has_failed = true;
+        retry_later(m->ctx, &s->retry);
+        return;
+    }
+    if (!result->succeeded) {
+        on_key_differs(m, result);
+        return;
+    }
+    retry_reset(&s->retry);
+    if (result->header.revision < s->event_revision)
+        return; /* The response is outdated: the key has changed again since. */
+    s->has_key = true;
+    s->status.had_key = true;
+    s->key_revision = result->header.revision;
+}
+
+/* Writes the node key if it is as this process last saw it, and otherwise reads it. */
+static void write_node_key(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    struct etcd *etcd = m->ctx->deps.etcd;
+    char key[KEY_MAX];
+    struct buf value;
+    buf_init(&value, 0);
+    node_format_own_key(m, &value);
+    const struct etcd_compare compare = session_compare(m, s->key_revision, key);
+    const struct etcd_op put = {.type = ETCD_PUT,
+                                .key = key,
+                                .key_len = compare.key_len,
+                                .value = (char *)value.data,
+                                .value_len = value.len,
+                                .lease = s->lease};
+    const struct etcd_op get = {.type = ETCD_GET, .key = key, .key_len = compare.key_len};
+    const struct etcd_txn txn = {
+        .compares = &compare, .n_compares = 1, .then = &put, .n_then = 1, .otherwise = &get, .n_otherwise = 1};
+    if (value.failed) {
+        retry_later(m->ctx, &s->retry);
+    } else {
+        s->is_pending = true;
+        etcd->vtable->txn(etcd, &txn, CALL_MS, on_key_written, m);
+    }
+    buf_fini(&value);
+}
+
+/* ── the lease ── */
+
+static void on_granted(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
+{
+    struct membership *m = arg;
+    struct etcd_session *s = &m->session;
+    s->is_pending = false;
+    context_wake(m->ctx);
+    context_record_outcome(m->ctx, code, reason);
+    if (code != 0) {
+        s->status.has_failed = true;
+        retry_later(m->ctx, &s->retry);
+        return;
+    }
+    s->lease = lease;
+    s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RENEWALS_PER_TTL;
+}
+
+static void on_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
+{
+    struct membership *m = arg;
+    struct etcd_session *s = &m->session;
+    s->is_renewing = false;
+    context_wake(m->ctx);
+    bool is_for_earlier_session = s->lease == 0 || (lease != 0 && lease != s->lease);
+    if (is_for_earlier_session)
+        return;
+    context_record_outcome(m->ctx, code, reason);
+    if (code != 0)
+        s->renew_ms = m->ctx->now_ms + m->ctx->options.session_ms / RETRIES_PER_TTL;
+    else if (ttl_s == 0)
+        drop_session(s);
+}
+
+static void renew_if_due(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    struct etcd *etcd = m->ctx->deps.etcd;
+    uint32_t interval_ms = m->ctx->options.session_ms / RENEWALS_PER_TTL;
+    if (s->lease == 0 || s->is_renewing)
+        return;
+    if (!context_is_due(m->ctx, s->renew_ms))
+        return;
+    s->is_renewing = true;
+    s->renew_ms = context_due_in(m->ctx, interval_ms);
+    etcd->vtable->keepalive(etcd, s->lease, interval_ms, on_renewed, m);
+}
+
+void session_begin(struct membership *m)
+{
+    struct etcd_session *s = &m->session;
+    struct etcd *etcd = m->ctx->deps.etcd;
+    if (s->status.has_left || s->status.is_superseded)
+        return;
+    if (s->status.incarnation == 0)
+        s->status.incarnation = new_incarnation(m, m->ctx->wall_ms);
+    renew_if_due(m);
+    if (s->has_key || s->is_pending)
+        return;
+    if (!context_is_due(m->ctx, s->retry.at_ms))
+        return;
+    if (s->lease != 0) {
+        write_node_key(m);
+    } else {
+        s->is_pending = true;
+        etcd->vtable->grant(etcd, m->ctx->options.session_ms / 1000, CALL_MS, on_granted, m);
+    }
+}
+
+/* ── leaving ── */
+
+void session_leave(struct membership *m, void (*done)(void *arg), void *arg)
+{
+    struct departure *d = &m->departure;
+    m->session.status.has_left = true;
+    d->done = done;
+    d->arg = arg;
+    d->done_ms = m->ctx->now_ms;
+    if (m->session.lease != 0)
+        d->done_ms = context_due_in(m->ctx, LEAVE_MS);
+    context_wake(m->ctx);
+}
+
+/* The outcome does not matter: if the revocation failed, the session expires by itself. */
+static void on_revoked(void *arg, int code, const char *reason)
+{
+    struct membership *m = arg;
+    m->departure.done_ms = m->ctx->now_ms;
+    context_wake(m->ctx);
+}
+
+static void revoke_if_due(struct membership *m, bool has_pending_write)
+{
+    struct departure *d = &m->departure;
+    struct etcd *etcd = m->ctx->deps.etcd;
+    if (d->is_revoking || m->session.lease == 0)
+        return;
+    if (has_pending_write && !context_is_due(m->ctx, d->done_ms - LEAVE_MS / 2))
+        return;
+    d->is_revoking = true;
+    etcd->vtable->revoke(etcd, m->session.lease, LEAVE_MS, on_revoked, m);
+}
+
+void session_continue_leaving(struct membership *m, bool has_pending_write)
+{
+    struct departure *d = &m->departure;
+    void (*done)(void *) = d->done;
+    if (done == NULL)
+        return;
+    revoke_if_due(m, has_pending_write);
+    if (!context_is_due(m->ctx, d->done_ms))
+        return;
+    d->done = NULL;
+    done(d->arg);
+}

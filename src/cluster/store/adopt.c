@@ -1,0 +1,249 @@
+/* Adopts orphaned instances, whose owner no longer has a node key (rule 7 in docs/design/lease-protocol.md).
+ *
+ * Each live node scans the orphans every ROUND_MS and adopts those for which it ranks first by rendezvous hashing.
+ * Lower-ranked nodes follow in later rounds, so a failing node does not block adoption. They keep waiting while a
+ * higher-ranked node makes progress, because two nodes that write the same instances are slower than one.
+ *
+ * On UPDATE_ORPHANED, the registry writes the instance with this node as owner, and the compare-and-swap lets only one
+ * node win. The number of pending adoptions is limited so that they do not delay other writes.
+ *
+ * An etcd restored from a backup lacks the instances registered since. Their owners rewrite them by the same mechanism.
+ * Instances that are still missing after two session durations are removed.
+ *
+ * A restarted node owns nothing, because the others keep what they adopted. To rebalance, a node takes over instances
+ * from one that has many more, at a limited rate, until the counts are roughly equal. */
+#include "cluster/store/private.h"
+
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+
+#define ROUND_MS       1000
+#define FULL_MS        4000 /* Adoption pauses this long after etcd has rejected a write for lack of space. */
+#define PENDING_MAX    1000 /* Adoption pauses while this many writes are pending. */
+#define SCAN_MAX       5000 /* Maximum keys of one node scanned per event loop iteration. */
+#define REBALANCE_MS   20   /* Minimum interval between takeovers from a live node. */
+#define REBALANCE_SCAN 100  /* Maximum keys scanned to find an imported instance to take over. */
+
+/* ── ranking ── */
+
+/* For each instance, the node with the highest weight ranks first. All nodes compute the same weights. */
+static uint64_t weight(const struct node *n, const char *path)
+{
+    return hash_bytes(path, strlen(path), n->name_hash);
+}
+
+/* Returns true if no working peer other than `owner` has a higher weight than this node. */
+static bool ranks_first(const struct cluster_store *s, const struct node *owner, const char *path)
+{
+    uint64_t own_weight = weight(s->keys.self->node, path);
+    LIST_FOR_EACH (const struct node, n, membership_nodes(s->membership), link)
+        if (n != owner && node_is_working_peer(n) && weight(n, path) > own_weight)
+            return false;
+    return true;
+}
+
+bool cluster_store_ranks_first(const struct cluster_store *s, const struct node *owner, const char *service,
+                               const char *id)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(service, id, path);
+    return ranks_first(s, owner, path);
+}
+
+/* Returns the time from which the first-ranked node may act on the instances of a node without a session. */
+static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *owner)
+{
+    const struct node *self = s->keys.self->node;
+    if (owner->owner.is_down)
+        return owner->grace_from_ms + s->ctx->options.grace_ms;
+    uint64_t since_ms = owner->dead_ms;
+    if (since_ms <= self->joined_ms) /* An outage may have ended both sessions, so let the owner return too. */
+        since_ms = self->joined_ms + s->ctx->options.session_ms;
+    return MAX(since_ms, s->adoption.resume_ms);
+}
+
+/* Returns true once this node has waited ROUND_MS for each live node that ranks higher for the instance. The wait
+ * restarts whenever one of those nodes adopts an instance. */
+static bool has_waited_for_rank(const struct cluster_store *s, const struct key *k)
+{
+    uint64_t own_weight = weight(s->keys.self->node, k->path);
+    uint64_t since_ms = orphaned_ms(s, k->owner->node);
+    uint64_t n_above = 0;
+    LIST_FOR_EACH (const struct key_owner, other, &s->keys.owners, link) {
+        if (node_has_session(other->node) && weight(other->node, k->path) > own_weight) {
+            n_above++;
+            since_ms = MAX(since_ms, other->adopted_ms);
+        }
+    }
+    return s->ctx->now_ms >= since_ms + n_above * ROUND_MS;
+}
+
+/* Returns the owner's first key and moves it to the end, so that repeated calls visit all keys. There must be one. */
+static struct key *rotate_keys(struct key_owner *owner)
+{
+    struct key *k = CONTAINER_OF(owner->keys.next, struct key, link);
+    list_remove(&k->link);
+    list_push(&owner->keys, &k->link);
+    return k;
+}
+
+/* ── rebalancing ── */
+
+void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspended)
+{
+    s->adoption.is_rebalancing_suspended = is_suspended;
+}
+
+int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(service, id, path);
+    return updates_add_orphan(s, path);
+}
+
+/* Returns true if `owner` has so many more instances than this node that this node should take some over. */
+static bool should_relieve(const struct cluster_store *s, const struct node *owner)
+{
+    if (s->adoption.is_rebalancing_suspended)
+        return false;
+    uint64_t n_own = s->keys.self->node->n_instances;
+    return owner->n_instances > n_own + n_own / 2 + s->ctx->options.imbalance;
+}
+
+bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner)
+{
+    if (!should_relieve(s, owner))
+        return false;
+    if (s->ctx->now_ms < s->adoption.takeover_ms + REBALANCE_MS)
+        return false;
+    s->adoption.takeover_ms = s->ctx->now_ms;
+    return true;
+}
+
+/* Takes over one imported instance if its owner is overloaded. Other instances are rebalanced on renewal (proxy.c), but
+ * imported ones are never renewed. */
+static void rebalance_imported(struct cluster_store *s, struct key_owner *owner)
+{
+    if (!should_relieve(s, owner->node))
+        return;
+    if (!context_is_due(s->ctx, s->adoption.rebalance_ms))
+        return;
+    uint64_t n_to_scan = MIN(owner->node->n_instances, REBALANCE_SCAN);
+    for (uint64_t i = 0; i < n_to_scan; i++) {
+        const struct key *k = rotate_keys(owner);
+        if (k->is_imported && write_find(s, k->path) == NULL && ranks_first(s, owner->node, k->path)) {
+            (void)!updates_add_orphan(s, k->path); /* If out of memory, the next attempt picks another instance. */
+            s->adoption.rebalance_ms = context_due_in(s->ctx, REBALANCE_MS);
+            return;
+        }
+    }
+    s->adoption.rebalance_ms = context_due_in(s->ctx, ROUND_MS);
+}
+
+/* ── adoption ── */
+
+/* Returns true if the registry should write the instance now. Its owner is this node or has no session. */
+static bool should_adopt(const struct cluster_store *s, const struct key *k)
+{
+    if (write_find(s, k->path) != NULL)
+        return false;
+    if (k->owner == s->keys.self)
+        return k->is_lost;
+    if (k->is_lost) /* After an etcd restore, the owner may be about to rewrite its node key. */
+        return s->ctx->now_ms >= s->adoption.lost_ms && has_waited_for_rank(s, k);
+    if (k->binding == KEY_MOVABLE)
+        return has_waited_for_rank(s, k);
+    /* A host-bound instance keeps its owner. The write only makes it critical. */
+    return k->binding == KEY_BOUND && k->owner->node->owner.is_down && has_waited_for_rank(s, k);
+}
+
+/* Starts or continues a scan of the owner's instances. Each adoption takes one from `*budget`. */
+static void scan_orphans(struct cluster_store *s, struct key_owner *owner, size_t *budget)
+{
+    if (owner->node->n_instances == 0)
+        return;
+    if (owner->scan_left == 0) {
+        if (!context_is_due(s->ctx, owner->scan_ms))
+            return;
+        owner->scan_left = owner->node->n_instances;
+        owner->scan_ms = context_due_in(s->ctx, ROUND_MS);
+    }
+    if (*budget == 0)
+        return;
+    for (size_t n_scanned = 0; n_scanned < SCAN_MAX && owner->scan_left > 0 && *budget > 0; n_scanned++) {
+        const struct key *k = rotate_keys(owner);
+        owner->scan_left--;
+        if (!should_adopt(s, k))
+            continue;
+        if (updates_add_orphan(s, k->path) != 0) {
+            *budget = 0; /* Out of memory: the next scan retries. */
+            return;
+        }
+        *budget -= 1;
+    }
+    if (owner->scan_left > 0)
+        context_wake(s->ctx);
+}
+
+/* Removes the instances that were lost in an etcd restore and that their live owners have not rewritten in time. */
+static void purge_lost(struct cluster_store *s)
+{
+    static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
+    s->adoption.purge_ms = context_due_in(s->ctx, s->ctx->options.session_ms);
+    MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
+        if (!k->is_lost || k->owner == s->keys.self || !node_has_session(k->owner->node))
+            continue;
+        if (updates_add(s, k->path, &removal, s->replica.received, 0) != 0)
+            return;
+        key_free(s, k);
+    }
+}
+
+/* When a node goes down, its host-bound instances must not wait for the next round. */
+static void hasten_scans_of_down_nodes(struct cluster_store *s)
+{
+    LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
+        bool is_down = owner->node->owner.is_down;
+        if (is_down && !owner->was_down)
+            owner->scan_ms = s->ctx->now_ms;
+        owner->was_down = is_down;
+    }
+}
+
+/* Records that etcd is usable. An outage of half a session may have ended the sessions of live owners, even if this
+ * node's own has survived, so adoption then waits for them to return. */
+static void record_usable(struct cluster_store *s)
+{
+    struct adoption *a = &s->adoption;
+    uint64_t outage_from_ms = a->usable_ms;
+    if (outage_from_ms == 0)
+        outage_from_ms = s->keys.self->node->dead_ms;
+    if (s->ctx->now_ms - outage_from_ms >= s->ctx->options.session_ms / 2)
+        a->resume_ms = s->ctx->now_ms + s->ctx->options.session_ms;
+    a->usable_ms = s->ctx->now_ms;
+}
+
+void adopt_begin(struct cluster_store *s)
+{
+    hasten_scans_of_down_nodes(s);
+    if (!cluster_store_is_current(s))
+        return;
+    record_usable(s);
+    if (s->keys.n_lost > 0 && context_is_due(s->ctx, s->adoption.purge_ms))
+        purge_lost(s);
+    if (s->ctx->full_ms != 0 && !context_is_due(s->ctx, s->ctx->full_ms + FULL_MS))
+        return;
+    size_t budget = PENDING_MAX - MIN(s->writes.by_path.len, PENDING_MAX);
+    LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
+        if (owner == s->keys.self) {
+            if (s->keys.n_lost > 0)
+                scan_orphans(s, owner, &budget);
+        } else if (node_has_session(owner->node)) {
+            rebalance_imported(s, owner);
+        } else {
+            scan_orphans(s, owner, &budget);
+        }
+    }
+}

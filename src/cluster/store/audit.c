@@ -1,0 +1,171 @@
+/* Verifies the local replica against etcd, because watches in some etcd versions lose events. About every AUDIT_MS, the
+ * audit reads the number of instances and the keys modified since the previous audit, at the replica's revision. A
+ * mismatch triggers a resync, which repairs and counts the differences.
+ *
+ * A key that is updated during the request is not a mismatch. A key that is deleted during the request can no longer be
+ * verified, so the next audit covers the same revisions again. */
+#include "cluster/store/private.h"
+
+#include <string.h>
+
+#define AUDIT_MS  60000
+#define AUDIT_MAX 10000 /* Maximum modified keys verified per audit; the rest are skipped. */
+#define AUDITORS  10    /* Above this many nodes, the interval grows with their number. */
+
+/* Copies the part of the key after the cluster's prefix and `directory` to `out`. Returns false if rollcall cannot have
+ * written such a key. */
+static bool copy_name(const struct cluster_store *s, const struct etcd_kv *kv, const char *directory, char out[KEY_MAX])
+{
+    size_t skipped = s->ctx->prefix_len + strlen(directory);
+    if (kv->key_len <= skipped || kv->key_len - s->ctx->prefix_len >= KEY_MAX)
+        return false;
+    size_t len = kv->key_len - skipped;
+    memcpy(out, kv->key + skipped, len);
+    out[len] = '\0';
+    return strlen(out) == len;
+}
+
+/* Reads the keys below `directory`. `range` supplies the other parameters. */
+static void read_directory(struct cluster_store *s, const char *directory, struct etcd_range range,
+                           etcd_range_done *done)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    char key[KEY_MAX], end[KEY_MAX];
+    range.key = key;
+    range.key_len = context_key(s->ctx, directory, "", key);
+    range.end = end;
+    range.end_len = etcd_prefix_end(key, range.key_len, end);
+    s->audit.is_pending = true;
+    etcd->vtable->range(etcd, &range, CALL_MS, done, s);
+}
+
+/* ── node keys ── */
+
+static uint32_t count_sessions(const struct cluster_store *s)
+{
+    uint32_t n_sessions = 0;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(s->membership), link)
+        if (node_has_session(n))
+            n_sessions++;
+    return n_sessions;
+}
+
+/* Returns true if the valid node keys in the result are exactly those that the membership has. */
+static bool do_nodes_match(const struct cluster_store *s, const struct etcd_range_result *result)
+{
+    char name[KEY_MAX];
+    uint32_t n_valid = 0;
+    for (size_t i = 0; i < result->n; i++) {
+        const struct etcd_kv *kv = &result->kvs[i];
+        if (!copy_name(s, kv, KEY_NODES, name))
+            continue;
+        if (strlen(name) > NODE_NAME_MAX || node_incarnation(kv) == 0)
+            continue;
+        const struct node *n = node_find(s->membership, name);
+        if (n == NULL || n->key_revision != kv->mod_revision)
+            return false;
+        n_valid++;
+    }
+    return n_valid == count_sessions(s);
+}
+
+/* Verifies the node keys. If this node wrongly considered a peer dead, it would take over that peer's instances on
+ * every renewal. Node keys rarely change, so if one changed during the request, the check is left to the next audit. */
+static void on_nodes_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
+{
+    struct cluster_store *s = arg;
+    s->audit.is_pending = false;
+    context_record_outcome(s->ctx, code, reason);
+    if (code != 0 || !replica_is_generation(s, s->audit.generation) || s->audit.has_node_changed)
+        return;
+    if (!do_nodes_match(s, result))
+        replica_resync(s, "the local node list differs from etcd");
+    context_wake(s->ctx);
+}
+
+static void read_nodes(struct cluster_store *s)
+{
+    s->audit.are_nodes_next = false;
+    s->audit.has_node_changed = false;
+    read_directory(s, KEY_NODES, (struct etcd_range){.revision = s->replica.received}, on_nodes_read);
+}
+
+/* ── instance keys ── */
+
+/* Returns true if the replica has missed this version of an instance key. */
+static bool has_missed(const struct cluster_store *s, const struct etcd_kv *kv)
+{
+    char path[KEY_MAX];
+    if (!copy_name(s, kv, KEY_INSTANCES, path))
+        return false;
+    const struct key *k = key_find(s, path);
+    if (k == NULL)
+        return !s->audit.has_deletes;
+    return k->revision < kv->mod_revision;
+}
+
+static bool do_instances_match(const struct cluster_store *s, const struct etcd_range_result *result)
+{
+    if (result->count != (int64_t)s->audit.n_keys)
+        return false;
+    for (size_t i = 0; i < result->n; i++)
+        if (has_missed(s, &result->kvs[i]))
+            return false;
+    return true;
+}
+
+static void on_instances_read(void *arg, int code, const char *reason, const struct etcd_range_result *result)
+{
+    struct cluster_store *s = arg;
+    struct audit *audit = &s->audit;
+    audit->is_pending = false;
+    context_record_outcome(s->ctx, code, reason);
+    if (code != 0 || !replica_is_generation(s, audit->generation))
+        return;
+    if (!do_instances_match(s, result)) {
+        replica_resync(s, "the local instance list differs from etcd");
+        return;
+    }
+    if (!audit->has_deletes)
+        audit->from = audit->at;
+    audit->are_nodes_next = true;
+    context_wake(s->ctx);
+}
+
+static void read_instances(struct cluster_store *s)
+{
+    struct audit *audit = &s->audit;
+    audit->generation = s->replica.generation;
+    audit->at = s->replica.received;
+    audit->n_keys = s->keys.by_path.len;
+    audit->has_deletes = false;
+    const struct etcd_range range = {
+        .revision = audit->at, .min_mod_revision = audit->from + 1, .limit = AUDIT_MAX, .keys_only = true};
+    read_directory(s, KEY_INSTANCES, range, on_instances_read);
+}
+
+/* An audit makes etcd read every instance and node, so a fixed interval would cost the square of the cluster size. */
+static uint32_t interval_ms(const struct cluster_store *s)
+{
+    uint32_t n_sessions = count_sessions(s);
+    if (n_sessions <= AUDITORS)
+        return AUDIT_MS;
+    return n_sessions * (AUDIT_MS / AUDITORS);
+}
+
+void audit_begin(struct cluster_store *s)
+{
+    struct audit *audit = &s->audit;
+    if (!replica_is_watching(s) || s->keys.n_lost > 0 || audit->is_pending)
+        return;
+    if (audit->are_nodes_next) {
+        read_nodes(s);
+        return;
+    }
+    if (!context_is_due(s->ctx, audit->due_ms))
+        return;
+    bool is_just_loaded = audit->due_ms == 0;
+    audit->due_ms = context_due_in(s->ctx, context_jitter(s->ctx, interval_ms(s)));
+    if (!is_just_loaded)
+        read_instances(s);
+}

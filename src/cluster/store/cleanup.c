@@ -1,0 +1,72 @@
+/* The leader's tasks. It compacts etcd's history, which would otherwise exhaust the quota, and deletes expired
+ * re-registration blocks (DEREGISTER ... HOLD). A delayed delete is harmless, because it compares the key's
+ * revision. */
+#include "cluster/store/private.h"
+
+#include <string.h>
+
+/* Interval between scans for expired re-registration blocks. Blocks also stay this much longer, for clock skew. */
+#define SWEEP_MS  60000
+#define SWEEP_MAX 100 /* Maximum deletes per scan. */
+
+static void on_compacted(void *arg, int code, const char *reason)
+{
+    struct cluster_store *s = arg;
+    if (code != 0 && code != ERR_NOTFOUND) /* ERR_NOTFOUND means that the revision is already compacted. */
+        context_log(s->ctx, LOG_LEVEL_WARN, "compaction_failed", "etcd", reason);
+}
+
+/* Compacts etcd up to the revision recorded compact_ms ago, and records the current revision for the next run. */
+static void compact_if_due(struct cluster_store *s)
+{
+    struct cleanup *c = &s->cleanup;
+    struct etcd *etcd = s->ctx->deps.etcd;
+    bool is_first_run = c->compact_to == 0;
+    if (!is_first_run && !context_is_due(s->ctx, c->compact_at_ms))
+        return;
+    if (c->compact_to > c->compacted) {
+        etcd->vtable->compact(etcd, c->compact_to, CALL_MS, on_compacted, s);
+        c->compacted = c->compact_to;
+    }
+    c->compact_to = s->replica.received;
+    c->compact_at_ms = context_due_in(s->ctx, s->ctx->options.compact_ms);
+}
+
+/* Submits a delete of the key, whose result the registry does not wait for. Returns 0 or ERR_NOMEM. */
+static int delete_key(struct cluster_store *s, const struct key *k)
+{
+    char service[RECORD_PATH_MAX];
+    size_t len = strcspn(k->path, "/");
+    memcpy(service, k->path, len);
+    service[len] = '\0';
+    const struct store_op op = {
+        .kind = STORE_DELETE, .service = service, .id = k->path + len + 1, .base = epoch_public(s, k->revision, 0)};
+    return writes_submit(s, &op);
+}
+
+static void delete_expired_blocks(struct cluster_store *s)
+{
+    size_t n_deleted = 0;
+    LIST_FOR_EACH (const struct key, k, &s->keys.unowned, link) {
+        bool is_expired_block = k->until_ms != 0 && k->until_ms + SWEEP_MS <= s->ctx->wall_ms;
+        if (!is_expired_block || write_find(s, k->path) != NULL)
+            continue;
+        if (delete_key(s, k) != 0)
+            return;
+        n_deleted++;
+        if (n_deleted == SWEEP_MAX)
+            return;
+    }
+}
+
+void cleanup_begin(struct cluster_store *s)
+{
+    if (!cluster_store_is_current(s) || !leader_is_self(s->membership))
+        return;
+    if (s->ctx->options.compact_ms > 0)
+        compact_if_due(s);
+    if (context_is_due(s->ctx, s->cleanup.sweep_ms)) {
+        s->cleanup.sweep_ms = context_due_in(s->ctx, SWEEP_MS);
+        delete_expired_blocks(s);
+    }
+}

@@ -1,0 +1,155 @@
+/* Computes the public revisions that clients see: offset + TXN_POSITIONS x etcd revision + position of the change in
+ * its transaction. They are equal on all nodes and never decrease. When etcd is replaced by an empty one or restored
+ * from a backup, its own revisions go back, so the first node to notice raises the offset above all issued revisions.
+ *
+ * A node notices this when the etcd cluster ID changes, a linearizable read returns a lower revision than before, a
+ * write is missing (history.c), or another node has raised the offset. A new offset is at least the wall clock in
+ * microseconds, which grows faster than the revisions. It therefore exceeds all earlier revisions even if no running
+ * node remembers them.
+ *
+ * The offset is a multiple of TXN_POSITIONS, so the revisions of one transaction differ only in their low bits. It is
+ * written by compare-and-swap; if two nodes raise it concurrently, the loser reads it again. */
+#include "cluster/store/private.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+#include "cluster/fields.h"
+
+#define LOST_SESSIONS 2 /* Session durations in which the owners may rewrite the instances that etcd has lost. */
+
+static const struct record_field rows[] = {
+    {"cluster", offsetof(struct epoch, cluster), true},
+    {"offset", offsetof(struct epoch, offset), true},
+};
+#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+
+uint64_t epoch_public(const struct cluster_store *s, int64_t revision, size_t position)
+{
+    return s->epoch.offset + (uint64_t)revision * TXN_POSITIONS + MIN(position, TXN_POSITIONS - 1);
+}
+
+int64_t epoch_revision(const struct cluster_store *s, uint64_t public)
+{
+    if (public <= s->epoch.offset)
+        return 0;
+    return (int64_t)((public - s->epoch.offset) / TXN_POSITIONS);
+}
+
+bool cluster_revision_is_newer(uint64_t revision, uint64_t than)
+{
+    return revision / TXN_POSITIONS > than / TXN_POSITIONS;
+}
+
+/* Returns an upper bound of the public revisions that this node has issued. */
+static uint64_t highest_issued(const struct cluster_store *s)
+{
+    if (s->epoch.offset == 0)
+        return 0;
+    return epoch_public(s, s->replica.received, TXN_POSITIONS - 1);
+}
+
+/* Returns false if the value of the key is invalid. */
+static bool parse_epoch(const struct etcd_kv *kv, struct epoch *out)
+{
+    char scratch[FIELDS_SHORT_MAX];
+    *out = (struct epoch){0};
+    return fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, out) == 0;
+}
+
+uint64_t epoch_offset(const struct etcd_kv *kv)
+{
+    struct epoch epoch;
+    if (!parse_epoch(kv, &epoch))
+        return 0;
+    return epoch.offset;
+}
+
+/* Returns the key `epoch` from a page, or NULL if it is absent. */
+static const struct etcd_kv *find_epoch_key(const struct cluster_store *s, const struct etcd_range_result *page)
+{
+    char key[KEY_MAX];
+    size_t len = context_key(s->ctx, KEY_EPOCH, "", key);
+    for (size_t i = 0; i < page->n; i++)
+        if (page->kvs[i].key_len == len && memcmp(page->kvs[i].key, key, len) == 0)
+            return &page->kvs[i];
+    return NULL;
+}
+
+/* Returns true if public revisions cannot go back under the stored epoch. `header` describes the etcd that holds it. */
+static bool is_usable(const struct cluster_store *s, const struct epoch *stored, const struct etcd_header *header)
+{
+    if (stored->cluster != header->cluster)
+        return false;
+    if (stored->offset != s->epoch.offset)
+        return stored->offset > highest_issued(s);
+    return header->revision >= s->replica.received && !s->history.is_lost;
+}
+
+/* Adopts a new epoch, and forgets all etcd revisions of the previous one. */
+static void change_epoch(struct cluster_store *s, const struct epoch *epoch)
+{
+    s->epoch = *epoch;
+    s->history = (struct etcd_history){0};
+    keys_mark_lost(s);
+    s->adoption.lost_ms = s->ctx->now_ms + LOST_SESSIONS * (uint64_t)s->ctx->options.session_ms;
+    s->adoption.purge_ms = s->adoption.lost_ms;
+    session_reset_key(s->membership);
+    s->kv.stale_fence = 0;
+}
+
+/* The result is ignored: the resync restarts and reads the current epoch, whichever node wrote it. */
+static void on_raised(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
+{
+    struct cluster_store *s = arg;
+    s->replica.is_pending = false;
+    context_record_outcome(s->ctx, code, reason);
+    if (code != 0)
+        retry_later(s->ctx, &s->replica.retry);
+    context_wake(s->ctx);
+}
+
+/* Writes a new epoch for the etcd cluster with this ID, provided that the key still has `key_revision`. */
+static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t key_revision)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    uint64_t first_unused = highest_issued(s) + 1;
+    uint64_t lowest = MAX(s->ctx->wall_us, first_unused);
+    uint64_t rounded_up = (lowest + TXN_POSITIONS - 1) / TXN_POSITIONS * TXN_POSITIONS;
+    const struct epoch epoch = {.cluster = etcd_cluster, .offset = rounded_up};
+    buf_reset(&s->value);
+    fields_format(rows, N_ROWS, &epoch, &s->value);
+    if (s->value.failed) {
+        retry_later(s->ctx, &s->replica.retry);
+        return;
+    }
+    char key[KEY_MAX];
+    size_t len = context_key(s->ctx, KEY_EPOCH, "", key);
+    const struct etcd_compare compare = {ETCD_MOD, key, len, key_revision};
+    const struct etcd_op put = {
+        .type = ETCD_PUT, .key = key, .key_len = len, .value = (char *)s->value.data, .value_len = s->value.len};
+    const struct etcd_txn txn = {.compares = &compare, .n_compares = 1, .then = &put, .n_then = 1};
+    context_log(s->ctx, LOG_LEVEL_INFO, "new_epoch", "etcd",
+                "new or restored etcd data; registry revisions continue above all earlier ones");
+    s->replica.is_pending = true;
+    etcd->vtable->txn(etcd, &txn, CALL_MS, on_raised, s);
+}
+
+bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_page)
+{
+    const struct etcd_header *header = &first_page->header;
+    const struct etcd_kv *kv = find_epoch_key(s, first_page);
+    struct epoch stored;
+    if (kv == NULL) {
+        raise_offset(s, header->cluster, 0);
+        return false;
+    }
+    bool is_valid = parse_epoch(kv, &stored);
+    if (!is_valid || !is_usable(s, &stored, header)) {
+        raise_offset(s, header->cluster, kv->mod_revision);
+        return false;
+    }
+    if (stored.offset != s->epoch.offset)
+        change_epoch(s, &stored);
+    return true;
+}

@@ -1,0 +1,404 @@
+/* Applies etcd keys to the local replica, whether they come from the watch or from a resync.
+ *
+ * The events of one revision belong to one transaction. The event for the key `last` identifies the writer, and thus
+ * which of this node's writes have committed. All other instance events reach the registry as remote changes. Events
+ * for the node keys and the leader key go to the membership.
+ *
+ * Repeated revisions are skipped. An invalid value is logged and treated as an absent instance. Running out of memory
+ * triggers a resync, and the outcome of in-flight writes is then unknown. */
+#include "cluster/store/private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+
+/* State shared by the events of one etcd revision. A resync knows only the revision and the position. */
+struct transaction {
+    int64_t revision;
+    size_t position; /* Position of the next instance change. */
+    struct last_writer last;
+    uint64_t epoch_offset; /* The offset that it writes or that its writer used, or 0 if it shows none. */
+    const char *actors;    /* Unread part of the key `actors`; not NUL-terminated. */
+    size_t actors_len;
+    char actor[ACTOR_MAX]; /* Storage for the result of find_actor. */
+};
+
+/* ── instances ── */
+
+static void track_key(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms,
+                      const struct transaction *txn)
+{
+    key_put(s, k, owner, until_ms, txn->revision);
+    k->position = (uint8_t)MIN(txn->position, TXN_POSITIONS - 1);
+}
+
+/* Returns the actor of the transaction's write to `path`, or NULL. The lines "PATH ACTOR" have the order of the events,
+ * so the next search starts after the line that was found. */
+static const char *find_actor(struct transaction *txn, const char *path)
+{
+    size_t path_len = strlen(path);
+    const char *line = txn->actors;
+    size_t left = txn->actors_len;
+    while (left > 0) {
+        const char *end = memchr(line, '\n', left);
+        if (end == NULL)
+            return NULL;
+        size_t len = (size_t)(end - line);
+        left -= len + 1;
+        bool is_for_path = len > path_len + 1 && memcmp(line, path, path_len) == 0 && line[path_len] == ' ';
+        if (is_for_path && len - path_len - 1 < ACTOR_MAX) {
+            size_t actor_len = len - path_len - 1;
+            memcpy(txn->actor, line + path_len + 1, actor_len);
+            txn->actor[actor_len] = '\0';
+            txn->actors = end + 1;
+            txn->actors_len = left;
+            return txn->actor;
+        }
+        line = end + 1;
+    }
+    return NULL;
+}
+
+/* Queues the change of an instance for the registry, with its actor, at the next position of the transaction. */
+static int report(struct cluster_store *s, const char *path, struct store_record *r, struct transaction *txn)
+{
+    r->actor = find_actor(txn, path);
+    int rc = updates_add(s, path, r, txn->revision, txn->position);
+    txn->position++;
+    return rc;
+}
+
+/* A manual delete in etcd has no reason and counts as a deregistration. */
+static int report_removed(struct cluster_store *s, const char *path, struct transaction *txn)
+{
+    struct store_record removal = {.reason = CHANGE_DEREGISTERED};
+    if (txn->last.reason != 0)
+        removal.reason = (uint8_t)txn->last.reason;
+    return report(s, path, &removal, txn);
+}
+
+/* Applies a re-registration block. One that has expired but is still stored is reported with 1 ms left. */
+static int apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
+{
+    struct store_record block = {.service = r->service, .id = r->id, .hold_ms = 1, .reason = (uint8_t)txn->last.reason};
+    if (r->held_until_ms > s->ctx->wall_ms)
+        block.hold_ms = r->held_until_ms - s->ctx->wall_ms;
+    track_key(s, k, NULL, r->held_until_ms, txn);
+    k->binding = KEY_MOVABLE;
+    k->is_imported = false;
+    return report(s, k->path, &block, txn);
+}
+
+/* Applies an instance that another process has written, or this one with a write that it has abandoned. */
+static int apply_instance(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
+{
+    struct key_owner *owner = key_owner_find_or_add(s, r->owner);
+    if (owner == NULL)
+        return ERR_NOMEM;
+    track_key(s, k, owner, 0, txn);
+    k->binding = key_binding_of(s, r->spec, r->state);
+    k->is_imported = spec_is_imported(r->spec);
+    if (k->binding != KEY_MOVABLE && !r->spec->has_host) {
+        char address[ADDRESS_TEXT_MAX]; /* The node may have left before this process started. */
+        node_assume_host(owner->node, spec_target(r->spec, NULL, address));
+    }
+    struct store_record instance = {
+        .service = r->service,
+        .id = r->id,
+        .spec = r->spec,
+        .state = r->state,
+        .health_reason = r->health_reason,
+        .is_draining = r->is_draining,
+        .has_passed = r->has_passed,
+        .reason = (uint8_t)txn->last.reason,
+    };
+    /* An instance under this node's name counts as remote until this process holds the node key, because the previous
+     * process may still renew its lease. */
+    k->is_inherited = owner == s->keys.self && !session_status(s->membership)->had_key;
+    if (owner != s->keys.self || k->is_inherited)
+        instance.owner = &owner->node->owner;
+    return report(s, k->path, &instance, txn);
+}
+
+/* Applies a new value of an instance key. After an invalid one, the key is tracked but the instance is absent. */
+static int apply_value(struct cluster_store *s, const char *path, const struct etcd_kv *kv, struct transaction *txn)
+{
+    struct record r;
+    struct err e = {0};
+    struct key *k = key_find_or_add(s, path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    int rc = record_read(&s->reader, path, kv->value, kv->value_len, &r, &e);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0) {
+        context_log(s->ctx, LOG_LEVEL_WARN, "invalid_etcd_value", path, e.text);
+        track_key(s, k, NULL, 0, txn);
+        return report_removed(s, path, txn);
+    }
+    if (r.spec == NULL)
+        return apply_block(s, k, &r, txn);
+    rc = apply_instance(s, k, &r, txn);
+    spec_unref(r.spec);
+    return rc;
+}
+
+/* Updates the key after one of this node's own writes. Returns 0 or ERR_NOMEM. */
+static int track_own_write(struct cluster_store *s, const struct write *w, const struct transaction *txn)
+{
+    if (w->value == NULL) {
+        key_free(s, key_find(s, w->path));
+        return 0;
+    }
+    struct key *k = key_find_or_add(s, w->path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    bool was_remote = k->owner != NULL && k->owner != s->keys.self;
+    if (was_remote && w->owner == s->keys.self) {
+        if (node_has_session(k->owner->node))
+            s->counts.taken_over++;
+        else
+            s->counts.adopted++;
+    }
+    track_key(s, k, w->owner, w->until_ms, txn);
+    k->binding = w->binding;
+    return 0;
+}
+
+/* Returns the write to `path` that this node sent in the transaction, if the registry waits for its result. */
+static struct write *find_own_write(const struct cluster_store *s, const char *path, const struct transaction *txn)
+{
+    struct write *w = write_find(s, path);
+    if (w == NULL || w->batch == NULL)
+        return NULL;
+    if (w->batch->number != txn->last.batch || w->item.update.ticket == 0)
+        return NULL;
+    return w;
+}
+
+/* Tracks a key with an invalid instance name. The registry never sees it, but the key count in audit.c includes it. */
+static int track_invalid_key(struct cluster_store *s, const char *path, const struct transaction *txn)
+{
+    struct key *k = key_find_or_add(s, path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    track_key(s, k, NULL, 0, txn);
+    return 0;
+}
+
+static int event_for_instance(struct cluster_store *s, const char *path, const struct etcd_kv *kv, bool is_delete,
+                              struct transaction *txn)
+{
+    struct write *w = find_own_write(s, path, txn);
+    if (w != NULL) { /* The value needs no parsing, because the registry already has it. */
+        int rc = track_own_write(s, w, txn);
+        write_committed(s, w, txn->revision, txn->position);
+        txn->position++;
+        return rc;
+    }
+    bool is_valid = record_path_is_valid(path);
+    if (is_delete) {
+        key_free(s, key_find(s, path));
+        if (!is_valid)
+            return 0;
+        return report_removed(s, path, txn);
+    }
+    if (!is_valid)
+        return track_invalid_key(s, path, txn);
+    return apply_value(s, path, kv, txn);
+}
+
+/* ── other keys ── */
+
+int event_for_node(struct cluster_store *s, const char *name, const struct etcd_kv *kv, bool is_delete)
+{
+    if (!node_name_is_valid(name))
+        return 0;
+    if (is_delete && key_owner_find(s, name) == NULL)
+        return 0;
+    struct key_owner *owner = key_owner_find_or_add(s, name);
+    if (owner == NULL)
+        return ERR_NOMEM;
+    owner->generation = s->replica.generation;
+    s->audit.has_node_changed = true;
+    int rc = node_event(owner->node, kv, is_delete);
+    if (rc != 0)
+        return rc;
+    if (!node_has_session(owner->node))
+        owner->scan_ms = s->ctx->now_ms;
+    if (owner == s->keys.self)
+        writes_fenced(s);
+    return 0;
+}
+
+static int event_for_leader(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
+{
+    int rc = leader_event(s->membership, kv, is_delete);
+    if (rc != 0)
+        return rc;
+    s->cleanup.compact_to = 0;
+    cluster_kv_on_leader(s);
+    return 0;
+}
+
+static void event_for_last(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete)
+{
+    if (is_delete) {
+        s->replica.last_write = 0;
+        return;
+    }
+    s->replica.last_write = kv->mod_revision;
+    history_record(s, kv);
+}
+
+static void event_for_reached(struct cluster_store *s, const char *name)
+{
+    struct node *n = node_find(s->membership, name);
+    if (n != NULL)
+        node_restart_grace(n);
+}
+
+static bool has_prefix(const char *name, const char *prefix)
+{
+    return strncmp(name, prefix, strlen(prefix)) == 0;
+}
+
+/* Copies the key without the cluster prefix to `out` as a string. A key that is too long or contains a NUL gets the
+ * name "", except below instances/: audit.c counts those keys, so they get a hash as a substitute name. */
+static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, char out[KEY_MAX])
+{
+    out[0] = '\0';
+    if (kv->key_len < s->ctx->prefix_len)
+        return;
+    const char *name = kv->key + s->ctx->prefix_len;
+    size_t len = kv->key_len - s->ctx->prefix_len;
+    if (len < KEY_MAX && memchr(name, '\0', len) == NULL) {
+        memcpy(out, name, len);
+        out[len] = '\0';
+    } else if (len >= strlen(KEY_INSTANCES) && has_prefix(name, KEY_INSTANCES)) {
+        (void)snprintf(out, KEY_MAX, KEY_INSTANCES "%016" PRIx64, hash_bytes(name, len, s->ctx->options.seed));
+    }
+}
+
+/* Applies a change of any key. Returns 0 or ERR_NOMEM. */
+static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_delete, struct transaction *txn)
+{
+    char name[KEY_MAX];
+    name_of(s, kv, name);
+    if (has_prefix(name, KEY_INSTANCES))
+        return event_for_instance(s, name + strlen(KEY_INSTANCES), kv, is_delete, txn);
+    if (has_prefix(name, KEY_NODES))
+        return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
+    if (has_prefix(name, KEY_STATE KV_REACHED)) {
+        event_for_reached(s, name + strlen(KEY_STATE KV_REACHED));
+        return 0;
+    }
+    if (has_prefix(name, KEY_STATE))
+        return cluster_kv_event(s, name + strlen(KEY_STATE), kv, is_delete);
+    if (strcmp(name, KEY_LEADER) == 0)
+        return event_for_leader(s, kv, is_delete);
+    if (strcmp(name, KEY_LAST) == 0)
+        event_for_last(s, kv, is_delete);
+    return 0;
+}
+
+/* ── resync ── */
+
+/* Applies an instance key that a resync has read, unless the registry already has it with the right owner. */
+static int resync_instance(struct cluster_store *s, const char *path, const struct etcd_kv *kv)
+{
+    struct transaction txn = {.revision = kv->mod_revision};
+    struct key *k = key_find(s, path);
+    if (k != NULL && k->revision == kv->mod_revision) {
+        bool has_become_own = k->is_inherited && session_status(s->membership)->had_key;
+        if (!has_become_own) {
+            k->generation = s->replica.generation;
+            return 0;
+        }
+        txn.position = k->position; /* With a lower position, the registry would ignore the new owner as outdated. */
+    }
+    int rc = event_for_instance(s, path, kv, false, &txn);
+    if (rc != 0)
+        return rc;
+    key_find(s, path)->generation = s->replica.generation;
+    if (s->counts.resyncs > 0)
+        s->counts.repaired++;
+    return 0;
+}
+
+int event_from_resync(struct cluster_store *s, const struct etcd_kv *kv)
+{
+    char name[KEY_MAX];
+    name_of(s, kv, name);
+    if (has_prefix(name, KEY_INSTANCES))
+        return resync_instance(s, name + strlen(KEY_INSTANCES), kv);
+    struct transaction txn = {.revision = kv->mod_revision};
+    return apply(s, kv, false, &txn);
+}
+
+/* ── watch ── */
+
+/* Fills in what the keys `last`, `actors` and `epoch` say about the events of one revision. */
+static void describe_transaction(const struct cluster_store *s, const struct etcd_event *events, size_t n,
+                                 struct transaction *txn)
+{
+    char name[KEY_MAX];
+    for (size_t i = 0; i < n; i++) {
+        const struct etcd_kv *kv = &events[i].kv;
+        if (events[i].is_delete)
+            continue;
+        name_of(s, kv, name);
+        if (strcmp(name, KEY_LAST) == 0) {
+            txn->last = last_writer_parse(s, kv);
+        } else if (strcmp(name, KEY_EPOCH) == 0) {
+            txn->epoch_offset = epoch_offset(kv);
+        } else if (strcmp(name, KEY_ACTORS) == 0) {
+            txn->actors = kv->value;
+            txn->actors_len = kv->value_len;
+        }
+    }
+    if (txn->epoch_offset == 0)
+        txn->epoch_offset = txn->last.epoch;
+}
+
+/* Applies the events of one revision, or triggers a resync. */
+static void apply_transaction(struct cluster_store *s, const struct etcd_event *events, size_t n)
+{
+    struct transaction txn = {.revision = events[0].kv.mod_revision};
+    if (txn.revision <= s->replica.received)
+        return;
+    describe_transaction(s, events, n, &txn);
+    if (txn.epoch_offset != 0 && txn.epoch_offset != s->epoch.offset) {
+        replica_resync(s, "the revision epoch changed");
+        return;
+    }
+    for (size_t i = 0; i < n; i++) {
+        if (apply(s, &events[i].kv, events[i].is_delete, &txn) != 0) {
+            replica_resync(s, "out of memory while applying an etcd event");
+            return;
+        }
+    }
+    s->replica.received = txn.revision;
+    batch_committed(s, txn.last.batch);
+}
+
+void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
+{
+    struct cluster_store *s = arg;
+    s->replica.activity_ms = s->ctx->now_ms;
+    retry_reset(&s->replica.retry);
+    if (header->cluster != s->epoch.cluster)
+        replica_resync(s, "etcd was replaced");
+    size_t first = 0;
+    while (first < n && !s->replica.needs_resync) {
+        size_t end = first + 1;
+        while (end < n && events[end].kv.mod_revision == events[first].kv.mod_revision)
+            end++;
+        apply_transaction(s, events + first, end - first);
+        first = end;
+    }
+    context_wake(s->ctx);
+}

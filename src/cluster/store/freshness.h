@@ -1,0 +1,48 @@
+/* The age of the replica, and STORE_SYNC. */
+#ifndef CLUSTER_STORE_FRESHNESS_H
+#define CLUSTER_STORE_FRESHNESS_H
+
+#include "cluster/store/store.h"
+
+#define READS_MAX 8 /* Maximum concurrent freshness reads. */
+
+enum read_stage {
+    READ_UNUSED,
+    READ_IN_FLIGHT,
+    READ_ANSWERED, /* It waits until the registry has received `revision`. */
+};
+
+/* A linearizable read of the key `last`, which establishes how fresh the replica is. */
+struct freshness_read {
+    struct cluster_store *store;
+    enum read_stage stage;
+    uint32_t generation;          /* Of the replica at send time. A later resync invalidates the result. */
+    int64_t received, last_write; /* Of the replica at send time. */
+    uint64_t sent_ms, response_ms;
+    int64_t revision;  /* The result: etcd revision of the latest instance change. */
+    struct list syncs; /* STORE_SYNC requests (struct item) that wait for this read. */
+};
+
+struct freshness {
+    struct list syncs; /* STORE_SYNC requests that are not yet assigned to a read. */
+    struct freshness_read reads[READS_MAX];
+    uint64_t read_ms;       /* When the next periodic read is due. */
+    uint64_t fresh_ms;      /* Time as of which the registry is known to be complete, or 0 if never. */
+    int64_t etcd_revision;  /* etcd's revision in the latest read. */
+    int64_t last_write;     /* That of the key `last` in the same read. */
+    bool is_paused;         /* The node must not acknowledge requests or expire leases. */
+    bool is_pause_reported; /* The value of is_paused that the registry has. */
+    bool is_ready;          /* The registry has received the initial load. */
+    bool was_fresh;         /* The node was unpaused at some point in this event loop iteration. */
+};
+
+void freshness_init(struct cluster_store *s);
+void freshness_free(struct cluster_store *s);
+/* Queues a STORE_SYNC request. Returns 0 or ERR_NOMEM. */
+int freshness_sync(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+void freshness_begin(struct cluster_store *s);  /* Sends the due reads, and pauses a stale node. */
+void freshness_update(struct cluster_store *s); /* Re-evaluates freshness after the registry has received updates. */
+/* Returns true if this process is a cluster member and its replica is younger than max_staleness_ms. */
+bool freshness_is_fresh(const struct cluster_store *s);
+
+#endif

@@ -1,0 +1,163 @@
+#include "cluster/store/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+int keys_init(struct cluster_store *s)
+{
+    struct key_table *t = &s->keys;
+    list_init(&t->unowned);
+    list_init(&t->owners);
+    if (map_init(&t->by_path) != 0)
+        return ERR_NOMEM;
+    if (map_init(&t->owners_by_name) != 0)
+        return ERR_NOMEM;
+    t->self = key_owner_find_or_add(s, s->ctx->options.node);
+    if (t->self == NULL)
+        return ERR_NOMEM;
+    return 0;
+}
+
+void keys_free(struct cluster_store *s)
+{
+    MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path)
+        free(k);
+    MAP_FOR_EACH_SAFE (struct key_owner, owner, &s->keys.owners_by_name, by_name)
+        free(owner);
+    map_fini(&s->keys.by_path);
+    map_fini(&s->keys.owners_by_name);
+}
+
+/* ── owners ── */
+
+struct key_owner *key_owner_find(const struct cluster_store *s, const char *name)
+{
+    MAP_FOR_EACH_HASH (struct key_owner, owner, &s->keys.owners_by_name, by_name, context_hash(s->ctx, name))
+        if (strcmp(owner->node->name, name) == 0)
+            return owner;
+    return NULL;
+}
+
+struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name)
+{
+    struct key_owner *owner = key_owner_find(s, name);
+    if (owner != NULL)
+        return owner;
+    struct node *node = node_find_or_add(s->membership, name);
+    if (node == NULL)
+        return NULL;
+    owner = malloc(sizeof(*owner));
+    if (owner == NULL)
+        return NULL;
+    *owner = (struct key_owner){.node = node};
+    list_init(&owner->keys);
+    list_push(&s->keys.owners, &owner->link);
+    map_insert(&s->keys.owners_by_name, &owner->by_name, context_hash(s->ctx, name));
+    return owner;
+}
+
+/* ── keys ── */
+
+struct key *key_find(const struct cluster_store *s, const char *path)
+{
+    MAP_FOR_EACH_HASH (struct key, k, &s->keys.by_path, by_path, context_hash(s->ctx, path))
+        if (strcmp(k->path, path) == 0)
+            return k;
+    return NULL;
+}
+
+struct key *key_find_or_add(struct cluster_store *s, const char *path)
+{
+    struct key *k = key_find(s, path);
+    if (k != NULL)
+        return k;
+    size_t size = strlen(path) + 1;
+    k = malloc(sizeof(*k) + size);
+    if (k == NULL)
+        return NULL;
+    *k = (struct key){0};
+    memcpy(k->path, path, size);
+    list_init(&k->link);
+    map_insert(&s->keys.by_path, &k->by_path, context_hash(s->ctx, path));
+    return k;
+}
+
+/* Removes the key from its owner and from the count of lost keys. */
+static void detach(struct cluster_store *s, struct key *k)
+{
+    list_remove(&k->link);
+    if (k->owner != NULL)
+        node_remove_instance(k->owner->node);
+    if (k->is_lost)
+        s->keys.n_lost--;
+}
+
+void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision)
+{
+    bool was_orphaned = k->owner != NULL && !node_has_session(k->owner->node);
+    detach(s, k);
+    if (owner == NULL) {
+        list_push(&s->keys.unowned, &k->link);
+    } else {
+        list_push(&owner->keys, &k->link);
+        node_add_instance(owner->node);
+        if (was_orphaned && owner != k->owner)
+            owner->adopted_ms = s->ctx->now_ms;
+    }
+    k->owner = owner;
+    k->is_lost = false;
+    k->is_inherited = false;
+    k->revision = revision;
+    k->until_ms = until_ms;
+}
+
+void key_free(struct cluster_store *s, struct key *k)
+{
+    if (k == NULL)
+        return;
+    s->audit.has_deletes = true;
+    detach(s, k);
+    map_remove(&s->keys.by_path, &k->by_path);
+    free(k);
+}
+
+void keys_mark_lost(struct cluster_store *s)
+{
+    MAP_FOR_EACH (struct key, k, &s->keys.by_path, by_path) {
+        k->revision = -1;
+        k->is_lost = true;
+    }
+    s->keys.n_lost = s->keys.by_path.len;
+}
+
+/* ── host-bound instances ── */
+
+/* Earlier versions recorded no node. Their instances with a loopback check stay with the current owner. */
+static bool is_host_bound(const struct cluster_store *s, const struct instance_spec *spec)
+{
+    if (attribute_count(spec, ATTRIBUTE_NODE) > 0)
+        return spec_is_bound(spec);
+    return !liveness_node_list(s->membership)->is_one_host && spec_probes_loopback(spec, NULL, false);
+}
+
+enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, uint8_t state)
+{
+    if (spec == NULL || !is_host_bound(s, spec))
+        return KEY_MOVABLE;
+    if (state < STATE_CRITICAL)
+        return KEY_BOUND;
+    return KEY_BOUND_INACTIVE;
+}
+
+bool key_is_bound(const struct cluster_store *s, const char *path)
+{
+    const struct key *k = key_find(s, path);
+    return k != NULL && k->binding != KEY_MOVABLE;
+}
+
+bool cluster_store_is_bound(const struct cluster_store *s, const char *service, const char *id)
+{
+    char path[RECORD_PATH_MAX];
+    (void)record_path(service, id, path);
+    return key_is_bound(s, path);
+}

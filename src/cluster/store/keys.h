@@ -1,0 +1,74 @@
+/* The revision and owner of every etcd key below instances/, as of the events received. This shows which keys a resync
+ * has changed and which instances a dead node leaves behind. It also supplies the revision that a write must compare
+ * for keys that the registry does not know: expired re-registration blocks and invalid values. */
+#ifndef CLUSTER_STORE_KEYS_H
+#define CLUSTER_STORE_KEYS_H
+
+#include "cluster/store/store.h"
+
+/* The store's state for one node. It exists for every node that has had a node key or has been named as an owner. */
+struct key_owner {
+    struct node *node;
+    struct map_node by_name;
+    struct list link;    /* In key_table.owners. */
+    struct list keys;    /* The struct key of each instance that the node owns. */
+    uint32_t generation; /* Resync generation in which the node key was last seen. */
+    uint64_t adopted_ms; /* When the node last adopted an instance from a dead node. */
+    uint64_t scan_ms;    /* When the next adoption scan of its keys starts. */
+    uint64_t scan_left;  /* Keys left in the current scan. */
+    bool was_down;       /* node->owner.is_down in the previous event loop iteration. */
+};
+
+/* How an instance depends on its owner. */
+enum __attribute__((packed)) key_binding {
+    KEY_MOVABLE,
+    KEY_BOUND,          /* Host-bound, in a state that must change if the node is down. */
+    KEY_BOUND_INACTIVE, /* Host-bound, and already critical, draining, held or lost. */
+};
+
+/* An etcd key below instances/. */
+struct key {
+    struct map_node by_path;
+    struct list link;        /* In owner->keys, in key_table.unowned, or unlinked if it comes from the snapshot. */
+    struct key_owner *owner; /* NULL if the key holds a re-registration block or an invalid value. */
+    int64_t revision;        /* etcd revision of the last modification. */
+    uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint32_t generation;     /* Resync generation in which the key was last seen. */
+    bool is_inherited;       /* Owned under this node's name, but delivered before this process held the node key. */
+    bool is_imported;        /* Another node wrote it as an imported instance, which has no renewals. */
+    bool is_lost;            /* Missing from etcd after etcd was replaced or restored. */
+    bool was_critical;       /* In the snapshot that was loaded at startup. */
+    enum key_binding binding;
+    uint8_t position; /* Position within its transaction. Saved because a resync cannot recover it. */
+    char path[];
+};
+
+struct key_table {
+    struct map by_path;
+    struct list unowned;
+    uint64_t n_lost; /* Number of keys with is_lost set. */
+    struct key_owner *self;
+    struct list owners;
+    struct map owners_by_name;
+};
+
+int keys_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only keys_free may be called. */
+void keys_free(struct cluster_store *s);
+
+struct key_owner *key_owner_find(const struct cluster_store *s, const char *name);  /* NULL if there is none. */
+struct key_owner *key_owner_find_or_add(struct cluster_store *s, const char *name); /* NULL if out of memory. */
+
+/* `path` is SERVICE/ID. */
+struct key *key_find(const struct cluster_store *s, const char *path);  /* NULL if there is none. */
+struct key *key_find_or_add(struct cluster_store *s, const char *path); /* NULL if out of memory. */
+/* Records a write of the key. `owner` is NULL if the value is not an instance. */
+void key_put(struct cluster_store *s, struct key *k, struct key_owner *owner, uint64_t until_ms, int64_t revision);
+void key_free(struct cluster_store *s, struct key *k); /* Removes and frees the key. Accepts NULL. */
+/* Marks all keys as lost, and invalidates their revisions, so that a resync delivers them to the registry again. */
+void keys_mark_lost(struct cluster_store *s);
+
+/* Classifies a stored instance. `spec` is NULL for any other value. */
+enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, uint8_t state);
+bool key_is_bound(const struct cluster_store *s, const char *path); /* False if there is no such key. */
+
+#endif

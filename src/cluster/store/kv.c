@@ -1,0 +1,223 @@
+/* Key-value state outside the registry (store_vtable.kv_put), stored below KEY_STATE. Every node replicates it, so that
+ * the next leader can continue from it.
+ *
+ * The changes of one event loop iteration are written in one transaction, which compares the fence like every write. If
+ * it contains a leader-only key, it also compares the leader key. Only one transaction is in flight at a time, which
+ * preserves the order.
+ *
+ * If the outcome of a transaction is unknown, the node advances the fence so that it cannot commit later, and resends
+ * the values. If another node has become the leader, unsaved leader-only values are dropped, because that node has
+ * continued from the stored state. */
+#include "cluster/store/private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define OPS_MAX   100          /* Maximum operations per transaction; must not exceed ETCD_TXN_OPS. */
+#define BYTES_MAX (512 * 1024) /* Approximate limit on value bytes per transaction; etcd accepts 1.5 MiB. */
+
+int cluster_kv_init(struct cluster_store *s)
+{
+    /* All three must be initialised for cluster_kv_free, even if one fails. */
+    int stored_rc = kv_init(&s->kv.stored);
+    int sending_rc = kv_init(&s->kv.sending);
+    int unsaved_rc = kv_init(&s->kv.unsaved);
+    if (stored_rc != 0 || sending_rc != 0 || unsaved_rc != 0)
+        return ERR_NOMEM;
+    return 0;
+}
+
+void cluster_kv_free(struct cluster_store *s)
+{
+    kv_fini(&s->kv.stored);
+    kv_fini(&s->kv.sending);
+    kv_fini(&s->kv.unsaved);
+}
+
+static bool is_led_by_other(const struct cluster_store *s)
+{
+    const struct node *leader = leader_node(s->membership);
+    return leader != NULL && !node_is_self(leader);
+}
+
+int cluster_kv_put(struct store *interface, const char *key, const void *value, size_t len)
+{
+    struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    if (!kv_any_node_may_write(key) && is_led_by_other(s))
+        return ERR_UNAVAILABLE;
+    int rc = kv_set(&s->kv.unsaved, key, value, len);
+    if (rc == 0)
+        context_wake(s->ctx);
+    return rc;
+}
+
+int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struct err *e)
+{
+    const struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    int rc = kv_each(&s->kv.stored, each, arg);
+    if (rc != 0)
+        return rc;
+    rc = kv_each(&s->kv.sending, each, arg);
+    if (rc != 0)
+        return rc;
+    return kv_each(&s->kv.unsaved, each, arg);
+}
+
+int cluster_store_save_reached(struct cluster_store *s, const struct node *n)
+{
+    char key[KV_KEY_MAX];
+    const char *self = s->ctx->options.node;
+    (void)snprintf(key, sizeof(key), KV_REACHED "%s", n->name);
+    return cluster_kv_put(&s->interface, key, self, strlen(self));
+}
+
+bool cluster_store_is_saving(const struct cluster_store *s)
+{
+    return s->kv.is_pending;
+}
+
+/* ── writing ── */
+
+void cluster_kv_on_leader(struct cluster_store *s)
+{
+    if (!is_led_by_other(s))
+        return;
+    LIST_FOR_EACH_SAFE (struct kv_entry, entry, &s->kv.unsaved.values, link)
+        if (!kv_any_node_may_write(entry->key))
+            kv_remove(&s->kv.unsaved, entry);
+}
+
+static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
+{
+    struct cluster_store *s = arg;
+    struct cluster_kv *kv = &s->kv;
+    kv->is_pending = false;
+    context_wake(s->ctx);
+    context_record_outcome(s->ctx, code, reason);
+    if (code == 0 && result->succeeded) {
+        context_clear_full(s->ctx);
+        kv_clear(&kv->sending);
+        retry_reset(&kv->retry);
+        return;
+    }
+    bool has_failed_comparison = code == 0;
+    bool is_outcome_unknown = code == ERR_UNAVAILABLE;
+    if (has_failed_comparison || is_outcome_unknown) {
+        session_advance_fence(s->membership, kv->fence);
+        kv->stale_fence = kv->fence;
+    }
+    kv_merge_older(&kv->unsaved, &kv->sending);
+    cluster_kv_on_leader(s);
+    retry_later(s->ctx, &kv->retry);
+}
+
+/* Moves the next batch from `unsaved` to `sending`. Leader-only values stay queued while this node is not the leader,
+ * since it may be re-elected. */
+static void fill_batch(struct cluster_store *s)
+{
+    struct cluster_kv *kv = &s->kv;
+    size_t n_entries = 0;
+    size_t n_bytes = 0;
+    LIST_FOR_EACH_SAFE (struct kv_entry, entry, &kv->unsaved.values, link) {
+        if (n_entries == OPS_MAX || n_bytes >= BYTES_MAX)
+            return;
+        if (!kv_any_node_may_write(entry->key) && !leader_is_self(s->membership))
+            continue;
+        n_entries++;
+        n_bytes += entry->len;
+        kv_move(&kv->sending, &kv->unsaved, entry);
+    }
+}
+
+/* Writes the values in `sending`. */
+static void send_batch(struct cluster_store *s, int64_t fence)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    char keys[OPS_MAX][KEY_MAX], node_key[KEY_MAX], leader_key[KEY_MAX];
+    struct etcd_op ops[OPS_MAX];
+    size_t n_ops = 0;
+    bool has_leader_only = false;
+    LIST_FOR_EACH (const struct kv_entry, entry, &s->kv.sending.values, link) {
+        ops[n_ops] = (struct etcd_op){.type = entry->len > 0 ? ETCD_PUT : ETCD_DELETE,
+                                      .key = keys[n_ops],
+                                      .key_len = context_key(s->ctx, KEY_STATE, entry->key, keys[n_ops]),
+                                      .value = entry->data,
+                                      .value_len = entry->len};
+        n_ops++;
+        if (!kv_any_node_may_write(entry->key))
+            has_leader_only = true;
+    }
+    const struct etcd_compare compares[] = {session_compare(s->membership, fence, node_key),
+                                            leader_compare(s->membership, leader_key)};
+    const struct etcd_txn txn = {
+        .compares = compares, .n_compares = has_leader_only ? 2 : 1, .then = ops, .n_then = n_ops};
+    s->kv.fence = fence;
+    s->kv.is_pending = true;
+    etcd->vtable->txn(etcd, &txn, CALL_MS, on_written, s);
+}
+
+void cluster_kv_begin(struct cluster_store *s)
+{
+    struct cluster_kv *kv = &s->kv;
+    if (kv->is_pending || list_is_empty(&kv->unsaved.values))
+        return;
+    int64_t fence = session_fence(s->membership);
+    if (fence == 0 || fence == kv->stale_fence)
+        return;
+    if (!context_is_due(s->ctx, kv->retry.at_ms))
+        return;
+    fill_batch(s);
+    if (!list_is_empty(&kv->sending.values))
+        send_batch(s, fence);
+}
+
+/* ── replication ── */
+
+/* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. */
+static int report_change(struct cluster_store *s, const char *key, const void *value, size_t len)
+{
+    const struct cluster_deps *deps = &s->ctx->deps;
+    bool is_newer_here = kv_find(&s->kv.sending, key) != NULL || kv_find(&s->kv.unsaved, key) != NULL;
+    if (deps->kv_changed == NULL || is_newer_here)
+        return 0;
+    return deps->kv_changed(deps->kv_arg, key, value, len);
+}
+
+static void remove_value(struct cluster_store *s, struct kv_entry *entry)
+{
+    (void)report_change(s, entry->key, "", 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
+    kv_remove(&s->kv.stored, entry);
+}
+
+int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete)
+{
+    struct kv *stored = &s->kv.stored;
+    struct kv_entry *entry = kv_find(stored, key);
+    if (is_delete || kv->value_len == 0) {
+        if (entry != NULL)
+            remove_value(s, entry);
+        return 0;
+    }
+    bool is_same = entry != NULL && entry->len == kv->value_len && memcmp(entry->data, kv->value, entry->len) == 0;
+    if (!is_same) {
+        int rc = kv_set(stored, key, kv->value, kv->value_len);
+        if (rc == ERR_NOMEM)
+            return rc;
+        if (rc != 0)
+            return 0; /* The entry is too large, so rollcall cannot have written it. */
+        entry = kv_find(stored, key);
+        if (report_change(s, key, entry->data, entry->len) != 0) {
+            kv_remove(stored, entry); /* This makes the next resync report the value again. */
+            return ERR_NOMEM;
+        }
+    }
+    entry->mark = s->replica.generation;
+    return 0;
+}
+
+void cluster_kv_sweep(struct cluster_store *s)
+{
+    LIST_FOR_EACH_SAFE (struct kv_entry, entry, &s->kv.stored.values, link)
+        if (entry->mark != s->replica.generation)
+            remove_value(s, entry);
+}

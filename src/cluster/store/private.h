@@ -1,0 +1,137 @@
+/* The state of the store, for the files of this directory only.
+ *
+ * In each event loop iteration, the `begin` functions run the due work, and the store's poll delivers updates to the
+ * registry. These two send the etcd requests. Response callbacks only update the state and request another iteration.
+ *
+ *     store.c       lifecycle, `store_cluster` and status
+ *     replica.c     a full read of the prefix at one revision (resync), then a watch from the next revision
+ *     events.c      interprets each key change
+ *     keys.c        the revision and owner of each instance key
+ *     record.c      the value of an instance key
+ *     writes.c      batches writes into fenced transactions, whose outcome the watch determines
+ *     updates.c     delivers updates to the registry in order
+ *     freshness.c   the age of the replica, and STORE_SYNC
+ *     proxy.c       STORE_PROXY
+ *     adopt.c       adopts the instances of dead nodes, and takes some from overloaded ones
+ *     cleanup.c     the leader's tasks
+ *     epoch.c       public revisions
+ *     history.c     detects that etcd was restored from a backup
+ *     audit.c       verifies the replica against etcd
+ *     kv.c          key-value state outside the registry
+ *
+ * States of a `struct write`, which is indexed by its path (SERVICE/ID) while it is pending:
+ *
+ *     queued ──► in a batch ──► committed         its event arrived with those of the batch
+ *       ▲             │
+ *       └── fenced ───┤                           the node key was rewritten before the batch committed
+ *                     └───────► outcome unknown   after WRITE_MS; a write that is still queued fails instead
+ *
+ * In any state, a conflicting change to the same instance cancels the write without a result. */
+#ifndef CLUSTER_STORE_PRIVATE_H
+#define CLUSTER_STORE_PRIVATE_H
+
+#include "base/buf.h"
+#include "cluster/store/freshness.h"
+#include "cluster/store/keys.h"
+#include "cluster/store/record.h"
+#include "cluster/store/replica.h"
+#include "cluster/store/store.h"
+#include "cluster/store/updates.h"
+#include "cluster/store/writes.h"
+#include "registry/registry.h"
+
+struct adoption {
+    uint64_t usable_ms;    /* When etcd was last usable. */
+    uint64_t resume_ms;    /* When adoption resumes after an outage. */
+    uint64_t lost_ms;      /* When keys that were lost in an etcd restore may be adopted. */
+    uint64_t purge_ms;     /* When they are next removed. */
+    uint64_t rebalance_ms; /* When to next scan overloaded nodes for an imported instance to take over. */
+    uint64_t takeover_ms;  /* When a renewal last took over an instance from an overloaded node. */
+    bool is_rebalancing_suspended;
+};
+
+struct cleanup {
+    uint64_t compact_at_ms; /* Time of the next compaction, which discards the history before `compact_to`. */
+    int64_t compact_to;     /* 0 until this node has begun to lead. */
+    int64_t compacted;      /* `compact_to` of the previous compaction. */
+    uint64_t sweep_ms;
+};
+
+struct audit {
+    bool is_pending;
+    bool are_nodes_next;   /* The instances have been verified, and the node keys are next. */
+    bool has_deletes;      /* Instance keys were deleted while the request was in flight. */
+    bool has_node_changed; /* The same for any change of a node key. */
+    uint32_t generation;   /* Resync generation at send time. */
+    int64_t from, at;      /* The audit covers the etcd revisions after `from`, up to `at`. */
+    uint64_t n_keys;       /* Number of instance keys in the replica at revision `at`. */
+    uint64_t due_ms;
+};
+
+struct cluster_kv {
+    struct kv stored;           /* Replica of the values in etcd. */
+    struct kv unsaved, sending; /* Local changes that are queued, and those in flight. */
+    bool is_pending;
+    int64_t fence, stale_fence; /* Fences of the in-flight transaction and of the last unconfirmed one. */
+    struct retry retry;
+};
+
+/* Counters since startup; see struct cluster_status. */
+struct store_counters {
+    uint64_t writes, transactions, conflicts, unknown_outcomes, proxied, taken_over, adopted, resyncs, repaired;
+};
+
+struct cluster_store {
+    struct store interface;
+    struct cluster_context *ctx;
+    struct membership *membership;
+    cluster_store_failure_fn *on_saved_failure;
+    void *failure_arg;
+
+    struct cluster_replica replica;
+    struct epoch epoch;
+    struct etcd_history history;
+    struct key_table keys;
+    struct write_queue writes;
+    struct update_queue updates;
+    struct freshness freshness;
+    struct list proxied; /* Requests (struct item) that await another node's reply. */
+    struct adoption adoption;
+    struct cleanup cleanup;
+    struct audit audit;
+    struct cluster_kv kv;
+    struct store_counters counts;
+
+    uint64_t snapshot_revision; /* See cluster_preload. */
+    struct record_reader reader;
+    struct buf value; /* Scratch buffer for the etcd value that is being formatted. */
+};
+
+/* ── proxy.c ── */
+/* Proxies a renewal or check report to the lease owner. The result arrives as an update. Returns 0 or ERR_NOMEM. */
+int proxy_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+
+/* ── adopt.c ── */
+void adopt_begin(struct cluster_store *s);
+/* Returns true if this node should take over an instance from `owner` on this renewal, and counts that it does. */
+bool adopt_claim_takeover(struct cluster_store *s, const struct node *owner);
+
+/* ── cleanup.c, audit.c ── */
+void cleanup_begin(struct cluster_store *s);
+void audit_begin(struct cluster_store *s);
+
+/* ── kv.c ── */
+#define KV_REACHED KV_ANY_NODE_PREFIX "reached/" /* + NODE: a write shows that a peer has just reached that node. */
+
+int cluster_kv_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
+void cluster_kv_free(struct cluster_store *s);
+/* Implement store_vtable.kv_put and kv_load. Leader-only keys fail with ERR_UNAVAILABLE if another node leads. */
+int cluster_kv_put(struct store *interface, const char *key, const void *value, size_t len);
+int cluster_kv_load(struct store *interface, kv_visit_fn *each, void *arg, struct err *e);
+void cluster_kv_begin(struct cluster_store *s);
+void cluster_kv_on_leader(struct cluster_store *s); /* Drops unsaved leader-only values if another node leads. */
+/* Applies an event for `key` below KEY_STATE. Returns 0 or ERR_NOMEM. */
+int cluster_kv_event(struct cluster_store *s, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
+void cluster_kv_sweep(struct cluster_store *s); /* Removes the values that a completed resync did not find. */
+
+#endif

@@ -1,0 +1,72 @@
+/* Proxies renewals and check reports to the instance's owner. If the owner is unreachable or has no node key, the
+ * request fails, and the registry makes this node the owner before it acknowledges (rule 2). The request also fails on
+ * purpose if this node should take over the instance. */
+#include "cluster/store/private.h"
+
+#include <string.h>
+
+#define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */
+
+static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
+{
+    struct item *i = arg;
+    bool is_reached = code != ERR_UNAVAILABLE;
+    if (!is_reached && i->is_bound) { /* UPDATE_FAILED would make the registry take ownership. */
+        item_complete(i->store, i, UPDATE_DONE, code, "the instance is bound to a node that is unavailable; try again");
+        return;
+    }
+    i->update.lease_ms = lease_ms;
+    if (code != 0 && text != NULL)
+        i->text = strdup(text);
+    const char *message = i->text;
+    if (message == NULL)
+        message = err_string(code);
+    item_complete(i->store, i, is_reached ? UPDATE_DONE : UPDATE_FAILED, code, message);
+}
+
+/* Returns true if this node takes over the movable instance from its live owner instead of proxying the request. */
+static bool decide_takeover(struct cluster_store *s, const struct store_op *op, const struct node *owner)
+{
+    if (!cluster_store_can_write(s))
+        return false;
+    if (op->prefers_takeover)
+        return true;
+    return adopt_claim_takeover(s, owner);
+}
+
+static void send_request(struct cluster_store *s, const struct store_op *op, const struct node *owner, struct item *i)
+{
+    struct peers *peers = s->ctx->deps.peers;
+    const struct peer_address to = {.node = owner->name, .address = owner->address, .token = owner->token};
+    const struct proxy_request q = {.service = op->service,
+                                    .id = op->id,
+                                    .status = op->status,
+                                    .note = op->note,
+                                    .check = op->check,
+                                    .actor = op->actor};
+    list_push(&s->proxied, &i->link);
+    s->counts.proxied++;
+    peers->vtable->request(peers, &to, &q, PROXY_MS, on_reply, i);
+}
+
+int proxy_submit(struct cluster_store *s, const struct store_op *op)
+{
+    const struct node *owner = node_of_owner(s->membership, op->owner);
+    struct item *i = item_new(UPDATE_DONE, op->ticket);
+    if (i == NULL)
+        return ERR_NOMEM;
+    i->store = s;
+    i->is_bound = cluster_store_is_bound(s, op->service, op->id);
+    if (!node_has_session(owner) || node_is_self(owner)) {
+        on_reply(i, ERR_UNAVAILABLE, 0, "the node that owns this lease has left the cluster");
+        return 0;
+    }
+    bool takes_over = false;
+    if (!i->is_bound)
+        takes_over = decide_takeover(s, op, owner);
+    if (takes_over)
+        item_complete(s, i, UPDATE_FAILED, ERR_UNAVAILABLE, "this node takes over the lease");
+    else
+        send_request(s, op, owner, i);
+    return 0;
+}

@@ -1,0 +1,279 @@
+/* Maintains the local replica of the cluster's etcd keys: a full read at one revision (a resync), then a watch from the
+ * next revision. The resync reads PAGE keys at a time and requests each page after the registry has received the
+ * previous one. A watch that ends is restarted at the revision where it stopped.
+ *
+ * - Another resync is needed if etcd has compacted the revisions that the watch needs, was replaced or restored, or has
+ *   lost an event. Unchanged keys are not delivered again, and keys missing from etcd are removed at the end.
+ * - If etcd has no quorum at startup, the data of any member is good enough to serve DNS. The node acknowledges nothing
+ *   until a linearizable read has confirmed the replica (freshness.c).
+ * - If the initial load happened before this process held its node key, a second resync delivers the node's own
+ *   instances again. */
+#include "cluster/store/private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define PAGE     5000
+#define PAGE_MIN 100  /* This many of the largest records fit in the etcd client's buffer. */
+#define PAGE_MS  5000 /* Timeout for reading one page. */
+
+void replica_end_watch(struct cluster_store *s)
+{
+    struct etcd_watcher *watcher = s->replica.watcher;
+    s->replica.watcher = NULL;
+    s->history.needs_check = true;
+    if (watcher != NULL)
+        s->ctx->deps.etcd->vtable->cancel(watcher);
+}
+
+bool replica_is_watching(const struct cluster_store *s)
+{
+    return !s->replica.needs_resync && s->replica.watcher != NULL;
+}
+
+bool replica_is_generation(const struct cluster_store *s, uint32_t generation)
+{
+    return !s->replica.needs_resync && s->replica.generation == generation;
+}
+
+void replica_resync(struct cluster_store *s, const char *reason)
+{
+    if (s->replica.needs_resync)
+        return;
+    context_log(s->ctx, LOG_LEVEL_WARN, "resync_started", "etcd", reason);
+    s->replica.needs_resync = true;
+    cluster_store_pause(s);
+    replica_end_watch(s);
+    writes_mark_unknown(s);
+    context_wake(s->ctx);
+}
+
+/* ── completing a resync ── */
+
+/* Removes the instance keys that the resync did not find. An instance that was lost in an etcd restore stays, because
+ * its owner will write it again (adopt.c). Returns 0 or ERR_NOMEM. */
+static int sweep_instances(struct cluster_store *s)
+{
+    static const struct store_record removal = {.reason = CHANGE_DEREGISTERED};
+    MAP_FOR_EACH_SAFE (struct key, k, &s->keys.by_path, by_path) {
+        bool was_found = k->generation == s->replica.generation;
+        bool is_lost_instance = k->is_lost && k->owner != NULL;
+        if (was_found || is_lost_instance)
+            continue;
+        if (record_path_is_valid(k->path)) {
+            int rc = updates_add(s, k->path, &removal, s->replica.resync_revision, 0);
+            if (rc != 0)
+                return rc;
+        }
+        key_free(s, k);
+        if (s->counts.resyncs > 0)
+            s->counts.repaired++;
+    }
+    return 0;
+}
+
+/* Treats the node keys that the resync did not find as deleted. Returns 0 or ERR_NOMEM. */
+static int sweep_nodes(struct cluster_store *s)
+{
+    const struct etcd_kv deletion = {.mod_revision = s->replica.resync_revision};
+    LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
+        bool was_found = owner->generation == s->replica.generation;
+        bool was_expected = node_has_session(owner->node) || owner == s->keys.self;
+        if (was_found || !was_expected)
+            continue;
+        int rc = event_for_node(s, owner->node->name, &deletion, true);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Removes what etcd no longer has, and ends the resync. Returns 0 or ERR_NOMEM. */
+static int complete_resync(struct cluster_store *s)
+{
+    struct cluster_replica *replica = &s->replica;
+    char n_keys[24];
+    int rc = sweep_instances(s);
+    if (rc != 0)
+        return rc;
+    rc = sweep_nodes(s);
+    if (rc != 0)
+        return rc;
+    (void)snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len);
+    context_log(s->ctx, LOG_LEVEL_INFO, "sync_completed", n_keys, "");
+    cluster_kv_sweep(s);
+    s->audit.from = replica->resync_revision; /* A resync counts as an audit. */
+    replica->needs_resync = false;
+    replica->is_serializable = false; /* Later resyncs must not read stale data. */
+    replica->resync_revision = 0;
+    retry_reset(&replica->retry);
+    s->counts.resyncs++;
+    s->freshness.read_ms = 0; /* Check immediately whether the replica is up to date. */
+    return 0;
+}
+
+/* ── reading pages ── */
+
+/* Starts a resync at the revision of its first page. */
+static void begin_resync(struct cluster_store *s, int64_t revision)
+{
+    struct cluster_replica *replica = &s->replica;
+    replica->resync_revision = revision;
+    replica->received = revision;
+    replica->last_write = 0;
+    replica->had_node_key = session_status(s->membership)->had_key;
+    replica->generation++;
+    leader_forget(s->membership);
+    s->cleanup = (struct cleanup){0};
+}
+
+/* Sets the start of the next page to the successor of the key `kv`, by appending a zero byte. If the key is too long to
+ * be one of rollcall's, skips the keys that share its truncated prefix. */
+static void continue_after(struct cluster_replica *replica, const struct etcd_kv *kv)
+{
+    size_t len = kv->key_len;
+    char suffix = '\0';
+    if (len >= sizeof(replica->next)) {
+        len = sizeof(replica->next) - 1;
+        suffix = '\xff';
+    }
+    memcpy(replica->next, kv->key, len);
+    replica->next[len] = suffix;
+    replica->next_len = len + 1;
+}
+
+/* Returns 0, ERR_NOMEM, or ERR_UNAVAILABLE if etcd was replaced since the first page. */
+static int apply_page(struct cluster_store *s, const struct etcd_range_result *page)
+{
+    if (page->header.cluster != s->epoch.cluster)
+        return ERR_UNAVAILABLE;
+    for (size_t i = 0; i < page->n; i++) {
+        int rc = event_from_resync(s, &page->kvs[i]);
+        if (rc != 0)
+            return rc;
+    }
+    if (!page->more || page->n == 0)
+        return complete_resync(s);
+    continue_after(&s->replica, &page->kvs[page->n - 1]);
+    return 0;
+}
+
+/* Schedules a new resync from the first page. `etcd_code` is the result of the latest read. */
+static void retry_resync(struct cluster_store *s, int etcd_code)
+{
+    struct cluster_replica *replica = &s->replica;
+    bool is_initial_load = s->counts.resyncs == 0;
+    bool was_too_large = etcd_code == ERR_NOMEM;
+    if (was_too_large && (PAGE >> replica->page_shift) > PAGE_MIN)
+        replica->page_shift += 2;
+    /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
+    replica->is_serializable = etcd_code == ERR_UNAVAILABLE && is_initial_load && !replica->is_serializable;
+    replica->resync_revision = 0;
+    s->history.needs_check = !is_initial_load;
+    retry_later(s->ctx, &replica->retry);
+}
+
+static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
+{
+    struct cluster_store *s = arg;
+    s->replica.is_pending = false;
+    context_wake(s->ctx);
+    context_record_outcome(s->ctx, code, reason);
+    if (code != 0) {
+        retry_resync(s, code);
+        return;
+    }
+    bool is_first = s->replica.resync_revision == 0;
+    if (is_first) {
+        if (!epoch_enter(s, page))
+            return; /* The resync restarts once etcd has a new epoch. */
+        begin_resync(s, page->header.revision);
+    }
+    if (apply_page(s, page) != 0)
+        retry_resync(s, 0);
+}
+
+static void read_page(struct cluster_store *s)
+{
+    struct cluster_replica *replica = &s->replica;
+    struct etcd *etcd = s->ctx->deps.etcd;
+    char end[KEY_MAX];
+    struct etcd_range range = {
+        .key = s->ctx->options.prefix,
+        .key_len = s->ctx->prefix_len,
+        .end = end,
+        .end_len = etcd_prefix_end(s->ctx->options.prefix, s->ctx->prefix_len, end),
+        .revision = replica->resync_revision,
+        .limit = PAGE >> replica->page_shift,
+        .is_serializable = replica->is_serializable,
+    };
+    if (replica->resync_revision != 0) {
+        range.key = replica->next;
+        range.key_len = replica->next_len;
+    }
+    replica->is_pending = true;
+    etcd->vtable->range(etcd, &range, PAGE_MS, on_page, s);
+}
+
+/* ── watch ── */
+
+static void on_watch_ended(void *arg, int code, const char *reason)
+{
+    struct cluster_store *s = arg;
+    s->replica.watcher = NULL;
+    s->history.needs_check = true;
+    context_record_outcome(s->ctx, code, reason);
+    retry_later(s->ctx, &s->replica.retry);
+    if (code == ERR_NOTFOUND)
+        replica_resync(s, "etcd has compacted the revisions needed to resume the watch");
+    if (code == ERR_NOMEM)
+        replica_resync(s, "the missed changes are too large for one watch response");
+    context_wake(s->ctx);
+}
+
+static void start_watch(struct cluster_store *s)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    char end[KEY_MAX];
+    const struct etcd_watch watch = {
+        .key = s->ctx->options.prefix,
+        .key_len = s->ctx->prefix_len,
+        .end = end,
+        .end_len = etcd_prefix_end(s->ctx->options.prefix, s->ctx->prefix_len, end),
+        .from = s->replica.received + 1,
+    };
+    const struct etcd_watch_handler handler = {.arg = s, .events = events_received, .ended = on_watch_ended};
+    s->replica.activity_ms = s->ctx->now_ms;
+    s->replica.watcher = etcd->vtable->watch(etcd, &watch, &handler);
+    if (s->replica.watcher == NULL)
+        retry_later(s->ctx, &s->replica.retry);
+    else
+        context_wake(s->ctx); /* Queued writes may be waiting for the watch. */
+}
+
+/* A page waits until the registry has the previous one. The first also waits for an attempt to write the node key,
+ * because a load before that must be repeated. */
+static bool may_read_page(const struct cluster_store *s)
+{
+    const struct session_status *session = session_status(s->membership);
+    bool is_delivered = list_is_empty(&s->updates.events) && s->updates.delivering == NULL;
+    return is_delivered && (session->had_key || session->has_failed);
+}
+
+void replica_begin(struct cluster_store *s)
+{
+    struct cluster_replica *replica = &s->replica;
+    bool has_key_since_load = session_status(s->membership)->had_key && !replica->had_node_key;
+    if (replica_is_watching(s) && has_key_since_load)
+        replica_resync(s, "this process took over the node name and must load the node's instances");
+    if (replica->watcher != NULL || replica->is_pending)
+        return;
+    if (!context_is_due(s->ctx, replica->retry.at_ms))
+        return;
+    if (history_needs_check(s))
+        history_check(s);
+    else if (!replica->needs_resync)
+        start_watch(s);
+    else if (may_read_page(s))
+        read_page(s);
+}

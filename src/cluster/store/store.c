@@ -1,0 +1,214 @@
+/* Lifecycle, store interface and status. private.h describes the other files. */
+#include "cluster/store/private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/minmax.h"
+
+/* ── lifecycle ── */
+
+struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct membership *m,
+                                        cluster_store_failure_fn *on_saved_failure, void *arg)
+{
+    struct cluster_store *s = calloc(1, sizeof(*s));
+    if (s == NULL)
+        return NULL;
+    s->interface.vtable = &store_cluster;
+    s->ctx = ctx;
+    s->membership = m;
+    s->on_saved_failure = on_saved_failure;
+    s->failure_arg = arg;
+    s->replica.needs_resync = true;
+    list_init(&s->proxied);
+    updates_init(&s->updates);
+    freshness_init(s);
+    /* All three must be initialised for cluster_store_free, even if one fails. */
+    int keys_rc = keys_init(s);
+    int writes_rc = writes_init(&s->writes);
+    int kv_rc = cluster_kv_init(s);
+    if (keys_rc != 0 || writes_rc != 0 || kv_rc != 0) {
+        cluster_store_free(s);
+        return NULL;
+    }
+    return s;
+}
+
+void cluster_store_free(struct cluster_store *s)
+{
+    if (s == NULL)
+        return;
+    replica_end_watch(s);
+    updates_free(&s->updates);
+    writes_free(&s->writes);
+    items_free(&s->proxied);
+    freshness_free(s);
+    keys_free(s);
+    cluster_kv_free(s);
+    record_reader_fini(&s->reader);
+    buf_fini(&s->value);
+    free(s);
+}
+
+void cluster_store_begin(struct cluster_store *s)
+{
+    writes_expire(s);
+    replica_begin(s);
+    freshness_begin(s);
+}
+
+void cluster_store_run_tasks(struct cluster_store *s)
+{
+    adopt_begin(s);
+    cleanup_begin(s);
+    audit_begin(s);
+    cluster_kv_begin(s);
+}
+
+void cluster_store_cancel_backoffs(struct cluster_store *s)
+{
+    retry_reset(&s->replica.retry);
+}
+
+/* ── the local snapshot ── */
+
+bool cluster_store_may_preload(const struct cluster_store *s)
+{
+    return s->replica.generation == 0 && context_is_etcd_failing(s->ctx);
+}
+
+/* The key has no owner and no revision, so the initial load replaces or removes it and no node adopts it. The registry
+ * sees a remote owner, so it runs neither a lease nor checks. */
+int cluster_store_preload(struct cluster_store *s, const struct store_record *saved, uint64_t snapshot_revision)
+{
+    char path[RECORD_PATH_MAX];
+    if (saved->spec == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
+        return ERR_FORMAT;
+    (void)record_path(saved->service, saved->id, path);
+    struct key *k = key_find_or_add(s, path);
+    if (k == NULL)
+        return ERR_NOMEM;
+    k->was_critical = saved->state == STATE_CRITICAL;
+    s->snapshot_revision = snapshot_revision;
+    struct store_record update = *saved;
+    update.owner = &s->keys.self->node->owner;
+    return updates_add(s, path, &update, 0, 1); /* The lowest public revision that is not 0. */
+}
+
+/* ── store interface ── */
+
+struct store *cluster_store_interface(struct cluster_store *s)
+{
+    return &s->interface;
+}
+
+static int submit(struct store *interface, const struct store_op *op)
+{
+    struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    switch (op->kind) {
+    case STORE_PUT:
+    case STORE_STATE:
+    case STORE_DELETE:
+        /* To an isolated node, all instances look dead. */
+        if (op->reason == CHANGE_REMOVED && !membership_confirm_contact(s->membership))
+            return ERR_UNAVAILABLE;
+        return writes_submit(s, op);
+    case STORE_PROXY:
+        return proxy_submit(s, op);
+    case STORE_SYNC:
+        return freshness_sync(s, op);
+    case STORE_HEALTH:
+        break; /* The health of static (file-defined) instances is not shared with other nodes. */
+    }
+    return 0;
+}
+
+/* Returns the public revision of the latest event, or 0 before the initial load. */
+static uint64_t received_revision(const struct store *interface)
+{
+    const struct cluster_store *s = CONTAINER_OF((uintptr_t)interface, struct cluster_store, interface);
+    return epoch_public(s, s->replica.received, 0);
+}
+
+static uint64_t first_revision(const struct store *interface)
+{
+    const struct cluster_store *s = CONTAINER_OF((uintptr_t)interface, struct cluster_store, interface);
+    return s->epoch.offset;
+}
+
+static void store_status(struct store *interface, struct store_status *out)
+{
+    const struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    *out = (struct store_status){.registry_id = s->epoch.offset, /* Changes when etcd is replaced or restored. */
+                                 .writes = s->counts.writes,
+                                 .commits = s->counts.transactions,
+                                 .waiting = s->writes.by_path.len};
+    (void)snprintf(out->error, sizeof(out->error), "%s", s->ctx->etcd_error);
+}
+
+const struct store_vtable store_cluster = {
+    .name = "etcd",
+    .is_durable = true,
+    .is_shared = true,
+    .revision = received_revision,
+    .first_revision = first_revision,
+    .submit = submit,
+    .poll = updates_poll,
+    .status = store_status,
+    .kv_put = cluster_kv_put,
+    .kv_load = cluster_kv_load,
+};
+
+/* ── status ── */
+
+bool cluster_store_is_ready(const struct cluster_store *s)
+{
+    return s->freshness.is_ready;
+}
+
+bool cluster_store_is_current(const struct cluster_store *s)
+{
+    return replica_is_watching(s) && freshness_is_fresh(s) && session_fence(s->membership) != 0;
+}
+
+bool cluster_store_can_write(const struct cluster_store *s)
+{
+    return !s->freshness.is_paused && !context_is_etcd_failing(s->ctx) && session_fence(s->membership) != 0;
+}
+
+uint64_t cluster_store_delivered_revision(const struct cluster_store *s)
+{
+    return epoch_public(s, updates_delivered(s), 0);
+}
+
+uint64_t cluster_store_last_write_revision(const struct cluster_store *s)
+{
+    return epoch_public(s, s->replica.last_write, 0);
+}
+
+struct replica_progress cluster_store_progress(const struct cluster_store *s)
+{
+    return (struct replica_progress){.is_paused = s->freshness.is_paused,
+                                     .is_delivered = updates_delivered(s) == s->replica.received,
+                                     .revision = received_revision(&s->interface)};
+}
+
+void cluster_store_status(const struct cluster_store *s, struct cluster_status *out)
+{
+    out->is_fresh = !s->freshness.is_paused;
+    out->age_ms = cluster_store_age_ms(s);
+    out->applied_revision = 0;
+    if (!s->replica.needs_resync)
+        out->applied_revision = epoch_public(s, updates_delivered(s), TXN_POSITIONS - 1);
+    out->etcd_revision = MAX(s->freshness.etcd_revision, s->replica.received);
+    out->lag = MAX(s->freshness.last_write - s->replica.received, 0);
+    out->writes = s->counts.writes;
+    out->transactions = s->counts.transactions;
+    out->conflicts = s->counts.conflicts;
+    out->unknown_outcomes = s->counts.unknown_outcomes;
+    out->proxied = s->counts.proxied;
+    out->taken_over = s->counts.taken_over;
+    out->adopted = s->counts.adopted;
+    out->resyncs = s->counts.resyncs;
+    out->repaired = s->counts.repaired;
+}

@@ -1,0 +1,71 @@
+/* The store: this node's replica of the keys in etcd, and its writes to them. It implements `store_cluster` for the
+ * registry. It uses the membership for the write fence and the owners of instances, and knows nothing of shared health.
+ * private.h describes its files. */
+#ifndef CLUSTER_STORE_STORE_H
+#define CLUSTER_STORE_STORE_H
+
+#include "cluster/context.h"
+#include "cluster/membership/membership.h"
+
+struct cluster_store;
+
+/* Offers a failure from the local snapshot that is more recent than the record `r` from etcd. Returns true if the
+ * callee will keep the instance critical. */
+typedef bool cluster_store_failure_fn(void *arg, const struct store_record *r);
+
+/* Borrows `ctx` and `m`. Returns NULL if out of memory. */
+struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct membership *m,
+                                        cluster_store_failure_fn *on_saved_failure, void *arg);
+void cluster_store_free(struct cluster_store *s); /* Cancels the watch. Accepts NULL. */
+struct store *cluster_store_interface(struct cluster_store *s);
+
+/* ── each event loop iteration ── */
+
+/* Expires requests, keeps the replica loaded and watched, and pauses the store if the replica is too old. */
+void cluster_store_begin(struct cluster_store *s);
+/* Runs the background work: adoption, the leader's tasks, the audit and key-value writes. */
+void cluster_store_run_tasks(struct cluster_store *s);
+void cluster_store_cancel_backoffs(struct cluster_store *s); /* For use when etcd has recovered. */
+void cluster_store_pause(struct cluster_store *s);           /* Acknowledges nothing until it is fresh again. */
+
+/* ── the replica ── */
+
+bool cluster_store_is_ready(const struct cluster_store *s); /* The initial load is complete. */
+/* Returns true if the replica is fresh and watched, and the node holds its key, so that it may act on the replica. */
+bool cluster_store_is_current(const struct cluster_store *s);
+bool cluster_store_can_write(const struct cluster_store *s); /* etcd is expected to accept a write. */
+bool cluster_store_is_stalled(const struct cluster_store *s, uint64_t boot_ms); /* See cluster_is_stalled. */
+/* Returns the age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
+uint64_t cluster_store_age_ms(const struct cluster_store *s);
+struct replica_progress cluster_store_progress(const struct cluster_store *s);
+/* Fills in the members that concern the replica and the writes. */
+void cluster_store_status(const struct cluster_store *s, struct cluster_status *out);
+
+bool cluster_store_may_preload(const struct cluster_store *s); /* See cluster_may_preload and cluster_preload. */
+int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
+                          uint64_t snapshot_revision) MUST_CHECK;
+
+/* ── public revisions ── */
+
+uint64_t cluster_store_delivered_revision(const struct cluster_store *s);  /* The registry has all writes up to it. */
+uint64_t cluster_store_last_write_revision(const struct cluster_store *s); /* Of the replica's latest instance write. */
+/* Returns true if `revision` belongs to a later transaction. Positions within one can differ between nodes. */
+bool cluster_revision_is_newer(uint64_t revision, uint64_t than);
+
+/* ── the owners of instances ── */
+
+bool cluster_store_is_bound(const struct cluster_store *s, const char *service, const char *id); /* It is host-bound. */
+/* Returns true if this node would be the first to adopt the instance, among the working nodes other than `owner`. */
+bool cluster_store_ranks_first(const struct cluster_store *s, const struct node *owner, const char *service,
+                               const char *id);
+/* Asks the registry to make this node the owner. Returns 0 or ERR_NOMEM. */
+int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id) MUST_CHECK;
+/* While rebalancing is suspended, this node takes no instances from overloaded nodes. */
+void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspended);
+
+/* ── key-value state ── */
+
+int cluster_store_save_reached(struct cluster_store *s, const struct node *n); /* See membership_reached_fn. */
+bool cluster_store_is_saving(const struct cluster_store *s);                   /* A key-value write is in flight. */
+
+#endif

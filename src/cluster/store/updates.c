@@ -1,0 +1,228 @@
+/* Each poll returns one update, which the registry processes before it polls again, so every write that it submits is
+ * based on all updates delivered so far. Writes are sent only when the queue is empty. This ensures that a write is
+ * never sent after an event that conflicts with it.
+ *
+ * If an event cannot be queued for lack of memory, the caller triggers a resync. */
+#include "cluster/store/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/minmax.h"
+#include "base/must.h"
+
+struct item *item_new(enum store_update_kind kind, uint64_t ticket)
+{
+    struct item *i = calloc(1, sizeof(*i));
+    if (i == NULL)
+        return NULL;
+    list_init(&i->link);
+    i->update = (struct store_update){.kind = kind, .ticket = ticket};
+    return i;
+}
+
+void item_free(struct item *i)
+{
+    if (i == NULL)
+        return;
+    list_remove(&i->link);
+    spec_unref(i->record.spec);
+    free(i->health_reason);
+    free(i->actor);
+    free(i->text);
+    free(i);
+}
+
+void items_free(struct list *items)
+{
+    LIST_FOR_EACH_SAFE (struct item, i, items, link)
+        item_free(i);
+}
+
+void item_complete(struct cluster_store *s, struct item *i, enum store_update_kind kind, int code, const char *text)
+{
+    i->update.kind = kind;
+    i->update.code = code;
+    i->update.text = text;
+    list_remove(&i->link);
+    list_push(&s->updates.results, &i->link);
+    context_wake(s->ctx);
+}
+
+void updates_init(struct update_queue *q)
+{
+    list_init(&q->results);
+    list_init(&q->events);
+}
+
+void updates_free(struct update_queue *q)
+{
+    item_free(q->delivering);
+    items_free(&q->results);
+    items_free(&q->events);
+}
+
+/* Returns the first item of a list, or NULL if it is empty. */
+static struct item *first_item(const struct list *items)
+{
+    return list_entry(items, items->next, offsetof(struct item, link));
+}
+
+int64_t updates_delivered(const struct cluster_store *s)
+{
+    const struct item *oldest_event = s->updates.delivering;
+    if (oldest_event == NULL || oldest_event->revision == 0)
+        oldest_event = first_item(&s->updates.events);
+    if (oldest_event == NULL)
+        return s->replica.received;
+    return MIN(oldest_event->revision - 1, s->replica.received);
+}
+
+/* ── queueing ── */
+
+/* Creates an update for the instance at `path` with a copy of `r`, or returns NULL if out of memory. The strings of the
+ * copy belong to the item. If `r` has no names, `path` supplies them. */
+static struct item *item_for_instance(enum store_update_kind kind, const char *path, const struct store_record *r)
+{
+    struct item *i = item_new(kind, 0);
+    if (i == NULL)
+        return NULL;
+    i->text = strdup(path);
+    if (r->actor != NULL)
+        i->actor = strdup(r->actor);
+    int rc = check_output_copy(r->health_reason, &i->health_reason);
+    bool lacks_actor = r->actor != NULL && i->actor == NULL;
+    if (rc != 0 || i->text == NULL || lacks_actor) {
+        item_free(i);
+        return NULL;
+    }
+    char *slash = strchr(i->text, '/');
+    must(slash != NULL);
+    *slash = '\0';
+    if (r->service != NULL) { /* Folding preserves the length, so the original names fit. */
+        memcpy(i->text, r->service, strlen(r->service));
+        memcpy(slash + 1, r->id, strlen(r->id));
+    }
+    i->record = *r;
+    i->record.service = i->text;
+    i->record.id = slash + 1;
+    i->record.health_reason = i->health_reason;
+    i->record.actor = i->actor;
+    if (r->spec != NULL)
+        i->record.spec = spec_ref(r->spec);
+    i->update.record = &i->record;
+    return i;
+}
+
+/* Cancels a pending write to the instance if it is based on an older revision. The registry applies the same rule. */
+static void check_conflict(struct cluster_store *s, const char *path, const struct item *i)
+{
+    struct write *w = write_find(s, path);
+    if (w == NULL || w->base >= i->update.revision)
+        return;
+    bool is_deleted = i->record.spec == NULL && i->record.hold_ms == 0;
+    bool expects_no_key = w->base == 0;
+    if (is_deleted && expects_no_key)
+        return;
+    write_abandon(s, w);
+}
+
+/* Returns true if the instance was critical in the snapshot, and etcd's record is no newer but would have it served. */
+static bool has_saved_failure(const struct cluster_store *s, const char *path, const struct store_record *r)
+{
+    if (r->revision > s->snapshot_revision || !instance_state_is_served(r->state))
+        return false;
+    const struct key *k = key_find(s, path);
+    return k != NULL && k->was_critical;
+}
+
+int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
+                size_t position)
+{
+    struct item *i = item_for_instance(UPDATE_REPLICATED, path, r);
+    if (i == NULL)
+        return ERR_NOMEM;
+    i->record.revision = epoch_public(s, revision, position);
+    i->update.revision = i->record.revision;
+    i->record.has_failed_since = false;
+    if (has_saved_failure(s, path, &i->record))
+        i->record.has_failed_since = s->on_saved_failure(s->failure_arg, &i->record);
+    i->revision = revision;
+    /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
+    if (s->replica.needs_resync)
+        i->revision = s->replica.resync_revision;
+    list_push(&s->updates.events, &i->link);
+    check_conflict(s, path, i);
+    return 0;
+}
+
+int updates_add_orphan(struct cluster_store *s, const char *path)
+{
+    enum store_update_kind kind = key_is_bound(s, path) ? UPDATE_STRANDED : UPDATE_ORPHANED;
+    struct item *i = item_for_instance(kind, path, &(struct store_record){0});
+    if (i == NULL)
+        return ERR_NOMEM;
+    item_complete(s, i, kind, 0, NULL);
+    return 0;
+}
+
+/* ── delivery ── */
+
+/* Repeats the conflict check for a write that was submitted after the event was queued. */
+static void recheck_conflict(struct cluster_store *s, const struct item *i)
+{
+    char path[RECORD_PATH_MAX];
+    if (i->update.kind != UPDATE_REPLICATED || s->writes.by_path.len == 0)
+        return;
+    (void)record_path(i->record.service, i->record.id, path);
+    check_conflict(s, path, i);
+}
+
+/* Frees the update from the previous poll. Checks for conflicts again, because a registry that was out of memory may
+ * have processed the update late. */
+static void finish_delivery(struct cluster_store *s)
+{
+    recheck_conflict(s, s->updates.delivering);
+    item_free(s->updates.delivering);
+    s->updates.delivering = NULL;
+}
+
+/* Takes the next update from the queue, or returns NULL if there is none. */
+static const struct item *begin_delivery(struct cluster_store *s)
+{
+    struct item *i = first_item(&s->updates.results);
+    if (i == NULL)
+        i = first_item(&s->updates.events);
+    if (i == NULL)
+        return NULL;
+    list_remove(&i->link);
+    s->updates.delivering = i;
+    recheck_conflict(s, i);
+    return i;
+}
+
+size_t updates_poll(struct store *interface, struct store_update *out, size_t cap)
+{
+    struct cluster_store *s = CONTAINER_OF(interface, struct cluster_store, interface);
+    struct freshness *f = &s->freshness;
+    if (cap == 0)
+        return 0;
+    bool was_delivering = s->updates.delivering != NULL;
+    if (was_delivering)
+        finish_delivery(s);
+    freshness_update(s);
+    if (f->is_paused != f->is_pause_reported) {
+        f->is_pause_reported = f->is_paused;
+        *out = (struct store_update){.kind = f->is_paused ? UPDATE_PAUSED : UPDATE_RESUMED};
+        return 1;
+    }
+    const struct item *i = begin_delivery(s);
+    if (i != NULL) {
+        *out = i->update;
+        return 1;
+    }
+    if (was_delivering && !replica_is_watching(s))
+        context_wake(s->ctx); /* The resync reads its next page only when the queue is empty. */
+    writes_send(s);
+    return 0;
+}

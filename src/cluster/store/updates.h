@@ -1,0 +1,48 @@
+/* The queue of updates for the registry. Results that do not depend on a watch event go first, then events in etcd's
+ * order. */
+#ifndef CLUSTER_STORE_UPDATES_H
+#define CLUSTER_STORE_UPDATES_H
+
+#include "cluster/store/store.h"
+
+/* An update that is queued for the registry, or a request that will produce one. */
+struct item {
+    struct list link;
+    struct cluster_store *store; /* Set only for requests proxied to another node. */
+    char *text;                  /* Owned storage for the record's names or a peer's error message, or NULL. */
+    char *health_reason;         /* Owned storage for the record's health check failure message. */
+    char *actor;                 /* Owned copy of the actor of a write or a record, or NULL. */
+    int64_t revision;            /* etcd revision of the event behind this update, or 0 if there is none. */
+    uint64_t deadline_ms;        /* When a write or STORE_SYNC request times out. */
+    bool is_bound;               /* The proxied request is for a host-bound instance. */
+    struct store_update update;
+    struct store_record record; /* Holds a reference to its instance spec. */
+};
+
+struct update_queue {
+    struct list results, events;
+    struct item *delivering; /* The update that the last poll returned. */
+};
+
+/* Allocates an update for the request identified by `ticket`. Returns NULL if out of memory. */
+struct item *item_new(enum store_update_kind kind, uint64_t ticket);
+void item_free(struct item *i); /* Unlinks and frees an item, or the write that embeds it. Accepts NULL. */
+void items_free(struct list *items);
+/* Sets the item's result and queues it for the registry, ahead of all watch events. Borrows `text`. */
+void item_complete(struct cluster_store *s, struct item *i, enum store_update_kind kind, int code, const char *text);
+
+void updates_init(struct update_queue *q);
+void updates_free(struct update_queue *q);
+/* Returns the etcd revision up to which the registry has received all changes. */
+int64_t updates_delivered(const struct cluster_store *s);
+/* Queues the current state of an instance for the registry, and takes a reference to its spec. If the names in `r` are
+ * NULL, they are taken from `path`. Returns 0 or ERR_NOMEM. */
+int updates_add(struct cluster_store *s, const char *path, const struct store_record *r, int64_t revision,
+                size_t position) MUST_CHECK;
+/* Queues an update that makes the registry take ownership of the instance, unless it is host-bound.
+ * Returns 0 or ERR_NOMEM. */
+int updates_add_orphan(struct cluster_store *s, const char *path) MUST_CHECK;
+/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
+size_t updates_poll(struct store *interface, struct store_update *out, size_t cap);
+
+#endif

@@ -1,0 +1,507 @@
+/* Tracks the registry's writes from submission until their watch events arrive.
+ *
+ * A write is encoded and queued on submission. Once the registry has received all updates, the queue is sent in
+ * transactions of up to BATCH_OPS writes:
+ *
+ *     compare  MOD(nodes/SELF) == fence
+ *     then     put `last`: writer, batch number, reason for deletes
+ *              one nested transaction per write:  compare MOD(key) == base,  then put or delete
+ *              put `actors`, if clients requested any of the writes: a delete has no value that could name them
+ *
+ * The watch determines the outcome (events.c). `last` identifies the batch, and each write with an event has committed.
+ * The others lost a conflict with an earlier event. etcd's response matters only if it is a failure.
+ *
+ * If the response or the session is lost, the transaction may have committed or may still do so. The node then rewrites
+ * its node key (session.c). Once that event arrives, outstanding transactions with the old fence can no longer commit,
+ * and their writes are resent. No write is therefore applied twice, and late transactions from a replaced process or an
+ * expired session have no effect.
+ *
+ * After WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
+ * arrives later, it is delivered like a change by another node. */
+#include "cluster/store/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+#include "cluster/fields.h"
+
+#define WRITE_MS    4000         /* Timeout of a write, from its submission. Shorter than the client timeout of 5 s. */
+#define BATCH_OPS   100          /* Writes per transaction. With `last` and `actors`, must fit ETCD_TXN_OPS. */
+#define BATCHES_MAX 8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
+#define SCAN_MAX    1000         /* Maximum queued writes examined to fill one batch. */
+#define BATCH_BYTES (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
+
+static const char timeout_message[] = "timeout before etcd accepted the change";
+static const char unknown_message[] = "etcd request timed out; the change may or may not have been applied";
+
+int writes_init(struct write_queue *q)
+{
+    list_init(&q->queued);
+    list_init(&q->abandoned);
+    list_init(&q->batches);
+    list_init(&q->resolved);
+    return map_init(&q->by_path);
+}
+
+void writes_free(struct write_queue *q)
+{
+    items_free(&q->queued);
+    items_free(&q->abandoned);
+    list_splice(&q->batches, &q->resolved);
+    LIST_FOR_EACH_SAFE (struct batch, b, &q->batches, link) {
+        items_free(&b->writes);
+        free(b);
+    }
+    map_fini(&q->by_path);
+}
+
+/* ── pending writes ── */
+
+struct write *write_find(const struct cluster_store *s, const char *path)
+{
+    if (s->writes.by_path.len == 0)
+        return NULL;
+    MAP_FOR_EACH_HASH (struct write, w, &s->writes.by_path, by_path, context_hash(s->ctx, path))
+        if (strcmp(w->path, path) == 0)
+            return w;
+    return NULL;
+}
+
+/* Removes the write from the map and its list. The caller must free it or queue it elsewhere. */
+static void unlink_write(struct cluster_store *s, struct write *w)
+{
+    map_remove(&s->writes.by_path, &w->by_path);
+    list_remove(&w->item.link);
+}
+
+/* `kind` is UPDATE_FAILED or UPDATE_OUTCOME_UNKNOWN. */
+static void fail_write(struct cluster_store *s, struct write *w, enum store_update_kind kind, const char *text)
+{
+    unlink_write(s, w);
+    if (kind == UPDATE_OUTCOME_UNKNOWN)
+        s->counts.unknown_outcomes++;
+    item_complete(s, &w->item, kind, ERR_UNAVAILABLE, text);
+}
+
+void write_committed(struct cluster_store *s, struct write *w, int64_t revision, size_t position)
+{
+    unlink_write(s, w);
+    w->item.revision = revision;
+    w->item.update.kind = UPDATE_DONE;
+    w->item.update.revision = epoch_public(s, revision, position);
+    list_push(&s->updates.events, &w->item.link);
+    s->counts.writes++;
+}
+
+/* Moves the write to the end of the queue. */
+static void enqueue(struct cluster_store *s, struct write *w)
+{
+    list_remove(&w->item.link);
+    list_push(&s->writes.queued, &w->item.link);
+    w->batch = NULL;
+}
+
+/* ── abandoned creates (rule 10) ──
+ *
+ * After a conflict, the registry evaluates the request again. The abandoned write can still commit if it is a create,
+ * because it only requires the key to be absent, and other nodes may create and then delete the instance. One request
+ * would then have two writes in flight, and the later one could restore an instance that was deregistered in between.
+ * Further writes for that instance therefore wait until the abandoned write's batch is resolved. So does STORE_SYNC, on
+ * which replies without a write depend. */
+
+bool writes_has_abandoned(const struct cluster_store *s)
+{
+    return !list_is_empty(&s->writes.abandoned);
+}
+
+static bool has_abandoned_create(const struct cluster_store *s, const char *path)
+{
+    LIST_FOR_EACH (const struct write, w, &s->writes.abandoned, item.link)
+        if (strcmp(w->path, path) == 0)
+            return true;
+    return false;
+}
+
+void write_abandon(struct cluster_store *s, struct write *w)
+{
+    unlink_write(s, w);
+    s->counts.conflicts++;
+    bool is_create_in_flight = w->batch != NULL && w->compared == 0;
+    if (is_create_in_flight)
+        list_push(&s->writes.abandoned, &w->item.link);
+    else
+        item_free(&w->item);
+}
+
+/* ── submission ── */
+
+/* Returns the owner that the write names, or NULL if out of memory. */
+static struct key_owner *owner_to_write(struct cluster_store *s, const struct store_op *op)
+{
+    if (op->kind == STORE_PUT && spec_is_bound(op->spec))
+        return key_owner_find_or_add(s, attribute_text(op->spec, ATTRIBUTE_NODE));
+    if (op->owner != NULL)
+        return key_owner_find_or_add(s, op->owner->name);
+    return s->keys.self;
+}
+
+/* Allocates a write with the key, the value and the actor of `op`. Returns NULL if out of memory. */
+static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
+{
+    char path[RECORD_PATH_MAX], key[KEY_MAX];
+    size_t path_len = record_path(op->service, op->id, path);
+    size_t key_len = context_key(s->ctx, KEY_INSTANCES, path, key);
+    bool has_value = op->kind != STORE_DELETE || op->hold_ms > 0;
+    buf_reset(&s->value);
+    if (has_value)
+        record_write(op, owner, s->ctx->wall_ms, &s->value);
+    if (s->value.failed)
+        return NULL;
+    struct write *w = calloc(1, sizeof(*w) + key_len + 1 + s->value.len);
+    if (w == NULL)
+        return NULL;
+    list_init(&w->item.link);
+    memcpy(w->key, key, key_len + 1);
+    w->key_len = key_len;
+    w->path = w->key + key_len - path_len;
+    if (has_value)
+        w->value = memcpy(w->key + key_len + 1, s->value.data, s->value.len);
+    w->value_len = s->value.len;
+    if (op->actor != NULL) {
+        w->item.actor = strdup(op->actor);
+        if (w->item.actor == NULL) {
+            free(w);
+            return NULL;
+        }
+    }
+    return w;
+}
+
+int writes_submit(struct cluster_store *s, const struct store_op *op)
+{
+    struct key_owner *owner = owner_to_write(s, op);
+    if (owner == NULL)
+        return ERR_NOMEM;
+    struct write *w = encode_write(s, op, owner->node->name);
+    if (w == NULL)
+        return ERR_NOMEM;
+    w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
+    w->item.update.ticket = op->ticket;
+    if (owner != s->keys.self)
+        w->item.update.owner = &owner->node->owner;
+    w->base = op->base;
+    if (op->kind == STORE_DELETE) {
+        w->reason = op->reason;
+        if (op->hold_ms > 0)
+            w->until_ms = s->ctx->wall_ms + op->hold_ms;
+    } else {
+        w->owner = owner;
+        w->binding = key_binding_of(s, op->spec, op->state);
+    }
+    struct write *earlier = write_find(s, w->path);
+    if (earlier != NULL) /* A second write to an instance means that the registry has abandoned the first. */
+        write_abandon(s, earlier);
+    map_insert(&s->writes.by_path, &w->by_path, context_hash(s->ctx, w->path));
+    enqueue(s, w);
+    return 0;
+}
+
+/* ── the outcome of a batch ── */
+
+static const struct record_field last_rows[] = {
+    {"node", offsetof(struct last_writer, node), false},
+    {"incarnation", offsetof(struct last_writer, incarnation), true},
+    {"batch", offsetof(struct last_writer, batch), true},
+    {"reason", offsetof(struct last_writer, reason), true},
+    {"epoch", offsetof(struct last_writer, epoch), true},
+};
+#define N_LAST_ROWS (sizeof(last_rows) / sizeof(last_rows[0]))
+
+struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv)
+{
+    char scratch[FIELDS_SHORT_MAX];
+    struct last_writer last = {0};
+    if (fields_parse_short(last_rows, N_LAST_ROWS, kv->value, kv->value_len, scratch, &last) != 0)
+        return (struct last_writer){0};
+    bool is_this_node = last.node != NULL && strcmp(last.node, s->ctx->options.node) == 0;
+    bool is_this_process = is_this_node && last.incarnation == session_status(s->membership)->incarnation;
+    if (!is_this_process)
+        last.batch = 0;
+    if (last.reason > CHANGE_REMOVED)
+        last.reason = 0;
+    last.node = NULL; /* It points into `scratch`. */
+    return last;
+}
+
+/* Marks a batch as resolved. It must have no writes left, and it is freed once etcd has also responded. */
+static void resolve_batch(struct cluster_store *s, struct batch *b)
+{
+    must(list_is_empty(&b->writes));
+    LIST_FOR_EACH_SAFE (struct write, w, &s->writes.abandoned, item.link)
+        if (w->batch == b)
+            item_free(&w->item);
+    b->is_resolved = true;
+    list_remove(&b->link);
+    s->writes.n_batches--;
+    if (b->has_response)
+        free(b);
+    else
+        list_push(&s->writes.resolved, &b->link);
+}
+
+/* Fails the remaining writes of the batch, and resolves it. */
+static void fail_batch(struct cluster_store *s, struct batch *b, enum store_update_kind kind, const char *text)
+{
+    LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
+        fail_write(s, w, kind, text);
+    resolve_batch(s, b);
+}
+
+/* Returns the etcd revision that the key must have for the write to commit, or 0 if the key must be absent. */
+static int64_t expected_revision(const struct cluster_store *s, const struct write *w)
+{
+    int64_t base = epoch_revision(s, w->base);
+    if (base != 0)
+        return base;
+    /* The registry knows of no instance, but the key may hold an expired re-registration block or an invalid value. */
+    const struct key *k = key_find(s, w->path);
+    if (k != NULL && k->owner == NULL)
+        return k->revision;
+    return 0;
+}
+
+static struct batch *find_batch(const struct cluster_store *s, uint64_t number)
+{
+    LIST_FOR_EACH (struct batch, b, &s->writes.batches, link)
+        if (b->number == number)
+            return b;
+    return NULL;
+}
+
+/* Writes that lost a conflict were already removed by the conflicting event. A remaining write was rejected because a
+ * key that the registry treats as absent (an expired re-registration block or an invalid value) appeared or
+ * disappeared, and it is requeued. A rejection without such a cause triggers a resync. */
+void batch_committed(struct cluster_store *s, uint64_t number)
+{
+    struct batch *b = find_batch(s, number);
+    if (b == NULL)
+        return;
+    LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
+        if (w->compared != expected_revision(s, w))
+            enqueue(s, w);
+    bool has_missed_event = !list_is_empty(&b->writes);
+    fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+    if (has_missed_event)
+        replica_resync(s, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
+}
+
+/* Handles etcd's response. A success changes nothing, because the watch delivers the outcome. */
+static void on_batch_done(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
+{
+    struct batch *b = arg;
+    struct cluster_store *s = b->store;
+    bool has_committed = code == 0 && result->succeeded;
+    bool was_fenced = code == 0 && !result->succeeded;
+    context_record_outcome(s->ctx, code, reason);
+    if (has_committed)
+        context_clear_full(s->ctx);
+    b->has_response = true;
+    s->counts.transactions++;
+    if (b->is_resolved) {
+        list_remove(&b->link);
+        free(b);
+    } else if (code == ERR_UNAVAILABLE || was_fenced) {
+        session_advance_fence(s->membership, b->fence);
+    } else if (code == ERR_LIMIT) { /* etcd is full, so the node key cannot be rewritten to resolve the outcome. */
+        fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+    } else if (code != 0) { /* etcd rejected the request itself, so nothing was written. */
+        fail_batch(s, b, UPDATE_FAILED, s->ctx->etcd_error);
+    }
+    context_wake(s->ctx);
+}
+
+void writes_fenced(struct cluster_store *s)
+{
+    struct list resend;
+    list_init(&resend);
+    LIST_FOR_EACH_SAFE (struct batch, b, &s->writes.batches, link) {
+        LIST_FOR_EACH (struct write, w, &b->writes, item.link)
+            w->batch = NULL;
+        list_splice(&resend, &b->writes);
+        resolve_batch(s, b);
+    }
+    /* They are older than the queued writes, so they go to the front. */
+    list_splice(&resend, &s->writes.queued);
+    list_splice(&s->writes.queued, &resend);
+}
+
+void writes_mark_unknown(struct cluster_store *s)
+{
+    if (writes_has_abandoned(s))
+        session_advance_fence(s->membership, FENCE_CURRENT); /* This keeps the abandoned creates from committing. */
+    LIST_FOR_EACH_SAFE (struct batch, b, &s->writes.batches, link)
+        fail_batch(s, b, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+}
+
+/* Fails the writes at the front of the list whose deadlines have passed. */
+static void expire_list(struct cluster_store *s, struct list *writes, enum store_update_kind kind, const char *text)
+{
+    LIST_FOR_EACH_SAFE (struct write, w, writes, item.link) {
+        if (w->item.deadline_ms > s->ctx->now_ms)
+            return;
+        fail_write(s, w, kind, text);
+    }
+}
+
+void writes_expire(struct cluster_store *s)
+{
+    expire_list(s, &s->writes.queued, UPDATE_FAILED, timeout_message);
+    LIST_FOR_EACH (struct batch, b, &s->writes.batches, link)
+        expire_list(s, &b->writes, UPDATE_OUTCOME_UNKNOWN, unknown_message);
+}
+
+/* ── sending ── */
+
+/* Returns true for a delete whose key is already missing from etcd, as after a restore. */
+static bool is_already_deleted(const struct cluster_store *s, const struct write *w)
+{
+    if (w->value != NULL || w->compared != 0)
+        return false;
+    const struct key *k = key_find(s, w->path);
+    return k == NULL || k->is_lost;
+}
+
+/* Completes such a delete at the replica's current revision. If it were sent, it would produce no watch event. */
+static void complete_needless_delete(struct cluster_store *s, struct write *w)
+{
+    key_free(s, key_find(s, w->path));
+    unlink_write(s, w);
+    w->item.update.revision = epoch_public(s, s->replica.received, 0);
+    item_complete(s, &w->item, UPDATE_DONE, 0, NULL);
+}
+
+/* Moves queued writes into the batch. All deletes in one batch must have the same reason, which `last` records. */
+static void fill_batch(struct cluster_store *s, struct batch *b)
+{
+    size_t n_writes = 0;
+    size_t n_scanned = 0;
+    size_t n_bytes = 0;
+    LIST_FOR_EACH_SAFE (struct write, w, &s->writes.queued, item.link) {
+        if (n_scanned == SCAN_MAX)
+            return;
+        n_scanned++;
+        if (has_abandoned_create(s, w->path))
+            continue;
+        w->compared = expected_revision(s, w);
+        if (is_already_deleted(s, w)) {
+            complete_needless_delete(s, w);
+            continue;
+        }
+        bool has_other_reason = w->reason != 0 && b->reason != 0 && w->reason != b->reason;
+        if (has_other_reason)
+            continue;
+        bool is_too_large = n_writes > 0 && n_bytes + w->value_len > BATCH_BYTES;
+        if (n_writes == BATCH_OPS || is_too_large)
+            return;
+        if (w->reason != 0)
+            b->reason = w->reason;
+        n_writes++;
+        n_bytes += w->value_len;
+        w->batch = b;
+        list_remove(&w->item.link);
+        list_push(&b->writes, &w->item.link);
+    }
+}
+
+/* Storage for the nested transaction of one write. */
+struct guarded_write {
+    struct etcd_compare compare;
+    struct etcd_op change;
+    struct etcd_txn txn;
+};
+
+/* Returns the operation that applies the write if its key has the expected revision. It points to `storage`. */
+static struct etcd_op guard_write(const struct write *w, struct guarded_write *storage)
+{
+    storage->compare = (struct etcd_compare){ETCD_MOD, w->key, w->key_len, w->compared};
+    storage->change = (struct etcd_op){.type = w->value != NULL ? ETCD_PUT : ETCD_DELETE,
+                                       .key = w->key,
+                                       .key_len = w->key_len,
+                                       .value = w->value,
+                                       .value_len = w->value_len};
+    storage->txn =
+        (struct etcd_txn){.compares = &storage->compare, .n_compares = 1, .then = &storage->change, .n_then = 1};
+    return (struct etcd_op){.type = ETCD_TXN, .txn = &storage->txn};
+}
+
+/* Formats the values of `last` and `actors` into s->value, one after the other. Returns the length of the first. */
+static size_t format_last_and_actors(struct cluster_store *s, const struct batch *b)
+{
+    const struct last_writer last = {.node = s->ctx->options.node,
+                                     .incarnation = session_status(s->membership)->incarnation,
+                                     .batch = b->number,
+                                     .reason = b->reason,
+                                     .epoch = s->epoch.offset};
+    buf_reset(&s->value);
+    fields_format(last_rows, N_LAST_ROWS, &last, &s->value);
+    size_t last_len = s->value.len;
+    LIST_FOR_EACH (const struct write, w, &b->writes, item.link)
+        if (w->item.actor != NULL)
+            buf_printf(&s->value, "%s %s\n", w->path, w->item.actor);
+    return last_len;
+}
+
+/* Sends the transaction that the top of this file shows. */
+static void send_batch(struct cluster_store *s, struct batch *b)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    struct guarded_write guarded[BATCH_OPS];
+    struct etcd_op ops[1 + BATCH_OPS + 1];
+    char node_key[KEY_MAX], last_key[KEY_MAX], actors_key[KEY_MAX];
+    size_t last_len = format_last_and_actors(s, b);
+    size_t n_ops = 0;
+    ops[n_ops++] = (struct etcd_op){.type = ETCD_PUT,
+                                    .key = last_key,
+                                    .key_len = context_key(s->ctx, KEY_LAST, "", last_key),
+                                    .value = (char *)s->value.data,
+                                    .value_len = last_len};
+    struct guarded_write *storage = guarded;
+    LIST_FOR_EACH (const struct write, w, &b->writes, item.link) {
+        ops[n_ops++] = guard_write(w, storage);
+        storage++;
+    }
+    if (s->value.len > last_len)
+        ops[n_ops++] = (struct etcd_op){.type = ETCD_PUT,
+                                        .key = actors_key,
+                                        .key_len = context_key(s->ctx, KEY_ACTORS, "", actors_key),
+                                        .value = (char *)s->value.data + last_len,
+                                        .value_len = s->value.len - last_len};
+    const struct etcd_compare fence = session_compare(s->membership, b->fence, node_key);
+    const struct etcd_txn txn = {.compares = &fence, .n_compares = 1, .then = ops, .n_then = n_ops};
+    etcd->vtable->txn(etcd, &txn, CALL_MS, on_batch_done, b);
+}
+
+void writes_send(struct cluster_store *s)
+{
+    struct write_queue *q = &s->writes;
+    int64_t fence = session_fence(s->membership);
+    if (fence == 0 || !replica_is_watching(s))
+        return;
+    while (!list_is_empty(&q->queued) && q->n_batches < BATCHES_MAX) {
+        struct batch *b = malloc(sizeof(*b));
+        if (b == NULL)
+            return; /* Later event loop iterations retry until the writes time out. */
+        q->last_batch++;
+        *b = (struct batch){.store = s, .number = q->last_batch, .fence = fence};
+        list_init(&b->writes);
+        fill_batch(s, b);
+        if (list_is_empty(&b->writes)) {
+            free(b);
+            return;
+        }
+        list_push(&q->batches, &b->link);
+        q->n_batches++;
+        send_batch(s, b);
+    }
+}

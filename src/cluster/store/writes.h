@@ -1,0 +1,77 @@
+/* The registry's writes, from their submission until their watch events arrive. */
+#ifndef CLUSTER_STORE_WRITES_H
+#define CLUSTER_STORE_WRITES_H
+
+#include "cluster/store/keys.h"
+#include "cluster/store/updates.h"
+
+struct write {
+    struct item item;        /* Must be the first member, because item_free frees the write. */
+    struct map_node by_path; /* While the write is pending. */
+    struct batch *batch;     /* The transaction that carries the write, or NULL while it is queued. */
+    uint64_t base;           /* Public revision of the instance on which the registry based the write. */
+    int64_t compared;        /* etcd revision that the transaction requires the key to have. */
+    struct key_owner *owner; /* Owner to write, or NULL for a delete. */
+    uint64_t until_ms;       /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint8_t reason;          /* Reason for a delete (enum change_kind), otherwise 0. */
+    enum key_binding binding;
+    const char *path, *value; /* A NULL value deletes the key. */
+    size_t key_len, value_len;
+    char key[]; /* The full key, which ends with `path`, followed by the value. */
+};
+
+/* An in-flight etcd transaction with one or more writes. */
+struct batch {
+    struct cluster_store *store;
+    struct list link; /* In write_queue.batches until its outcome is resolved, then in write_queue.resolved. */
+    struct list writes;
+    uint64_t number;
+    int64_t fence;
+    uint8_t reason;                 /* Of all its deletes, or 0. */
+    bool is_resolved, has_response; /* The batch is freed when both are true. */
+};
+
+struct write_queue {
+    struct map by_path;    /* The writes that are queued or in a batch. */
+    struct list queued;    /* In order of submission. */
+    struct list abandoned; /* In-flight creates that lost a conflict but may still commit. */
+    struct list batches;
+    struct list resolved; /* Resolved batches that still await etcd's response. */
+    size_t n_batches;     /* The length of `batches`. */
+    uint64_t last_batch;  /* The latest batch number. */
+};
+
+/* Value of the etcd key `last`, which identifies the writer of the latest instance transaction. */
+struct last_writer {
+    const char *node;
+    uint64_t incarnation;
+    uint64_t batch;  /* Batch number, or 0 if another process wrote the transaction. */
+    uint64_t reason; /* Reason for the transaction's deletes (enum change_kind), or 0. */
+    uint64_t epoch;  /* The writer's offset of public revisions. */
+};
+
+int writes_init(struct write_queue *q) MUST_CHECK; /* After ERR_NOMEM, only writes_free may be called. */
+void writes_free(struct write_queue *q);
+
+/* Encodes and queues a write. Returns 0 or ERR_NOMEM. */
+int writes_submit(struct cluster_store *s, const struct store_op *op) MUST_CHECK;
+void writes_send(struct cluster_store *s);   /* Sends the queue in batches. */
+void writes_expire(struct cluster_store *s); /* Reports the writes that have timed out. */
+
+struct write *write_find(const struct cluster_store *s, const char *path); /* Returns the pending write, or NULL. */
+bool writes_has_abandoned(const struct cluster_store *s); /* True if an abandoned create may still commit. */
+/* Cancels a write that lost a conflict. The registry receives the conflicting change instead of a result. */
+void write_abandon(struct cluster_store *s, struct write *w);
+/* Completes a write whose watch event arrived at etcd revision `revision`. */
+void write_committed(struct cluster_store *s, struct write *w, int64_t revision, size_t position);
+
+/* Parses the value of the key `last`. The result has no `node`, and is all zero if the value is invalid. */
+struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv);
+/* Called after the watch events of batch `number`. Its remaining writes have failed their comparison. */
+void batch_committed(struct cluster_store *s, uint64_t number);
+/* Requeues all in-flight writes after the node key has changed, because their transactions can no longer commit. */
+void writes_fenced(struct cluster_store *s);
+/* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. */
+void writes_mark_unknown(struct cluster_store *s);
+
+#endif
