@@ -2,6 +2,8 @@ noinst_LIBRARIES += libforward.a
 libforward_a_SOURCES = \
 	src/forward/cache.c \
 	src/forward/cache.h \
+	src/forward/chain.c \
+	src/forward/chain.h \
 	src/forward/chase.c \
 	src/forward/chase.h \
 	src/forward/delegation.c \
@@ -20,6 +22,8 @@ libforward_a_SOURCES = \
 	src/forward/rename.h \
 	src/forward/retry.c \
 	src/forward/retry.h \
+	src/forward/special.c \
+	src/forward/special.h \
 	src/forward/state.h \
 	src/forward/submit.c \
 	src/forward/submit.h \

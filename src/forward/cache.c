@@ -18,8 +18,7 @@
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
-#include "dns/wire.h"
-#include "dns/records.h"
+#include "base/minmax.h"
 
 #define TTL_MAX_S        86400 /* RFC 8767 section 4 recommends at most one week. */
 #define NEGATIVE_MAX_S   3600  /* RFC 2308 section 5 recommends at most three hours. */
@@ -31,9 +30,10 @@
 #define PREFETCH_HITS    3     /* Hits that qualify an entry for a prefetch before it expires. */
 #define PREFETCH_DIVISOR 10    /* A popular entry is prefetched in the last tenth of its TTL. */
 #define MALLOC_BYTES     16    /* Estimated allocator overhead per entry. */
-#define KEY_FIXED        8
+#define KEY_FIXED        8     /* Bytes of a key before the name. */
 #define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
-#define EDE_LEN          6
+#define ENTRY_DIVISOR    8  /* One entry may take at most an eighth of the cache. */
+#define SOA_RDATA_MIN    22 /* Two root names and five numbers. */
 
 struct cache_entry {
     struct map_node node;
@@ -70,27 +70,29 @@ struct cache_key {
     uint8_t bytes[KEY_MAX];
 };
 
+/* Builds the key of a query: │ flags, 2 │ type and class, 4 │ has OPT, 1 │ EDNS flags, 1 │ name │ */
 static inline void key_make(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
 {
     size_t name_len = forward_query_name_len(q);
-    bool has_opt = q->len > q->end;
-    memcpy(key->bytes, q->bytes + 2, 2);
-    memcpy(key->bytes + 2, q->bytes + q->end - 4, 4);
+    bool has_opt = forward_query_has_opt(q);
+    memcpy(key->bytes, q->bytes + DNS_FLAGS_AT, 2);
+    memcpy(key->bytes + 2, q->bytes + q->end - DNS_QUESTION_FIXED, DNS_QUESTION_FIXED);
     key->bytes[6] = has_opt;
-    key->bytes[7] = has_opt ? q->bytes[q->end + 7] : 0; /* The EDNS flags byte that contains the DO bit. */
-    memcpy(key->bytes + KEY_FIXED, q->bytes + DNS_HEADER_LEN, name_len);
+    key->bytes[7] = has_opt ? q->bytes[q->end + FORWARD_OPT_FLAGS_AT] : 0; /* This byte contains the DO bit. */
+    memcpy(key->bytes + KEY_FIXED, forward_query_name(q), name_len);
     key->len = (uint16_t)(KEY_FIXED + name_len);
     key->hash = hash_bytes(key->bytes, key->len, c->key);
 }
 
+/* Returns the entry for the query, even if it has expired, or NULL. Also outputs the key. */
 __attribute__((always_inline)) static inline struct cache_entry *
 entry_find(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
 {
     key_make(c, q, key);
     for (struct map_node *n = map_first(&c->entries, key->hash); n != NULL; n = map_next(n)) {
-        struct cache_entry *e = CONTAINER_OF(n, struct cache_entry, node);
-        if (e->key_len == key->len && memcmp(e->bytes, key->bytes, key->len) == 0)
-            return e;
+        struct cache_entry *entry = CONTAINER_OF(n, struct cache_entry, node);
+        if (entry->key_len == key->len && memcmp(entry->bytes, key->bytes, key->len) == 0)
+            return entry;
     }
     return NULL;
 }
@@ -102,19 +104,20 @@ static uint64_t failure_hash(const struct forward_query *q, const struct cache_k
 
 /* ── entries ── */
 
-static size_t size_of(const struct cache_entry *e)
+static size_t size_of(const struct cache_entry *entry)
 {
-    return sizeof(*e) + e->key_len + e->len + (size_t)e->n_ttls * 2 + MALLOC_BYTES;
+    return sizeof(*entry) + entry->key_len + entry->len + entry->n_ttls * sizeof(uint16_t) + MALLOC_BYTES;
 }
 
-static void entry_drop(struct forward_cache *c, struct cache_entry *e)
+static void entry_drop(struct forward_cache *c, struct cache_entry *entry)
 {
-    c->bytes -= size_of(e);
-    map_remove(&c->entries, &e->node);
-    list_remove(&e->link);
-    free(e);
+    c->bytes -= size_of(entry);
+    map_remove(&c->entries, &entry->node);
+    list_remove(&entry->link);
+    free(entry);
 }
 
+/* Evicts the least recently used entries until `bytes` more fit. */
 static void evict_for(struct forward_cache *c, size_t bytes)
 {
     while (!list_is_empty(&c->lru) && c->bytes + bytes > c->bytes_max)
@@ -127,205 +130,268 @@ struct ttl_scan {
     uint32_t ttl_s;      /* Lowest TTL of the records. */
     uint32_t soa_ttl_s;  /* Negative caching TTL from the SOA (RFC 2308 section 5). */
     uint16_t soa_ttl_at; /* Offset of the SOA's TTL field, or 0 if the authority section has no SOA. */
-    uint16_t n_ttls, opt_at;
-    uint16_t type; /* Type of the record that was read last. */
-    uint16_t ttls[RECORDS_MAX];
+    uint16_t n_ttls;
+    uint16_t opt_at;            /* Offset of the OPT record if it was read last, otherwise 0. */
+    uint16_t type;              /* Type of the record that was read last. */
+    uint16_t ttls[RECORDS_MAX]; /* Offsets of the TTL fields. */
 };
 
 /* Returns the MINIMUM field, which ends the RDATA of an SOA, or 0 if the RDATA is too short. */
 static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
 {
-    return len >= 22 ? wire_get32(rdata + len - 4) : 0;
+    if (len < SOA_RDATA_MIN)
+        return 0;
+    return wire_get32(rdata + len - sizeof(uint32_t));
 }
 
-static bool read_record(struct ttl_scan *g, const uint8_t *packet, struct wire_reader *r, bool is_authority)
+/* Adds the next record to the scan. Returns false if it is malformed. */
+static bool scan_record(struct ttl_scan *scan, const uint8_t *packet, struct wire_reader *r, bool is_authority)
 {
-    size_t at = (size_t)(r->at - packet);
-    const uint8_t *rdata, *fixed = wire_take_record(r, &rdata);
+    uint16_t record_at = (uint16_t)(r->at - packet);
+    const uint8_t *rdata;
+    const uint8_t *fixed = wire_take_record(r, &rdata);
     if (fixed == NULL)
         return false;
-    uint16_t type = g->type = wire_get16(fixed), len = wire_get16(fixed + 8);
-    g->opt_at = type == DNS_OPT ? (uint16_t)at : 0;
-    if (type == DNS_OPT)
+    scan->type = wire_get16(fixed);
+    if (scan->type == DNS_OPT) { /* Its TTL field holds flags. */
+        scan->opt_at = record_at;
         return true;
-    uint32_t ttl_s = wire_get32(fixed + 4);
-    ttl_s = ttl_s <= INT32_MAX ? ttl_s : 0; /* A TTL with the top bit set counts as 0 (RFC 2181 section 8). */
-    if (is_authority && type == DNS_SOA) {
-        uint32_t minimum_s = soa_minimum(rdata, len);
-        ttl_s = ttl_s < minimum_s ? ttl_s : minimum_s;
-        ttl_s = ttl_s < NEGATIVE_MAX_S ? ttl_s : NEGATIVE_MAX_S;
-        g->soa_ttl_s = ttl_s;
-        g->soa_ttl_at = (uint16_t)(fixed + 4 - packet);
     }
-    g->ttl_s = ttl_s < g->ttl_s ? ttl_s : g->ttl_s;
-    g->ttls[g->n_ttls++] = (uint16_t)(fixed + 4 - packet);
+    scan->opt_at = 0;
+    uint16_t field_at = (uint16_t)(fixed + DNS_RR_TTL_AT - packet);
+    uint32_t ttl_s = wire_get32(packet + field_at);
+    if (ttl_s > INT32_MAX) /* RFC 2181 section 8 */
+        ttl_s = 0;
+    if (is_authority && scan->type == DNS_SOA) {
+        uint32_t minimum_s = soa_minimum(rdata, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
+        ttl_s = MIN(ttl_s, minimum_s);
+        ttl_s = MIN(ttl_s, NEGATIVE_MAX_S);
+        scan->soa_ttl_s = ttl_s;
+        scan->soa_ttl_at = field_at;
+    }
+    scan->ttl_s = MIN(scan->ttl_s, ttl_s);
+    scan->ttls[scan->n_ttls++] = field_at;
     return true;
 }
 
 /* Collects the TTLs of a response. Returns false if the response must not be cached. */
-static bool scan_response(struct ttl_scan *g, const struct forward_query *q, const uint8_t *packet, size_t len)
+static bool scan_response(struct ttl_scan *scan, const struct forward_query *q, const uint8_t *packet, size_t len)
 {
-    uint16_t flags = wire_get16(packet + 2), rcode = flags & DNS_RCODE_MASK;
-    uint32_t n_answers = wire_get16(packet + 6), n_authority = wire_get16(packet + 8);
-    uint32_t n = n_answers + n_authority + wire_get16(packet + 10);
-    if (len > UINT16_MAX || (flags & DNS_TC) != 0 || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN) || n > RECORDS_MAX)
+    uint32_t n_records = dns_record_count(packet);
+    if (forward_is_truncated(packet) || !forward_is_conclusive(packet))
         return false;
-    g->ttl_s = TTL_MAX_S;
-    g->n_ttls = g->opt_at = g->soa_ttl_at = 0;
+    if (len > UINT16_MAX || n_records > RECORDS_MAX)
+        return false;
+    scan->ttl_s = TTL_MAX_S;
+    scan->n_ttls = scan->opt_at = scan->soa_ttl_at = 0;
+    uint32_t answer_end = dns_answer_count(packet);
+    uint32_t authority_end = answer_end + dns_authority_count(packet);
+    uint16_t query_type = forward_query_type(q);
+    bool has_data = false;
     struct wire_reader r = wire_reader(packet + q->end, len - q->end);
-    uint16_t qtype = wire_get16(q->bytes + q->end - 4);
-    bool is_negative = true;
-    for (uint32_t i = 0; i < n; i++) {
-        if (!read_record(g, packet, &r, i >= n_answers && i < n_answers + n_authority))
+    for (uint32_t i = 0; i < n_records; i++) {
+        bool is_answer = i < answer_end;
+        bool is_authority = !is_answer && i < authority_end;
+        if (!scan_record(scan, packet, &r, is_authority))
             return false;
-        is_negative &= i >= n_answers || (g->type != qtype && qtype != DNS_ANY);
+        if (is_answer && (scan->type == query_type || query_type == DNS_ANY))
+            has_data = true;
     }
-    is_negative |= rcode == DNS_NXDOMAIN;
-    return r.at == r.end && g->ttl_s > 0 && (g->soa_ttl_at != 0 || !is_negative);
+    bool is_negative = !has_data || dns_rcode(packet) == DNS_NXDOMAIN;
+    if (is_negative && scan->soa_ttl_at == 0)
+        return false;
+    return r.at == r.end && scan->ttl_s > 0;
 }
 
-static void find_addresses(struct cache_entry *e, const struct forward_query *q, const uint8_t *packet)
+/* Finds the first run of answer records that are addresses of the queried type and have one owner, for rotation. */
+static void find_addresses(struct cache_entry *entry, const struct forward_query *q, const uint8_t *packet)
 {
-    struct dns_records r = {.packet = packet, .len = e->len, .at = q->end};
+    struct dns_records r = {.packet = packet, .len = entry->len, .at = q->end};
     struct dns_name owner = {0};
-    while (dns_records_next(&r) && r.section == DNS_SECTION_ANSWER && r.type != DNS_OPT) {
+    while (dns_records_next(&r)) {
+        if (r.section != DNS_SECTION_ANSWER || r.type == DNS_OPT) /* OPT has no place among the TTL offsets. */
+            return;
         bool is_address = r.type == forward_query_type(q) && forward_is_address(r.type, r.rdata_len);
-        if (e->n_addresses > 0 && (!is_address || !dns_name_is_equal(&r.owner, &owner)))
+        bool continues_run = is_address && dns_name_is_equal(&r.owner, &owner);
+        if (entry->n_addresses > 0 && !continues_run)
             return;
         owner = r.owner;
-        e->first_address += !is_address;
-        e->n_addresses += is_address;
+        if (is_address)
+            entry->n_addresses++;
+        else
+            entry->first_address++;
     }
 }
 
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        uint64_t now_ms)
 {
-    struct ttl_scan g;
+    struct ttl_scan scan;
     struct cache_key key;
-    if (c->bytes_max == 0 || !scan_response(&g, q, packet, len))
+    if (c->bytes_max == 0)
+        return;
+    if (!scan_response(&scan, q, packet, len))
         return;
     struct cache_entry *old = entry_find(c, q, &key);
     if (old != NULL)
         entry_drop(c, old);
     struct cache_entry head = {.stored_ms = now_ms,
-                               .expiry_ms = now_ms + (uint64_t)g.ttl_s * 1000,
+                               .expiry_ms = now_ms + (uint64_t)scan.ttl_s * 1000,
                                .len = (uint16_t)len,
-                               .n_ttls = g.n_ttls,
-                               .opt_at = g.opt_at,
+                               .n_ttls = scan.n_ttls,
+                               .opt_at = scan.opt_at,
                                .key_len = key.len};
     size_t bytes = size_of(&head);
-    struct cache_entry *e = bytes <= c->bytes_max / 8 ? malloc(bytes - MALLOC_BYTES) : NULL;
-    if (e == NULL)
+    if (bytes > c->bytes_max / ENTRY_DIVISOR)
+        return;
+    struct cache_entry *entry = malloc(bytes - MALLOC_BYTES);
+    if (entry == NULL)
         return;
     evict_for(c, bytes);
-    *e = head;
-    find_addresses(e, q, packet);
-    memcpy(e->bytes, key.bytes, key.len);
-    memcpy(e->bytes + key.len, packet, len);
-    memcpy(e->bytes + key.len + len, g.ttls, (size_t)g.n_ttls * 2);
-    if (g.soa_ttl_at != 0)
-        wire_put32(e->bytes + key.len + g.soa_ttl_at, g.soa_ttl_s);
+    *entry = head;
+    find_addresses(entry, q, packet);
+    memcpy(entry->bytes, key.bytes, key.len);
+    memcpy(entry->bytes + key.len, packet, len);
+    memcpy(entry->bytes + key.len + len, scan.ttls, scan.n_ttls * sizeof(uint16_t));
+    if (scan.soa_ttl_at != 0) /* Clients must not cache the denial for longer than this server does. */
+        wire_put32(entry->bytes + key.len + scan.soa_ttl_at, scan.soa_ttl_s);
     c->bytes += bytes;
-    list_push(&c->lru, &e->link);
-    map_insert(&c->entries, &e->node, key.hash);
+    list_push(&c->lru, &entry->link);
+    map_insert(&c->entries, &entry->node, key.hash);
 }
 
 void forward_cache_expire(struct forward_cache *c, const struct forward_query *q, uint64_t at_ms)
 {
     struct cache_key key;
-    struct cache_entry *e = entry_find(c, q, &key);
-    if (e != NULL && e->expiry_ms > at_ms)
-        e->expiry_ms = at_ms;
+    struct cache_entry *entry = entry_find(c, q, &key);
+    if (entry != NULL && entry->expiry_ms > at_ms)
+        entry->expiry_ms = at_ms;
 }
 
 /* ── lookup ── */
 
-static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)
+/* Appends the EDE for a stale answer to the entry's response in `out`, which ends with OPT. Returns the new length. */
+static size_t write_stale_ede(const struct cache_entry *entry, uint8_t *out)
 {
-    uint8_t *rdlen = out + e->opt_at + 1 + 8;
-    struct wire_writer w = wire_writer(out + e->len, EDE_LEN);
-    wire_put16(rdlen, (uint16_t)(wire_get16(rdlen) + EDE_LEN));
+    uint8_t *rdlength = out + entry->opt_at + 1 + DNS_RR_RDLENGTH_AT; /* The owner is the root, which has one byte. */
+    struct wire_writer w = wire_writer(out + entry->len, FORWARD_EDE_LEN);
+    wire_put16(rdlength, (uint16_t)(wire_get16(rdlength) + FORWARD_EDE_LEN));
     wire_write_u16(&w, DNS_OPTION_EDE);
-    wire_write_u16(&w, 2);
+    wire_write_u16(&w, sizeof(uint16_t));
     wire_write_u16(&w, EDE_STALE);
-    return e->len + EDE_LEN;
+    return entry->len + FORWARD_EDE_LEN;
 }
 
+/* Returns element `i` of an unaligned array of TTL offsets. */
 static uint16_t ttl_at(const uint8_t *ttls, size_t i)
 {
     uint16_t at;
-    memcpy(&at, ttls + i * 2, sizeof(at));
+    memcpy(&at, ttls + i * sizeof(at), sizeof(at));
     return at;
 }
 
-/* Only the RDATA moves, so compression pointers stay valid. Signatures ignore the order (RFC 4034 section 6.3). */
-__attribute__((noinline)) static void rotate_addresses(struct cache_entry *e, uint8_t *out)
+/* Rotates the addresses of the response in `out` by one more position than the last time. Only the RDATA moves, so
+ * compression pointers stay valid. Signatures ignore the order (RFC 4034 section 6.3). */
+__attribute__((noinline)) static void rotate_addresses(struct cache_entry *entry, uint8_t *out)
 {
-    const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len + (size_t)e->first_address * 2;
-    e->rotation = (uint16_t)((e->rotation + 1) % e->n_addresses);
-    for (size_t i = 0; i < e->n_addresses; i++) {
-        const uint8_t *from = packet + ttl_at(ttls, (i + e->rotation) % e->n_addresses);
-        memcpy(out + ttl_at(ttls, i) + 6, from + 6, wire_get16(from + 4)); /* TTL and RDLENGTH precede the RDATA. */
+    enum { TTL_TO_RDLENGTH = DNS_RR_RDLENGTH_AT - DNS_RR_TTL_AT, TTL_TO_RDATA = DNS_RR_FIXED - DNS_RR_TTL_AT };
+    const uint8_t *packet = entry->bytes + entry->key_len;
+    const uint8_t *ttls = packet + entry->len + entry->first_address * sizeof(uint16_t);
+    entry->rotation = (uint16_t)((entry->rotation + 1) % entry->n_addresses);
+    for (size_t i = 0; i < entry->n_addresses; i++) {
+        const uint8_t *from = packet + ttl_at(ttls, (i + entry->rotation) % entry->n_addresses);
+        uint8_t *to = out + ttl_at(ttls, i);
+        memcpy(to + TTL_TO_RDATA, from + TTL_TO_RDATA, wire_get16(from + TTL_TO_RDLENGTH));
     }
 }
 
-static size_t write_response(struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
+/* Copies the entry's response to `out`, with the TTLs that remain. Returns its length. */
+static size_t write_response(struct cache_entry *entry, uint64_t now_ms, uint8_t *out, size_t cap)
 {
-    const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len;
-    bool is_stale = now_ms >= e->expiry_ms;
-    uint32_t age_s = (uint32_t)((now_ms - e->stored_ms) / 1000);
-    memcpy(out, packet, e->len);
+    const uint8_t *packet = entry->bytes + entry->key_len;
+    const uint8_t *ttls = packet + entry->len;
+    bool is_stale = now_ms >= entry->expiry_ms;
+    uint32_t age_s = (uint32_t)((now_ms - entry->stored_ms) / 1000);
+    memcpy(out, packet, entry->len);
     wire_put16(out, 0);
-    out[2] &= (uint8_t) ~(DNS_AA >> 8); /* A cached response is not authoritative. */
-    for (size_t i = 0; i < e->n_ttls; i++) {
-        uint16_t at = ttl_at(ttls, i);
-        wire_put32(out + at, is_stale ? STALE_TTL_S : wire_get32(out + at) - age_s);
+    dns_clear_flags(out, DNS_AA); /* A cached response is not authoritative. */
+    for (size_t i = 0; i < entry->n_ttls; i++) {
+        uint8_t *ttl = out + ttl_at(ttls, i);
+        wire_put32(ttl, is_stale ? STALE_TTL_S : wire_get32(ttl) - age_s);
     }
-    if (e->n_addresses > 1)
-        rotate_addresses(e, out);
-    return is_stale && e->opt_at != 0 && e->len + (size_t)EDE_LEN <= cap ? write_stale_ede(e, out) : e->len;
+    if (entry->n_addresses > 1)
+        rotate_addresses(entry, out);
+    if (is_stale && entry->opt_at != 0 && entry->len + (size_t)FORWARD_EDE_LEN <= cap)
+        return write_stale_ede(entry, out);
+    return entry->len;
+}
+
+/* Returns the RCODE with which the query has just failed, or 0. */
+static uint16_t recent_failure(const struct forward_cache *c, const struct forward_query *q,
+                               const struct cache_key *key, uint64_t now_ms)
+{
+    uint64_t hash = failure_hash(q, key);
+    const struct failure *failure = &c->failures[hash % FAILURE_SLOTS];
+    if (failure->hash != hash || now_ms >= failure->expiry_ms)
+        return 0;
+    return failure->rcode;
+}
+
+/* An expired entry is served only for a while after an attempt to refresh it has failed. */
+static bool may_serve_stale(const struct forward_cache *c, const struct cache_entry *entry, bool is_tcp,
+                            uint64_t now_ms)
+{
+    if (now_ms >= entry->expiry_ms + c->stale_ms)
+        return false;
+    uint64_t failed_ms = entry->failed_ms[is_tcp];
+    return failed_ms != 0 && now_ms - failed_ms < STALE_RETRY_MS;
+}
+
+static bool is_about_to_expire(const struct cache_entry *entry, uint64_t now_ms)
+{
+    uint64_t lifetime_ms = entry->expiry_ms - entry->stored_ms;
+    return (entry->expiry_ms - now_ms) * PREFETCH_DIVISOR < lifetime_ms;
 }
 
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
                          size_t cap, struct forward_cached *cached)
 {
     struct cache_key key;
-    struct cache_entry *e = entry_find(c, q, &key);
-    *cached = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->expiry_ms};
-    if (e == NULL || cached->is_stale) {
-        uint64_t hash = failure_hash(q, &key);
-        const struct failure *failure = &c->failures[hash % FAILURE_SLOTS];
-        cached->failed_rcode = failure->hash == hash && now_ms < failure->expiry_ms ? failure->rcode : 0;
+    struct cache_entry *entry = entry_find(c, q, &key);
+    *cached = (struct forward_cached){.is_stale = entry != NULL && now_ms >= entry->expiry_ms};
+    if (entry == NULL || cached->is_stale)
+        cached->failed_rcode = recent_failure(c, q, &key, now_ms);
+    if (entry == NULL)
+        return 0;
+    if (cached->is_stale && !may_serve_stale(c, entry, q->is_tcp, now_ms))
+        return 0;
+    list_remove(&entry->link);
+    list_push(&c->lru, &entry->link);
+    entry->hits++;
+    if (!cached->is_stale && entry->hits >= PREFETCH_HITS && is_about_to_expire(entry, now_ms)) {
+        cached->needs_prefetch = true;
+        entry->hits = 0; /* Another prefetch requires PREFETCH_HITS new hits. */
     }
-    if (e == NULL)
-        return 0;
-    uint64_t failed_ms = e->failed_ms[q->is_tcp];
-    if (cached->is_stale &&
-        (now_ms >= e->expiry_ms + c->stale_ms || failed_ms == 0 || now_ms - failed_ms >= STALE_RETRY_MS))
-        return 0;
-    list_remove(&e->link);
-    list_push(&c->lru, &e->link);
-    e->hits++;
-    cached->needs_prefetch = !cached->is_stale && e->hits >= PREFETCH_HITS &&
-                             (e->expiry_ms - now_ms) * PREFETCH_DIVISOR < e->expiry_ms - e->stored_ms;
-    e->hits = cached->needs_prefetch ? 0 : e->hits; /* Another prefetch requires PREFETCH_HITS new hits. */
-    return e->len <= cap ? write_response(e, now_ms, out, cap) : e->len;
+    if (entry->len > cap)
+        return entry->len;
+    return write_response(entry, now_ms, out, cap);
 }
 
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms)
 {
     struct cache_key key;
-    const struct cache_entry *e = c->stale_ms != 0 && c->bytes != 0 ? entry_find(c, q, &key) : NULL;
-    return e != NULL && now_ms < e->expiry_ms + c->stale_ms;
+    if (c->stale_ms == 0)
+        return false;
+    const struct cache_entry *entry = entry_find(c, q, &key);
+    return entry != NULL && now_ms < entry->expiry_ms + c->stale_ms;
 }
 
 void forward_cache_failed(struct forward_cache *c, const struct forward_query *q, uint16_t rcode, uint64_t now_ms)
 {
     struct cache_key key;
-    struct cache_entry *e = entry_find(c, q, &key);
-    if (e != NULL)
-        e->failed_ms[q->is_tcp] = now_ms;
+    struct cache_entry *entry = entry_find(c, q, &key);
+    if (entry != NULL)
+        entry->failed_ms[q->is_tcp] = now_ms;
     uint64_t hash = failure_hash(q, &key);
     c->failures[hash % FAILURE_SLOTS] = (struct failure){.hash = hash, .expiry_ms = now_ms + FAILED_MS, .rcode = rcode};
 }
@@ -335,7 +401,9 @@ void forward_cache_failed(struct forward_cache *c, const struct forward_query *q
 struct forward_cache *forward_cache_new(uint64_t key)
 {
     struct forward_cache *c = calloc(1, sizeof(*c));
-    if (c == NULL || map_init(&c->entries) != 0) {
+    if (c == NULL)
+        return NULL;
+    if (map_init(&c->entries) != 0) {
         free(c);
         return NULL;
     }

@@ -1,255 +1,260 @@
 /* Completes a response that no single source can give, because stub resolvers follow neither CNAMEs nor referrals. A
- * chase is a series of steps. Each step sends one name to the source that is responsible for it:
+ * chase is a series of steps. Each step sends one query, and the state says to which source and for what purpose:
  *
- *     name ──► local data, failover, upstream or delegated server ──► response ─┬─ final: append it and reply
- *       ▲                                                                       ├─ CNAME to another source: append it
- *       └───────────────────────────────────────────────────────────────────────┴─ referral (delegation.c)
+ *                 ┌───────────────┐ ── referral with glue ───────────► ┌──────────────────┐
+ *     begin ────► │ NAME_ROUTED   │                                    │ NAME_DELEGATED   │
+ *                 └───────────────┘ ◄───────────────────────── CNAME ─ └──────────────────┘
+ *                         │ referral to name servers                             ▲ the last name server
+ *                         ▼ without glue (also from NAME_DELEGATED)              │ has been looked up
+ *                 ┌───────────────┐ ─────────────────────────────────────────────┤
+ *                 │ SERVER_ROUTED │ ── referral ─────────────────────► ┌─────────┴────────┐
+ *                 └───────────────┘ ◄───── CNAME, or next name server  │ SERVER_DELEGATED │
+ *                                                                      └──────────────────┘
+ *
+ * In the NAME states, CNAMEs are appended to the client's response, and any response that is neither a CNAME nor a
+ * referral ends the chase. In the SERVER states, responses only supply addresses. A chase for a reverse name can have a
+ * fallback: if it finds no data, it begins again and uses only local data.
  *
  * Remote steps are ordinary forwarded queries, so they are cached and coalesced. The assembled response is never
  * cached, so local records are current and selected for this client. A loop, a failed step or the timeout ends the
  * chase with SERVFAIL. */
 #include "forward/chase.h"
 
-#include "dns/wire.h"
+#include "base/minmax.h"
+#include "forward/chain.h"
 #include "forward/delegation.h"
 #include "forward/failover.h"
 #include "forward/inflight.h"
+#include "forward/special.h"
 #include "forward/submit.h"
 
-#define RESTARTS_MAX 12 /* Changes of source and referrals per chase. */
+#define RESTARTS_MAX 12  /* Changes of source and referrals per chase. */
+#define OPTIONAL_MS  300 /* How long a chase waits for a response that it can do without. */
+
+/* The response to a step, and what it means for the chase. */
+struct step_result {
+    const uint8_t *packet;
+    size_t len;
+    struct forward_chain chain;
+    bool has_failed;
+    bool is_referral; /* The response delegates chain.end to `referral`. */
+    struct forward_referral referral;
+};
 
 static struct forward_chase *chase_of(const struct forward *f, const struct forward_waiter *w)
 {
-    return &f->chases[w - f->waiters];
+    return &f->chases[forward_waiter_index(f, w)];
 }
 
-static enum forward_place locate(const struct forward *f, const struct dns_name *name)
+static bool is_delegated(const struct forward_chase *chase)
 {
-    return f->callbacks.locate(f->callbacks.arg, name->wire, name->len);
+    return chase->state == CHASE_NAME_DELEGATED || chase->state == CHASE_SERVER_DELEGATED;
 }
 
-/* ── reading a response ── */
-
-struct walk {
-    struct dns_name end; /* The last name that was reached. */
-    uint16_t n_records;  /* Answer records that lead to `end`. */
-    bool has_data;       /* The response has records for `end`. */
-    bool is_partial;     /* Another source is responsible for `end`. */
-};
-
-/* Follows the CNAMEs of a response from `route`, which is NULL for local data. An upstream is trusted for all names but
- * the local ones, and a delegated server only for those below `cut`. */
-static struct walk read_chain(const struct forward *f, const struct forward_route *route, const struct dns_name *cut,
-                              const uint8_t *packet, size_t len)
+static bool is_finding_servers(const struct forward_chase *chase)
 {
-    struct walk c = {0};
-    struct dns_name target;
-    struct dns_records r = {.packet = packet, .len = len};
-    r.at = dns_read_name(packet, len, DNS_HEADER_LEN, &c.end) + 4;
-    dns_name_fold_exact(&c.end);
-    uint16_t type = wire_get16(packet + r.at - 4);
-    while (!c.has_data && dns_records_next(&r) && r.section == DNS_SECTION_ANSWER) {
-        if (!dns_name_is_equal(&r.owner, &c.end)) {
-            c.n_records += r.type == DNS_RRSIG && r.n == c.n_records + 1U && r.n > 1; /* It signs the last CNAME. */
-        } else if (c.is_partial) {
-            break;
-        } else if (r.type == type || type == DNS_ANY) {
-            c.has_data = true;
-        } else if (r.type == DNS_CNAME && dns_records_target(&r, &target)) {
-            c.end = target;
-            c.n_records = (uint16_t)r.n;
-            c.is_partial =
-                cut != NULL ? !dns_name_is_under(&target, cut) : route != NULL && locate(f, &target) == PLACE_LOCAL;
-        }
-    }
-    bool is_nodata = (packet[3] & DNS_RCODE_MASK) == DNS_NOERROR && r.section == DNS_SECTION_AUTHORITY &&
-                     r.type == DNS_SOA && dns_name_is_under(&c.end, &r.owner);
-    if (c.n_records > 0 && !c.has_data && !is_nodata && !c.is_partial && !forward_is_truncated(packet)) {
-        const struct forward_route *next = forward_route_find(&f->o.table, c.end.wire, c.end.len);
-        /* A delegated server may stop at a target in another of its zones. */
-        c.is_partial =
-            cut != NULL || (locate(f, &c.end) != PLACE_LOCAL && next != NULL && next != route && next->servers != 0);
-    }
-    return c;
+    return chase->state == CHASE_SERVER_ROUTED || chase->state == CHASE_SERVER_DELEGATED;
 }
 
-/* NXDOMAIN for an ancestor of a local domain would deny the whole domain (RFC 8020). A client that validates the denial
- * itself receives it unchanged, because the proof would not match NODATA. */
-static void protect_ancestor(const struct forward *f, const struct forward_query *q, uint8_t *packet)
-{
-    bool has_proof = (q->bytes[3] & DNS_CD) != 0 && wire_get16(packet + 8) > 1;
-    if (!has_proof &&
-        f->callbacks.locate(f->callbacks.arg, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)) == PLACE_ANCESTOR)
-        packet[3] &= (uint8_t) ~(DNS_RCODE_MASK | DNS_AD);
-}
+/* ── transitions ── */
 
-bool forward_chase_inspect(const struct forward *f, const struct forward_query *q, uint8_t *packet, size_t len)
-{
-    if (wire_get16(packet + 6) == 0) {
-        if ((packet[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)
-            protect_ancestor(f, q, packet);
-        return false;
-    }
-    const uint8_t *name = q->bytes + DNS_HEADER_LEN;
-    bool is_local = f->callbacks.locate(f->callbacks.arg, name, forward_query_name_len(q)) == PLACE_LOCAL;
-    return read_chain(f, is_local ? NULL : forward_route_find(&f->o.table, name, forward_query_name_len(q)), NULL,
-                      packet, len)
-        .is_partial;
-}
-
-/* Removing single records would move the targets of compression pointers. The section is optional (RFC 2181 section
- * 9). */
-size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t at)
-{
-    struct dns_records r = {.packet = packet, .len = len, .at = at};
-    size_t opt_at = 0, opt_len = 0;
-    bool has_local = false;
-    while (wire_get16(packet + 10) > 0 && dns_records_next(&r)) {
-        if (r.section != DNS_SECTION_ADDITIONAL) {
-            at = r.at;
-        } else if (r.type == DNS_OPT) {
-            opt_len = DNS_OPT_LEN + (size_t)r.rdata_len;
-            opt_at = r.at - opt_len;
-        } else {
-            has_local |= locate(f, &r.owner) == PLACE_LOCAL;
-        }
-    }
-    if (!has_local)
-        return len;
-    memmove(packet + at, packet + opt_at, opt_len);
-    wire_put16(packet + 10, opt_len > 0);
-    return at + opt_len;
-}
-
-/* ── choosing the next step ── */
-
-static void set_step(struct forward_chase *c, const struct forward_waiter *w, const struct dns_name *name,
+/* Makes the next step a query for `name` and `type`, with the EDNS settings of the client's query. */
+static void set_step(struct forward_chase *chase, const struct forward_waiter *w, const struct dns_name *name,
                      uint16_t type)
 {
-    (void)forward_query_rename(&w->query, forward_query_name_len(&w->query), name, &c->step); /* A whole name fits. */
-    wire_put16(c->step.bytes + c->step.end - 4, type);
+    size_t whole_name = forward_query_name_len(&w->query);
+    (void)forward_query_rename(&w->query, whole_name, name, &chase->step); /* A whole name always fits. */
+    wire_put16(chase->step.bytes + chase->step.end - DNS_QUESTION_FIXED, type);
 }
 
-static void rewind_chase(struct forward_chase *c, const struct forward_waiter *w, enum forward_fallback fallback)
+/* Discards all progress, and makes the client's query the next step. */
+static void rewind_chase(struct forward_chase *chase, const struct forward_waiter *w, enum forward_fallback fallback)
 {
-    c->step = w->query;
-    c->fallback = fallback;
-    c->n_restarts = 0;
-    c->zone.cut.len = 0;
-    c->is_finding_servers = false;
-    c->prefix = (struct forward_prefix){.len = w->query.end, .name_at = DNS_HEADER_LEN};
-    memcpy(c->bytes, w->query.bytes, w->query.end);
+    chase->state = CHASE_NAME_ROUTED;
+    chase->step = w->query;
+    chase->fallback = fallback;
+    chase->n_restarts = 0;
+    chase->prefix = (struct forward_prefix){.len = w->query.end, .name_at = DNS_HEADER_LEN};
+    memcpy(chase->bytes, w->query.bytes, w->query.end);
 }
 
 void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forward_fallback fallback)
 {
-    struct forward_chase *c = chase_of(f, w);
+    struct forward_chase *chase = chase_of(f, w);
     counter_add(&f->counters.chased, 1);
     w->is_chase = true;
-    c->deadline_ms = w->started_ms + (fallback == FALLBACK_AVAILABLE ? FORWARD_OPTIONAL_MS : f->o.timeout_ms);
-    wheel_entry_init(&c->timer);
-    rewind_chase(c, w, fallback);
+    uint32_t timeout_ms = f->options.timeout_ms;
+    if (fallback == FALLBACK_AVAILABLE)
+        timeout_ms = OPTIONAL_MS;
+    chase->deadline_ms = w->started_ms + timeout_ms;
+    wheel_entry_init(&chase->timer);
+    rewind_chase(chase, w, fallback);
 }
 
 /* Looks up the next name server that has no glue. After the last one, returns to the delegated name. */
-static void find_next_server(struct forward_chase *c, const struct forward_waiter *w)
+static void find_next_server(struct forward_chase *chase, const struct forward_waiter *w)
 {
-    struct forward_referral *r = &c->referral;
-    c->is_finding_servers = r->n_names > 0;
-    if (c->is_finding_servers) {
-        c->zone.cut.len = 0;
-        set_step(c, w, &r->names[--r->n_names], DNS_A);
+    struct forward_referral *referral = &chase->referral;
+    if (referral->n_names > 0) {
+        chase->state = CHASE_SERVER_ROUTED;
+        referral->n_names--;
+        set_step(chase, w, &referral->names[referral->n_names], DNS_A);
     } else {
-        c->zone = r->zone;
-        set_step(c, w, &c->delegated_name, forward_query_type(&w->query));
+        chase->state = CHASE_NAME_DELEGATED;
+        chase->zone = referral->zone;
+        set_step(chase, w, &chase->delegated_name, forward_query_type(&w->query));
     }
 }
 
-/* Moves on to the end of `chain`, using `referral` unless it is NULL. Returns false if a limit is exceeded. */
-static bool follow(struct forward_chase *c, const struct forward_waiter *w, const struct walk *chain,
-                   const struct forward_referral *referral, const uint8_t *packet, size_t len)
+/* Follows a CNAME or a referral in a NAME state. Returns false if the client's response has no room for the CNAMEs. */
+static bool follow_name(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
 {
-    if (c->n_restarts++ >= RESTARTS_MAX ||
-        (!c->is_finding_servers &&
-         !forward_append_chain(&c->prefix, chain->n_records, packet, len, c->bytes, sizeof(c->bytes))))
+    const struct forward_chain *chain = &result->chain;
+    if (!forward_append_chain(&chase->prefix, chain->n_records, result->packet, result->len, chase->bytes,
+                              sizeof(chase->bytes)))
         return false;
-    set_step(c, w, &chain->end, forward_query_type(&c->step));
-    if (referral == NULL) {
-        c->zone.cut.len = 0;
-    } else if (c->is_finding_servers) { /* Lookups of name servers do not nest, so only the glue is used. */
-        c->zone = referral->zone;
+    if (result->is_referral) {
+        chase->referral = result->referral;
+        chase->delegated_name = chain->end;
+        find_next_server(chase, w);
     } else {
-        c->referral = *referral;
-        c->delegated_name = chain->end;
-        find_next_server(c, w);
+        chase->state = CHASE_NAME_ROUTED;
+        set_step(chase, w, &chain->end, forward_query_type(&w->query));
     }
     return true;
 }
 
-/* Writes the client's response, which ends with `packet`, to f->joined. Returns its length. */
-static size_t finish(struct forward *f, const struct forward_waiter *w, bool has_failed, const uint8_t *packet,
-                     size_t len)
+/* Follows a CNAME or a referral in a SERVER state. Lookups of name servers do not nest, so only glue is used. */
+static void follow_server(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
 {
-    const struct forward_chase *c = chase_of(f, w);
-    struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = forward_ede(packet, len, FORWARD_ANY_EDE)};
-    if (!has_failed && c->prefix.len == w->query.end) {
-        memcpy(f->joined, packet, len);
-        if (c->zone.cut.len != 0) /* Only the delegated server is authoritative. */
-            f->joined[2] &= (uint8_t) ~(DNS_AA >> 8);
-        return len;
+    set_step(chase, w, &result->chain.end, forward_query_type(&chase->step));
+    if (result->is_referral) {
+        chase->state = CHASE_SERVER_DELEGATED;
+        chase->zone = result->referral.zone;
+    } else {
+        chase->state = CHASE_SERVER_ROUTED;
     }
-    memcpy(f->joined, c->bytes, c->prefix.len);
-    size_t n = has_failed ? 0 : forward_append_final(&c->prefix, w->query.is_tcp, packet, len, f->joined, w->limit);
-    if (n == 0 && !has_failed && !w->query.is_tcp)
-        status = (struct forward_status){.flags = FORWARD_TRUNCATED, .ede = -1};
-    return n > 0 ? n : forward_write_status(&w->query, &status, f->joined);
 }
 
-/* Consumes the response of the current step. Returns the result of finish, or 0 if another step follows. */
+/* Prepares the step for the target of a CNAME or a referral. Returns false if a limit is exceeded. */
+static bool follow(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
+{
+    if (chase->n_restarts == RESTARTS_MAX)
+        return false;
+    chase->n_restarts++;
+    if (!is_finding_servers(chase))
+        return follow_name(chase, w, result);
+    follow_server(chase, w, result);
+    return true;
+}
+
+/* Takes the addresses of a name server, and prepares the next step. AAAA is queried only if A gives NODATA. */
+static void finish_server(struct forward_chase *chase, const struct forward_waiter *w, const struct step_result *result)
+{
+    const struct forward_chain *chain = &result->chain;
+    if (chain->has_data)
+        forward_zone_add_addresses(&chase->referral.zone, &chain->end, result->packet, result->len, chase->step.end);
+    bool is_nodata = !chain->has_data && !result->has_failed && dns_rcode(result->packet) == DNS_NOERROR;
+    if (is_nodata && forward_query_type(&chase->step) == DNS_A)
+        set_step(chase, w, &chain->end, DNS_AAAA);
+    else
+        find_next_server(chase, w);
+}
+
+/* Writes the client's response to f->joined: the CNAMEs so far, followed by the last result. Returns its length. */
+static size_t finish_name(struct forward *f, const struct forward_waiter *w, const struct step_result *result)
+{
+    const struct forward_chase *chase = chase_of(f, w);
+    int ede = forward_ede(result->packet, result->len, FORWARD_ANY_EDE);
+    if (result->has_failed)
+        return forward_write_error(&w->query, DNS_SERVFAIL, ede, f->joined);
+
+    bool has_cnames = chase->prefix.len > w->query.end;
+    if (!has_cnames) {
+        memcpy(f->joined, result->packet, result->len);
+        if (is_delegated(chase)) /* Only the delegated server is authoritative. */
+            dns_clear_flags(f->joined, DNS_AA);
+        return result->len;
+    }
+
+    memcpy(f->joined, chase->bytes, chase->prefix.len);
+    size_t len =
+        forward_append_final(&chase->prefix, w->query.is_tcp, result->packet, result->len, f->joined, w->limit);
+    if (len > 0)
+        return len;
+    if (w->query.is_tcp)
+        return forward_write_error(&w->query, DNS_SERVFAIL, ede, f->joined);
+    return forward_write_truncated(&w->query, f->joined);
+}
+
+/* ── consuming a response ── */
+
+/* Interprets result->packet, which came from `route`, or from local data if that is NULL. */
+static void read_result(const struct forward *f, const struct forward_chase *chase, const struct forward_route *route,
+                        struct step_result *result)
+{
+    bool is_local = route == NULL;
+    const struct dns_name *cut = is_delegated(chase) ? &chase->zone.cut : NULL;
+    result->chain = forward_chain_read(f, route, cut, result->packet, result->len);
+    result->has_failed = !is_local && !forward_is_conclusive(result->packet);
+    result->is_referral = false;
+    if (result->chain.is_partial || result->chain.has_data)
+        return;
+    if (is_local || is_delegated(chase)) /* An upstream follows referrals itself. */
+        result->is_referral =
+            forward_referral_read(&result->referral, &result->chain.end, result->packet, result->len, chase->step.end);
+}
+
+static bool needs_fallback(const struct forward_chase *chase, const struct step_result *result)
+{
+    if (chase->fallback != FALLBACK_AVAILABLE)
+        return false;
+    if (result->has_failed)
+        return true;
+    return !result->chain.has_data && !forward_is_truncated(result->packet);
+}
+
+/* Consumes the response to the current step. Returns the length of the client's response in f->joined, or 0 if another
+ * step follows. */
 static size_t advance(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                       const uint8_t *packet, size_t len)
 {
-    struct forward_chase *c = chase_of(f, w);
-    struct forward_referral referral;
-    uint16_t rcode = packet[3] & DNS_RCODE_MASK;
-    if (rcode == DNS_FORMERR && route != NULL &&
-        c->step.len > c->step.end) { /* Retry without EDNS (RFC 6891 section 7). */
-        c->step.len = c->step.end;
-        wire_put16(c->step.bytes + 10, 0);
+    struct forward_chase *chase = chase_of(f, w);
+    bool is_edns_rejected = route != NULL && dns_rcode(packet) == DNS_FORMERR && forward_query_has_opt(&chase->step);
+    if (is_edns_rejected) { /* Repeat the step without EDNS (RFC 6891 section 7). */
+        forward_query_remove_opt(&chase->step);
         return 0;
     }
-    const struct dns_name *cut = c->zone.cut.len != 0 ? &c->zone.cut : NULL;
-    struct walk chain = read_chain(f, route, cut, packet, len);
-    bool is_referral = !chain.is_partial && !chain.has_data && (route == NULL || cut != NULL) &&
-                       forward_referral_read(&referral, &chain.end, packet, len, c->step.end);
-    bool must_follow = w->may_recurse && (chain.is_partial || is_referral);
-    if (must_follow && follow(c, w, &chain, is_referral ? &referral : NULL, packet, len))
-        return 0;
-    bool has_failed = must_follow || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN && route != NULL);
-    if (c->is_finding_servers) {
-        if (chain.has_data)
-            forward_zone_add_addresses(&c->referral.zone, &chain.end, packet, len, c->step.end);
-        if (!chain.has_data && !has_failed && rcode == DNS_NOERROR && forward_query_type(&c->step) == DNS_A)
-            set_step(c, w, &chain.end, DNS_AAAA);
-        else
-            find_next_server(c, w);
+
+    struct step_result result = {.packet = packet, .len = len};
+    read_result(f, chase, route, &result);
+    if (w->may_recurse && (result.chain.is_partial || result.is_referral)) {
+        if (follow(chase, w, &result))
+            return 0;
+        result.has_failed = true;
+    }
+    if (is_finding_servers(chase)) {
+        finish_server(chase, w, &result);
         return 0;
     }
-    if (c->fallback == FALLBACK_AVAILABLE && (has_failed || !(chain.has_data || forward_is_truncated(packet)))) {
-        c->deadline_ms += f->o.timeout_ms;
-        rewind_chase(c, w, FALLBACK_ACTIVE);
+    if (needs_fallback(chase, &result)) {
+        chase->deadline_ms += f->options.timeout_ms;
+        rewind_chase(chase, w, FALLBACK_ACTIVE);
         return 0;
     }
-    return finish(f, w, has_failed, packet, len);
+    return finish_name(f, w, &result);
 }
 
 uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
                               uint8_t *packet, size_t *len)
 {
-    route = w->is_failover ? NULL : route;
-    w->is_failover = false;
+    if (w->is_failover) { /* The result of a failover counts as local data. */
+        w->is_failover = false;
+        route = NULL;
+    }
     if (!w->is_chase) {
-        if (!forward_chase_inspect(f, &w->query, packet, *len) || !w->may_recurse)
+        forward_protect_ancestor(f, &w->query, packet);
+        if (!w->may_recurse || !forward_chain_is_partial(f, &w->query, packet, *len))
             return packet;
         forward_chase_begin(f, w, FALLBACK_NONE);
     }
@@ -259,85 +264,115 @@ uint8_t *forward_chase_result(struct forward *f, struct forward_waiter *w, const
 
 /* ── running a step: each function returns the length of a response in f->copy, or 0 if the waiter must wait ── */
 
-static size_t step_failed(struct forward *f, const struct forward_chase *c)
+static size_t fail_step(struct forward *f, const struct forward_chase *chase)
 {
-    const struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = EDE_NO_REACHABLE_AUTHORITY};
-    return forward_write_status(&c->step, &status, f->copy);
+    return forward_write_error(&chase->step, DNS_SERVFAIL, EDE_NO_REACHABLE_AUTHORITY, f->copy);
 }
 
-static size_t step_local(struct forward *f, struct forward_waiter *w, uint64_t now_ms)
+/* Returns the size limit for the local response to the current step, whose query has `query_len` bytes. It leaves room
+ * for the CNAMEs so far, so that the service's own policy applies to records that do not fit. */
+static size_t local_limit(const struct forward_chase *chase, const struct forward_waiter *w, size_t query_len)
 {
-    struct forward_chase *c = chase_of(f, w);
-    struct forward_local local = forward_local_query(f, w, &c->step);
-    /* Leave room for the chain, so that the service's own policy applies to records that do not fit. */
-    local.cap = w->limit;
-    if (!c->is_finding_servers && c->prefix.len + (local.len - c->step.end) <= w->limit)
-        local.cap -= c->prefix.len > c->step.end ? (size_t)c->prefix.len - c->step.end : 0;
-    size_t at, len = f->callbacks.answer_locally(f->callbacks.arg, &local);
+    if (is_finding_servers(chase) || chase->prefix.len <= chase->step.end)
+        return w->limit;
+    size_t reserved = (size_t)chase->prefix.len - chase->step.end;
+    if (reserved + query_len > w->limit) /* Not even an empty response would fit. */
+        return w->limit;
+    return w->limit - reserved;
+}
+
+static size_t run_local_step(struct forward *f, struct forward_waiter *w, uint64_t now_ms)
+{
+    struct forward_chase *chase = chase_of(f, w);
+    struct forward_local local = forward_local_query(f, w, &chase->step);
+    local.cap = local_limit(chase, w, local.len);
+    size_t len = f->callbacks.answer_locally(f->callbacks.arg, &local);
     if (local.failover.clusters[0] != 0) {
-        forward_failover_begin(f, w, &c->step, &local.failover);
+        forward_failover_begin(f, w, &chase->step, &local.failover);
         return forward_failover_next(f, w, now_ms);
     }
-    if (len > 0 && (f->copy[3] & DNS_RCODE_MASK) != DNS_REFUSED)
+    if (len > 0 && dns_rcode(f->copy) != DNS_REFUSED)
         return len;
-    const struct forward_local_zone *zone = forward_local_find(&c->step, &at); /* No instance has the address. */
-    return zone != NULL ? forward_write_local(&c->step, zone, at, f->copy) : step_failed(f, c);
+    /* Local data lacks the name, such as the reverse name of an address that no instance has. */
+    size_t apex_at;
+    const struct forward_special_zone *zone = forward_special_find(&chase->step, &apex_at);
+    if (zone == NULL)
+        return fail_step(f, chase);
+    return forward_special_respond(&chase->step, zone, apex_at, f->copy);
 }
 
-static size_t step(struct forward *f, struct forward_waiter *w, const struct forward_route **route, uint64_t now_ms)
+static size_t run_remote_step(struct forward *f, struct forward_waiter *w, const struct forward_route *route,
+                              uint64_t now_ms)
 {
-    struct forward_chase *c = chase_of(f, w);
-    const uint8_t *name = c->step.bytes + DNS_HEADER_LEN;
-    size_t name_len = forward_query_name_len(&c->step);
-    bool is_delegated = c->zone.cut.len != 0;
-    c->step.bytes[2] = (uint8_t)((w->flags & DNS_RD) >> 8);
-    if (!is_delegated &&
-        (c->fallback == FALLBACK_ACTIVE || f->callbacks.locate(f->callbacks.arg, name, name_len) == PLACE_LOCAL))
-        return step_local(f, w, now_ms);
-    *route = is_delegated ? forward_zone_route(f, &c->zone) : forward_route_find(&f->o.table, name, name_len);
-    if (*route == NULL || now_ms >= c->deadline_ms)
-        return step_failed(f, c);
-    if (is_delegated || (*route)->is_cluster) /* Without RD, the query cannot come back to this server. */
-        c->step.bytes[2] = 0;
-    size_t len = forward_respond_now(f, &c->step, *route, f->copy, sizeof(f->copy), now_ms);
+    struct forward_chase *chase = chase_of(f, w);
+    if (route == NULL || now_ms >= chase->deadline_ms)
+        return fail_step(f, chase);
+    if (is_delegated(chase) || route->is_cluster) /* Without RD, the query cannot come back to this server. */
+        dns_clear_flags(chase->step.bytes, DNS_RD);
+    size_t len = forward_respond_now(f, &chase->step, route, f->copy, sizeof(f->copy), now_ms);
     if (len > 0)
-        forward_adapt_remote(f, *route, f->copy, len);
+        forward_adapt_remote(f, route, f->copy, len);
     else
-        forward_waiter_join(f, w, &c->step, *route, now_ms);
+        forward_waiter_join(f, w, &chase->step, route, now_ms);
     return len;
 }
 
+/* Sends the current step to its source. Sets `*route` if that source is remote. */
+static size_t run_step(struct forward *f, struct forward_waiter *w, const struct forward_route **route, uint64_t now_ms)
+{
+    struct forward_chase *chase = chase_of(f, w);
+    dns_clear_flags(chase->step.bytes, DNS_RD);
+    dns_set_flags(chase->step.bytes, w->flags & DNS_RD);
+    if (is_delegated(chase))
+        *route = forward_zone_route(f, &chase->zone);
+    else if (chase->fallback == FALLBACK_ACTIVE || forward_locate_query(f, &chase->step) == PLACE_LOCAL)
+        return run_local_step(f, w, now_ms);
+    else
+        *route = forward_route_of(f, &chase->step);
+    return run_remote_step(f, w, *route, now_ms);
+}
+
+/* Limits the wait for the current step. The lookup of a name server is cut short if the zone has other servers. */
 static void arm_timer(struct forward *f, const struct forward_waiter *w, uint64_t now_ms)
 {
-    struct forward_chase *c = chase_of(f, w);
-    uint64_t at_ms = c->deadline_ms;
-    if (c->is_finding_servers && c->referral.zone.n_servers + c->referral.n_names > 0)
-        at_ms = now_ms + FORWARD_OPTIONAL_MS;
-    wheel_arm(&f->chase_wheel, &c->timer, at_ms < c->deadline_ms ? at_ms : c->deadline_ms);
+    struct forward_chase *chase = chase_of(f, w);
+    uint64_t at_ms = chase->deadline_ms;
+    if (is_finding_servers(chase)) {
+        bool has_other_servers = chase->referral.zone.n_servers > 0 || chase->referral.n_names > 0;
+        if (has_other_servers)
+            at_ms = MIN(at_ms, now_ms + OPTIONAL_MS);
+    }
+    wheel_arm(&f->chase_wheel, &chase->timer, at_ms);
 }
 
 uint8_t *forward_chase_next(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms)
 {
-    uint8_t *response = NULL;
-    do {
+    for (;;) {
         const struct forward_route *route = NULL;
-        *len = w->is_failover ? forward_failover_next(f, w, now_ms) : step(f, w, &route, now_ms);
+        if (w->is_failover)
+            *len = forward_failover_next(f, w, now_ms);
+        else
+            *len = run_step(f, w, &route, now_ms);
         if (*len == 0)
             break;
-        response = forward_chase_result(f, w, route, f->copy, len);
-    } while (response == NULL);
-    if (response == NULL && w->is_chase)
+        uint8_t *response = forward_chase_result(f, w, route, f->copy, len);
+        if (response != NULL)
+            return response;
+    }
+    if (w->is_chase)
         arm_timer(f, w, now_ms);
-    return response;
+    return NULL;
 }
 
 uint8_t *forward_chase_timeout(struct forward *f, struct forward_waiter *w, size_t *len, uint64_t now_ms)
 {
-    uint8_t *response = NULL;
-    if (w->inflight != NULL || now_ms >= chase_of(f, w)->deadline_ms) {
-        forward_waiter_leave(f, w, true);
-        *len = step_failed(f, chase_of(f, w));
-        response = forward_chase_result(f, w, NULL, f->copy, len);
+    const struct forward_chase *chase = chase_of(f, w);
+    if (w->inflight != NULL || now_ms >= chase->deadline_ms) {
+        forward_waiter_leave(f, w, true); /* A late response can still serve the next client. */
+        *len = fail_step(f, chase);
+        uint8_t *response = forward_chase_result(f, w, NULL, f->copy, len);
+        if (response != NULL)
+            return response;
     }
-    return response != NULL ? response : forward_chase_next(f, w, len, now_ms);
+    return forward_chase_next(f, w, len, now_ms);
 }

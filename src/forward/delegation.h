@@ -12,7 +12,7 @@ bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name
                                 size_t len, size_t at);
 /* Returns a delegated server's response without the records outside its zone, in `packet` or f->scratch. Sets `*len` to
  * 0 if the response is malformed, or is a referral that does not lead downwards. */
-uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len);
+uint8_t *forward_zone_filter(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len);
 /* Returns the route to the zone's servers, valid until the next call, or NULL if none is available. */
 const struct forward_route *forward_zone_route(struct forward *f, const struct forward_zone *zone);
 

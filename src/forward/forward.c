@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "dns/wire.h"
+#include "base/minmax.h"
 #include "forward/chase.h"
 #include "forward/failover.h"
 #include "forward/loop.h"
@@ -32,23 +32,25 @@ const struct forward_counters *forward_counters(const struct forward *f)
 
 struct forward_health forward_health(const struct forward *f, size_t server)
 {
-    const struct forward_upstream *p = &f->upstreams[server];
-    return (struct forward_health){.rtt_us = atomic_load_explicit(&p->rtt_us, memory_order_relaxed),
-                                   .timeouts = atomic_load_explicit(&p->timeouts, memory_order_relaxed),
-                                   .errors = atomic_load_explicit(&p->errors, memory_order_relaxed),
-                                   .rcode = atomic_load_explicit(&p->rcode, memory_order_relaxed),
-                                   .is_loop = ((forward_loops(f) & ~forward_usable(f)) >> server & 1) != 0};
+    const struct forward_upstream *upstream = &f->upstreams[server];
+    uint32_t excluded = forward_loops(f) & ~forward_usable(f);
+    return (struct forward_health){.rtt_us = atomic_load_explicit(&upstream->rtt_us, memory_order_relaxed),
+                                   .timeouts = atomic_load_explicit(&upstream->timeouts, memory_order_relaxed),
+                                   .errors = atomic_load_explicit(&upstream->errors, memory_order_relaxed),
+                                   .rcode = atomic_load_explicit(&upstream->rcode, memory_order_relaxed),
+                                   .is_loop = (excluded & forward_server_bit(server)) != 0};
 }
 
 /* ── waiters ── */
 
 struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
 {
-    if (f->usage[bucket] >= f->n_waiters - f->n_busy)
+    uint32_t n_free = f->n_waiters - f->n_busy;
+    if (f->usage[bucket] >= n_free)
         return NULL;
-    struct forward_waiter *w = &f->waiters[f->n_used];
+    struct forward_waiter *w;
     if (list_is_empty(&f->free_waiters)) {
-        f->n_used++;
+        w = &f->waiters[f->n_used++];
     } else {
         w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
         list_remove(&w->link);
@@ -65,13 +67,12 @@ struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket)
 void forward_waiter_free(struct forward *f, struct forward_waiter *w)
 {
     if (w->is_chase)
-        wheel_disarm(&f->chase_wheel, &f->chases[w - f->waiters].timer);
+        wheel_disarm(&f->chase_wheel, &f->chases[forward_waiter_index(f, w)].timer);
     list_remove(&w->link);
     f->usage[w->bucket]--;
     f->n_busy--;
-    w->link.next = f->free_waiters.next; /* Reuse slots in LIFO order, to touch little memory. */
-    w->link.prev = &f->free_waiters;
-    w->link.next->prev = w->link.prev->next = &w->link;
+    /* Insert the slot before the first one. Reusing the latest slot first touches little memory. */
+    list_push(f->free_waiters.next, &w->link);
 }
 
 struct forward_local forward_local_query(struct forward *f, const struct forward_waiter *w,
@@ -97,9 +98,9 @@ static uint64_t inflight_hash(const struct forward *f, const struct forward_quer
 struct forward_inflight *forward_inflight_find(const struct forward *f, const struct forward_query *q)
 {
     for (struct map_node *n = map_first(&f->inflight, inflight_hash(f, q)); n != NULL; n = map_next(n)) {
-        struct forward_inflight *fl = CONTAINER_OF(n, struct forward_inflight, node);
-        if (forward_query_equal(&fl->query, q))
-            return fl;
+        struct forward_inflight *inflight = CONTAINER_OF(n, struct forward_inflight, node);
+        if (forward_query_equal(&inflight->query, q))
+            return inflight;
     }
     return NULL;
 }
@@ -107,47 +108,56 @@ struct forward_inflight *forward_inflight_find(const struct forward *f, const st
 /* Cannot fail, because the pool has an entry for every waiter and prefetch. */
 static struct forward_inflight *inflight_new(struct forward *f)
 {
-    struct forward_inflight *fl = f->free_inflight;
-    if (fl == NULL)
+    struct forward_inflight *inflight = f->free_inflight;
+    if (inflight == NULL)
         return &f->pool[f->n_pool_used++];
-    f->free_inflight = fl->next_free;
-    return fl;
+    f->free_inflight = inflight->next_free;
+    return inflight;
 }
 
-static void inflight_begin(struct forward *f, struct forward_inflight *fl, const struct forward_route *route,
+/* Sends the first attempt of a new query, or of one whose route may have changed. */
+static void inflight_begin(struct forward *f, struct forward_inflight *inflight, const struct forward_route *route,
                            uint64_t now_ms)
 {
-    fl->route = route;
-    fl->servers = fl->untried = forward_servers_of(f, &fl->query, route);
-    fl->n_attempts = fl->round = 0;
-    fl->force_tcp = false;
-    fl->seed = f->o.has_random_case ? f->callbacks.random(f->callbacks.arg) | 1 : 0;
-    forward_attempt_next(f, fl, now_ms);
+    inflight->route = route;
+    inflight->servers = inflight->untried = forward_servers_of(f, &inflight->query, route);
+    inflight->n_attempts = inflight->round = 0;
+    inflight->force_tcp = false;
+    inflight->seed = 0;
+    if (f->options.has_random_case)
+        inflight->seed = forward_random(f) | 1; /* Never 0. */
+    forward_attempt_next(f, inflight, now_ms);
 }
 
 /* Ends an in-flight query and returns it to the pool. Its list of waiters stays intact for the caller. */
-static void inflight_end(struct forward *f, struct forward_inflight *fl)
+static void inflight_end(struct forward *f, struct forward_inflight *inflight)
 {
-    fl->is_done = true;
-    f->n_prefetches -= fl->is_prefetch;
-    forward_attempts_close(f, fl);
-    wheel_disarm(&f->wheel, &fl->timer);
-    map_remove(&f->inflight, &fl->node);
-    fl->next_free = f->free_inflight;
-    f->free_inflight = fl;
+    inflight->is_done = true;
+    if (inflight->is_prefetch)
+        f->n_prefetches--;
+    forward_attempts_close(f, inflight);
+    wheel_disarm(&f->wheel, &inflight->timer);
+    map_remove(&f->inflight, &inflight->node);
+    inflight->next_free = f->free_inflight;
+    f->free_inflight = inflight;
 }
 
 void forward_waiter_leave(struct forward *f, struct forward_waiter *w, bool should_cache)
 {
-    struct forward_inflight *fl = w->inflight;
+    struct forward_inflight *inflight = w->inflight;
     w->inflight = NULL;
     list_remove(&w->link);
-    if (fl == NULL || !list_is_empty(&fl->waiters) || fl->is_done || fl->is_prefetch)
+    if (inflight == NULL || inflight->is_done)
         return;
-    fl->is_prefetch = should_cache && f->n_prefetches < FORWARD_PREFETCHES;
-    f->n_prefetches += fl->is_prefetch;
-    if (!fl->is_prefetch)
-        inflight_end(f, fl);
+    bool is_still_needed = inflight->is_prefetch || !list_is_empty(&inflight->waiters);
+    if (is_still_needed)
+        return;
+    if (should_cache && f->n_prefetches < FORWARD_PREFETCHES) {
+        inflight->is_prefetch = true;
+        f->n_prefetches++;
+    } else {
+        inflight_end(f, inflight);
+    }
 }
 
 void forward_cancel(struct forward *f, uint32_t waiter)
@@ -156,48 +166,55 @@ void forward_cancel(struct forward *f, uint32_t waiter)
     forward_waiter_free(f, &f->waiters[waiter]);
 }
 
-void forward_adapt_remote(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len)
+void forward_adapt_remote(struct forward *f, const struct forward_route *route, uint8_t *packet, size_t len)
 {
-    uint16_t rcode = packet[3] & DNS_RCODE_MASK;
-    if (r == NULL || !r->is_cluster || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN))
+    if (route == NULL || !route->is_cluster || !forward_is_conclusive(packet))
         return;
-    packet[2] |= DNS_AA >> 8;
-    if (r->remote_domain.len != 0)
-        forward_rename_rotate(packet, len, f->callbacks.random(f->callbacks.arg));
+    dns_set_flags(packet, DNS_AA);
+    if (route->remote_domain.len != 0)
+        forward_rename_rotate(packet, len, forward_random(f));
 }
 
 size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, size_t limit)
 {
+    if (f->callbacks.nsid == NULL)
+        return len;
     uint8_t option[DNS_UDP_MIN];
-    size_t n = f->callbacks.nsid != NULL ? f->callbacks.nsid(f->callbacks.arg, option, sizeof(option)) : 0;
-    return len + n <= limit ? forward_add_option(packet, len, limit, option, n) : len;
+    size_t option_len = f->callbacks.nsid(f->callbacks.arg, option, sizeof(option));
+    if (len + option_len > limit)
+        return len;
+    return forward_add_option(packet, len, limit, option, option_len);
 }
 
 uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len)
 {
     const struct forward_query *q = &w->query;
     if (*len > w->limit) {
-        struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .flags = FORWARD_TRUNCATED, .ede = -1};
+        struct forward_status status = {.rcode = dns_rcode(packet), .flags = DNS_TC, .ede = FORWARD_NO_EDE};
         *len = forward_write_status(q, &status, f->copy);
         packet = f->copy;
     }
-    if ((w->has_cookie || w->wants_nsid) && packet != f->copy) /* Other waiters share the packet. */
-        packet = memcpy(f->copy, packet, *len);
+    bool adds_options = w->has_cookie || w->wants_nsid;
+    if (adds_options && packet != f->copy) { /* Other waiters share the packet. */
+        memcpy(f->copy, packet, *len);
+        packet = f->copy;
+    }
     if (w->wants_nsid)
         *len = forward_add_nsid(f, packet, *len, w->limit);
     if (w->has_cookie)
         *len = forward_add_option(packet, *len, sizeof(f->copy), w->cookie, sizeof(w->cookie));
     forward_case_restore(&w->name_case, q, packet);
-    forward_set_flags(packet, w->flags);
+    forward_set_recursion_flags(packet, w->flags);
     wire_put16(packet, w->id);
     return packet;
 }
 
+/* Sends the response to the client and releases its waiter. */
 static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, size_t len)
 {
     packet = forward_waiter_adapt(f, w, packet, &len);
     forward_waiter_free(f, w);
-    f->callbacks.reply(f->callbacks.arg, (uint32_t)(w - f->waiters), packet, len);
+    f->callbacks.reply(f->callbacks.arg, forward_waiter_index(f, w), packet, len);
 }
 
 /* Moves each waiter on to its next cluster, or to the next step of its chase. */
@@ -213,72 +230,103 @@ static void continue_waiters(struct forward *f, struct list *waiters, uint64_t n
     }
 }
 
-/* `fl` stays readable after inflight_end until another query starts, and the callbacks cannot start one. */
-void forward_complete(struct forward *f, struct forward_inflight *fl, uint8_t *packet, size_t len, uint64_t now_ms)
+/* Passes the result of `inflight` to one of its waiters. Returns the client's response and updates `*len`, or returns
+ * NULL if the waiter must continue with another query. */
+static uint8_t *pass_result(struct forward *f, const struct forward_inflight *inflight, struct forward_waiter *w,
+                            uint8_t *packet, size_t *len)
 {
+    if (!w->is_failover) {
+        forward_adapt_remote(f, inflight->route, packet, *len);
+        return forward_chase_result(f, w, inflight->route, packet, len);
+    }
+    if (inflight->is_stale) /* The cluster has not responded, so the next one is a better choice. */
+        return NULL;
+    *len = forward_failover_result(f, w, packet, *len);
+    if (*len == 0)
+        return NULL;
+    return forward_chase_result(f, w, inflight->route, f->copy, len);
+}
+
+/* A query in a forwarding loop comes back to this server, is coalesced with itself, and fails. */
+static bool suggests_loop(const struct forward_inflight *inflight, const uint8_t *packet)
+{
+    bool has_failed = inflight->is_stale || dns_rcode(packet) == DNS_SERVFAIL;
+    return has_failed && inflight->is_coalesced && forward_route_is_root(inflight->route);
+}
+
+/* `inflight` stays readable after inflight_end only until another query starts. The callbacks cannot start one, and
+ * waiters that need one are set aside until all have seen the result. */
+void forward_complete(struct forward *f, struct forward_inflight *inflight, uint8_t *packet, size_t len,
+                      uint64_t now_ms)
+{
+    uint32_t servers = inflight->servers;
+    bool is_probe = inflight->route == &f->probe_route;
+    bool needs_probe = suggests_loop(inflight, packet);
     struct list unserved;
-    uint32_t servers = fl->servers;
-    bool is_probe = fl->route == &f->probe_route;
-    bool is_suspect = fl->is_coalesced && forward_route_is_root(fl->route) &&
-                      (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
     list_init(&unserved);
-    inflight_end(f, fl);
-    while (!list_is_empty(&fl->waiters)) {
-        struct forward_waiter *w = CONTAINER_OF(fl->waiters.next, struct forward_waiter, link);
-        size_t out_len = !w->is_failover ? len : fl->is_stale ? 0 : forward_failover_result(f, w, packet, len);
-        uint8_t *response = NULL;
+    inflight_end(f, inflight);
+    while (!list_is_empty(&inflight->waiters)) {
+        struct forward_waiter *w = CONTAINER_OF(inflight->waiters.next, struct forward_waiter, link);
         forward_waiter_leave(f, w, false);
-        if (!w->is_failover)
-            forward_adapt_remote(f, fl->route, packet, len);
-        if (out_len > 0)
-            response = forward_chase_result(f, w, fl->route, w->is_failover ? f->copy : packet, &out_len);
+        size_t response_len = len;
+        uint8_t *response = pass_result(f, inflight, w, packet, &response_len);
         if (response != NULL)
-            reply(f, w, response, out_len);
+            reply(f, w, response, response_len);
         else
             list_push(&unserved, &w->link);
     }
     continue_waiters(f, &unserved, now_ms);
     if (is_probe)
         forward_loop_result(f, servers, packet, len);
-    else if (is_suspect)
+    else if (needs_probe)
         forward_loop_probe(f, servers, now_ms);
 }
 
-void forward_fail(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms)
+void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
 {
-    uint8_t packet[DNS_UDP_MIN];
-    struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = ede};
     struct forward_cached cached;
     counter_add(&f->counters.failed, 1);
-    forward_cache_failed(f->cache, &fl->query, DNS_SERVFAIL, now_ms);
-    size_t len = forward_cache_get(f->cache, &fl->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
-    fl->is_stale = len > 0;
-    if (fl->is_stale) {
+    forward_cache_failed(f->cache, &inflight->query, DNS_SERVFAIL, now_ms);
+    size_t stale_len = forward_cache_get(f->cache, &inflight->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
+    inflight->is_stale = stale_len > 0;
+    if (inflight->is_stale) {
         counter_add(&f->counters.stale, 1);
-        forward_complete(f, fl, f->scratch, len, now_ms);
+        forward_complete(f, inflight, f->scratch, stale_len, now_ms);
         return;
     }
-    forward_complete(f, fl, packet, forward_write_status(&fl->query, &status, packet), now_ms);
+    uint8_t packet[DNS_UDP_MIN];
+    size_t len = forward_write_error(&inflight->query, DNS_SERVFAIL, ede, packet);
+    forward_complete(f, inflight, packet, len, now_ms);
+}
+
+/* Returns the timeout of a new in-flight query in milliseconds: the shortest of those that apply. */
+static uint32_t timeout_for(const struct forward *f, const struct forward_query *query,
+                            const struct forward_route *route, uint64_t now_ms)
+{
+    uint32_t timeout_ms = f->options.timeout_ms;
+    if (route->is_cluster)
+        timeout_ms = MIN(timeout_ms, CLUSTER_MS);
+    if (f->n_busy > f->n_waiters / 2)
+        timeout_ms = MIN(timeout_ms, OVERLOAD_MS);
+    if (forward_cache_has_stale(f->cache, query, now_ms))
+        timeout_ms = MIN(timeout_ms, STALE_WAIT_MS);
+    return timeout_ms;
 }
 
 static struct forward_inflight *inflight_start(struct forward *f, const struct forward_query *query,
                                                const struct forward_route *route, uint16_t bucket, uint64_t now_ms)
 {
-    uint32_t timeout_ms = route->is_cluster && f->o.timeout_ms > CLUSTER_MS ? CLUSTER_MS : f->o.timeout_ms;
-    if (f->n_busy > f->n_waiters / 2 && timeout_ms > OVERLOAD_MS)
-        timeout_ms = OVERLOAD_MS;
-    bool has_stale = forward_cache_has_stale(f->cache, query, now_ms) && timeout_ms > STALE_WAIT_MS;
-    struct forward_inflight *fl = inflight_new(f);
-    fl->query = *query;
-    fl->bucket = bucket;
-    fl->domain_len = route->domain.len;
-    fl->is_done = fl->is_prefetch = fl->is_stale = fl->is_coalesced = false;
-    fl->deadline_ms = now_ms + (has_stale ? STALE_WAIT_MS : timeout_ms) - EARLY_MS;
-    list_init(&fl->waiters);
-    wheel_entry_init(&fl->timer);
-    map_insert(&f->inflight, &fl->node, inflight_hash(f, query));
-    inflight_begin(f, fl, route, now_ms);
-    return fl;
+    struct forward_inflight *inflight = inflight_new(f);
+    inflight->query = *query;
+    inflight->bucket = bucket;
+    inflight->domain_len = route->domain.len;
+    inflight->is_done = inflight->is_prefetch = inflight->is_stale = inflight->is_coalesced = false;
+    inflight->deadline_ms = now_ms + timeout_for(f, query, route, now_ms) - EARLY_MS;
+    list_init(&inflight->waiters);
+    wheel_entry_init(&inflight->timer);
+    map_insert(&f->inflight, &inflight->node, inflight_hash(f, query));
+    inflight_begin(f, inflight, route, now_ms);
+    return inflight;
 }
 
 void forward_waiter_join(struct forward *f, struct forward_waiter *w, const struct forward_query *query,
@@ -300,19 +348,31 @@ void forward_prefetch(struct forward *f, const struct forward_query *query, cons
     if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || forward_inflight_find(f, query) != NULL)
         return;
     counter_add(&f->counters.prefetched, 1);
-    inflight_start(f, query, route, FORWARD_BUCKETS, now_ms)->is_prefetch = true;
+    struct forward_inflight *inflight = inflight_start(f, query, route, FORWARD_BUCKETS, now_ms);
+    inflight->is_prefetch = true;
     f->n_prefetches++;
 }
 
 /* ── timers ── */
 
-void forward_tick(struct forward *f, uint64_t now_ms)
+static void run_retry_timers(struct forward *f, uint64_t now_ms)
 {
-    struct wheel_entry *e;
-    for (int n = 0; n < TIMERS_PER_TICK && (e = wheel_pop(&f->wheel, now_ms)) != NULL; n++)
-        forward_attempt_timeout(f, CONTAINER_OF(e, struct forward_inflight, timer), now_ms);
-    for (int n = 0; n < TIMERS_PER_TICK && (e = wheel_pop(&f->chase_wheel, now_ms)) != NULL; n++) {
-        struct forward_waiter *w = &f->waiters[CONTAINER_OF(e, struct forward_chase, timer) - f->chases];
+    for (int i = 0; i < TIMERS_PER_TICK; i++) {
+        struct wheel_entry *timer = wheel_pop(&f->wheel, now_ms);
+        if (timer == NULL)
+            return;
+        forward_attempt_timeout(f, CONTAINER_OF(timer, struct forward_inflight, timer), now_ms);
+    }
+}
+
+static void run_chase_timers(struct forward *f, uint64_t now_ms)
+{
+    for (int i = 0; i < TIMERS_PER_TICK; i++) {
+        struct wheel_entry *timer = wheel_pop(&f->chase_wheel, now_ms);
+        if (timer == NULL)
+            return;
+        const struct forward_chase *chase = CONTAINER_OF(timer, struct forward_chase, timer);
+        struct forward_waiter *w = &f->waiters[chase - f->chases];
         size_t len;
         uint8_t *response = forward_chase_timeout(f, w, &len, now_ms);
         if (response != NULL)
@@ -320,10 +380,17 @@ void forward_tick(struct forward *f, uint64_t now_ms)
     }
 }
 
+void forward_tick(struct forward *f, uint64_t now_ms)
+{
+    run_retry_timers(f, now_ms);
+    run_chase_timers(f, now_ms);
+}
+
 uint64_t forward_next_ms(const struct forward *f)
 {
-    uint64_t retry_ms = wheel_next_ms(&f->wheel), chase_ms = wheel_next_ms(&f->chase_wheel);
-    return retry_ms < chase_ms ? retry_ms : chase_ms;
+    uint64_t retry_ms = wheel_next_ms(&f->wheel);
+    uint64_t chase_ms = wheel_next_ms(&f->chase_wheel);
+    return MIN(retry_ms, chase_ms);
 }
 
 /* ── lifecycle ── */
@@ -334,14 +401,30 @@ static void upstreams_reset(struct forward *f)
     atomic_store_explicit(&f->usable, 0, memory_order_relaxed);
     f->public_servers = 0;
     for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
-        forward_server_assign(f, i, &f->o.table.servers[i]);
-        f->public_servers |= (uint32_t)forward_server_is_public(&f->o.table.servers[i]) << i;
+        forward_server_assign(f, i, &f->options.table.servers[i]);
+        if (forward_server_is_public(&f->options.table.servers[i]))
+            f->public_servers |= forward_server_bit(i);
     }
 }
 
 bool forward_is_idle(const struct forward *f)
 {
     return f->n_busy == 0;
+}
+
+/* Returns 0 or ERR_NOMEM. forward_free releases a partial result. */
+static int allocate_tables(struct forward *f)
+{
+    f->waiters = calloc(f->n_waiters, sizeof(*f->waiters));
+    f->failovers = calloc(f->n_waiters, sizeof(*f->failovers));
+    f->chases = calloc(f->n_waiters, sizeof(*f->chases));
+    f->pool = calloc(f->n_waiters + FORWARD_PREFETCHES, sizeof(*f->pool));
+    f->cache = forward_cache_new(f->key);
+    if (f->waiters == NULL || f->failovers == NULL || f->chases == NULL || f->pool == NULL || f->cache == NULL)
+        return ERR_NOMEM;
+    if (map_init(&f->inflight) != 0)
+        return ERR_NOMEM;
+    return map_init(&f->attempts);
 }
 
 int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms, struct forward **out)
@@ -352,13 +435,7 @@ int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding,
     f->callbacks = *callbacks;
     f->key = callbacks->random(callbacks->arg);
     f->n_waiters = outstanding;
-    f->waiters = calloc(outstanding, sizeof(*f->waiters));
-    f->failovers = calloc(outstanding, sizeof(*f->failovers));
-    f->chases = calloc(outstanding, sizeof(*f->chases));
-    f->pool = calloc(outstanding + FORWARD_PREFETCHES, sizeof(*f->pool));
-    f->cache = forward_cache_new(f->key);
-    if (f->waiters == NULL || f->failovers == NULL || f->chases == NULL || f->cache == NULL || f->pool == NULL ||
-        map_init(&f->inflight) != 0 || map_init(&f->attempts) != 0) {
+    if (allocate_tables(f) != 0) {
         forward_free(f);
         return ERR_NOMEM;
     }
@@ -386,29 +463,30 @@ void forward_free(struct forward *f)
     free(f);
 }
 
-static void inflight_restart(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
+/* Sends a query again after a reload. Without a route it fails, and so does a query to a delegated zone, because the
+ * zone's servers have lost their slots. */
+static void inflight_restart(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
-    const struct forward_query *q = &fl->query;
-    const struct forward_route *route =
-        forward_route_find(&f->o.table, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q));
-    /* A query to a delegated zone fails, because its servers have lost their slots. */
-    inflight_begin(f, fl, fl->route != &f->zone_route && fl->route != NULL ? route : NULL, now_ms);
+    const struct forward_route *route = NULL;
+    if (inflight->route != NULL && inflight->route != &f->zone_route)
+        route = forward_route_of(f, &inflight->query);
+    inflight_begin(f, inflight, route, now_ms);
 }
 
-void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms)
+void forward_configure(struct forward *f, const struct forward_options *options, uint64_t now_ms)
 {
-    if (memcmp(&f->o, o, sizeof(*o)) == 0)
+    if (memcmp(&f->options, options, sizeof(*options)) == 0)
         return;
     for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
         forward_attempts_close(f, CONTAINER_OF(n, struct forward_inflight, node));
-    memcpy(&f->o, o, sizeof(*o));
+    memcpy(&f->options, options, sizeof(*options));
     f->has_clusters = false;
-    for (size_t i = 0; i < o->table.n_routes; i++)
-        f->has_clusters |= o->table.routes[i].is_cluster;
+    for (size_t i = 0; i < options->table.n_routes; i++)
+        f->has_clusters |= options->table.routes[i].is_cluster;
     for (uint32_t i = 0; i < f->n_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_outdated = true;
     upstreams_reset(f);
-    forward_cache_reset(f->cache, o->cache_bytes, o->stale_ms);
+    forward_cache_reset(f->cache, options->cache_bytes, options->stale_ms);
     for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
         inflight_restart(f, CONTAINER_OF(n, struct forward_inflight, node), now_ms);
 }

@@ -34,11 +34,8 @@ struct forward_options {
     uint64_t loop_token;
 };
 
-enum forward_place {
-    PLACE_OUTSIDE,
-    PLACE_LOCAL,
-    PLACE_ANCESTOR
-}; /* A name's position relative to the local domains. */
+/* A name's position relative to the local domains. */
+enum forward_place { PLACE_OUTSIDE, PLACE_LOCAL, PLACE_ANCESTOR };
 
 struct forward_local { /* A query for local data. */
     uint8_t *packet;   /* The response overwrites the query, and has at most `cap` bytes. */
@@ -94,7 +91,7 @@ int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding,
 void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
 /* Applies new options. If they differ, flushes the cache and restarts the in-flight queries. There are no routes before
  * the first call. */
-void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms);
+void forward_configure(struct forward *f, const struct forward_options *options, uint64_t now_ms);
 
 struct forward_request {
     uint8_t *packet; /* A query that answer_batch has validated. An immediate response overwrites it. */

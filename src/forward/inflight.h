@@ -6,9 +6,10 @@
 
 /* Ends an in-flight query and sends the response to its waiters. Failover waiters may try their next cluster
  * instead. */
-void forward_complete(struct forward *f, struct forward_inflight *fl, uint8_t *packet, size_t len, uint64_t now_ms);
-/* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede` (-1 for none). */
-void forward_fail(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms);
+void forward_complete(struct forward *f, struct forward_inflight *inflight, uint8_t *packet, size_t len,
+                      uint64_t now_ms);
+/* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede`. */
+void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms);
 /* Allocate and release a waiter. The result is NULL if no slot is free or the client has reached its quota. */
 struct forward_waiter *forward_waiter_new(struct forward *f, uint16_t bucket);
 void forward_waiter_free(struct forward *f, struct forward_waiter *w);
@@ -24,7 +25,7 @@ size_t forward_add_nsid(const struct forward *f, uint8_t *packet, size_t len, si
 /* Adapts a response to one waiter: size limit, options, name case, flags and ID. Returns `packet` or f->copy. */
 uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w, uint8_t *packet, size_t *len);
 /* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
-void forward_adapt_remote(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len);
+void forward_adapt_remote(struct forward *f, const struct forward_route *route, uint8_t *packet, size_t len);
 /* Prepares `q` in f->copy as a query for local data from the waiter's client. */
 struct forward_local forward_local_query(struct forward *f, const struct forward_waiter *w,
                                          const struct forward_query *q);

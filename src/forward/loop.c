@@ -10,8 +10,8 @@
 
 #include <string.h>
 
-#include "dns/wire.h"
 #include "forward/inflight.h"
+#include "forward/special.h"
 #include "forward/upstream.h"
 
 #define PROBE_MS 30000 /* Minimum interval between loop probes to one upstream. */
@@ -19,9 +19,11 @@
 /* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits. The top-level domain is unassigned; one from
  * RFC 6761 would not work, because resolvers answer those locally. */
 static const uint8_t suffix[] = "\15rollcall-loop";
-#define LABEL_LEN 17
+#define LABEL_LEN 17 /* Includes the length byte. */
+#define PROOF_LEN 16
 #define NAME_LEN  (2 * LABEL_LEN + sizeof(suffix))
 
+/* Writes `n` as a label of 16 hexadecimal digits. */
 static void write_label(struct wire_writer *w, uint64_t n)
 {
     wire_write_u8(w, LABEL_LEN - 1);
@@ -33,16 +35,17 @@ static void write_name(const struct forward *f, uint64_t nonce, uint8_t out[NAME
 {
     struct wire_writer w = wire_writer(out, NAME_LEN);
     write_label(&w, nonce);
-    write_label(&w, f->o.loop_token);
+    write_label(&w, f->options.loop_token);
     wire_write(&w, suffix, sizeof(suffix));
 }
 
 bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q)
 {
     uint8_t name[NAME_LEN];
-    if (q->name_len != NAME_LEN || f->o.loop_token == 0)
+    if (q->name_len != NAME_LEN || f->options.loop_token == 0)
         return false;
     write_name(f, 0, name);
+    /* The first label, the nonce, may be anything. */
     return memcmp(q->exact + LABEL_LEN, name + LABEL_LEN, NAME_LEN - LABEL_LEN) == 0;
 }
 
@@ -50,62 +53,68 @@ bool forward_loop_is_probe(const struct forward *f, const struct parsed_query *q
 static void write_proof(const struct forward *f, struct wire_writer *w)
 {
     wire_write(w, "rollcall", 8);
-    wire_write(w, &f->o.loop_token, sizeof(f->o.loop_token));
+    wire_write(w, &f->options.loop_token, sizeof(f->options.loop_token));
 }
 
 size_t forward_loop_respond(const struct forward *f, const struct forward_query *query, uint8_t *out)
 {
-    const struct forward_status status = {.ede = -1};
-    struct forward_query q = *query;
-    q.len = q.end;
-    struct wire_writer w = wire_writer(out + forward_write_status(&q, &status, out), DNS_UDP_MIN - q.end);
-    wire_put16(out + 6, 1);
-    wire_write_u16(&w, 0xc000 | DNS_HEADER_LEN);
-    wire_write_u16(&w, DNS_AAAA);
-    wire_write_u16(&w, DNS_IN);
-    wire_write_u32(&w, 0);
-    wire_write_u16(&w, 16);
+    struct wire_writer w = forward_response_begin(query, DNS_NOERROR, out);
+    wire_put16(out + DNS_ANCOUNT_AT, 1);
+    forward_write_record_head(&w, DNS_HEADER_LEN, DNS_AAAA, 0, PROOF_LEN);
     write_proof(f, &w);
-    return (size_t)(w.at - out);
+    return (size_t)(w.at - out); /* No OPT record follows, so that the proof ends the response. */
+}
+
+static void send_probe(struct forward *f, size_t server, uint64_t now_ms)
+{
+    const uint16_t type_at = DNS_HEADER_LEN + NAME_LEN;
+    struct forward_query q = {.end = type_at + DNS_QUESTION_FIXED, .len = type_at + DNS_QUESTION_FIXED};
+    dns_set_flags(q.bytes, DNS_RD);
+    wire_put16(q.bytes + DNS_QDCOUNT_AT, 1);
+    write_name(f, forward_random(f), q.bytes + DNS_HEADER_LEN);
+    wire_put16(q.bytes + type_at, DNS_AAAA);
+    wire_put16(q.bytes + type_at + DNS_RR_CLASS_AT, DNS_IN);
+    f->probe_route = (struct forward_route){.domain.len = 1, .servers = forward_server_bit(server)};
+    forward_prefetch(f, &q, &f->probe_route, now_ms);
 }
 
 void forward_loop_probe(struct forward *f, uint32_t servers, uint64_t now_ms)
 {
-    struct forward_query q = {.end = DNS_HEADER_LEN + NAME_LEN + 4, .len = DNS_HEADER_LEN + NAME_LEN + 4};
-    for (; servers != 0 && f->o.loop_token != 0; servers &= servers - 1) {
-        struct forward_upstream *p = &f->upstreams[__builtin_ctz(servers)];
-        if (p->probed_ms != 0 && now_ms - p->probed_ms < PROBE_MS)
+    if (f->options.loop_token == 0)
+        return;
+    for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
+        size_t server = (size_t)__builtin_ctz(rest);
+        struct forward_upstream *upstream = &f->upstreams[server];
+        if (upstream->probed_ms != 0 && now_ms - upstream->probed_ms < PROBE_MS)
             continue;
-        p->probed_ms = now_ms;
-        wire_put16(q.bytes + 2, DNS_RD);
-        wire_put16(q.bytes + 4, 1);
-        write_name(f, f->callbacks.random(f->callbacks.arg), q.bytes + DNS_HEADER_LEN);
-        wire_put16(q.bytes + q.end - 4, DNS_AAAA);
-        wire_put16(q.bytes + q.end - 2, DNS_IN);
-        f->probe_route = (struct forward_route){.domain.len = 1, .servers = servers & -servers};
-        forward_prefetch(f, &q, &f->probe_route, now_ms);
+        upstream->probed_ms = now_ms;
+        send_probe(f, server, now_ms);
     }
 }
 
 void forward_loop_result(struct forward *f, uint32_t server, const uint8_t *packet, size_t len)
 {
-    uint8_t proof[16];
+    uint8_t proof[PROOF_LEN];
     struct wire_writer w = wire_writer(proof, sizeof(proof));
     write_proof(f, &w);
     bool is_loop = memcmp(packet + len - sizeof(proof), proof, sizeof(proof)) == 0;
-    uint32_t loops = forward_loops(f);
-    atomic_store_explicit(&f->loops, is_loop ? loops | server : loops & ~server, memory_order_relaxed);
+    uint32_t loops = forward_loops(f) & ~server;
+    if (is_loop)
+        loops |= server;
+    atomic_store_explicit(&f->loops, loops, memory_order_relaxed);
 }
 
+/* Returns true for the loop probe of any server. */
 static bool is_probe_name(const struct forward_query *q)
 {
     return forward_query_name_len(q) == NAME_LEN &&
-           memcmp(q->bytes + DNS_HEADER_LEN + 2 * LABEL_LEN, suffix, sizeof(suffix)) == 0;
+           memcmp(forward_query_name(q) + 2 * LABEL_LEN, suffix, sizeof(suffix)) == 0;
 }
 
 void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server)
 {
-    uint32_t usable = forward_usable(f), bit = UINT32_C(1) << server;
+    uint32_t usable = forward_usable(f);
+    uint32_t bit = forward_server_bit(server);
     if ((usable & bit) == 0 && !is_probe_name(q))
         atomic_store_explicit(&f->usable, usable | bit, memory_order_relaxed);
 }
@@ -113,15 +122,18 @@ void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, 
 /* Probes, including those of other servers, are forwarded even to looping upstreams. Otherwise two servers that have
  * detected each other would see their probes fail and resume the loop. A looping upstream may also use other servers,
  * so it serves as a last resort if it has ever returned a usable response. */
-uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r)
+uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *route)
 {
-    if (r == NULL || r->domain.len > 1 || is_probe_name(q))
-        return r != NULL ? r->servers : 0;
-    size_t at;
-    uint32_t servers = r->servers;
-    if ((servers & f->public_servers) != 0 && forward_local_find(q, &at) != NULL)
+    if (route == NULL)
+        return 0;
+    if (!forward_route_is_root(route) || is_probe_name(q))
+        return route->servers;
+    size_t apex_at;
+    uint32_t servers = route->servers;
+    if ((servers & f->public_servers) != 0 && forward_special_find(q, &apex_at) != NULL)
         servers &= ~f->public_servers; /* They cannot know a private name, and must not learn it. */
-    uint32_t others = servers & ~forward_loops(f);
-    bool has_others = others != 0 && !forward_servers_are_down(f, others, q->is_tcp);
-    return has_others ? others : others | (servers & forward_usable(f));
+    uint32_t loop_free = servers & ~forward_loops(f);
+    if (loop_free != 0 && !forward_servers_are_down(f, loop_free, q->is_tcp))
+        return loop_free;
+    return loop_free | (servers & forward_usable(f));
 }

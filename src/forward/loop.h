@@ -12,8 +12,8 @@ static inline uint32_t forward_usable(const struct forward *f)
 {
     return atomic_load_explicit(&f->usable, memory_order_relaxed);
 }
-/* Returns the bit mask of eligible upstreams on route `r`, which may be NULL. Avoids upstreams in a forwarding loop. */
-uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r);
+/* Returns the bit mask of eligible upstreams on `route`, which may be NULL. Avoids those in a forwarding loop. */
+uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *route);
 /* Records that the upstream has returned a usable response. */
 void forward_loop_mark_usable(struct forward *f, const struct forward_query *q, uint8_t server);
 /* Sends a forwarding loop probe to each of `servers` that has not been probed recently. */

@@ -21,9 +21,13 @@ static int file_parse(const char *text, struct config_upstream *out, struct err 
 static bool parse_host(const char *text, struct config_upstream *out)
 {
     size_t len = strcspn(text, ":");
-    if (len >= sizeof(out->host) ||
-        (text[len] == ':' && (option_port(text + len + 1, &out->port) != 0 || out->port == 0)))
+    if (len >= sizeof(out->host))
         return false;
+    if (text[len] == ':') {
+        int rc = option_port(text + len + 1, &out->port);
+        if (rc != 0 || out->port == 0)
+            return false;
+    }
     memcpy(out->host, text, len);
     return host_name_is_valid(out->host);
 }
@@ -39,14 +43,15 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     out->port = DNS_PORT;
     if (inet_pton(AF_INET, text, out->address) == 1)
         return 0;
-    out->is_v6 = true;
-    if (inet_pton(AF_INET6, text, out->address) == 1)
+    if (inet_pton(AF_INET6, text, out->address) == 1) {
+        out->is_v6 = true;
         return 0;
-    out->is_v6 = false;
+    }
     if (parse_host(text, out))
         return 0;
     struct config_listen at;
-    if (config_listen_parse(text, &at, NULL) != 0 || at.is_unix || at.port == 0)
+    int rc = config_listen_parse(text, &at, NULL); /* An address with a port. */
+    if (rc != 0 || at.is_unix || at.port == 0)
         return err_set(e, ERR_BADARG,
                        "invalid upstream \"%.60s\": expected an address or host (192.0.2.53, 192.0.2.53:5353, "
                        "[2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf",
@@ -66,7 +71,9 @@ static int upstream_each(const struct option *row, const char *element, size_t i
 static int upstreams_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct config_forward *f = base;
-    return option_list(row, strcmp(value, "no") == 0 ? "" : value, base, upstream_each, &f->n_upstreams, e);
+    if (strcmp(value, "no") == 0)
+        value = "";
+    return option_list(row, value, base, upstream_each, &f->n_upstreams, e);
 }
 
 static bool upstreams_is_equal(const struct option *row, const void *a, const void *b)
@@ -78,10 +85,14 @@ static bool upstreams_is_equal(const struct option *row, const void *a, const vo
 static int domain_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct dns_name *name = option_field(row, base);
-    int rc = value[0] != '\0' ? option_domain_parse(value, name, e) : 0;
-    return rc == 0 && name->len == 1
-               ? err_set(e, ERR_BADARG, "invalid domain \"%.40s\": expected a name such as service.local", value)
-               : rc;
+    if (value[0] == '\0')
+        return 0;
+    int rc = option_domain_parse(value, name, e);
+    if (rc != 0)
+        return rc;
+    if (name->len == 1)
+        return err_set(e, ERR_BADARG, "invalid domain \"%.40s\": expected a name such as service.local", value);
+    return 0;
 }
 
 static bool domain_is_equal(const struct option *row, const void *a, const void *b)
@@ -121,6 +132,7 @@ static int classify_domain(const struct ini_section *s, struct config *c, struct
     return 0;
 }
 
+/* Checks a section before its options are read. The values of the named sections follow those of [forward]. */
 static int init(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
@@ -135,13 +147,25 @@ static int init(const struct ini_section *s, struct config *c, struct err *e)
                          "reverse lookups, use a zone such as 168.192.in-addr.arpa");
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
-        if (ini_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "remote_domain") != 0)
+        bool is_per_domain = strcmp(key, "upstreams") == 0 || strcmp(key, "remote_domain") == 0;
+        if (!is_per_domain && ini_value(s, key) != NULL)
             return ini_error(s, key, e, "applies to all forwarded domains; move it to [forward]");
     }
     if (ini_value(s, "upstreams") == NULL)
         return ini_error(s, NULL, e, "a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
     int rc = option_domain_parse(s->name, &f->domain, e);
-    return rc == 0 ? classify_domain(s, c, e) : rc;
+    if (rc != 0)
+        return rc;
+    return classify_domain(s, c, e);
+}
+
+/* Returns the route number of the cluster with this domain, counted from 1, or 0 if there is no such cluster. */
+static uint8_t cluster_number(const struct config_forward *f, const struct dns_name *domain)
+{
+    for (size_t i = 0; i < f->n_domains && i < UINT8_MAX; i++)
+        if (f->domains[i].is_cluster && dns_name_is_equal(&f->domains[i].domain, domain))
+            return (uint8_t)(i + 1);
+    return 0;
 }
 
 /* Converts the `failover` domains of section `s` to route numbers. */
@@ -149,18 +173,16 @@ static int resolve_failover(const struct ini_section *s, const struct config_for
                             const struct config_clusters *clusters, struct service_policy *out, struct err *e)
 {
     for (size_t i = 0; i < clusters->n; i++) {
-        size_t k = 0;
-        while (k < f->n_domains && !dns_name_is_equal(&f->domains[k].domain, &clusters->domains[i]))
-            k++;
-        if (k == f->n_domains || k == UINT8_MAX || !f->domains[k].is_cluster)
+        out->failover[i] = cluster_number(f, &clusters->domains[i]);
+        if (out->failover[i] == 0)
             return ini_error(s, "failover", e,
                              "each failover cluster must be a subdomain of a [dns] domain and have a section, such "
                              "as [forward dc2.service.local]");
-        out->failover[i] = (uint8_t)(k + 1);
     }
     return 0;
 }
 
+/* Checks [forward] after all sections have been read, and resolves the failover lists that refer to them. */
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
@@ -174,12 +196,17 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
         return ini_error(s, "remote_domain", e,
                          "only valid in a per-domain section, such as [forward dc2.service.local]");
     int rc = resolve_failover(ini_find_section(s->ini, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
-    for (const struct ini_section *other = s->ini->first; rc == 0 && other != NULL; other = other->next) {
+    if (rc != 0)
+        return rc;
+    for (const struct ini_section *other = s->ini->first; other != NULL; other = other->next) {
+        if (other->section != &service_section)
+            continue;
         struct config_service *service = other->values;
-        if (other->section == &service_section)
-            rc = resolve_failover(other, f, &service->failover, &service->policy, e);
+        rc = resolve_failover(other, f, &service->failover, &service->policy, e);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 static const struct option options[] = {

@@ -4,293 +4,379 @@
 #include "forward/rename.h"
 
 #include "base/rng.h"
-#include "dns/records.h"
 #include "forward/wire.h"
 
-#define NO_NAMES    UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
-#define OPT_RESERVE 64        /* Bytes reserved for a trailing OPT record and its options. */
+#define OPT_RESERVE 64 /* Bytes reserved for a trailing OPT record and its options. */
 
-enum { TYPE_MR = 9, TYPE_MINFO = 14, TYPE_RP = 17, TYPE_AFSDB = 18, TYPE_RT = 21 };
+/* Offsets in the RDATA of an SRV record, which begins with the priority. */
+enum { SRV_WEIGHT_AT = 2, SRV_TARGET_AT = 6 };
+enum { TYPE_MB = 7, TYPE_MR = 9, TYPE_MINFO = 14, TYPE_RP = 17, TYPE_AFSDB = 18, TYPE_RT = 21 };
 
 struct rename_context {
-    const struct forward_renaming *r;
+    const struct forward_renaming *rule;
     const uint8_t *packet;
     size_t len, at; /* Length of `packet`, and the read offset. */
     bool is_malformed;
-    struct wire_writer out; /* out.failed means that the current record does not fit. */
-    size_t opt_reserve;
+    struct wire_writer out;       /* out.failed means that the current record does not fit. */
+    size_t opt_reserve;           /* Bytes of `out` that only an OPT record may use. */
     const uint8_t *start;         /* The beginning of the output. */
     size_t anchor_at, anchor_len; /* The name in the output that owner names are compressed against. */
 };
 
-static void rename_one(struct rename_context *j, struct dns_name *name)
+/* Replaces the suffix rule->from of `name` with rule->to. Leaves other names unchanged. */
+static void rename_one(struct rename_context *ctx, struct dns_name *name)
 {
-    const struct dns_name *from = j->r->from, *to = j->r->to;
+    const struct dns_name *from = ctx->rule->from;
+    const struct dns_name *to = ctx->rule->to;
     struct dns_name folded = *name;
     dns_name_fold_exact(&folded);
-    if (!dns_name_is_under(&folded, from) || (j->r->is_exact && name->len != from->len))
+    if (!dns_name_is_under(&folded, from))
+        return;
+    if (ctx->rule->is_exact && name->len != from->len)
         return;
     size_t prefix_len = (size_t)name->len - from->len;
     if (prefix_len + to->len > DNS_NAME_MAX) {
-        j->out.failed = true; /* The renamed name is too long for DNS, so the record is dropped. */
+        ctx->out.failed = true; /* The renamed name is too long for DNS, so the record is dropped. */
         return;
     }
     memcpy(name->wire + prefix_len, to->wire, to->len);
     name->len = (uint8_t)(prefix_len + to->len);
 }
 
-static void read_renamed(struct rename_context *j, struct dns_name *name)
+/* Reads the next name and renames it. A malformed name sets is_malformed. */
+static void read_renamed(struct rename_context *ctx, struct dns_name *name)
 {
-    name->len = 1;
-    name->wire[0] = 0;
-    size_t next = dns_read_name(j->packet, j->len, j->at, name);
-    j->is_malformed |= next == 0;
-    j->at = next != 0 ? next : j->at;
-    if (!j->is_malformed && j->r->from != NULL)
-        rename_one(j, name);
+    size_t next = dns_read_name(ctx->packet, ctx->len, ctx->at, name);
+    if (next == 0) {
+        ctx->is_malformed = true;
+        *name = (struct dns_name){.len = 1};
+        return;
+    }
+    ctx->at = next;
+    if (ctx->rule->from != NULL)
+        rename_one(ctx, name);
 }
 
-static void set_anchor(struct rename_context *j, size_t at)
+/* Makes the uncompressed name at offset `at` of the output the one that owner names are compressed against. */
+static void set_anchor(struct rename_context *ctx, size_t at)
 {
-    j->anchor_at = at;
-    j->anchor_len = dns_name_len(j->start + at, DNS_NAME_MAX);
+    ctx->anchor_at = at;
+    ctx->anchor_len = dns_name_len(ctx->start + at, DNS_NAME_MAX);
 }
 
-static void put_owner(struct rename_context *j, const struct dns_name *name)
+/* Writes an owner name. The longest suffix that it shares with the anchor becomes a compression pointer. */
+static void write_owner(struct rename_context *ctx, const struct dns_name *name)
 {
-    const uint8_t *anchor = j->start + j->anchor_at;
-    size_t at = 0, q = 0;
-    while (name->wire[at] != 0 &&
-           (name->len - at != j->anchor_len - q || !forward_name_equal(name->wire + at, anchor + q, name->len - at)))
-        if (name->len - at >= j->anchor_len - q)
-            at += 1U + name->wire[at];
+    const uint8_t *anchor = ctx->start + ctx->anchor_at;
+    size_t name_skipped = 0;
+    size_t anchor_skipped = 0;
+    while (name->wire[name_skipped] != 0) {
+        const uint8_t *name_suffix = name->wire + name_skipped;
+        const uint8_t *anchor_suffix = anchor + anchor_skipped;
+        size_t name_left = name->len - name_skipped;
+        size_t anchor_left = ctx->anchor_len - anchor_skipped;
+        if (name_left == anchor_left && forward_name_equal(name_suffix, anchor_suffix, name_left)) {
+            wire_write(&ctx->out, name->wire, name_skipped);
+            wire_write_u16(&ctx->out, (uint16_t)(DNS_POINTER_FLAG | (ctx->anchor_at + anchor_skipped)));
+            return;
+        }
+        /* Drop the first label of the longer suffix. */
+        if (name_left >= anchor_left)
+            name_skipped += 1U + name_suffix[0];
         else
-            q += 1U + anchor[q];
-    wire_write(&j->out, name->wire, at);
-    if (name->wire[at] != 0)
-        wire_write_u16(&j->out, (uint16_t)(0xc000 | (j->anchor_at + q)));
-    else
-        wire_write_u8(&j->out, 0);
+            anchor_skipped += 1U + anchor_suffix[0];
+    }
+    wire_write(&ctx->out, name->wire, name->len);
 }
 
-/* Returns the offset of the first name in the RDATA of `type`, or NO_NAMES. Sets `*n` to the number of names. */
-static uint8_t names_at(uint16_t type, int *n)
+/* The names in the RDATA of a record type, which follow each other. */
+struct rdata_names {
+    size_t at; /* Offset of the first name. */
+    int n;
+};
+
+static struct rdata_names names_of(uint16_t type)
 {
-    *n = type == DNS_SOA || type == TYPE_MINFO || type == TYPE_RP ? 2 : 1;
     switch (type) {
-    case DNS_NS ... TYPE_MR: /* Includes CNAME and SOA. */
+    case DNS_SOA:
     case TYPE_MINFO:
     case TYPE_RP:
+        return (struct rdata_names){.at = 0, .n = 2};
+    case DNS_NS ... DNS_CNAME:
+    case TYPE_MB ... TYPE_MR:
     case DNS_PTR:
     case DNS_DNAME:
-        return 0;
+        return (struct rdata_names){.at = 0, .n = 1};
     case DNS_MX:
     case TYPE_AFSDB:
     case TYPE_RT:
-        return 2;
+        return (struct rdata_names){.at = sizeof(uint16_t), .n = 1};
     case DNS_SRV:
-        return 6;
+        return (struct rdata_names){.at = SRV_TARGET_AT, .n = 1};
     default:
-        return NO_NAMES;
+        return (struct rdata_names){.at = 0, .n = 0};
     }
 }
 
-static void rewrite_rdata(struct rename_context *j, uint16_t type, size_t end)
+/* Copies the RDATA, which ends at offset `end`, and decompresses and renames the names in it. */
+static void rewrite_rdata(struct rename_context *ctx, uint16_t type, size_t end)
 {
-    struct dns_name name;
-    int n;
-    uint8_t before = names_at(type, &n);
-    if (before != NO_NAMES && before <= end - j->at) {
-        wire_write(&j->out, j->packet + j->at, before);
-        j->at += before;
-        for (int i = 0; i < n && !j->is_malformed; i++) {
-            read_renamed(j, &name);
-            wire_write(&j->out, name.wire, name.len);
+    struct rdata_names names = names_of(type);
+    if (names.at <= end - ctx->at) {
+        wire_write(&ctx->out, ctx->packet + ctx->at, names.at);
+        ctx->at += names.at;
+        for (int i = 0; i < names.n && !ctx->is_malformed; i++) {
+            struct dns_name name;
+            read_renamed(ctx, &name);
+            wire_write(&ctx->out, name.wire, name.len);
         }
     }
-    j->is_malformed |= j->at > end;
-    if (!j->is_malformed)
-        wire_write(&j->out, j->packet + j->at, end - j->at);
+    if (ctx->at > end)
+        ctx->is_malformed = true;
+    if (!ctx->is_malformed)
+        wire_write(&ctx->out, ctx->packet + ctx->at, end - ctx->at);
 }
 
 /* Writes a record's owner name, fixed fields and RDATA. Returns the RDATA in the output. */
-static const uint8_t *rewrite_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
+static const uint8_t *rewrite_fields(struct rename_context *ctx, const struct dns_name *owner, uint16_t type,
+                                     size_t end)
 {
     uint8_t fixed[DNS_RR_FIXED];
-    memcpy(fixed, j->packet + j->at, sizeof(fixed));
-    if (type != DNS_OPT && wire_get32(fixed + 4) > j->r->ttl_max_s)
-        wire_put32(fixed + 4, j->r->ttl_max_s);
-    put_owner(j, owner);
-    wire_write(&j->out, fixed, sizeof(fixed));
-    uint8_t *data = j->out.at;
-    j->at += sizeof(fixed);
-    rewrite_rdata(j, type, end);
-    if (!j->out.failed)
-        wire_put16(data - 2, (uint16_t)(j->out.at - data));
+    memcpy(fixed, ctx->packet + ctx->at, sizeof(fixed));
+    if (type != DNS_OPT && wire_get32(fixed + DNS_RR_TTL_AT) > ctx->rule->ttl_max_s)
+        wire_put32(fixed + DNS_RR_TTL_AT, ctx->rule->ttl_max_s);
+    write_owner(ctx, owner);
+    wire_write(&ctx->out, fixed, sizeof(fixed));
+    uint8_t *data = ctx->out.at;
+    ctx->at += sizeof(fixed);
+    rewrite_rdata(ctx, type, end);
+    if (!ctx->out.failed)
+        wire_put16(data - 2, (uint16_t)(ctx->out.at - data)); /* RDLENGTH precedes the RDATA. */
     return data;
 }
 
-/* Rewrites the next record. Returns false if it is omitted from the output. */
-static bool rewrite_record(struct rename_context *j)
+/* Returns true if the record of `type` that has just been written may stay in the output. */
+static bool may_keep_record(const struct rename_context *ctx, uint16_t type)
 {
-    const struct wire_writer before = j->out;
-    struct dns_name owner;
-    read_renamed(j, &owner);
-    j->is_malformed |= j->len - j->at < DNS_RR_FIXED;
-    if (j->is_malformed)
+    if (ctx->out.failed)
         return false;
-    uint16_t type = wire_get16(j->packet + j->at);
-    size_t end = j->at + DNS_RR_FIXED + wire_get16(j->packet + j->at + 8);
-    j->is_malformed |= end > j->len;
-    if (j->is_malformed)
-        return false;
-    const uint8_t *data = rewrite_fields(j, &owner, type, end);
-    j->at = end;
-    size_t space = (size_t)(j->out.end - j->out.at);
-    bool is_written = !j->out.failed && (type == DNS_OPT ? !j->r->has_no_opt : space >= j->opt_reserve);
-    if (!is_written)
-        j->out = before;
-    else if (type == DNS_CNAME && j->r->from == NULL && !j->is_malformed && j->out.at - j->start <= DNS_POINTER_MAX)
-        set_anchor(j, (size_t)(data - j->start)); /* The target owns the next records. */
-    return is_written;
+    if (type == DNS_OPT)
+        return !ctx->rule->has_no_opt;
+    return (size_t)(ctx->out.end - ctx->out.at) >= ctx->opt_reserve;
 }
 
-/* Skips the next record and returns true if it is outside the zone. */
-static bool skip_foreign(struct rename_context *j)
+/* Rewrites the next record. Returns false if it is omitted from the output. */
+static bool rewrite_record(struct rename_context *ctx)
 {
-    struct dns_records r = {.packet = j->packet, .len = j->len, .at = j->at};
-    if (j->r->zone == NULL || !dns_records_next(&r) || dns_records_is_in(&r, j->r->zone))
+    const struct wire_writer before = ctx->out;
+    struct dns_name owner;
+    read_renamed(ctx, &owner);
+    if (ctx->is_malformed || ctx->len - ctx->at < DNS_RR_FIXED) {
+        ctx->is_malformed = true;
         return false;
-    j->at = r.at;
+    }
+    uint16_t type = wire_get16(ctx->packet + ctx->at);
+    size_t end = ctx->at + DNS_RR_FIXED + wire_get16(ctx->packet + ctx->at + DNS_RR_RDLENGTH_AT);
+    if (end > ctx->len) {
+        ctx->is_malformed = true;
+        return false;
+    }
+    const uint8_t *rdata = rewrite_fields(ctx, &owner, type, end);
+    ctx->at = end;
+    if (!may_keep_record(ctx, type)) {
+        ctx->out = before;
+        return false;
+    }
+    /* The target of a CNAME owns the next records. A renamed response keeps the question as its anchor. */
+    bool can_be_anchor = ctx->rule->from == NULL && !ctx->is_malformed && ctx->out.at - ctx->start <= DNS_POINTER_MAX;
+    if (type == DNS_CNAME && can_be_anchor)
+        set_anchor(ctx, (size_t)(rdata - ctx->start));
     return true;
 }
 
-static void rewrite_section(struct rename_context *j, size_t count_at, uint8_t *out)
+/* Skips the next record if it is outside rule->zone. Returns true if it has done so. */
+static bool skip_out_of_zone(struct rename_context *ctx)
 {
-    uint16_t n = wire_get16(j->packet + count_at), n_written = 0;
-    for (uint16_t rest = n; rest > 0 && !j->is_malformed; rest--)
-        if (skip_foreign(j))
-            n--;
-        else
-            n_written += rewrite_record(j);
-    wire_put16(out + count_at, n_written);
-    if (count_at == 6 && n_written < n && !j->r->is_tcp)
-        out[2] |= DNS_TC >> 8;
+    struct dns_records r = {.packet = ctx->packet, .len = ctx->len, .at = ctx->at};
+    if (ctx->rule->zone == NULL)
+        return false;
+    if (!dns_records_next(&r))
+        return false;
+    if (dns_records_is_in(&r, ctx->rule->zone))
+        return false;
+    ctx->at = r.at;
+    return true;
 }
 
-size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
+/* Rewrites the section whose record count is at offset `count_at` of the header, and sets that count in `out`. Returns
+ * false if a record was omitted for a reason other than its zone. */
+static bool rewrite_section(struct rename_context *ctx, size_t count_at, uint8_t *out)
 {
-    struct rename_context j = {
-        .r = r, .packet = packet, .len = len, .at = DNS_HEADER_LEN, .out = wire_writer(out, cap)};
+    uint16_t n_records = wire_get16(ctx->packet + count_at);
+    uint16_t n_written = 0;
+    bool is_complete = true;
+    for (uint16_t i = 0; i < n_records && !ctx->is_malformed; i++) {
+        if (skip_out_of_zone(ctx))
+            continue;
+        if (rewrite_record(ctx))
+            n_written++;
+        else
+            is_complete = false;
+    }
+    wire_put16(out + count_at, n_written);
+    return is_complete;
+}
+
+static void rewrite_sections(struct rename_context *ctx, uint8_t *out)
+{
+    bool has_all_answers = rewrite_section(ctx, DNS_ANCOUNT_AT, out);
+    if (!has_all_answers && !ctx->rule->is_tcp)
+        dns_set_flags(out, DNS_TC);
+    rewrite_section(ctx, DNS_NSCOUNT_AT, out);
+    rewrite_section(ctx, DNS_ARCOUNT_AT, out);
+}
+
+size_t forward_rename(const struct forward_renaming *rule, const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
+{
+    struct rename_context ctx = {
+        .rule = rule, .packet = packet, .len = len, .at = DNS_HEADER_LEN, .out = wire_writer(out, cap)};
     struct dns_name question;
-    if (len < DNS_HEADER_LEN || wire_get16(packet + 4) != 1)
+    if (len < DNS_HEADER_LEN || dns_question_count(packet) != 1)
         return 0;
-    wire_write(&j.out, packet, DNS_HEADER_LEN);
-    read_renamed(&j, &question);
-    if (j.is_malformed || len - j.at < 4)
+    wire_write(&ctx.out, packet, DNS_HEADER_LEN);
+    read_renamed(&ctx, &question);
+    if (ctx.is_malformed || len - ctx.at < DNS_QUESTION_FIXED)
         return 0;
-    wire_write(&j.out, question.wire, question.len);
-    wire_write(&j.out, packet + j.at, 4);
-    if (j.out.failed)
+    wire_write(&ctx.out, question.wire, question.len);
+    wire_write(&ctx.out, packet + ctx.at, DNS_QUESTION_FIXED);
+    if (ctx.out.failed)
         return 0;
-    j.at += 4;
-    j.start = out;
-    set_anchor(&j, DNS_HEADER_LEN);
-    j.opt_reserve = wire_get16(packet + 10) > 0 && !r->has_no_opt ? OPT_RESERVE : 0;
-    for (size_t count_at = 6; count_at <= 10; count_at += 2)
-        rewrite_section(&j, count_at, out);
-    return j.is_malformed ? 0 : (size_t)(j.out.at - out);
+    ctx.at += DNS_QUESTION_FIXED;
+    ctx.start = out;
+    set_anchor(&ctx, DNS_HEADER_LEN);
+    if (dns_additional_count(packet) > 0 && !rule->has_no_opt)
+        ctx.opt_reserve = OPT_RESERVE;
+    rewrite_sections(&ctx, out);
+    if (ctx.is_malformed)
+        return 0;
+    return (size_t)(ctx.out.at - out);
 }
 
 /* ── appending ── */
 
-static struct rename_context append_begin(const struct forward_renaming *r, const struct forward_prefix *p,
+/* Returns a context that reads the first record of `packet`, and writes after the unfinished response in `out`. */
+static struct rename_context append_begin(const struct forward_renaming *rule, const struct forward_prefix *prefix,
                                           const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
 {
-    struct rename_context j = {
-        .r = r, .packet = packet, .len = len, .out = wire_writer(out + p->len, cap - p->len), .start = out};
-    j.at = DNS_HEADER_LEN + dns_name_len(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN) + 4;
-    set_anchor(&j, p->name_at);
-    return j;
+    struct rename_context ctx = {.rule = rule,
+                                 .packet = packet,
+                                 .len = len,
+                                 .out = wire_writer(out + prefix->len, cap - prefix->len),
+                                 .start = out};
+    ctx.at = DNS_HEADER_LEN + dns_name_len(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN) + DNS_QUESTION_FIXED;
+    set_anchor(&ctx, prefix->name_at);
+    return ctx;
 }
 
-bool forward_append_chain(struct forward_prefix *p, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
+bool forward_append_chain(struct forward_prefix *prefix, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
                           size_t cap)
 {
-    const struct forward_renaming r = {.ttl_max_s = UINT32_MAX};
-    struct rename_context j = append_begin(&r, p, packet, len, out, cap);
-    for (uint16_t i = 0; i < n; i++)
-        if (!rewrite_record(&j) || j.is_malformed)
+    const struct forward_renaming rule = {.ttl_max_s = UINT32_MAX};
+    struct rename_context ctx = append_begin(&rule, prefix, packet, len, out, cap);
+    for (uint16_t i = 0; i < n; i++) {
+        bool is_written = rewrite_record(&ctx);
+        if (!is_written || ctx.is_malformed)
             return false;
-    if (wire_get16(out + 6) == 0)
-        out[2] = packet[2] & DNS_AA >> 8; /* AA describes the first owner name (RFC 1035 section 4.1.1). */
-    wire_put16(out + 6, (uint16_t)(wire_get16(out + 6) + n));
-    *p = (struct forward_prefix){.len = (uint16_t)(j.out.at - out), .name_at = (uint16_t)j.anchor_at};
+    }
+    if (dns_answer_count(out) == 0) { /* AA describes the first owner name (RFC 1035 section 4.1.1). */
+        dns_clear_flags(out, DNS_AA);
+        dns_set_flags(out, dns_flags(packet) & DNS_AA);
+    }
+    wire_put16(out + DNS_ANCOUNT_AT, (uint16_t)(dns_answer_count(out) + n));
+    *prefix = (struct forward_prefix){.len = (uint16_t)(ctx.out.at - out), .name_at = (uint16_t)ctx.anchor_at};
     return true;
 }
 
-size_t forward_append_final(const struct forward_prefix *p, bool is_tcp, const uint8_t *packet, size_t len,
+size_t forward_append_final(const struct forward_prefix *prefix, bool is_tcp, const uint8_t *packet, size_t len,
                             uint8_t *out, size_t cap)
 {
-    const struct forward_renaming r = {.ttl_max_s = UINT32_MAX, .is_tcp = is_tcp};
+    const struct forward_renaming rule = {.ttl_max_s = UINT32_MAX, .is_tcp = is_tcp};
     size_t opt_len = forward_opt_len(packet, len);
-    if (p->len + opt_len > cap)
+    if (prefix->len + opt_len > cap)
         return 0;
-    struct rename_context j = append_begin(&r, p, packet, len, out, cap);
-    uint16_t n_chain = wire_get16(out + 6), kept = wire_get16(out + 2) & (DNS_AA | DNS_CD); /* AD no longer holds. */
-    wire_put16(out + 2, (uint16_t)(DNS_QR | kept | (wire_get16(packet + 2) & (DNS_TC | DNS_RCODE_MASK))));
-    j.opt_reserve = opt_len;
-    for (size_t count_at = 6; count_at <= 10; count_at += 2)
-        rewrite_section(&j, count_at, out);
-    bool is_denial_cut = wire_get16(out + 8) < wire_get16(packet + 8) && !forward_has_records(packet, len);
-    wire_put16(out + 6, (uint16_t)(wire_get16(out + 6) + n_chain));
-    return j.is_malformed || is_denial_cut ? 0 : (size_t)(j.out.at - out);
+    struct rename_context ctx = append_begin(&rule, prefix, packet, len, out, cap);
+    uint16_t n_chain = dns_answer_count(out);
+    uint16_t chain_flags = dns_flags(out) & (DNS_AA | DNS_CD); /* AD does not apply to the combined response. */
+    uint16_t final_flags = dns_flags(packet) & (DNS_TC | DNS_RCODE_MASK);
+    wire_put16(out + DNS_FLAGS_AT, DNS_QR | chain_flags | final_flags);
+    ctx.opt_reserve = opt_len;
+    rewrite_sections(&ctx, out);
+    /* A negative response needs its whole authority section. */
+    bool is_denial_cut = dns_authority_count(out) < dns_authority_count(packet) && !forward_has_records(packet, len);
+    if (ctx.is_malformed || is_denial_cut)
+        return 0;
+    wire_put16(out + DNS_ANCOUNT_AT, (uint16_t)(dns_answer_count(out) + n_chain));
+    return (size_t)(ctx.out.at - out);
 }
 
 /* ── rotation ── */
 
 /* Reads the next record and returns its weight for being placed first, or 0 if it is not rotated. `*priority` tracks
  * the priority field of the first SRV record. */
-static uint32_t read_weight(struct wire_reader *r, uint16_t type, const uint8_t **priority)
+static uint32_t read_weight(struct wire_reader *reader, uint16_t type, const uint8_t **priority)
 {
-    const uint8_t *data, *fixed = wire_take_record(r, &data);
-    if (fixed == NULL || wire_get16(fixed) != type || (type == DNS_SRV && wire_get16(fixed + 8) < 6))
+    const uint8_t *rdata;
+    const uint8_t *fixed = wire_take_record(reader, &rdata);
+    if (fixed == NULL || wire_get16(fixed) != type)
         return 0;
-    if (type != DNS_SRV)
-        return type == DNS_A || type == DNS_AAAA;
-    *priority = *priority != NULL ? *priority : data;
-    return memcmp(data, *priority, 2) == 0 ? wire_get16(data + 2) + 1U : 0;
+    if (type == DNS_A || type == DNS_AAAA)
+        return 1;
+    if (type != DNS_SRV || wire_get16(fixed + DNS_RR_RDLENGTH_AT) < SRV_TARGET_AT)
+        return 0;
+    if (*priority == NULL)
+        *priority = rdata;
+    if (wire_get16(rdata) != wire_get16(*priority))
+        return 0;
+    return wire_get16(rdata + SRV_WEIGHT_AT) + 1U; /* A weight of 0 keeps a small chance (RFC 2782). */
 }
 
+/* Reverses the bytes from `from` up to, but not including, `to`. */
 static void reverse(uint8_t *from, uint8_t *to)
 {
     while (from < to) {
+        to--;
         uint8_t byte = *from;
-        *from++ = *--to;
+        *from = *to;
         *to = byte;
+        from++;
     }
 }
 
 void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed)
 {
-    struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    struct wire_reader reader = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    wire_skip_name(&reader);
+    uint16_t type = wire_u16(&reader);
+    wire_u16(&reader); /* The class. */
+
+    /* Choose one of the records between `begin` and `end` by weighted reservoir sampling. */
     struct rng rng = {.state = seed};
     const uint8_t *priority = NULL;
-    uint64_t sum = 0;
-    wire_skip_name(&r);
-    uint16_t type = wire_u16(&r);
-    wire_take(&r, 2);
-    uint8_t *begin = packet + (r.at - packet), *first = begin, *end = begin;
-    for (uint16_t n = wire_get16(packet + 6); n > 0; n--) {
-        uint32_t weight = read_weight(&r, type, &priority);
+    uint64_t total_weight = 0;
+    uint8_t *begin = packet + (reader.at - packet);
+    uint8_t *chosen = begin;
+    uint8_t *end = begin;
+    for (uint16_t i = 0; i < dns_answer_count(packet); i++) {
+        uint32_t weight = read_weight(&reader, type, &priority);
         if (weight == 0)
             break;
-        sum += weight;
-        if (rng_u64(&rng) % sum < weight)
-            first = end;
-        end = packet + (r.at - packet);
+        total_weight += weight;
+        if (rng_u64(&rng) % total_weight < weight)
+            chosen = end;
+        end = packet + (reader.at - packet);
     }
-    reverse(begin, first);
-    reverse(first, end);
+    /* Three reversals rotate the chosen record to the front. */
+    reverse(begin, chosen);
+    reverse(chosen, end);
     reverse(begin, end);
 }

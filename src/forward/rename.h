@@ -12,8 +12,8 @@
 #include "dns/name.h"
 
 struct forward_renaming {
-    const struct dns_name *from,
-        *to;                     /* `from` must be in lower case (dns_name_fold_exact), or NULL to rename nothing. */
+    const struct dns_name *from; /* In lower case (dns_name_fold_exact), or NULL to rename nothing. */
+    const struct dns_name *to;
     const struct dns_name *zone; /* If not NULL, omit the records outside this lower-case domain. */
     bool is_exact;               /* Rename only `from` itself, not the names below it. */
     uint32_t ttl_max_s;          /* Higher TTLs are reduced to this value. */
@@ -24,7 +24,7 @@ struct forward_renaming {
 /* Writes the response to `out`, renaming the question, the owner names and the target names in RDATA. Records that do
  * not fit in `cap` bytes are omitted; over UDP, an incomplete answer section sets TC. Returns the length, or 0 if the
  * packet is malformed. */
-size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap);
+size_t forward_rename(const struct forward_renaming *rule, const uint8_t *packet, size_t len, uint8_t *out, size_t cap);
 /* Rotates the answer section of a forward_rename result to a random first record, because many clients share the cached
  * packet and use only that record. SRV records are chosen by weight within the first priority. */
 void forward_rename_rotate(uint8_t *packet, size_t len, uint64_t seed);
@@ -34,13 +34,13 @@ struct forward_prefix { /* Describes an unfinished response: a header, a questio
     uint16_t name_at; /* Offset of the uncompressed name at which the chain ends. */
 };
 
-/* Appends the first `n` answer records of `packet` to the unfinished response in `out`, and updates `p`. Returns false
- * if they are malformed or exceed `cap`, which must be below DNS_POINTER_MAX. */
-bool forward_append_chain(struct forward_prefix *p, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
+/* Appends the first `n` answer records of `packet` to the unfinished response in `out`, and updates `prefix`. Returns
+ * false if they are malformed or exceed `cap`, which must be below DNS_POINTER_MAX. */
+bool forward_append_chain(struct forward_prefix *prefix, uint16_t n, const uint8_t *packet, size_t len, uint8_t *out,
                           size_t cap);
 /* Finishes the response in `out` with the RCODE (RFC 6604) and records of `packet`, omitting records as forward_rename
  * does. Returns the length, or 0 if the packet is malformed or the chain leaves no room. */
-size_t forward_append_final(const struct forward_prefix *p, bool is_tcp, const uint8_t *packet, size_t len,
+size_t forward_append_final(const struct forward_prefix *prefix, bool is_tcp, const uint8_t *packet, size_t len,
                             uint8_t *out, size_t cap);
 
 #endif

@@ -4,6 +4,9 @@
  * upstreams doubles the timeout, until `tries` attempts are used or the deadline passes. SERVFAIL, REFUSED, FORMERR and
  * NOTIMP cause an immediate retry on the next upstream, if any; the last response is relayed.
  *
+ * On an ordered route, the first upstream is preferred and the later ones are spares. A spare may not know internal
+ * names, so its negative response is held back while a preferred upstream can still respond.
+ *
  * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
  * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
  * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
@@ -12,8 +15,8 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "dns/wire.h"
-#include "forward/chase.h"
+#include "base/minmax.h"
+#include "forward/chain.h"
 #include "forward/delegation.h"
 #include "forward/inflight.h"
 #include "forward/loop.h"
@@ -22,7 +25,7 @@
 #define UNMATCHED_MAX 16
 #define BUSY_MS       50   /* Retry delay while no TCP socket is free. */
 #define ORDERED_MS    1000 /* How long a preferred upstream may take before the next one is queried. */
-#define SPARE_MS      5000 /* How long the response of a later upstream is cached. It may not know internal names. */
+#define SPARE_MS      5000 /* How long the response of a spare is cached. */
 #define ID_ATTEMPTS   16   /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
 static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id)
@@ -33,197 +36,297 @@ static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id
 static struct forward_attempt *attempt_find(const struct forward *f, uint32_t sock, uint16_t id)
 {
     for (struct map_node *n = map_first(&f->attempts, attempt_hash(f, sock, id)); n != NULL; n = map_next(n)) {
-        struct forward_attempt *t = CONTAINER_OF(n, struct forward_attempt, node);
-        if (t->sock == sock && t->id == id)
-            return t;
+        struct forward_attempt *attempt = CONTAINER_OF(n, struct forward_attempt, node);
+        if (attempt->sock == sock && attempt->id == id)
+            return attempt;
     }
     return NULL;
 }
 
-static void attempt_remove(struct forward *f, struct forward_attempt *t)
+static void attempt_remove(struct forward *f, struct forward_attempt *attempt)
 {
-    t->is_open = false;
-    map_remove(&f->attempts, &t->node);
-    list_remove(&t->link);
+    attempt->is_open = false;
+    map_remove(&f->attempts, &attempt->node);
+    list_remove(&attempt->link);
 }
 
-static void attempt_close(struct forward *f, struct forward_attempt *t, bool is_answered)
+/* Removes an attempt and prepares its socket for a late or duplicate response. Closes a socket that is done. */
+static void attempt_close(struct forward *f, struct forward_attempt *attempt, bool is_answered)
 {
-    struct forward_socket *p = &f->sockets[t->sock];
-    attempt_remove(f, t);
-    p->n_late += !is_answered;
-    if (is_answered)
-        p->recent_ids[p->n_answered++ % FORWARD_RECENT_IDS] = t->id;
-    if (!p->is_active && list_is_empty(&p->attempts))
-        forward_socket_retire(f, t->sock);
+    struct forward_socket *socket = &f->sockets[attempt->sock];
+    attempt_remove(f, attempt);
+    if (is_answered) {
+        socket->recent_ids[socket->n_answered % FORWARD_RECENT_IDS] = attempt->id;
+        socket->n_answered++;
+    } else {
+        socket->n_late++;
+    }
+    if (!socket->is_active && list_is_empty(&socket->attempts))
+        forward_socket_retire(f, attempt->sock);
 }
 
-void forward_attempts_close(struct forward *f, struct forward_inflight *fl)
+void forward_attempts_close(struct forward *f, struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (fl->attempts[i].is_open)
-            attempt_close(f, &fl->attempts[i], false);
-    free(fl->held);
-    fl->held = NULL;
+        if (inflight->attempts[i].is_open)
+            attempt_close(f, &inflight->attempts[i], false);
+    free(inflight->held);
+    inflight->held = NULL;
 }
 
 /* ── sending ── */
 
-static struct forward_attempt *attempt_alloc(struct forward_inflight *fl)
+/* Returns an unused attempt of the query, or NULL. */
+static struct forward_attempt *attempt_alloc(struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (!fl->attempts[i].is_open)
-            return &fl->attempts[i];
+        if (!inflight->attempts[i].is_open)
+            return &inflight->attempts[i];
     return NULL;
 }
 
 /* Returns the query as sent upstream. If the route has a remote_domain, the renamed query is built in `scratch`. */
-static const struct forward_query *query_sent(const struct forward_inflight *fl, struct forward_query *scratch)
+static const struct forward_query *query_sent(const struct forward_inflight *inflight, struct forward_query *scratch)
 {
-    const struct forward_route *r = fl->route;
-    bool is_renamed = r != NULL && r->remote_domain.len != 0 &&
-                      forward_query_rename(&fl->query, r->domain.len, &r->remote_domain, scratch);
-    return is_renamed ? scratch : &fl->query;
+    const struct forward_route *route = inflight->route;
+    if (route == NULL || route->remote_domain.len == 0)
+        return &inflight->query;
+    if (!forward_query_rename(&inflight->query, route->domain.len, &route->remote_domain, scratch))
+        return &inflight->query;
+    return scratch;
 }
 
-static bool is_over_tcp(const struct forward_inflight *fl)
+/* Returns true if TCP socket `a` should be closed before `b`: its client has more sockets, or as many and `a` is
+ * older. */
+static bool is_better_victim(const struct forward *f, const struct forward_socket *a, const struct forward_socket *b)
 {
-    return fl->query.is_tcp || fl->force_tcp;
+    if (f->tcp_usage[a->bucket] != f->tcp_usage[b->bucket])
+        return f->tcp_usage[a->bucket] > f->tcp_usage[b->bucket];
+    return a->opened_ms < b->opened_ms;
 }
 
 /* Returns true if a TCP socket slot is available. Unresponsive upstreams tie up sockets until the timeout, so if all
- * slots are in use, the client with the most sockets loses its oldest to a client with fewer. */
-static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *fl)
+ * slots are in use, the client with the most sockets loses its oldest to a client with at least two fewer. */
+static bool reserve_tcp_socket(struct forward *f, const struct forward_inflight *inflight)
 {
     const struct forward_socket *victim = NULL;
     for (size_t i = FORWARD_TCP_FROM; i < FORWARD_SOCKETS_MAX; i++) {
-        const struct forward_socket *p = &f->sockets[i];
-        if (!p->is_open)
+        const struct forward_socket *socket = &f->sockets[i];
+        if (!socket->is_open)
             return true;
-        int excess = victim != NULL ? f->tcp_usage[p->bucket] - f->tcp_usage[victim->bucket] : 1;
-        if (!list_is_empty(&p->attempts) && (excess > 0 || (excess == 0 && p->opened_ms < victim->opened_ms)))
-            victim = p;
+        if (list_is_empty(&socket->attempts))
+            continue;
+        if (victim == NULL || is_better_victim(f, socket, victim))
+            victim = socket;
     }
-    if (victim == NULL || f->tcp_usage[victim->bucket] <= f->tcp_usage[fl->bucket] + 1)
+    if (victim == NULL || f->tcp_usage[victim->bucket] <= f->tcp_usage[inflight->bucket] + 1)
         return false;
     attempt_close(f, CONTAINER_OF(victim->attempts.next, struct forward_attempt, link), false);
     return true;
 }
 
-/* Sends one attempt. Returns false if the upstream is unreachable or no socket is available. */
-static bool send_attempt(struct forward *f, struct forward_inflight *fl, uint8_t server, uint64_t now_ms)
+/* Returns a random query ID that is almost certainly unused on the socket. */
+static uint16_t pick_id(const struct forward *f, uint16_t sock)
 {
-    uint8_t bytes[FORWARD_QUERY_MAX];
-    struct forward_query scratch;
-    const struct forward_query *query = query_sent(fl, &scratch);
-    struct forward_attempt *t = attempt_alloc(fl);
+    uint16_t id = 0;
+    for (int i = 0; i < ID_ATTEMPTS; i++) {
+        id = (uint16_t)forward_random(f);
+        if (attempt_find(f, sock, id) == NULL)
+            break;
+    }
+    return id;
+}
+
+/* Records a new attempt in the statistics of its socket and upstream, and in its client's TCP quota. */
+static void count_attempt(struct forward *f, const struct forward_attempt *attempt)
+{
+    struct forward_socket *socket = &f->sockets[attempt->sock];
+    struct forward_upstream *upstream = &f->upstreams[attempt->server];
+    counter_add(&f->counters.sent, 1);
+    socket->sent++;
+    if (upstream->waiting_since_ms[socket->is_tcp] == 0)
+        upstream->waiting_since_ms[socket->is_tcp] = attempt->sent_ms;
+    if (socket->is_tcp) {
+        socket->bucket = attempt->inflight->bucket;
+        f->tcp_usage[socket->bucket]++;
+    } else {
+        upstream->sent_ms = attempt->sent_ms;
+    }
+}
+
+/* Sends one attempt. Returns false if the upstream is unreachable or no socket is available. */
+static bool send_attempt(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
+{
     forward_server_queried(f, server, now_ms);
-    uint16_t sock = t != NULL && forward_server_is_reachable(f, server, now_ms)
-                        ? forward_socket_get(f, server, is_over_tcp(fl), now_ms)
-                        : FORWARD_NO_SOCKET;
+    struct forward_attempt *attempt = attempt_alloc(inflight);
+    if (attempt == NULL || !forward_server_is_reachable(f, server, now_ms))
+        return false;
+    uint16_t sock = forward_socket_get(f, server, forward_inflight_uses_tcp(inflight), now_ms);
     if (sock == FORWARD_NO_SOCKET)
         return false;
-    uint16_t id = 0;
-    for (int i = 0; i < ID_ATTEMPTS && (i == 0 || attempt_find(f, sock, id) != NULL); i++)
-        id = (uint16_t)f->callbacks.random(f->callbacks.arg);
-    *t = (struct forward_attempt){
-        .inflight = fl, .sent_ms = now_ms, .sock = sock, .id = id, .server = server, .is_open = true};
-    map_insert(&f->attempts, &t->node, attempt_hash(f, sock, id));
-    list_push(&f->sockets[sock].attempts, &t->link);
-    f->sockets[sock].sent++;
-    if (f->upstreams[server].silent_ms[is_over_tcp(fl)] == 0)
-        f->upstreams[server].silent_ms[is_over_tcp(fl)] = now_ms;
-    if (f->sockets[sock].is_tcp) {
-        f->sockets[sock].bucket = fl->bucket;
-        f->tcp_usage[fl->bucket]++;
-    } else {
-        f->upstreams[server].sent_ms = now_ms;
-    }
-    forward_query_mix_case(query, fl->seed, bytes);
+
+    uint16_t id = pick_id(f, sock);
+    *attempt = (struct forward_attempt){
+        .inflight = inflight, .sent_ms = now_ms, .sock = sock, .id = id, .server = server, .is_open = true};
+    map_insert(&f->attempts, &attempt->node, attempt_hash(f, sock, id));
+    list_push(&f->sockets[sock].attempts, &attempt->link);
+    count_attempt(f, attempt);
+
+    struct forward_query scratch;
+    const struct forward_query *query = query_sent(inflight, &scratch);
+    uint8_t bytes[FORWARD_QUERY_MAX];
+    forward_query_mix_case(query, inflight->seed, bytes);
     wire_put16(bytes, id);
-    counter_add(&f->counters.sent, 1);
     f->callbacks.send(f->callbacks.arg, sock, bytes, query->len);
     return true;
 }
 
-static bool has_live_attempt(const struct forward_inflight *fl)
+/* Returns true if an open attempt is still within its retransmission timeout. */
+static bool has_live_attempt(const struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (fl->attempts[i].is_open && !fl->attempts[i].is_timed_out)
+        if (inflight->attempts[i].is_open && !inflight->attempts[i].is_timed_out)
             return true;
     return false;
 }
 
-static bool has_open_attempt(const struct forward_inflight *fl)
+static bool has_open_attempt(const struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (fl->attempts[i].is_open)
+        if (inflight->attempts[i].is_open)
             return true;
     return false;
 }
 
-void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
+/* Selects the upstream of the next attempt and marks it as tried. Begins a new round when all have been tried. */
+static uint8_t take_next_server(const struct forward *f, struct forward_inflight *inflight)
 {
-    uint64_t next_ms = has_open_attempt(fl) ? fl->deadline_ms : now_ms;
-    while (fl->servers != 0 && fl->n_attempts < f->o.tries) {
-        if (is_over_tcp(fl) && !reserve_tcp_socket(f, fl)) {
-            next_ms = now_ms + BUSY_MS;
-            break;
-        }
-        if (fl->untried == 0) {
-            fl->untried = fl->servers;
-            fl->round++;
-        }
-        bool is_ordered = fl->route->is_ordered;
-        uint8_t server = (is_ordered ? forward_server_first : forward_server_best)(f, fl->untried, is_over_tcp(fl));
-        fl->untried &= ~(UINT32_C(1) << server);
-        fl->n_attempts++;
-        if (!send_attempt(f, fl, server, now_ms))
-            continue;
-        /* A later upstream of an ordered route may not know the name, so it must not race this one. */
-        uint32_t later = is_ordered ? fl->untried >> server << server : 0;
-        int due = fl->n_attempts == 1 ? forward_server_due(f, fl->untried & ~later, now_ms) : -1;
-        if (due >= 0)
-            (void)send_attempt(f, fl, (uint8_t)due, now_ms);
-        uint32_t ordered_ms = f->o.timeout_ms / 4 < ORDERED_MS ? f->o.timeout_ms / 4 : ORDERED_MS;
-        next_ms = now_ms + ((uint64_t)(later != 0 ? ordered_ms : forward_server_rto_ms(f, server)) << fl->round);
-        break;
+    if (inflight->untried == 0) {
+        inflight->untried = inflight->servers;
+        inflight->round++;
     }
-    wheel_arm(&f->wheel, &fl->timer, next_ms < fl->deadline_ms ? next_ms : fl->deadline_ms);
+    uint8_t server;
+    if (inflight->route->is_ordered)
+        server = forward_server_first(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+    else
+        server = forward_server_best(f, inflight->untried, forward_inflight_uses_tcp(inflight));
+    inflight->untried &= ~forward_server_bit(server);
+    return server;
+}
+
+/* Returns the set of all upstreams that are listed before `server`. */
+static uint32_t servers_before(uint8_t server)
+{
+    return forward_server_bit(server) - 1;
+}
+
+/* Returns the untried upstreams that come after `server` on an ordered route. Other routes have no spares. */
+static uint32_t spares_after(const struct forward_inflight *inflight, uint8_t server)
+{
+    if (!inflight->route->is_ordered)
+        return 0;
+    return inflight->untried & ~servers_before(server);
+}
+
+/* Duplicates the attempt at `server` to an idle upstream whose health is due for a recheck, if there is one. A spare
+ * may not know the name, so it must not race `server`. */
+static void recheck_idle_server(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint64_t now_ms)
+{
+    int due = forward_server_due(f, inflight->untried & ~spares_after(inflight, server), now_ms);
+    if (due >= 0)
+        (void)send_attempt(f, inflight, (uint8_t)due, now_ms);
+}
+
+/* Returns how long to wait for `server` before the next attempt. The time doubles with each round. */
+static uint64_t retry_delay_ms(const struct forward *f, const struct forward_inflight *inflight, uint8_t server)
+{
+    uint64_t delay_ms;
+    if (spares_after(inflight, server) != 0)
+        delay_ms = MIN(f->options.timeout_ms / 4, ORDERED_MS);
+    else
+        delay_ms = forward_server_rto_ms(f, server);
+    return delay_ms << inflight->round;
+}
+
+/* Tries upstreams until an attempt is sent or none is left. Returns the time of the next retry or of the failure. */
+static uint64_t send_next_attempt(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    bool has_open = has_open_attempt(inflight);
+    while (inflight->servers != 0 && inflight->n_attempts < f->options.tries) {
+        if (forward_inflight_uses_tcp(inflight)) {
+            bool has_socket = reserve_tcp_socket(f, inflight);
+            if (!has_socket)
+                return now_ms + BUSY_MS;
+        }
+        uint8_t server = take_next_server(f, inflight);
+        inflight->n_attempts++;
+        if (!send_attempt(f, inflight, server, now_ms))
+            continue;
+        if (inflight->n_attempts == 1)
+            recheck_idle_server(f, inflight, server, now_ms);
+        return now_ms + retry_delay_ms(f, inflight, server);
+    }
+    /* Wait for the earlier attempts. Without any, fail at once. */
+    return has_open ? inflight->deadline_ms : now_ms;
+}
+
+void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    uint64_t next_ms = send_next_attempt(f, inflight, now_ms);
+    wheel_arm(&f->wheel, &inflight->timer, MIN(next_ms, inflight->deadline_ms));
+}
+
+/* Ends a query with the negative response of a spare. If a preferred upstream has not responded to a coalesced query,
+ * the cause may be a forwarding loop. */
+static void complete_with_held(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    uint32_t servers = inflight->servers; /* forward_complete releases the query and its held response. */
+    bool needs_probe = inflight->is_coalesced && has_open_attempt(inflight);
+    counter_add(&f->counters.answered, 1);
+    forward_cache_put(f->cache, &inflight->query, inflight->held, inflight->held_len, now_ms);
+    forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+    memcpy(f->scratch, inflight->held, inflight->held_len);
+    forward_complete(f, inflight, f->scratch, inflight->held_len, now_ms);
+    if (needs_probe)
+        forward_loop_probe(f, servers, now_ms);
 }
 
 /* Ends a query whose remaining upstreams have failed. A stale response takes precedence over a held one. */
-static void give_up(struct forward *f, struct forward_inflight *fl, int ede, uint64_t now_ms)
+static void give_up(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
 {
-    if (fl->held == NULL || forward_cache_has_stale(f->cache, &fl->query, now_ms)) {
-        forward_fail(f, fl, ede, now_ms);
-        return;
-    }
-    uint32_t suspects = fl->is_coalesced && has_open_attempt(fl) ? fl->servers : 0;
-    counter_add(&f->counters.answered, 1);
-    forward_cache_put(f->cache, &fl->query, fl->held, fl->held_len, now_ms);
-    forward_cache_expire(f->cache, &fl->query, now_ms + SPARE_MS);
-    forward_complete(f, fl, memcpy(f->scratch, fl->held, fl->held_len), fl->held_len, now_ms);
-    forward_loop_probe(f, suspects, now_ms);
+    if (inflight->held == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
+        forward_fail(f, inflight, ede, now_ms);
+    else
+        complete_with_held(f, inflight, now_ms);
 }
 
-void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms)
+/* Marks the attempts whose retransmission timeout has passed, and charges each to its upstream once. */
+static void mark_timed_out(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
-        struct forward_attempt *t = &fl->attempts[i];
-        if (!t->is_open || t->is_timed_out || now_ms - t->sent_ms < forward_server_rto_ms(f, t->server))
+        struct forward_attempt *attempt = &inflight->attempts[i];
+        if (!attempt->is_open || attempt->is_timed_out)
             continue;
-        t->is_timed_out = true;
-        if (f->sockets[t->sock].is_tcp)
-            f->upstreams[t->server].tcp_timeouts++;
+        if (now_ms - attempt->sent_ms < forward_server_rto_ms(f, attempt->server))
+            continue;
+        attempt->is_timed_out = true;
+        if (f->sockets[attempt->sock].is_tcp)
+            f->upstreams[attempt->server].tcp_timeouts++;
         else
-            forward_server_timed_out(f, t->server, t->sent_ms, now_ms);
+            forward_server_timed_out(f, attempt->server, attempt->sent_ms, now_ms);
         counter_add(&f->counters.timeouts, 1);
     }
-    if (now_ms >= fl->deadline_ms || (fl->n_attempts >= f->o.tries && !has_open_attempt(fl)) || fl->servers == 0)
-        give_up(f, fl, has_open_attempt(fl) ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
+}
+
+void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+{
+    mark_timed_out(f, inflight, now_ms);
+    bool has_open = has_open_attempt(inflight);
+    bool is_exhausted = inflight->n_attempts >= f->options.tries && !has_open;
+    if (now_ms >= inflight->deadline_ms || is_exhausted || inflight->servers == 0)
+        give_up(f, inflight, has_open ? EDE_NO_REACHABLE_AUTHORITY : EDE_NETWORK_ERROR, now_ms);
     else
-        forward_attempt_next(f, fl, now_ms);
+        forward_attempt_next(f, inflight, now_ms);
 }
 
 /* ── responses ── */
@@ -231,170 +334,228 @@ void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uin
 /* Closes a socket on which spoofing is suspected and resends its queries over TCP. */
 static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
-    struct forward_socket *p = &f->sockets[sock];
+    struct forward_socket *socket = &f->sockets[sock];
     struct list attempts;
     counter_add(&f->counters.spoofing_suspected, 1);
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
-    list_splice(&attempts, &p->attempts);
+    list_splice(&attempts, &socket->attempts);
     while (!list_is_empty(&attempts)) {
-        struct forward_attempt *t = CONTAINER_OF(attempts.next, struct forward_attempt, link);
-        struct forward_inflight *fl = t->inflight;
-        uint8_t server = t->server;
-        attempt_remove(f, t);
-        fl->force_tcp = true;
-        if (!send_attempt(f, fl, server, now_ms) && !has_open_attempt(fl))
-            forward_attempt_next(f, fl, now_ms);
+        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+        struct forward_inflight *inflight = attempt->inflight;
+        uint8_t server = attempt->server;
+        attempt_remove(f, attempt);
+        inflight->force_tcp = true;
+        bool is_sent = send_attempt(f, inflight, server, now_ms);
+        if (!is_sent && !has_open_attempt(inflight))
+            forward_attempt_next(f, inflight, now_ms);
     }
     forward_socket_retire(f, sock);
 }
 
 /* Some networks duplicate packets. Ignoring a recently answered ID is safe, because it is a wasted guess for a
  * spoofer. */
-static bool is_duplicate(const struct forward_socket *p, const uint8_t *packet, size_t len)
+static bool is_duplicate(const struct forward_socket *socket, const uint8_t *packet, size_t len)
 {
-    for (size_t i = 0; len >= DNS_HEADER_LEN && i < FORWARD_RECENT_IDS; i++)
-        if (p->recent_ids[i] == wire_get16(packet))
+    if (len < DNS_HEADER_LEN)
+        return false;
+    for (size_t i = 0; i < FORWARD_RECENT_IDS; i++)
+        if (socket->recent_ids[i] == wire_get16(packet))
             return true;
     return false;
 }
 
+/* Handles a packet that matches no open attempt: a duplicate, a late response, or else a possible forgery. */
 static void handle_unmatched(struct forward *f, uint32_t sock, const uint8_t *packet, size_t len, uint64_t now_ms)
 {
-    struct forward_socket *p = &f->sockets[sock];
+    struct forward_socket *socket = &f->sockets[sock];
     counter_add(&f->counters.unmatched_responses, 1);
-    if (is_duplicate(p, packet, len))
+    if (is_duplicate(socket, packet, len))
         return;
-    if (p->n_late > 0) {
-        p->n_late--;
-        forward_server_late_response(f, p->server, now_ms);
-    } else if (++p->n_unmatched >= UNMATCHED_MAX) {
-        handle_spoofing(f, sock, now_ms);
+    if (socket->n_late > 0) {
+        socket->n_late--;
+        forward_server_late_response(f, socket->server, now_ms);
+        return;
     }
+    socket->n_unmatched++;
+    if (socket->n_unmatched >= UNMATCHED_MAX)
+        handle_spoofing(f, sock, now_ms);
 }
 
 /* Removes records that the server may not send, or translates names from the route's remote_domain. A response that
- * cannot be used becomes SERVFAIL. */
-static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *fl, uint8_t *packet, size_t *len)
+ * cannot be used becomes SERVFAIL. Returns `packet` or f->scratch, and updates `*len`. */
+static uint8_t *rewrite_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
+                                 size_t *len)
 {
-    if (fl->route == &f->zone_route) {
-        packet = forward_zone_filter(f, fl, packet, len);
-    } else if (fl->route->remote_domain.len != 0) {
-        const struct forward_renaming r = {.from = &fl->route->remote_domain,
-                                           .to = &fl->route->domain,
+    if (inflight->route == &f->zone_route) {
+        packet = forward_zone_filter(f, inflight, packet, len);
+    } else if (inflight->route->remote_domain.len != 0) {
+        const struct forward_renaming r = {.from = &inflight->route->remote_domain,
+                                           .to = &inflight->route->domain,
                                            .ttl_max_s = UINT32_MAX,
-                                           .is_tcp = is_over_tcp(fl)};
-        *len = forward_rename(&r, packet, *len, f->scratch, forward_inflight_limit(fl));
+                                           .is_tcp = forward_inflight_uses_tcp(inflight)};
+        *len = forward_rename(&r, packet, *len, f->scratch, forward_inflight_limit(inflight));
         packet = f->scratch;
     } else {
-        *len = forward_strip_additional(f, packet, *len, fl->query.end);
+        *len = forward_strip_additional(f, packet, *len, inflight->query.end);
     }
     if (*len > 0)
         return packet;
-    *len = forward_write_status(&fl->query, &(struct forward_status){.rcode = DNS_SERVFAIL, .ede = -1}, f->scratch);
+    *len = forward_write_error(&inflight->query, DNS_SERVFAIL, FORWARD_NO_EDE, f->scratch);
     return f->scratch;
 }
 
-/* Rebuilds an error response that arrived without a question section. */
-static uint8_t *expand_bare_error(struct forward *f, const struct forward_inflight *fl, const uint8_t *packet,
-                                  size_t *len)
+/* Returns true if `server` is a spare, and an upstream that is listed before it can still respond to the query. */
+static bool awaits_preferred(const struct forward *f, const struct forward_inflight *inflight, uint8_t server,
+                             uint64_t now_ms)
 {
-    const struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .ede = -1};
-    *len = forward_write_status(&fl->query, &status, f->scratch);
-    return f->scratch;
-}
-
-/* Returns true if an upstream that is listed before `spare` can still respond to the query. */
-static bool awaits_preferred(const struct forward *f, const struct forward_inflight *fl, uint8_t spare, uint64_t now_ms)
-{
-    uint32_t pending = fl->untried;
+    if (!inflight->route->is_ordered)
+        return false;
+    uint32_t pending = inflight->untried;
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        pending |= (uint32_t)fl->attempts[i].is_open << fl->attempts[i].server;
-    for (uint8_t i = 0; i < spare; i++)
-        if ((pending >> i & 1) != 0 && !forward_server_is_dead(f, i, is_over_tcp(fl), now_ms))
+        if (inflight->attempts[i].is_open)
+            pending |= forward_server_bit(inflight->attempts[i].server);
+    for (uint8_t i = 0; i < server; i++) {
+        bool is_pending = (pending & forward_server_bit(i)) != 0;
+        if (is_pending && !forward_server_is_dead(f, i, forward_inflight_uses_tcp(inflight), now_ms))
             return true;
+    }
     return false;
 }
 
 /* A spare may not know internal names. Returns true if its response is negative and has been set aside. */
-static bool hold_negative(struct forward *f, struct forward_inflight *fl, uint8_t spare, const uint8_t *packet,
+static bool is_negative(const uint8_t *packet, size_t len)
+{
+    if (forward_is_truncated(packet))
+        return false;
+    return dns_rcode(packet) == DNS_NXDOMAIN || !forward_has_records(packet, len);
+}
+
+/* Sets the response of `spare` aside, and continues with the upstreams before it. Returns false if out of memory. */
+static bool hold_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
                           size_t len, uint64_t now_ms)
 {
-    bool is_negative = (packet[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN || !forward_has_records(packet, len);
-    uint8_t *copy = is_negative && !forward_is_truncated(packet) ? realloc(fl->held, len) : NULL;
-    if (copy == NULL)
+    uint8_t *held = realloc(inflight->held, len);
+    if (held == NULL)
         return false;
-    fl->held = memcpy(copy, packet, len);
-    fl->held_len = (uint16_t)len;
-    fl->servers &= (UINT32_C(1) << spare) - 1;
-    fl->untried &= fl->servers;
-    forward_attempt_next(f, fl, now_ms);
+    memcpy(held, packet, len);
+    inflight->held = held;
+    inflight->held_len = (uint16_t)len;
+    inflight->servers &= servers_before(spare);
+    inflight->untried &= inflight->servers;
+    forward_attempt_next(f, inflight, now_ms);
     return true;
+}
+
+/* Records, for each attempt that is still open, that another upstream was faster. */
+static void end_race(struct forward *f, const struct forward_inflight *inflight, uint64_t now_ms)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
+        if (inflight->attempts[i].is_open)
+            forward_server_lost_race(f, &inflight->attempts[i], now_ms);
+}
+
+/* Caches and relays a usable response from `server`, unless it is a spare's negative response that has to wait. */
+static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
+                          size_t len, uint64_t now_ms)
+{
+    forward_loop_mark_usable(f, &inflight->query, server);
+    if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
+        if (hold_response(f, inflight, server, packet, len, now_ms))
+            return;
+    }
+    end_race(f, inflight, now_ms);
+    counter_add(&f->counters.answered, 1);
+    forward_cache_put(f->cache, &inflight->query, packet, len, now_ms);
+    bool is_spare = inflight->route->is_ordered && server != __builtin_ctz(inflight->servers);
+    if (is_spare)
+        forward_cache_expire(f->cache, &inflight->query, now_ms + SPARE_MS);
+    forward_complete(f, inflight, packet, len, now_ms);
+}
+
+/* Handles an error response from `server`. It is relayed only if no other upstream, and no stale or held response, can
+ * do better. */
+static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
+                         size_t len, uint64_t now_ms)
+{
+    if (has_live_attempt(inflight))
+        return;
+    bool can_retry = inflight->untried != 0 && inflight->n_attempts < f->options.tries;
+    if (can_retry || awaits_preferred(f, inflight, server, now_ms)) {
+        forward_attempt_next(f, inflight, now_ms);
+        return;
+    }
+    end_race(f, inflight, now_ms);
+    if (inflight->held != NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
+        give_up(f, inflight, FORWARD_NO_EDE, now_ms);
+        return;
+    }
+    counter_add(&f->counters.answered, 1);
+    if (dns_answer_count(packet) == 0) /* An error after a CNAME may concern only a local target. */
+        forward_cache_failed(f->cache, &inflight->query, dns_rcode(packet), now_ms);
+    forward_complete(f, inflight, packet, len, now_ms);
+}
+
+/* Returns the open attempt to which the packet responds, or NULL. */
+static struct forward_attempt *match_attempt(const struct forward *f, uint32_t sock, const uint8_t *packet, size_t len)
+{
+    if (len < DNS_HEADER_LEN)
+        return NULL;
+    struct forward_attempt *attempt = attempt_find(f, sock, wire_get16(packet));
+    if (attempt == NULL)
+        return NULL;
+    if (forward_is_bare_error(packet, len))
+        return attempt;
+    struct forward_query scratch;
+    const struct forward_query *sent = query_sent(attempt->inflight, &scratch);
+    return forward_match_response(sent, attempt->inflight->seed, packet, len) ? attempt : NULL;
 }
 
 void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t len, uint64_t now_ms)
 {
-    struct forward_query scratch;
-    struct forward_attempt *t = len >= DNS_HEADER_LEN ? attempt_find(f, sock, wire_get16(packet)) : NULL;
-    bool is_bare = t != NULL && forward_is_bare_error(packet, len);
-    if (t == NULL ||
-        (!is_bare && !forward_match_response(query_sent(t->inflight, &scratch), t->inflight->seed, packet, len))) {
+    struct forward_attempt *attempt = match_attempt(f, sock, packet, len);
+    if (attempt == NULL) {
         handle_unmatched(f, sock, packet, len, now_ms);
         return;
     }
-    struct forward_inflight *fl = t->inflight;
-    packet = is_bare ? expand_bare_error(f, fl, packet, &len) : rewrite_response(f, fl, packet, &len);
-    uint16_t rcode = wire_get16(packet + 2) & DNS_RCODE_MASK;
-    bool is_usable = rcode != DNS_FORMERR && rcode != DNS_SERVFAIL && rcode != DNS_REFUSED && rcode != DNS_NOTIMP;
-    forward_server_responded(f, t, is_usable ? 0 : rcode, now_ms);
-    if (is_usable)
-        forward_loop_mark_usable(f, &fl->query, t->server);
-    attempt_close(f, t, true);
-    bool is_awaited = fl->route->is_ordered && awaits_preferred(f, fl, t->server, now_ms);
-    if (is_usable && is_awaited && hold_negative(f, fl, t->server, packet, len, now_ms))
-        return;
-    if (!is_usable && has_live_attempt(fl))
-        return;
-    if (!is_usable && (is_awaited || (fl->untried != 0 && fl->n_attempts < f->o.tries))) {
-        forward_attempt_next(f, fl, now_ms);
-        return;
+    struct forward_inflight *inflight = attempt->inflight;
+    uint8_t server = attempt->server;
+    if (forward_is_bare_error(packet, len)) { /* Clients need the question. */
+        len = forward_write_error(&inflight->query, dns_rcode(packet), FORWARD_NO_EDE, f->scratch);
+        packet = f->scratch;
+    } else {
+        dns_set_flags(packet, DNS_RA);
+        packet = rewrite_response(f, inflight, packet, &len);
     }
-    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
-        if (fl->attempts[i].is_open)
-            forward_server_lost_race(f, &fl->attempts[i], now_ms);
-    if (!is_usable && (fl->held != NULL || forward_cache_has_stale(f->cache, &fl->query, now_ms))) {
-        give_up(f, fl, -1, now_ms);
-        return;
-    }
-    counter_add(&f->counters.answered, 1);
-    if (!is_usable && wire_get16(packet + 6) == 0) /* An error after a CNAME may concern only a local target. */
-        forward_cache_failed(f->cache, &fl->query, rcode, now_ms);
-    forward_cache_put(f->cache, &fl->query, packet, len, now_ms);
-    if (is_usable && fl->route->is_ordered && t->server != __builtin_ctz(fl->servers))
-        forward_cache_expire(f->cache, &fl->query, now_ms + SPARE_MS);
-    forward_complete(f, fl, packet, len, now_ms);
+    bool is_error = forward_is_server_error(dns_rcode(packet));
+    forward_server_responded(f, attempt, is_error ? dns_rcode(packet) : 0, now_ms);
+    attempt_close(f, attempt, true);
+    if (is_error)
+        handle_error(f, inflight, server, packet, len, now_ms);
+    else
+        handle_usable(f, inflight, server, packet, len, now_ms);
 }
 
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
-    struct forward_socket *p = &f->sockets[sock];
+    struct forward_socket *socket = &f->sockets[sock];
     struct list attempts;
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
-    list_splice(&attempts, &p->attempts);
-    if (!p->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
-        f->upstreams[p->server].unreachable_ms = now_ms;
+    list_splice(&attempts, &socket->attempts);
+    if (!socket->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
+        f->upstreams[socket->server].unreachable_ms = now_ms;
         if (!list_is_empty(&attempts))
-            forward_server_timed_out(f, p->server, now_ms, now_ms);
+            forward_server_timed_out(f, socket->server, now_ms, now_ms);
     }
     while (!list_is_empty(&attempts)) {
-        struct forward_attempt *t = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
         counter_add(&f->counters.unreachable, 1);
-        attempt_remove(f, t);
-        /* If TCP failed, use another UDP port, which the attacker has not found. */
-        t->inflight->force_tcp &= !p->is_tcp;
-        if (!has_live_attempt(t->inflight))
-            forward_attempt_next(f, t->inflight, now_ms);
+        attempt_remove(f, attempt);
+        if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
+            attempt->inflight->force_tcp = false;
+        if (!has_live_attempt(attempt->inflight))
+            forward_attempt_next(f, attempt->inflight, now_ms);
     }
     forward_socket_retire(f, sock);
 }

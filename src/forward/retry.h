@@ -5,10 +5,10 @@
 #include "forward/state.h"
 
 /* Sends the query to the next upstream, and arms the timer for the next retry or the deadline. */
-void forward_attempt_next(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
+void forward_attempt_next(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms);
 /* Closes all open attempts of the query, so that their responses no longer match, and frees a held response. */
-void forward_attempts_close(struct forward *f, struct forward_inflight *fl);
+void forward_attempts_close(struct forward *f, struct forward_inflight *inflight);
 /* Handles the timer of an in-flight query: retries the query or fails it. */
-void forward_attempt_timeout(struct forward *f, struct forward_inflight *fl, uint64_t now_ms);
+void forward_attempt_timeout(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms);
 
 #endif

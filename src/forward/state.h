@@ -17,7 +17,6 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/wheel.h"
-#include "dns/records.h"
 #include "forward/cache.h"
 #include "forward/forward.h"
 #include "forward/rename.h"
@@ -28,7 +27,6 @@
 #define FORWARD_UDP_SOCKETS  8    /* Active UDP sockets per upstream. */
 #define FORWARD_RECENT_IDS   32
 #define FORWARD_OPEN_MAX     (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
-#define FORWARD_OPTIONAL_MS  300                     /* How long a chase waits for a response that it can do without. */
 #define FORWARD_CHAIN_MAX    2048                    /* Bytes for the question and the CNAME chain of a chase. */
 #define FORWARD_ZONE_SERVERS 8                       /* Addresses used per delegation. */
 #define FORWARD_GLUELESS     3                       /* Name servers without glue that are looked up per delegation. */
@@ -38,8 +36,9 @@ struct forward_waiter {
     struct forward_inflight *inflight;
     struct forward_query query; /* The client's query. */
     uint64_t started_ms;
-    uint16_t id, limit;
-    uint16_t bucket;
+    uint16_t id;
+    uint16_t limit;  /* Maximum size of the response, excluding the cookie option. */
+    uint16_t bucket; /* Quota bucket of the client. */
     struct forward_case name_case;
     bool has_cookie, wants_nsid;
     bool is_failover; /* Cross-cluster failover: its state is in forward.failovers. */
@@ -65,19 +64,31 @@ struct forward_referral {
 };
 
 /* For a reverse name, local data can replace an upstream's negative, failed or late response. */
-enum forward_fallback { FALLBACK_NONE, FALLBACK_AVAILABLE, FALLBACK_ACTIVE };
+enum forward_fallback {
+    FALLBACK_NONE,
+    FALLBACK_AVAILABLE, /* The upstream is queried first, and has little time. */
+    FALLBACK_ACTIVE,    /* Only local data is queried. */
+};
+
+/* What the current step of a chase resolves, and where it is sent. chase.c shows the transitions. */
+enum forward_chase_state {
+    CHASE_NAME_ROUTED,      /* The client's name or a CNAME target, at local data or the name's route. */
+    CHASE_NAME_DELEGATED,   /* The same, at the servers of a delegated zone. */
+    CHASE_SERVER_ROUTED,    /* A name server without glue, at local data or the name's route. */
+    CHASE_SERVER_DELEGATED, /* The same, at the servers of a delegated zone. */
+};
 
 struct forward_chase {
     struct wheel_entry timer; /* In forward.chase_wheel. */
     uint64_t deadline_ms;
+    enum forward_chase_state state;
     enum forward_fallback fallback;
     uint32_t n_restarts;
-    struct forward_query step; /* The current query. */
-    struct forward_zone zone;  /* Receives `step`, unless zone.cut is empty. */
-    bool is_finding_servers;   /* `step` looks up a name server of `referral`, which is needed for `delegated_name`. */
-    struct forward_referral referral;
-    struct dns_name delegated_name;
-    struct forward_prefix prefix; /* Describes `bytes`, the response so far. */
+    struct forward_query step;        /* The current query. */
+    struct forward_zone zone;         /* In the DELEGATED states, the zone that receives `step`. */
+    struct forward_referral referral; /* In the SERVER states, the referral whose name servers are looked up. */
+    struct dns_name delegated_name;   /* In the SERVER states, the name that needs those servers. */
+    struct forward_prefix prefix;     /* Describes `bytes`, the response so far. */
     uint8_t bytes[FORWARD_CHAIN_MAX];
 };
 
@@ -113,7 +124,8 @@ struct forward_inflight {
     const struct forward_route *route; /* NULL if a reload has removed the route. */
     uint16_t bucket;                   /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
     uint32_t servers, untried;         /* Bit masks of the eligible upstreams, and of those not tried in this round. */
-    uint8_t n_attempts, round;
+    uint8_t n_attempts;
+    uint8_t round;      /* How often all eligible upstreams have been tried. */
     uint8_t domain_len; /* Length of the route's domain, which ends the query name. */
     bool is_done;       /* The query has ended, and this entry is free or about to be. */
     bool is_coalesced;  /* An identical query arrived while this one was in flight. */
@@ -147,11 +159,16 @@ struct forward_upstream { /* Health and sockets of one upstream server. */
     uint32_t tcp_timeouts;          /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
     uint64_t tried_ms, observed_ms; /* When the upstream was last tried, and when it last responded or timed out. */
     uint64_t sent_ms;               /* When the last UDP query was sent. */
-    uint64_t silent_ms[2];          /* When the first query since the last response was sent over UDP and TCP, or 0. */
+    uint64_t waiting_since_ms[2];   /* When the first query since the last response was sent, by is_tcp; or 0. */
     uint64_t unreachable_ms;        /* When the upstream was last found unreachable. */
     uint64_t probed_ms;             /* When the last forwarding loop probe was sent. */
     uint16_t sockets[FORWARD_UDP_SOCKETS]; /* Indexes of the active UDP sockets, or FORWARD_NO_SOCKET. */
 };
+
+static inline uint32_t forward_server_bit(size_t server) /* Returns the set that has only this upstream. */
+{
+    return UINT32_C(1) << server;
+}
 
 #define FORWARD_NO_SOCKET UINT16_MAX
 /* TCP needs a socket per query, so the slots below this index are reserved for UDP. */
@@ -159,7 +176,7 @@ struct forward_upstream { /* Health and sockets of one upstream server. */
 
 struct forward {
     struct forward_callbacks callbacks;
-    struct forward_options o;
+    struct forward_options options;
     struct forward_counters counters;
     struct wheel wheel, chase_wheel;
     struct map inflight, attempts;
@@ -188,15 +205,50 @@ struct forward {
     struct forward_socket sockets[FORWARD_SOCKETS_MAX];
 };
 
-/* Returns the size limit that the upstream applied to its response. */
-static inline size_t forward_inflight_limit(const struct forward_inflight *fl)
+/* Returns true if the attempts go over TCP. */
+static inline bool forward_inflight_uses_tcp(const struct forward_inflight *inflight)
 {
-    return fl->query.is_tcp || fl->force_tcp ? DNS_TCP_MAX : fl->query.len > fl->query.end ? DNS_UDP_MAX : DNS_UDP_MIN;
+    return inflight->query.is_tcp || inflight->force_tcp;
 }
 
-static inline bool forward_route_is_root(const struct forward_route *r)
+/* Returns the size limit that the upstream applied to its response. */
+static inline size_t forward_inflight_limit(const struct forward_inflight *inflight)
 {
-    return r == NULL || r->domain.len == 1;
+    if (forward_inflight_uses_tcp(inflight))
+        return DNS_TCP_MAX;
+    return forward_query_has_opt(&inflight->query) ? DNS_UDP_MAX : DNS_UDP_MIN;
+}
+
+static inline uint32_t forward_waiter_index(const struct forward *f, const struct forward_waiter *w)
+{
+    return (uint32_t)(w - f->waiters);
+}
+
+/* Returns the route with the longest domain that contains the query name, or NULL. */
+static inline const struct forward_route *forward_route_of(const struct forward *f, const struct forward_query *q)
+{
+    return forward_route_find(&f->options.table, forward_query_name(q), forward_query_name_len(q));
+}
+
+static inline enum forward_place forward_locate(const struct forward *f, const uint8_t *name, size_t len)
+{
+    return f->callbacks.locate(f->callbacks.arg, name, len);
+}
+
+static inline enum forward_place forward_locate_query(const struct forward *f, const struct forward_query *q)
+{
+    return forward_locate(f, forward_query_name(q), forward_query_name_len(q));
+}
+
+static inline uint64_t forward_random(const struct forward *f)
+{
+    return f->callbacks.random(f->callbacks.arg);
+}
+
+/* Returns true unless `route`, which may be NULL, belongs to a [forward DOMAIN] section or a delegated zone. */
+static inline bool forward_route_is_root(const struct forward_route *route)
+{
+    return route == NULL || route->domain.len == 1;
 }
 
 #endif

@@ -19,12 +19,14 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
-/* Returns true if the upstream is down and has been silent for too long to be merely slow. */
+/* Returns true if the upstream is down and has not responded for three quarters of the query timeout, so that it is not
+ * merely slow. */
 bool forward_server_is_dead(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
-void forward_server_responded(struct forward *f, const struct forward_attempt *t, uint16_t error, uint64_t now_ms);
+void forward_server_responded(struct forward *f, const struct forward_attempt *attempt, uint16_t error,
+                              uint64_t now_ms);
 /* Records the timeout of a query sent at `sent_ms`. It is ignored if the upstream has responded to anything since,
  * because the fault then lies with the queried name. */
 void forward_server_timed_out(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
@@ -33,8 +35,8 @@ void forward_server_timed_out(struct forward *f, uint8_t server, uint64_t sent_m
 void forward_server_queried(struct forward *f, uint8_t server, uint64_t now_ms);
 /* Records a late response to a closed attempt, which shows that the upstream is alive. */
 void forward_server_late_response(struct forward *f, uint8_t server, uint64_t now_ms);
-/* Records that another attempt received its response before attempt `t`. */
-void forward_server_lost_race(struct forward *f, const struct forward_attempt *t, uint64_t now_ms);
+/* Records that another attempt received its response before this one. */
+void forward_server_lost_race(struct forward *f, const struct forward_attempt *attempt, uint64_t now_ms);
 /* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. */
 uint16_t forward_socket_get(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Stops using the socket for new queries. */

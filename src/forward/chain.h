@@ -1,0 +1,27 @@
+/* Decides how far a response can be trusted, given the local domains and the source that sent it. */
+#ifndef FORWARD_CHAIN_H
+#define FORWARD_CHAIN_H
+
+#include "forward/state.h"
+
+/* The trusted part of a response's CNAME chain. */
+struct forward_chain {
+    struct dns_name end; /* The last name that was reached; without CNAMEs, the query name. */
+    uint16_t n_records;  /* Answer records that lead to `end`. */
+    bool has_data;       /* The response has records of the queried type for `end`. */
+    bool is_partial;     /* Another source is responsible for `end`. */
+};
+
+/* Follows the CNAMEs of a response from `route`, which is NULL for local data. `cut` is the zone of a delegated server,
+ * and NULL for other sources. The response must have a valid question. */
+struct forward_chain forward_chain_read(const struct forward *f, const struct forward_route *route,
+                                        const struct dns_name *cut, const uint8_t *packet, size_t len);
+/* Returns true if the response to a client's query has a CNAME whose target belongs to another source. */
+bool forward_chain_is_partial(const struct forward *f, const struct forward_query *q, const uint8_t *packet,
+                              size_t len);
+/* Turns NXDOMAIN into NODATA if the query name is an ancestor of a local domain. */
+void forward_protect_ancestor(const struct forward *f, const struct forward_query *q, uint8_t *packet);
+/* Removes the additional records, except OPT, if any has a local name. Returns the new length. */
+size_t forward_strip_additional(const struct forward *f, uint8_t *packet, size_t len, size_t question_end);
+
+#endif
