@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
 #include "registry/private.h"
@@ -14,7 +15,7 @@ void revision_advance(struct registry *r, uint64_t from_store)
 {
     if (r->options.is_shared) /* In a cluster, replica_advance_revision has already done this. */
         return;
-    r->revision = from_store > r->revision ? from_store : r->revision + 1;
+    r->revision = MAX(from_store, r->revision + 1);
 }
 
 struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
@@ -44,7 +45,8 @@ struct effect *change_add_local(struct registry *r, struct effects *out, struct 
     uint64_t revision = e->pub.revision;
     r->overlay_revision = ++r->revision;
     struct effect *at = change_add(r, out, e, kind, old);
-    e->pub.revision = r->options.is_shared ? revision : r->revision;
+    if (r->options.is_shared)
+        e->pub.revision = revision;
     return at;
 }
 
@@ -69,7 +71,7 @@ void replica_advance_revision(struct registry *r, uint64_t revision)
         r->overlay_revision = ++r->revision;
     else
         r->has_gap = true;
-    r->stored_revision = revision > r->stored_revision ? revision : r->stored_revision;
+    r->stored_revision = MAX(revision, r->stored_revision);
 }
 
 /* The gap gets a revision of its own, so that even watchers that have seen the latest revision resynchronize. */

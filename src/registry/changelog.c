@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "spec/spec_text.h"
 
 struct changelog {
@@ -25,7 +26,7 @@ int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out)
 
     if (c == NULL)
         return ERR_NOMEM;
-    *c = (struct changelog){.cap = cap > 0 ? cap : 1, .last_evicted = first_revision};
+    *c = (struct changelog){.cap = MAX(cap, 1), .last_evicted = first_revision};
     c->ring = calloc(c->cap, sizeof(*c->ring));
     if (c->ring == NULL) {
         free(c);
@@ -69,32 +70,39 @@ void changelog_free(struct changelog *c)
 
 void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
 {
-    struct instance_spec *spec;
-    char *service;
-
     if (x->type != EFFECT_CHANGE || x->u.change.instance == NULL)
         return;
-    spec = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    const char *name = x->u.change.service->name, *actor = x->u.change.actor;
-    service = malloc(strlen(name) + 1 + (actor != NULL ? strlen(actor) + 1 : 0));
-    if (service == NULL) {
+    const char *actor = x->u.change.actor;
+    size_t name_size = strlen(x->u.change.service->name) + 1;
+    size_t actor_size = 0;
+    if (actor != NULL)
+        actor_size = strlen(actor) + 1;
+    char *strings = malloc(name_size + actor_size);
+    if (strings == NULL) {
         changelog_reset(c, x->u.change.revision);
         return;
     }
+    struct instance_spec *spec = x->u.change.new_spec;
+    if (spec == NULL)
+        spec = x->u.change.old_spec;
     if (c->n == c->cap)
         drop_oldest(c);
-    c->ring[(c->first + c->n++) % c->cap] = (struct change){
+    struct change *added = &c->ring[(c->first + c->n) % c->cap];
+    c->n++;
+    *added = (struct change){
         .revision = x->u.change.revision,
         .wall_us = wall_us,
         .kind = x->u.change.kind,
         .old_state = x->u.change.old_state,
         .new_state = x->u.change.new_state,
-        .service = strcpy(service, name),
-        .actor = actor != NULL ? strcpy(service + strlen(name) + 1, actor) : NULL,
+        .service = strcpy(strings, x->u.change.service->name),
         .spec = spec_ref(spec),
     };
+    if (actor != NULL)
+        added->actor = strcpy(strings + name_size, actor);
 }
 
+/* Returns the change at index `i`, counted from the oldest. */
 static const struct change *entry(const struct changelog *c, uint32_t i)
 {
     return &c->ring[((uint64_t)c->first + i) % c->cap];
@@ -120,7 +128,9 @@ const struct change *changelog_after(const struct changelog *c, uint64_t after)
 
 uint64_t changelog_before(const struct changelog *c, uint32_t n)
 {
-    return n < c->n ? entry(c, c->n - n - 1)->revision : c->last_evicted;
+    if (n >= c->n)
+        return c->last_evicted;
+    return entry(c, c->n - n - 1)->revision;
 }
 
 bool changelog_covers(const struct changelog *c, uint64_t after)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/utf8.h"
 
@@ -18,6 +19,7 @@
 /* Only this many failures can be discounted, so that a target cannot postpone its removal for ever. */
 #define RESTARTS_MAX 3
 
+/* Returns whether the consecutive failures, including `result`, make the check critical. */
 static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
                               const struct check_result *result, uint64_t now_ms)
 {
@@ -52,6 +54,7 @@ static enum check_status status_after_success(const struct check_state *c, const
     return result;
 }
 
+/* Updates the counts of consecutive successes and failures, and the time at which the failures began. */
 static void count_result(struct check_state *c, const struct check_result *result, uint64_t now_ms)
 {
     if (result->status != CHECK_CRITICAL) {
@@ -74,7 +77,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
 {
     must(result->status != CHECK_NONE);
     bool has_results = c->rise > 0 || c->fall > 0;
-    bool is_assumed = spec->initial != CHECK_NONE && !has_results;
+    bool is_assumed = spec->initial != CHECK_NONE && !has_results; /* The status is only that of `initial=`. */
     count_result(c, result, now_ms);
     enum check_status next;
     if (result->is_immediate || is_assumed || c->status == CHECK_NONE)
@@ -86,7 +89,9 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
     if (next == c->status)
         return false;
     /* In Consul, a TTL check is critical from its registration, so the wait for a report counts towards `remove`. */
-    if (!(spec->is_consul && spec->type == CHECK_TTL && c->status == CHECK_NONE && next == CHECK_CRITICAL))
+    bool is_consul_ttl = spec->is_consul && spec->type == CHECK_TTL;
+    bool has_never_passed = c->status == CHECK_NONE && next == CHECK_CRITICAL;
+    if (!is_consul_ttl || !has_never_passed)
         c->since_ms = now_ms;
     c->status = next;
     return true;
@@ -99,33 +104,46 @@ bool check_has_failed_fast(const struct check_state *c, const struct check_spec 
     return now_ms - c->failing_since_ms < SLOW_FAILURE_MS;
 }
 
-/* Sets *out and *len to the first character of `text`, or to "?" if it is unprintable. Returns the bytes consumed. */
-static size_t sanitize_char(const char *text, size_t left, const char **out, size_t *len)
+/* Returns whether the `len` bytes of one UTF-8 character are a control character other than newline and tab. */
+static bool is_control_char(const uint8_t *bytes, size_t len)
 {
-    size_t n = utf8_char_len((const uint8_t *)text, left);
-    unsigned char first = (unsigned char)*text;
-    bool is_c1 = n == 2 && first == 0xc2 && (unsigned char)text[1] < 0xa0; /* Terminals obey these controls too. */
-    bool is_text = n > 0 && !is_c1 && (first >= ' ' || first == '\n' || first == '\t') && first != 0x7f;
-    *out = is_text ? text : "?";
-    *len = is_text ? n : 1;
-    return n > 0 ? n : 1;
+    if (len == 2) /* Terminals also obey the C1 controls, U+0080 to U+009F. */
+        return bytes[0] == 0xc2 && bytes[1] < 0xa0;
+    if (bytes[0] == '\n' || bytes[0] == '\t')
+        return false;
+    return bytes[0] < ' ' || bytes[0] == 0x7f;
+}
+
+/* Copies the characters of `text` that fit, with '?' for each control character and each byte that is not UTF-8.
+ * Returns the length of the result, which has no NUL. */
+static size_t sanitize(const char *text, char out[CHECK_OUTPUT_MAX])
+{
+    const uint8_t *at = (const uint8_t *)text;
+    const uint8_t *end = at + strnlen(text, CHECK_OUTPUT_MAX);
+    size_t len = 0;
+    while (at < end && len + 1 < CHECK_OUTPUT_MAX) {
+        size_t char_len = utf8_char_len(at, (size_t)(end - at));
+        if (char_len == 0 || is_control_char(at, char_len)) {
+            out[len++] = '?';
+            at += MAX(char_len, 1);
+            continue;
+        }
+        if (len + char_len >= CHECK_OUTPUT_MAX)
+            break;
+        memcpy(out + len, at, char_len);
+        len += char_len;
+        at += char_len;
+    }
+    return len;
 }
 
 int check_output_copy(const char *text, char **out)
 {
     char sanitized[CHECK_OUTPUT_MAX];
-    size_t len = 0, left = text != NULL ? strnlen(text, CHECK_OUTPUT_MAX) : 0;
     *out = NULL;
-    while (left > 0) {
-        const char *clean;
-        size_t n, consumed = sanitize_char(text, left, &clean, &n);
-        if (len + n >= sizeof(sanitized))
-            break;
-        memcpy(sanitized + len, clean, n);
-        len += n;
-        text += consumed;
-        left -= consumed;
-    }
+    if (text == NULL)
+        return 0;
+    size_t len = sanitize(text, sanitized);
     while (len > 0 && (sanitized[len - 1] == '\n' || sanitized[len - 1] == ' '))
         len--;
     if (len == 0)
@@ -138,12 +156,22 @@ int check_output_copy(const char *text, char **out)
     return 0;
 }
 
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
 const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
 {
-    if (output == NULL || (strncmp(output, "HTTP ", 5) != 0 && strncmp(output, "gRPC status ", 12) != 0))
+    if (output == NULL)
+        return NULL;
+    bool is_response = starts_with(output, "HTTP ") || starts_with(output, "gRPC status ");
+    if (!is_response)
         return output;
-    const char *body = strstr(output, ": ");
-    snprintf(out, CHECK_OUTPUT_MAX, "%.*s", body != NULL ? (int)(body - output) : CHECK_OUTPUT_MAX - 1, output);
+    snprintf(out, CHECK_OUTPUT_MAX, "%s", output);
+    char *body = strstr(out, ": ");
+    if (body != NULL)
+        *body = '\0';
     return out;
 }
 
@@ -166,7 +194,7 @@ bool check_is_reachable_again(const char *previous_output, const char *output)
 {
     if (previous_output == NULL || output == NULL)
         return false;
-    bool has_connected = strncmp(output, CHECK_OUTPUT_TIMEOUT, strlen(CHECK_OUTPUT_TIMEOUT)) == 0;
+    bool has_connected = starts_with(output, CHECK_OUTPUT_TIMEOUT);
     return has_connected && strcmp(previous_output, CHECK_OUTPUT_NO_CONNECTION) == 0;
 }
 

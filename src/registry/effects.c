@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
@@ -52,11 +53,12 @@ void effects_fini(struct effects *x)
     effects_init(x);
 }
 
+/* Makes sure that the newest block of messages has `size` free bytes. */
 static int texts_reserve(struct effects *x, size_t size)
 {
     if (x->texts != NULL && x->texts->cap - x->texts->len >= size)
         return 0;
-    size_t cap = size > TEXTS_MIN ? size : TEXTS_MIN;
+    size_t cap = MAX(size, TEXTS_MIN);
     struct effect_texts *t = malloc(sizeof(*t) + cap);
     if (t == NULL)
         return ERR_NOMEM;
@@ -67,12 +69,15 @@ static int texts_reserve(struct effects *x, size_t size)
 
 int effects_reserve(struct effects *x, size_t more, size_t replies)
 {
-    if (replies > 0 && texts_reserve(x, replies * (ERR_TEXT_MAX + ACTOR_MAX)) != 0)
-        return ERR_NOMEM;
+    if (replies > 0) {
+        int rc = texts_reserve(x, replies * (ERR_TEXT_MAX + ACTOR_MAX));
+        if (rc != 0)
+            return rc;
+    }
     if (x->cap - x->n >= more)
         return 0;
-    size_t cap = x->cap * 2 > x->n + more ? x->cap * 2 : x->n + more;
-    cap = cap < EFFECTS_MIN ? EFFECTS_MIN : cap;
+    size_t cap = MAX(x->cap * 2, x->n + more);
+    cap = MAX(cap, EFFECTS_MIN);
     struct effect *items = realloc(x->items, cap * sizeof(*items));
     if (items == NULL)
         return ERR_NOMEM;
@@ -96,15 +101,19 @@ void effects_set_actor(struct effects *x, size_t from, const char *actor)
     if (actor[0] == '\0')
         return;
     must(t != NULL && t->cap - t->len >= ACTOR_MAX);
+    const char *copy = strcpy(t->bytes + t->len, actor);
+    t->len += strlen(copy) + 1;
     for (size_t i = from; i < x->n; i++)
         if (x->items[i].type == EFFECT_CHANGE)
-            x->items[i].u.change.actor = t->bytes + t->len;
-    t->len += strlen(strcpy(t->bytes + t->len, actor)) + 1;
+            x->items[i].u.change.actor = copy;
 }
 
+/* Appends a reply. For request 0, which wants none, it returns scratch space, so that callers need not check. */
 static struct effect *reply_add(struct registry *r, struct effects *x, uint64_t request, int code)
 {
-    struct effect *at = request != 0 ? effects_add(x, EFFECT_REPLY) : &r->discarded_reply;
+    struct effect *at = &r->discarded_reply;
+    if (request != 0)
+        at = effects_add(x, EFFECT_REPLY);
     at->u.reply.request = request;
     at->u.reply.code = code;
     at->u.reply.revision = r->revision;
@@ -134,7 +143,7 @@ void reply_error(struct registry *r, struct effects *x, uint64_t request, int co
     int n = vsnprintf(t->bytes + t->len, ERR_TEXT_MAX, fmt, args);
     va_end(args);
     must(n >= 0);
-    t->len += (n < ERR_TEXT_MAX ? (size_t)n : ERR_TEXT_MAX - 1) + 1;
+    t->len += MIN((size_t)n + 1, ERR_TEXT_MAX);
 }
 
 void reply_err(struct registry *r, struct effects *x, uint64_t request, const struct err *e)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "registry/health/checks.h"
 #include "registry/health/protection.h"
@@ -27,7 +28,9 @@ struct service_entry *service_find(const struct registry *r, const char *name)
 {
     char folded[FOLDED_MAX];
     size_t len = fold_name(name, folded);
-    return len > 0 ? find_folded(r, folded, name_hash(r, folded, len)) : NULL;
+    if (len == 0)
+        return NULL;
+    return find_folded(r, folded, name_hash(r, folded, len));
 }
 
 void service_free(struct service_entry *s)
@@ -42,21 +45,28 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     char folded[FOLDED_MAX];
     size_t len = fold_name(name, folded);
     must(len > 0);
-    bool is_same = strcmp(name, folded) == 0;
-    struct service_entry *s = calloc(1, sizeof(*s) + (is_same ? 1 : 2) * (len + 1));
-    if (s == NULL || (r->defaults.protect_threshold > 0 && protection_new(s, &s->protection) != 0)) {
-        free(s);
+    size_t folded_offset = 0; /* A name that is already normalized is stored once. */
+    if (strcmp(name, folded) != 0)
+        folded_offset = len + 1;
+    struct service_entry *s = calloc(1, sizeof(*s) + folded_offset + len + 1);
+    if (s == NULL)
         return ERR_NOMEM;
+    if (r->defaults.protect_threshold > 0) {
+        int rc = protection_new(s, &s->protection);
+        if (rc != 0) {
+            free(s);
+            return rc;
+        }
     }
-    char *other = is_same ? s->names : s->names + len + 1;
     s->pub.name = memcpy(s->names, name, len + 1);
-    s->pub.folded = memcpy(other, folded, len + 1);
+    s->pub.folded = memcpy(s->names + folded_offset, folded, len + 1);
     s->registry = r;
     list_init(&s->pub.ordered);
     s->pub.policy = r->defaults;
     s->pub.is_internal = service_name_is_internal(name);
     s->pub.policy.check = s->pub.is_internal ? NULL : r->defaults.check;
-    s->check_owner = s->pub.policy.check != NULL ? spec_ref(r->default_check) : NULL;
+    if (s->pub.policy.check != NULL)
+        s->check_owner = spec_ref(r->default_check);
     s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
     map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
     list_push(&r->order, &s->link);
@@ -111,7 +121,9 @@ uint64_t entry_hash(const struct registry *r, const char *service, const char *i
     size_t len = fold_name(service, folded);
     uint64_t hash = name_hash(r, folded, len);
     size_t id_len = fold_name(id, folded);
-    return len > 0 && id_len > 0 ? id_hash(hash, folded, id_len) : 0;
+    if (len == 0 || id_len == 0)
+        return 0;
+    return id_hash(hash, folded, id_len);
 }
 
 void entry_prefetch(const struct registry *r, uint64_t hash)
@@ -130,7 +142,10 @@ void entry_prefetch(const struct registry *r, uint64_t hash)
 static bool is_named(const char *folded, const char *name)
 {
     char other[FOLDED_MAX];
-    return strcmp(folded, name) == 0 || (fold_name(name, other) > 0 && strcmp(folded, other) == 0);
+    if (strcmp(folded, name) == 0)
+        return true;
+    size_t len = fold_name(name, other);
+    return len > 0 && strcmp(folded, other) == 0;
 }
 
 struct entry *entry_lookup(const struct registry *r, const char *service, const char *id, uint64_t hash)
@@ -154,7 +169,7 @@ int entry_create(struct registry *r, struct service_entry *s, const char *id, st
     size_t len = fold_name(id, folded);
     must(len > 0);
     size_t size = offsetof(struct entry, folded) + len + 1;
-    struct entry *e = calloc(1, size > sizeof(*e) ? size : sizeof(*e));
+    struct entry *e = calloc(1, MAX(size, sizeof(*e)));
     if (e == NULL)
         return ERR_NOMEM;
     memcpy(e->folded, folded, len + 1);
@@ -180,20 +195,27 @@ void entry_discard(struct registry *r, struct entry *e)
 
 void entry_discard_if_unused(struct registry *r, struct entry *e)
 {
-    if (e->pending == NULL && !entry_is_registered(e) && e->pub.deadline_ms == 0 && !e->is_static_dirty)
+    if (e->pending != NULL || entry_is_registered(e))
+        return;
+    bool is_blocked = e->pub.deadline_ms != 0;
+    if (!is_blocked && !e->is_static_dirty)
         entry_discard(r, e);
 }
 
 int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out)
 {
     int rc = service_name_check(service, NULL);
-    if (rc == 0)
-        rc = instance_id_check(id, NULL);
-    struct service_entry *s = rc == 0 ? service_find(r, service) : NULL;
-    if (rc == 0 && s == NULL)
-        rc = service_create(r, service, &s);
     if (rc != 0)
         return rc;
+    rc = instance_id_check(id, NULL);
+    if (rc != 0)
+        return rc;
+    struct service_entry *s = service_find(r, service);
+    if (s == NULL) {
+        rc = service_create(r, service, &s);
+        if (rc != 0)
+            return rc;
+    }
     rc = entry_create(r, s, id, out);
     if (rc != 0)
         service_discard_if_unused(r, s);
@@ -218,9 +240,10 @@ void service_move_to_end(struct registry *r, struct service_entry *s)
 /* Updates the counts of served instances after the entry's state or address resolution has changed. */
 static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
-    e->pub.service->n_served += (uint32_t)instance_is_healthy(&e->pub) - (uint32_t)was_served;
+    int change = instance_is_healthy(&e->pub) - was_served; /* -1, 0 or 1 */
+    e->pub.service->n_served += (uint32_t)change;
     if (!e->pub.service->is_internal)
-        r->counts.served += (uint64_t)instance_is_healthy(&e->pub) - (uint64_t)was_served;
+        r->counts.served += (uint64_t)change;
 }
 
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
@@ -234,22 +257,28 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
 {
     enum instance_state old = e->pub.state;
     struct service *s = e->pub.service;
-    bool did_exist = service_exists(s), was_served = instance_is_healthy(&e->pub);
+    bool did_exist = service_exists(s);
+    bool was_served = instance_is_healthy(&e->pub);
     struct registry_counts *counts = s->is_internal ? &r->internal_counts : &r->counts;
-    bool is_masked = e->pub.is_host_drained && state != STATE_NONE && state != STATE_DRAINING && state != STATE_LOST;
-    e->pub.overlaid = is_masked ? state : STATE_NONE;
-    state = is_masked ? STATE_MAINTENANCE : state;
-    s->n_registered += (uint32_t)(old == STATE_NONE) - (uint32_t)(state == STATE_NONE);
-    counts->instances += (uint64_t)(old == STATE_NONE) - (uint64_t)(state == STATE_NONE);
-    counts->services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
+    bool is_out_of_service = state == STATE_NONE || state == STATE_DRAINING || state == STATE_LOST;
+    e->pub.overlaid = STATE_NONE;
+    if (e->pub.is_host_drained && !is_out_of_service) {
+        e->pub.overlaid = state;
+        state = STATE_MAINTENANCE;
+    }
     if (old != STATE_NONE) {
+        s->n_registered--;
         s->by_state[old]--;
+        counts->instances--;
         counts->by_state[old]--;
     }
     if (state != STATE_NONE) {
+        s->n_registered++;
         s->by_state[state]++;
+        counts->instances++;
         counts->by_state[state]++;
     }
+    counts->services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
     e->pub.state = state;
     count_served(r, e, was_served);
     protection_count(e);

@@ -45,6 +45,18 @@ static inline struct entry *entry_of(struct instance *i)
 {
     return CONTAINER_OF(i, struct entry, pub);
 }
+
+static inline const struct entry *const_entry_of(const struct instance *i)
+{
+    return entry_of((struct instance *)(uintptr_t)i);
+}
+
+static inline const struct service_entry *const_service_entry_of(const struct service *s)
+{
+    return CONTAINER_OF((struct service *)(uintptr_t)s, struct service_entry, pub);
+}
+
+/* Returns whether clients can see the service. One that has only pending or blocked IDs is invisible. */
 static inline struct service_entry *service_of(const struct entry *e)
 {
     return CONTAINER_OF(e->pub.service, struct service_entry, pub);

@@ -178,7 +178,9 @@ static inline bool instance_is_served(const struct instance *i)
 /* Returns the number of the service's instances that are included in DNS responses. */
 static inline uint32_t service_served_count(const struct service *s)
 {
-    return s->n_served + (s->is_protected ? s->n_failed : 0);
+    if (s->is_protected)
+        return s->n_served + s->n_failed;
+    return s->n_served;
 }
 /* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
  * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
@@ -190,13 +192,15 @@ bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum fa
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
 {
-    return i->service->policy.protect_threshold > 0 && i->has_passed && !i->is_draining && !i->is_host_drained;
+    bool is_drained = i->is_draining || i->is_host_drained;
+    return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
-    bool is_longer = i->deadline_ms != UINT64_MAX && instance_is_retained(i);
-    return i->deadline_ms + (is_longer ? i->service->policy.protect_time_ms : 0);
+    if (i->deadline_ms != UINT64_MAX && instance_is_retained(i))
+        return i->deadline_ms + i->service->policy.protect_time_ms;
+    return i->deadline_ms;
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
 uint64_t instance_state_end_ms(const struct instance *i);

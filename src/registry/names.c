@@ -54,7 +54,8 @@ static int check_host(const struct registry *r, const struct instance_spec *spec
 int check_name_conflicts(const struct registry *r, const struct entry *e, const struct instance_spec *spec,
                          struct err *x)
 {
-    const char *service = e->pub.service->name, *id = spec->id;
+    const char *service = e->pub.service->name;
+    const char *id = spec->id;
     if (!service_name_is_in_dns(service))
         return check_host(r, spec, x);
     if (is_reserved(r, service, NULL))
@@ -74,29 +75,28 @@ void reserved_free(struct map *names)
 {
     if (names->buckets == NULL) /* The map was never initialized. */
         return;
-    for (struct map_node *n = map_each(names, NULL), *next; n != NULL; n = next) {
-        next = map_each(names, n);
-        free(CONTAINER_OF(n, struct reserved_name, node));
-    }
+    MAP_FOR_EACH_SAFE (struct reserved_name, name, names, node)
+        free(name);
     map_fini(names);
 }
 
+/* Initializes `out` as a map of the normalized names. On ERR_NOMEM nothing remains allocated. */
 static int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
 {
     int rc = map_init(out);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < n; i++) {
         size_t len = strlen(names[i]);
         struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);
         if (one == NULL) {
-            rc = ERR_NOMEM;
-            break;
+            reserved_free(out);
+            return ERR_NOMEM;
         }
         label_fold(names[i], one->folded);
         map_insert(out, &one->node, name_hash(r, one->folded, len));
     }
-    if (rc != 0)
-        reserved_free(out);
-    return rc;
+    return 0;
 }
 
 int registry_reserve(struct registry *r, const char *const *names, size_t n, uint64_t now_ms, struct effects *out)

@@ -1,5 +1,4 @@
-/* Applies the configuration to services: their response options, their default health check, and the names that zone
- * file records reserve.
+/* Applies the configuration to services: their response options and their default health check.
  *
  * A reload first allocates everything that it needs into a plan. If memory runs out, the plan is discarded and nothing
  * changes. Otherwise the plan is applied, with a CHANGE_POLICY for each affected service. A new check inherits the
@@ -9,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "registry/change.h"
 #include "registry/emit.h"
@@ -40,6 +40,14 @@ int check_block_new(const struct check_spec *spec, struct instance_spec **out)
     d->n_checks = 1;
     *out = d;
     return 0;
+}
+
+/* Returns the check in a block from check_block_new, or NULL if `block` is NULL. */
+static const struct check_spec *check_of_block(const struct instance_spec *block)
+{
+    if (block == NULL)
+        return NULL;
+    return block->more->checks;
 }
 
 static bool is_same_check(const struct instance_spec *block, const struct check_spec *spec)
@@ -121,7 +129,7 @@ static bool uses_service_check(const struct entry *e)
 static int plan_states(struct policy_plan *p)
 {
     size_t n = p->service->pub.n_registered;
-    if (p->check == NULL || n == 0)
+    if (n == 0)
         return 0;
     p->states = calloc(n, sizeof(struct instance_checks *));
     if (p->states == NULL)
@@ -136,25 +144,32 @@ static int plan_states(struct policy_plan *p)
     return 0;
 }
 
+/* Adds a service to the plan, unless `policy` changes nothing for it. `is_configured` means that it has a section, and
+ * `is_new` that this reload has created it. After ERR_NOMEM, plan_free releases the partial plan. */
 static int plan_service(struct reload *plan, struct service_entry *s, const struct service_policy *policy,
                         bool is_configured, bool is_new)
 {
     bool is_check_new = !s->pub.is_internal && !is_same_check(s->check_owner, policy->check);
-    if (!is_new && !is_check_new && is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy))
+    bool is_same_section = is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy);
+    if (is_same_section && !is_new && !is_check_new)
         return 0;
     struct policy_plan *p = &plan->plans[plan->n++];
     *p = (struct policy_plan){.service = s, .policy = *policy, .is_configured = is_configured, .is_new = is_new};
     p->is_check_new = is_check_new;
-    if (policy->protect_threshold > 0 && s->protection == NULL && protection_new(s, &p->protection) != 0)
-        return ERR_NOMEM;
-    if (p->is_check_new && policy->check != NULL) {
-        int rc = check_block_new(policy->check, &p->check);
+    if (policy->protect_threshold > 0 && s->protection == NULL) {
+        int rc = protection_new(s, &p->protection);
         if (rc != 0)
             return rc;
     }
-    return p->is_check_new ? plan_states(p) : 0;
+    if (!is_check_new || policy->check == NULL)
+        return 0;
+    int rc = check_block_new(policy->check, &p->check);
+    if (rc != 0)
+        return rc;
+    return plan_states(p);
 }
 
+/* Frees what the plan still owns, and discards the services that it created but did not apply. */
 static void plan_free(struct registry *r, struct reload *plan)
 {
     for (size_t i = 0; i < plan->n; i++) {
@@ -171,47 +186,67 @@ static void plan_free(struct registry *r, struct reload *plan)
     free(plan->plans);
 }
 
-static int plan_make(struct registry *r, const struct service_policy *defaults, const struct service_section *sections,
-                     size_t n, struct reload *plan)
+/* Plans each service that the registry has with its section, or with `defaults` if it has none. */
+static int plan_existing_services(struct registry *r, const struct service_policy *defaults,
+                                  const struct service_section *sections, size_t n, struct reload *plan)
 {
     struct section_ref *refs;
     int rc = sort_sections(sections, n, &refs);
     if (rc != 0)
         return rc;
-    plan->plans = calloc(r->services.len + n + 1, sizeof(*plan->plans));
-    rc = plan->plans == NULL ? ERR_NOMEM : 0;
-    if (rc == 0 && defaults->check != NULL)
-        rc = check_block_new(defaults->check, &plan->default_check);
-    for (struct list *at = r->order.next; rc == 0 && at != &r->order; at = at->next) {
-        struct service_entry *s = CONTAINER_OF(at, struct service_entry, link);
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
         const struct section_ref *ref = bsearch(s->pub.folded, refs, n, sizeof(*refs), name_to_ref);
-        rc = plan_service(plan, s, ref != NULL ? &ref->section->policy : defaults, ref != NULL, false);
+        if (ref != NULL)
+            rc = plan_service(plan, s, &ref->section->policy, true, false);
+        else
+            rc = plan_service(plan, s, defaults, false, false);
+        if (rc != 0)
+            break;
     }
     free(refs);
-    for (size_t i = 0; rc == 0 && i < n; i++) {
-        struct service_entry *s;
-        if (service_find(r, sections[i].name) != NULL)
-            continue;
-        rc = service_name_check(sections[i].name, NULL);
-        if (rc == 0)
-            rc = service_create(r, sections[i].name, &s);
-        if (rc == 0)
-            rc = plan_service(plan, s, &sections[i].policy, true, true);
+    return rc;
+}
+
+/* Creates and plans the service of a section, unless the registry already has it. */
+static int plan_new_service(struct registry *r, const struct service_section *section, struct reload *plan)
+{
+    if (service_find(r, section->name) != NULL)
+        return 0;
+    int rc = service_name_check(section->name, NULL);
+    if (rc != 0)
+        return rc;
+    struct service_entry *s;
+    rc = service_create(r, section->name, &s);
+    if (rc != 0)
+        return rc;
+    return plan_service(plan, s, &section->policy, true, true);
+}
+
+/* Fills in a zeroed plan. The caller frees it with plan_free, also after a failure. */
+static int plan_make(struct registry *r, const struct service_policy *defaults, const struct service_section *sections,
+                     size_t n, struct reload *plan)
+{
+    plan->plans = calloc(r->services.len + n + 1, sizeof(*plan->plans));
+    if (plan->plans == NULL)
+        return ERR_NOMEM;
+    if (defaults->check != NULL) {
+        int rc = check_block_new(defaults->check, &plan->default_check);
+        if (rc != 0)
+            return rc;
     }
+    int rc = plan_existing_services(r, defaults, sections, n, plan);
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = plan_new_service(r, &sections[i], plan);
     return rc;
 }
 
 /* ── applying the plan ── */
 
-/* Replaces or removes an instance's default check. The new check inherits the instance's current health. */
+/* Replaces an instance's default check. The new check inherits the instance's current health. */
 static void replace_check(struct registry *r, struct entry *e, struct instance_spec *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
     enum instance_state health = health_state(e->pub.checks);
-    if (block == NULL) {
-        checks_clear(e->pub.checks);
-        return;
-    }
     checks_attach(checks, block, ++r->next_epoch);
     checks_replace(e, checks);
     check_begin(&checks->states[0], &checks->specs[0], now_ms);
@@ -219,6 +254,7 @@ static void replace_check(struct registry *r, struct entry *e, struct instance_s
     check_tags_resume(e);
 }
 
+/* Gives the service its new default check, or none, and updates the instances that use it. */
 static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t now_ms)
 {
     struct service_entry *s = p->service;
@@ -227,7 +263,10 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
         struct entry *e = entry_of(instance);
         if (!uses_service_check(e))
             continue;
-        replace_check(r, e, p->check, p->check != NULL ? p->states[n++] : NULL, now_ms);
+        if (p->check != NULL)
+            replace_check(r, e, p->check, p->states[n++], now_ms);
+        else
+            checks_clear(e->pub.checks);
         entry_arm(r, e, now_ms); /* The timer fires immediately if the instance's state must change. */
     }
     must(n == p->n_states);
@@ -258,22 +297,24 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
     struct service_entry *s = p->service;
     bool did_exist = service_exists(&s->pub) && !p->is_new;
     if (p->policy.ttl_s < s->pub.policy.ttl_s && did_exist) {
-        uint64_t until = now_ms + (uint64_t)s->pub.policy.ttl_s * 1000;
-        s->old_ttl_until_ms = until > s->old_ttl_until_ms ? until : s->old_ttl_until_ms;
+        uint64_t cached_until_ms = now_ms + (uint64_t)s->pub.policy.ttl_s * 1000;
+        s->old_ttl_until_ms = MAX(cached_until_ms, s->old_ttl_until_ms);
     }
     if (p->is_check_new)
         replace_checks(r, p, now_ms);
     bool is_protection_new = !is_same_protection(&p->policy, &s->pub.policy) || p->protection != NULL;
     bool is_threshold_new = p->policy.protect_threshold != s->pub.policy.protect_threshold;
     s->pub.policy = p->policy;
-    s->pub.policy.check = s->check_owner != NULL ? s->check_owner->more->checks : NULL;
+    s->pub.policy.check = check_of_block(s->check_owner);
     s->pub.is_configured = p->is_configured;
     bool does_exist = service_exists(&s->pub);
     r->counts.services += (uint64_t)does_exist - (uint64_t)did_exist;
     if (does_exist && !did_exist)
         service_move_to_end(r, s);
-    if (did_exist || does_exist)
-        service_changed(r, s, CHANGE_POLICY, out)->u.change.is_service_removed = did_exist && !does_exist;
+    if (did_exist || does_exist) {
+        struct effect *change = service_changed(r, s, CHANGE_POLICY, out);
+        change->u.change.is_service_removed = !does_exist;
+    }
     if (is_protection_new)
         replace_protection(r, p, is_threshold_new, now_ms, out);
     service_discard_if_unused(r, s);
@@ -299,7 +340,7 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     r->defaults = *defaults;
     spec_unref(r->default_check);
     r->default_check = plan.default_check;
-    r->defaults.check = plan.default_check != NULL ? plan.default_check->more->checks : NULL;
+    r->defaults.check = check_of_block(plan.default_check);
     plan.default_check = NULL;
     plan_free(r, &plan);
     return 0;

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "registry/cluster/proxy.h"
 #include "registry/cluster/replica.h"
@@ -22,6 +23,18 @@
 #include "registry/write/static.h"
 
 /* ── creation and destruction ── */
+
+/* After a failure, registry_free releases the maps that were initialized. */
+static int init_maps(struct registry *r)
+{
+    struct map *const maps[] = {&r->services, &r->instances, &r->ops, &r->sessions, &r->reserved};
+    for (size_t i = 0; i < sizeof(maps) / sizeof(maps[0]); i++) {
+        int rc = map_init(maps[i]);
+        if (rc != 0)
+            return rc;
+    }
+    return fair_init(&r->shares, 0, r->key);
+}
 
 int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
                  uint64_t key, uint64_t now_ms, struct registry **out)
@@ -42,12 +55,7 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     list_init(&r->dead_services);
     wheel_init(&r->wheel, now_ms);
     wheel_init(&r->protections, now_ms);
-    int rc = map_init(&r->services);
-    rc = rc != 0 ? rc : map_init(&r->instances);
-    rc = rc != 0 ? rc : map_init(&r->ops);
-    rc = rc != 0 ? rc : map_init(&r->sessions);
-    rc = rc != 0 ? rc : map_init(&r->reserved);
-    rc = rc != 0 ? rc : fair_init(&r->shares, 0, key);
+    int rc = init_maps(r);
     if (rc == 0 && policy->check != NULL)
         rc = check_block_new(policy->check, &r->default_check);
     if (rc != 0) {
@@ -123,8 +131,9 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_SYNC:
         return sync_event(r, ev, out);
     case EVENT_STORE:
-        return r->options.is_shared ? replica_store_event(r, ev->u.update, now_ms, out)
-                                    : op_complete(r, ev->u.update, now_ms, out);
+        if (r->options.is_shared)
+            return replica_store_event(r, ev->u.update, now_ms, out);
+        return op_complete(r, ev->u.update, now_ms, out);
     case EVENT_TIME:
         return time_event(r, now_ms, out);
     case EVENT_OVERLAY:
@@ -151,12 +160,13 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
 
 uint64_t registry_next_ms(const struct registry *r)
 {
-    uint64_t entries_ms = wheel_next_ms(&r->wheel), protections_ms = wheel_next_ms(&r->protections);
     if (r->is_paused)
         return UINT64_MAX;
     if (!list_is_empty(&r->closing))
         return 0;
-    return entries_ms < protections_ms ? entries_ms : protections_ms;
+    uint64_t entries_ms = wheel_next_ms(&r->wheel);
+    uint64_t protections_ms = wheel_next_ms(&r->protections);
+    return MIN(entries_ms, protections_ms);
 }
 
 uint64_t registry_revision(const struct registry *r)
@@ -167,26 +177,32 @@ uint64_t registry_revision(const struct registry *r)
 struct service *registry_service(const struct registry *r, const char *name)
 {
     struct service_entry *s = service_find(r, name);
-    return s != NULL && service_exists(&s->pub) ? &s->pub : NULL;
+    if (s == NULL || !service_exists(&s->pub))
+        return NULL;
+    return &s->pub;
 }
 
 struct instance *registry_instance(const struct service *s, const char *id)
 {
-    struct entry *e = entry_find(CONTAINER_OF((struct service *)(uintptr_t)s, struct service_entry, pub), id);
-    return e != NULL && entry_is_registered(e) ? &e->pub : NULL;
+    struct entry *e = entry_find(const_service_entry_of(s), id);
+    if (e == NULL || !entry_is_registered(e))
+        return NULL;
+    return &e->pub;
 }
 
 struct instance *registry_find(const struct registry *r, const char *service, const char *id)
 {
     const struct service *s = registry_service(r, service);
-    return s != NULL ? registry_instance(s, id) : NULL;
+    if (s == NULL)
+        return NULL;
+    return registry_instance(s, id);
 }
 
 struct service *registry_each(const struct registry *r, const struct service *after)
 {
     const struct list *at = &r->order;
     if (after != NULL)
-        at = &CONTAINER_OF((struct service *)(uintptr_t)after, struct service_entry, pub)->link;
+        at = &const_service_entry_of(after)->link;
     for (at = at->next; at != &r->order; at = at->next) {
         struct service *s = &CONTAINER_OF((struct list *)(uintptr_t)at, struct service_entry, link)->pub;
         if (service_exists(s) && !s->is_internal)

@@ -31,17 +31,23 @@ static uint64_t hash_of(const struct registry *r, const struct entry *e)
 
 static struct resolved *find(const struct registry *r, const struct entry *e)
 {
-    struct map_node *n = r->resolved.len > 0 ? map_first(&r->resolved, hash_of(r, e)) : NULL;
-    while (n != NULL && CONTAINER_OF(n, struct resolved, node)->entry != e)
-        n = map_next(n);
-    return n != NULL ? CONTAINER_OF(n, struct resolved, node) : NULL;
+    if (r->resolved.len == 0) /* The map may not be initialized. */
+        return NULL;
+    uint64_t hash = hash_of(r, e);
+    MAP_FOR_EACH_HASH (struct resolved, x, &r->resolved, node, hash)
+        if (x->entry == e)
+            return x;
+    return NULL;
 }
 
 const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i)
 {
-    const struct resolved *x =
-        i->spec->has_host ? find(r, CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub)) : NULL;
-    return x != NULL && host_addresses_has_any(&x->addresses) ? &x->addresses : NULL;
+    if (!i->spec->has_host)
+        return NULL;
+    const struct resolved *x = find(r, const_entry_of(i));
+    if (x == NULL || !host_addresses_has_any(&x->addresses))
+        return NULL;
+    return &x->addresses;
 }
 
 static int find_or_create(struct registry *r, const struct entry *e, struct resolved **out)
@@ -49,8 +55,11 @@ static int find_or_create(struct registry *r, const struct entry *e, struct reso
     *out = find(r, e);
     if (*out != NULL)
         return 0;
-    if (r->resolved.buckets == NULL && map_init(&r->resolved) != 0)
-        return ERR_NOMEM;
+    if (r->resolved.buckets == NULL) {
+        int rc = map_init(&r->resolved);
+        if (rc != 0)
+            return rc;
+    }
     *out = calloc(1, sizeof(**out));
     if (*out == NULL)
         return ERR_NOMEM;
@@ -64,8 +73,10 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
     struct resolved *x;
     bool is_unresolved = !host_addresses_has_any(ev->u.resolved);
-    if (e == NULL || !entry_is_registered(e) || !e->pub.spec->has_host || (is_unresolved && e->pub.is_unresolved))
-        return 0; /* The instance was removed or replaced, or is still unresolved. */
+    if (e == NULL || !entry_is_registered(e) || !e->pub.spec->has_host)
+        return 0; /* The instance was removed or replaced. */
+    if (is_unresolved && e->pub.is_unresolved)
+        return 0;
     int rc = effects_reserve(out, 4, 0);
     if (rc == 0)
         rc = find_or_create(r, e, &x);
@@ -84,26 +95,33 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     return 0;
 }
 
+static void forget_addresses(struct registry *r, const struct entry *e)
+{
+    struct resolved *x = find(r, e);
+    if (x == NULL)
+        return;
+    map_remove(&r->resolved, &x->node);
+    free(x);
+}
+
 void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before)
 {
     const struct instance_spec *current = e->pub.spec;
-    bool has_host = current != NULL && current->has_host, had_host = before != NULL && before->has_host;
+    bool has_host = current != NULL && current->has_host;
+    bool had_host = before != NULL && before->has_host;
     if (has_host && had_host && strcmp(current->more->host, before->more->host) == 0)
         return;
-    struct resolved *x = had_host ? find(r, e) : NULL;
-    if (x != NULL) {
-        map_remove(&r->resolved, &x->node);
-        free(x);
-    }
+    if (had_host)
+        forget_addresses(r, e);
     if (has_host || had_host)
         entry_set_unresolved(r, e, has_host);
 }
 
 void resolved_free(struct registry *r)
 {
-    for (struct map_node *n = r->resolved.len > 0 ? map_each(&r->resolved, NULL) : NULL, *next; n != NULL; n = next) {
-        next = map_each(&r->resolved, n);
-        free(CONTAINER_OF(n, struct resolved, node));
-    }
+    if (r->resolved.buckets == NULL) /* The map was never initialized. */
+        return;
+    MAP_FOR_EACH_SAFE (struct resolved, x, &r->resolved, node)
+        free(x);
     map_fini(&r->resolved);
 }

@@ -1,6 +1,7 @@
 /* Restores stored records at startup. */
 #include "registry/registry.h"
 
+#include "base/minmax.h"
 #include "registry/change.h"
 #include "registry/emit.h"
 #include "registry/entry.h"
@@ -14,6 +15,7 @@
 #include "registry/write/op.h"
 #include "registry/write/reconcile.h"
 
+/* Returns whether the server was down for less than the instance's lease, so that its saved health is still credible. */
 static bool is_recent(const struct registry *r, const struct instance_spec *d, const struct store_record *rec)
 {
     uint32_t lease_ms = d->lease_ms != 0 ? d->lease_ms : r->options.lease_default_ms;
@@ -23,9 +25,11 @@ static bool is_recent(const struct registry *r, const struct instance_spec *d, c
 /* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
-    bool is_healthy = is_recent(r, e->pub.spec, rec) && instance_state_is_served((enum instance_state)rec->state);
-    /* A check's initial status must not revive an instance that has failed since its registration. */
-    checks_restore(e->pub.checks, is_healthy ? (enum instance_state)rec->state : STATE_STARTING);
+    enum instance_state saved = (enum instance_state)rec->state;
+    if (is_recent(r, e->pub.spec, rec) && instance_state_is_served(saved))
+        checks_restore(e->pub.checks, saved);
+    else /* A check's initial status must not revive an instance that has failed since its registration. */
+        checks_restore(e->pub.checks, STATE_STARTING);
 }
 
 static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
@@ -46,7 +50,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
         return rc;
     }
     entry_install(r, e, spec, checks, now_ms);
-    e->is_unsaved = spec != rec->spec;
+    e->is_unsaved = spec != rec->spec; /* The stored check tags were dropped. */
     spec_unref(spec);
     e->pub.is_draining = rec->is_draining;
     restore_health(r, e, rec);
@@ -63,7 +67,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
 static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
 {
     uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */
-    e->pub.deadline_ms = now_ms + (hold_ms < max_ms ? hold_ms : max_ms);
+    e->pub.deadline_ms = now_ms + MIN(hold_ms, max_ms);
     entry_arm(r, e, now_ms);
 }
 
@@ -72,7 +76,8 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
     struct entry *e;
     registry_free_dead(r);
     const char *id = rec->spec != NULL ? rec->spec->id : rec->id;
-    if ((rec->spec == NULL && rec->hold_ms == 0) || entry_lookup(r, rec->service, id, 0) != NULL)
+    bool is_empty = rec->spec == NULL && rec->hold_ms == 0;
+    if (is_empty || entry_lookup(r, rec->service, id, 0) != NULL)
         return ERR_BADARG;
     int rc = entry_create_unlimited(r, rec->service, id, &e);
     if (rc != 0)

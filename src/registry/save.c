@@ -9,8 +9,9 @@
 static int save_instance(const struct registry *r, const struct instance *i,
                          int (*each)(const struct store_op *op, void *arg), void *arg)
 {
+    bool is_static = registry_file(r, i) != NULL;
     const struct store_op op = {
-        .kind = registry_file(r, i) != NULL ? STORE_HEALTH : STORE_PUT,
+        .kind = is_static ? STORE_HEALTH : STORE_PUT,
         .service = i->service->name,
         .id = i->spec->id,
         .spec = i->spec,
@@ -47,7 +48,9 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
         for (struct list *at = s->pub.ordered.next; rc == 0 && at != &s->pub.ordered; at = at->next)
             rc = save_instance(r, CONTAINER_OF(at, struct instance, link), each, arg);
-    return rc == 0 ? save_holds(r, now_ms, each, arg) : rc;
+    if (rc != 0)
+        return rc;
+    return save_holds(r, now_ms, each, arg);
 }
 
 uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms)
@@ -56,8 +59,10 @@ uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uin
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
     /* A lease that is bound to a session gets only the grace period, because its connection is about to close. */
-    bool is_bound = CONTAINER_OF(i, struct entry, pub)->binding != NULL;
-    return is_bound || i->deadline_ms < now_ms + grace_ms ? grace_ms : i->deadline_ms - now_ms;
+    bool is_bound = entry_of(i)->binding != NULL;
+    if (is_bound || i->deadline_ms < now_ms + grace_ms)
+        return grace_ms;
+    return i->deadline_ms - now_ms;
 }
 
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
@@ -65,9 +70,13 @@ int registry_shorten(struct registry *r, const char *service, const char *id, ui
 {
     struct entry *e = entry_lookup(r, service, id, 0);
     int rc = effects_reserve(out, 1, 0);
-    if (rc != 0 || e == NULL || !entry_is_registered(e) || left_ms >= e->pub.deadline_ms - now_ms)
+    if (rc != 0)
         return rc;
+    if (e == NULL || !entry_is_registered(e))
+        return 0;
     uint64_t old_ms = e->pub.deadline_ms;
+    if (left_ms >= old_ms - now_ms)
+        return 0;
     e->pub.deadline_ms = now_ms + left_ms;
     lease_changed(out, e, old_ms);
     entry_arm(r, e, now_ms);

@@ -29,6 +29,7 @@
 #include "registry/write/commit.h"
 #include "registry/write/install.h"
 #include "registry/write/op.h"
+#include "registry/write/start.h"
 
 #define TRIES_MAX    5
 #define HOLD_DOWN_MS 60000 /* Minimum time from a takeover until failing probes cause the next one. */
@@ -40,11 +41,12 @@ static const char sync_failed_message[] =
 
 /* ── starting operations ── */
 
+/* Replies with an error and frees `op`. Returns 0, because the request has been handled. */
 static int reject(struct registry *r, struct op *op, int code, const char *reason, struct effects *out)
 {
     reply_error(r, out, op->request, code, "%s", reason);
     op_free(r, op);
-    return 1;
+    return 0;
 }
 
 /* Returns whether the request only renews the lease or reports a check result. */
@@ -62,7 +64,10 @@ static bool needs_rewrite(const struct op *op)
     const struct entry *e = op->entry;
     if (e->pub.owner == NULL)
         return e->is_delete_in_doubt;
-    return !spec_is_bound(e->pub.spec) && (e->pub.owner == op->unreachable || op->binding != NULL);
+    if (spec_is_bound(e->pub.spec))
+        return false;
+    bool has_session = op->binding != NULL; /* Only this node sees the connection close. */
+    return has_session || e->pub.owner == op->unreachable;
 }
 
 /* Returns whether the reply would depend on local data that another node may have changed. */
@@ -73,13 +78,8 @@ static bool needs_sync(const struct op *op)
         return op->sync == SYNC_NEEDED;
     if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
         return entry_is_registered(e) && is_renewal(op) && !needs_rewrite(op);
-    return !entry_is_registered(e) || (op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining);
-}
-
-static int take_ownership(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
-{
-    int rc = put_rewrite(r, op, now_ms, out);
-    return rc == 0 ? 1 : rc;
+    bool is_repeated_drain = op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining;
+    return !entry_is_registered(e) || is_repeated_drain;
 }
 
 /* Recognizes a host-bound Consul registration of an earlier version, which recorded no node. */
@@ -90,43 +90,56 @@ static bool is_bound_by_address(const struct instance *i)
            strcmp(spec_target(i->spec, NULL, address), i->owner->host) == 0 && !host_is_loopback(address);
 }
 
+/* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. This node takes over an instance that can move. A
+ * host-bound one keeps its owner, and becomes critical if that node is down. */
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
-    bool is_current = !r->is_paused && entry_is_registered(e) && e->pub.owner == op->unreachable;
-    bool is_bound = is_current && (spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub));
-    bool must_fail = is_current && e->pub.owner->is_down && instance_own_state(&e->pub) < STATE_CRITICAL;
-    if ((is_current && op->cause == OP_STRAND) || (is_bound && must_fail)) {
-        op->is_draining = e->pub.is_draining;
-        op->state = must_fail ? STATE_CRITICAL : instance_own_state(&e->pub);
-        op_persist(r, op, STORE_STATE, out);
-        return 1;
+    if (r->is_paused || !entry_is_registered(e) || e->pub.owner != op->unreachable) {
+        op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
+        return 0;
     }
-    if (is_current && !is_bound)
-        return take_ownership(r, op, now_ms, out);
-    op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
-    return 1;
+    bool is_bound = spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub);
+    if (op->cause == OP_ADOPT && !is_bound)
+        return put_rewrite(r, op, now_ms, out);
+    enum instance_state state = instance_own_state(&e->pub);
+    bool must_fail = e->pub.owner->is_down && state < STATE_CRITICAL;
+    if (op->cause == OP_ADOPT && !must_fail) {
+        op_free(r, op);
+        return 0;
+    }
+    op->is_draining = e->pub.is_draining;
+    op->state = must_fail ? STATE_CRITICAL : state;
+    op_persist(r, op, STORE_STATE, out);
+    return 0;
 }
 
-/* A REPORT still reaches the owner's checks, for the overlay. A paused owner does not acknowledge it, because another
- * node may have adopted the instance, and the client must then report there. */
+static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
+{
+    return now_ms - op->since_ms > WAIT_MS;
+}
+
+/* A paused node rejects every request, but a REPORT still reaches the owner's checks, for the overlay. A paused owner
+ * does not acknowledge it, because another node may have adopted the instance, and the client must then report there. */
 static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
-    bool is_report = op->cause == OP_REPORT && entry_is_registered(e);
-    if (is_report && e->pub.owner != NULL && !op->is_proxied && op->n_tries == 0 && now_ms - op->since_ms <= WAIT_MS) {
+    if (op->cause != OP_REPORT || !entry_is_registered(e))
+        return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+    bool is_first_attempt = !op->is_proxied && op->n_tries == 0;
+    if (e->pub.owner != NULL && is_first_attempt && !has_waited_too_long(op, now_ms)) {
         op_persist(r, op, STORE_PROXY, out);
-        return 1;
+        return 0;
     }
-    int rc = is_report ? report_apply(op, now_ms) : 0;
-    return rc != 0 ? rc : reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+    int rc = report_apply(op, now_ms);
+    if (rc != 0)
+        return rc;
+    return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
 }
 
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
-    struct owner *owner = e->pub.owner;
-    bool is_registered = entry_is_registered(e);
     if (op->cause == OP_ADOPT || op->cause == OP_STRAND)
         return adopt(r, op, now_ms, out);
     if (r->is_paused)
@@ -134,22 +147,24 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     if (op->n_tries > TRIES_MAX)
         return reject(r, op, ERR_UNAVAILABLE, "the cluster nodes do not agree on this instance's owner yet; try again",
                       out);
-    if (op->request != 0 && now_ms - op->since_ms > WAIT_MS)
+    if (op->request != 0 && has_waited_too_long(op, now_ms))
         return reject(r, op, ERR_UNAVAILABLE,
                       "earlier requests for this instance are still waiting for the store; try again", out);
-    if (op->is_proxied && (!is_registered || owner != NULL))
+    bool is_owned_here = entry_is_registered(e) && e->pub.owner == NULL;
+    if (op->is_proxied && !is_owned_here)
         return reject(r, op, ERR_MOVED, "this node does not own the lease", out);
     if (needs_sync(op)) {
         op_persist(r, op, STORE_SYNC, out);
-        return 1;
-    }
-    if (!is_registered || !is_renewal(op))
         return 0;
+    }
+    if (!entry_is_registered(e) || !is_renewal(op))
+        return request_start(r, op, now_ms, out);
     if (needs_rewrite(op))
-        return take_ownership(r, op, now_ms, out);
-    if (owner != NULL)
-        op_persist(r, op, STORE_PROXY, out);
-    return owner != NULL;
+        return put_rewrite(r, op, now_ms, out);
+    if (is_owned_here)
+        return request_start(r, op, now_ms, out);
+    op_persist(r, op, STORE_PROXY, out);
+    return 0;
 }
 
 /* ── completing operations ── */
@@ -171,7 +186,8 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
         return false;
     }
     struct effect *at = reply_ok(r, out, op->request);
-    at->u.reply.lease_ms = op->cause != OP_REPORT ? update->lease_ms : 0;
+    if (op->cause != OP_REPORT)
+        at->u.reply.lease_ms = update->lease_ms;
     if (op->cause == OP_REGISTER) {
         at->u.reply.safe_s = override_safe_s(r, op->entry, op->since_ms);
         at->u.reply.spec = r->dead_spec = op->spec; /* Keeps the spec alive until the next registry step. */
@@ -186,15 +202,17 @@ static const char *failure_message(const struct op *op, enum store_update_kind k
         return sync_failed_message;
     if (kind == UPDATE_OUTCOME_UNKNOWN)
         return "the store did not confirm the write, which may have been applied or may be applied later; try again";
-    return op->cause == OP_REPORT ? "cannot write the new state to the store yet; the server will retry"
-                                  : "cannot write the change to the store; nothing has changed, try again";
+    if (op->cause == OP_REPORT)
+        return "cannot write the new state to the store yet; the server will retry";
+    return "cannot write the change to the store; nothing has changed, try again";
 }
 
 static void handle_failure(struct registry *r, const struct op *op, enum store_update_kind kind, uint64_t now_ms,
                            struct effects *out)
 {
     struct entry *e = op->entry;
-    e->is_delete_in_doubt |= kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE;
+    if (kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE)
+        e->is_delete_in_doubt = true;
     e->retry_ms = now_ms + RETRY_MS;
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, kind));
 }
@@ -213,28 +231,34 @@ static void take_over_checks(struct entry *e, enum instance_state state, bool wa
             checks->states[k].expiry_ms = now_ms + checks->specs[k].interval_ms;
 }
 
-/* Applies a committed write. Returns true if the request must be restarted instead of acknowledged. This applies to a
- * REPORT whose write only took ownership, and to a lease on a paused node, which another node may own by now. */
-static bool handle_commit(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
-                          struct effects *out)
+/* Applies a committed operation. With `omits_reply`, the client's request stays unanswered. */
+static void apply_committed(struct registry *r, struct op *op, const struct store_update *update, bool omits_reply,
+                            uint64_t now_ms, struct effects *out)
 {
-    struct entry *e = op->entry;
-    size_t from = out->n;
-    uint64_t request = op->request;
-    bool is_put = op->kind == STORE_PUT, is_takeover = is_put && e->pub.owner != NULL;
-    const struct owner *previous = e->pub.owner;
-    bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
-    bool must_restart = is_put && (op->cause == OP_REPORT || r->is_paused);
-    replica_advance_revision(r, update->revision);
-    if (is_put)
-        entry_set_owner(e, NULL);
     /* All earlier commits are known by now. If two nodes took the last spare instance, the later one writes it back. */
     if (op->cause == OP_STATE || op->cause == OP_ADOPT)
-        checks_reconsider(e, now_ms);
-    op->request = must_restart ? 0 : request;
+        checks_reconsider(op->entry, now_ms);
+    uint64_t request = op->request;
+    if (omits_reply)
+        op->request = 0;
     op_apply(r, op, update, now_ms, out);
     op->request = request;
-    if (is_put && update->owner != NULL)
+}
+
+/* Applies a committed put, which makes this node the owner unless the instance is bound to another. Returns true if the
+ * request must be restarted instead of acknowledged. This applies to a REPORT, whose write only took ownership, and to
+ * a lease on a paused node, which another node may own by now. */
+static bool commit_put(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                       struct effects *out)
+{
+    struct entry *e = op->entry;
+    const struct owner *previous = e->pub.owner;
+    bool is_takeover = previous != NULL;
+    bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
+    bool must_restart = op->cause == OP_REPORT || r->is_paused;
+    entry_set_owner(e, NULL);
+    apply_committed(r, op, update, must_restart, now_ms, out);
+    if (update->owner != NULL)
         entry_hand_over(r, e, update->owner);
     else if (is_takeover)
         take_over_checks(e, op->state, was_stand_in, now_ms);
@@ -242,7 +266,23 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
         overdue_adopt(e, op->state, previous);
     if (is_takeover && e->pub.checks != NULL)
         e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
-    e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : update->revision;
+    return must_restart;
+}
+
+/* Applies a committed write and records its revision. Returns true if the request must be restarted. */
+static bool handle_commit(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
+                          struct effects *out)
+{
+    struct entry *e = op->entry;
+    size_t from = out->n;
+    bool must_restart = false;
+    replica_advance_revision(r, update->revision);
+    if (op->kind == STORE_PUT)
+        must_restart = commit_put(r, op, update, now_ms, out);
+    else
+        apply_committed(r, op, update, false, now_ms, out);
+    bool has_record = op->kind != STORE_DELETE || op->hold_ms > 0;
+    e->pub.revision = has_record ? update->revision : 0;
     e->is_delete_in_doubt = false;
     replica_finish_write(r, out, from);
     return must_restart;
@@ -268,18 +308,19 @@ bool proxy_op_complete(struct registry *r, struct op *op, const struct store_upd
 
 int sync_event(struct registry *r, const struct event *ev, struct effects *out)
 {
-    struct op *op;
     int rc = effects_reserve(out, 1, 1);
-    if (rc == 0 && !r->options.is_shared) {
+    if (rc != 0)
+        return rc;
+    if (!r->options.is_shared) {
         reply_ok(r, out, ev->request); /* A standalone registry is always up to date. */
         return 0;
     }
-    if (rc == 0 && r->is_paused) {
+    if (r->is_paused) {
         reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", paused_message);
         return 0;
     }
-    if (rc == 0)
-        rc = op_new(OP_SYNC, NULL, ev, &op);
+    struct op *op;
+    rc = op_new(OP_SYNC, NULL, ev, &op);
     if (rc != 0)
         return rc;
     struct store_op *to = &op_send(r, op, STORE_SYNC, out)->u.persist;
@@ -300,11 +341,9 @@ void syncs_free(struct registry *r)
 {
     if (r->ops.buckets == NULL) /* The map was never initialized. */
         return;
-    for (struct map_node *n = map_each(&r->ops, NULL), *next; n != NULL; n = next) {
-        struct op *op = CONTAINER_OF(n, struct op, node);
-        next = map_each(&r->ops, n);
+    MAP_FOR_EACH_SAFE (struct op, op, &r->ops, node) {
         if (op->entry == NULL) {
-            map_remove(&r->ops, n);
+            map_remove(&r->ops, &op->node);
             op_free(r, op);
         }
     }

@@ -4,8 +4,8 @@
 
 #include "registry/write/op.h"
 
-/* Applies the cluster rules before an operation starts. Returns 1 if it took ownership of `op`, 0 if the operation
- * proceeds as in standalone mode, or ERR_NOMEM. */
+/* Like request_start, in a cluster. The operation may first be proxied to the owner, wait for the replica to catch up,
+ * or take ownership. It may also be an adoption, which no client has requested. */
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Handles the cluster store's result for an operation. Returns true if the caller must restart it. */
 bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,

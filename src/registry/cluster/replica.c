@@ -16,6 +16,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "registry/change.h"
 #include "registry/emit.h"
@@ -43,6 +44,7 @@ struct replica_update {
     struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
+/* Gives the entry the record's spec, unless only the state has changed. */
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
@@ -58,23 +60,38 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
     }
 }
 
+/* Returns whether the instance failed only because its node was down. Its checks then start over, so that neither
+ * `rise` nor `remove=` applies. */
+static bool has_failed_with_node(const struct store_record *rec)
+{
+    return rec->health_reason != NULL && strcmp(rec->health_reason, NODE_DOWN_REASON) == 0;
+}
+
+/* Starts a full lease. If the instance is new to this node, its checks continue from the state in the record. */
+static void start_local_lease(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms)
+{
+    enum instance_state state = (enum instance_state)rec->state;
+    e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    overdue_restore(e, state);
+    bool is_newly_owned = e->pub.owner != NULL || e->pub.state == STATE_NONE;
+    if (!is_newly_owned || has_failed_with_node(rec))
+        return;
+    if (rec->has_failed_since)
+        state = STATE_CRITICAL;
+    checks_restore(e->pub.checks, state);
+    check_tags_resume(e);
+}
+
 /* Updates the owner. Drops the local lease and checks for a remote owner, or starts a local lease if required. */
 static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
-    /* If only the node failed, the checks start over, so that neither `rise` nor `remove=` applies. */
-    bool was_down = c->rec->health_reason != NULL && strcmp(c->rec->health_reason, NODE_DOWN_REASON) == 0;
     if (c->rec->owner != NULL) {
         entry_hand_over(r, e, c->rec->owner);
     } else if (c->starts_lease) {
-        e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-        overdue_restore(e, (enum instance_state)c->rec->state);
-        if (!was_down && (e->pub.owner != NULL || e->pub.state == STATE_NONE)) {
-            checks_restore(e->pub.checks,
-                           c->rec->has_failed_since ? STATE_CRITICAL : (enum instance_state)c->rec->state);
-            check_tags_resume(e);
-        }
-    } else if (was_down && instance_n_checks(&e->pub) > 0) { /* A suspended process has only outdated results. */
+        start_local_lease(r, e, c->rec, now_ms);
+    } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
+        /* This process was suspended, so it has only outdated results. */
         checks_restore(e->pub.checks, STATE_STARTING);
         check_tags_restore(e->pub.checks, "");
         e->pub.checks->epoch = ++r->next_epoch;
@@ -82,6 +99,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
     entry_set_owner(e, c->rec->owner);
 }
 
+/* Shows `state` on this node, and remembers the stored state if it differs. */
 static void set_overlay(struct registry *r, struct entry *e, enum instance_state state)
 {
     enum instance_state stored = instance_stored_state(&e->pub);
@@ -89,6 +107,7 @@ static void set_overlay(struct registry *r, struct entry *e, enum instance_state
     e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
 }
 
+/* Applies a record that has a spec, and reports the change. */
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
@@ -108,7 +127,28 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     struct effect *change = change_add(r, out, e, c->kind, old);
     change->u.change.old_spec = old_spec;
     change->u.change.reason = c->rec->health_reason;
-    protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+    protection_state_changed(r, e, old, now_ms, out);
+}
+
+/* Returns whether the record leaves nothing in the store: neither an instance nor a re-registration block. */
+static bool is_plain_deletion(const struct store_record *rec)
+{
+    return rec->spec == NULL && rec->hold_ms == 0;
+}
+
+/* Applies a record without a spec: unregisters the instance, and starts or ends a re-registration block. */
+static void remove_instance(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
+                            struct effects *out)
+{
+    enum change_kind kind = (enum change_kind)rec->reason;
+    uint64_t block_end_ms = 0;
+    if (rec->hold_ms > 0) {
+        kind = CHANGE_DEREGISTERED; /* Only DEREGISTER has HOLD. */
+        block_end_ms = now_ms + rec->hold_ms;
+    }
+    if (entry_is_registered(e))
+        entry_unregister(r, e, kind, now_ms, out);
+    e->pub.deadline_ms = block_end_ms;
 }
 
 static void update_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
@@ -116,18 +156,18 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
     size_t from = out->n;
-    bool is_newer = rec->revision > e->pub.revision; /* Otherwise only the owning node has changed. */
-    if (is_newer)
+    if (rec->revision > e->pub.revision) { /* Otherwise only the owning node has changed. */
         replica_advance_revision(r, rec->revision);
+        e->is_delete_in_doubt = false; /* It was based on an older revision, so it can no longer commit. */
+    }
     if (rec->spec != NULL)
         update_instance(r, c, now_ms, out);
-    else if (entry_is_registered(e)) /* A record with hold_ms can only come from DEREGISTER. */
-        entry_unregister(r, e, rec->hold_ms > 0 ? CHANGE_DEREGISTERED : (enum change_kind)rec->reason, now_ms, out);
-    if (rec->spec == NULL)
-        e->pub.deadline_ms = rec->hold_ms > 0 ? now_ms + rec->hold_ms : 0;
-    e->pub.revision = rec->spec != NULL || rec->hold_ms > 0 ? rec->revision : 0;
+    else
+        remove_instance(r, e, rec, now_ms, out);
+    e->pub.revision = rec->revision;
+    if (is_plain_deletion(rec))
+        e->pub.revision = 0;
     e->is_unsaved = false;
-    e->is_delete_in_doubt &= !is_newer;
     e->retry_ms = 0;
     if (rec->actor != NULL)
         effects_set_actor(out, from, rec->actor);
@@ -147,7 +187,9 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
     out->starts_lease = rec->owner == NULL && needs_lease;
-    return out->starts_lease ? checks_alloc(rec->spec, &out->checks) : 0;
+    if (!out->starts_lease)
+        return 0;
+    return checks_alloc(rec->spec, &out->checks);
 }
 
 /* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if
@@ -168,31 +210,48 @@ static bool is_known(const struct entry *e, const struct store_record *rec)
     return rec->revision < revision || (rec->revision == revision && rec->owner == e->pub.owner);
 }
 
+/* Reserves the effects of a replicated write, and of the local requests that it may restart. `e` may be NULL. */
+static int reserve_for_update(struct effects *out, const struct entry *e, const struct store_record *rec)
+{
+    size_t n_requests = 0;
+    if (e != NULL && e->pending != NULL)
+        n_requests = e->pending->n_waiting + 1;
+    size_t n_texts = n_requests;
+    if (rec->actor != NULL)
+        n_texts++;
+    return effects_reserve(out, START_EFFECTS * (n_requests + 2), n_texts);
+}
+
+/* Applies another node's write. A local write of the same instance that is in flight is evaluated again. */
 static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
-    struct replica_update update;
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     if (e != NULL && is_known(e, rec))
         return 0;
-    if (rec->spec == NULL && rec->hold_ms == 0 && (e == NULL || e->pub.revision == 0)) {
-        r->revision = rec->revision > r->revision ? rec->revision : r->revision;
-        return 0; /* The deleted instance was not in the local replica. */
+    bool is_in_replica = e != NULL && e->pub.revision != 0;
+    if (is_plain_deletion(rec) && !is_in_replica) {
+        r->revision = MAX(rec->revision, r->revision);
+        return 0;
     }
-    size_t n = e != NULL && e->pending != NULL ? e->pending->n_waiting + 1 : 0;
-    int rc = effects_reserve(out, START_EFFECTS * (n + 2), n + (rec->actor != NULL));
+    int rc = reserve_for_update(out, e, rec);
     if (rc == 0 && e == NULL)
         rc = entry_create_unlimited(r, rec->service, rec->id, &e);
+    if (rc == ERR_BADARG) /* Ignore records with invalid names. */
+        return 0;
     if (rc != 0)
-        return rc == ERR_BADARG ? 0 : rc; /* Ignore records with invalid names. */
+        return rc;
+    struct replica_update update;
     rc = update_prepare(r, e, rec, &update);
     if (rc != 0) {
         entry_discard_if_unused(r, e);
         return rc;
     }
-    struct op *op = rec->revision > e->pub.revision ? cancel_conflicting_write(r, e) : NULL;
+    struct op *cancelled = NULL;
+    if (rec->revision > e->pub.revision)
+        cancelled = cancel_conflicting_write(r, e);
     update_apply(r, &update, now_ms, out);
-    if (op != NULL)
-        op_restart(r, op, now_ms, out);
+    if (cancelled != NULL)
+        op_restart(r, cancelled, now_ms, out);
     else
         entry_reconcile(r, e, NULL, now_ms, out);
     return 0;
@@ -200,6 +259,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
 
 /* ── orphaned instances ── */
 
+/* Submits OP_ADOPT or OP_STRAND for an instance whose owner has left. */
 static int handle_orphaned(struct registry *r, const struct store_record *rec, enum op_cause cause, uint64_t now_ms,
                            struct effects *out)
 {
@@ -224,7 +284,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
     return rc;
 }
 
-/* ── pauses ── */
+/* ── overlays, stand-ins and pauses ── */
 
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
@@ -235,10 +295,11 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     enum instance_state old = i->state;
     set_overlay(r, entry_of(i), ev->u.overlay);
     change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
-    protection_update(r, service_of(entry_of(i)), instance_state_is_served(old) && i->is_failed, now_ms, out);
+    protection_state_changed(r, entry_of(i), old, now_ms, out);
     return 0;
 }
 
+/* Gives a remotely owned instance local checks, which start from its current state. Does nothing if it has none. */
 static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     struct instance_spec *owner = e->pub.spec;
@@ -283,9 +344,13 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 /* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
 static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
-    int rc = effects_reserve(out, r->has_gap ? r->services.len + 1 : 0, 0);
-    if (rc != 0 || !r->is_paused)
-        return rc;
+    if (r->has_gap) {
+        int rc = effects_reserve(out, r->services.len + 1, 0);
+        if (rc != 0)
+            return rc;
+    }
+    if (!r->is_paused)
+        return 0;
     r->is_paused = false;
     r->resumed_ms = now_ms;
     if (!r->has_gap)

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "registry/entry.h"
 #include "registry/health/fail_fast.h"
 #include "registry/health/flap.h"
@@ -19,9 +20,11 @@ void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t 
 int checks_alloc(const struct instance_spec *d, struct instance_checks **out)
 {
     /* Allocate at least one slot, because a reload may give the service a default check before the commit. */
-    size_t n = d->n_checks > 0 ? d->n_checks : 1;
+    size_t n = MAX(d->n_checks, 1U);
     *out = calloc(1, sizeof(**out) + n * sizeof((*out)->states[0]));
-    return *out != NULL ? 0 : ERR_NOMEM;
+    if (*out == NULL)
+        return ERR_NOMEM;
+    return 0;
 }
 
 void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch)
@@ -97,26 +100,36 @@ enum instance_state health_state(const struct instance_checks *checks)
         enum instance_state one = check_health(&checks->states[i]);
         if (one == STATE_STARTING)
             return STATE_STARTING;
-        worst = one > worst ? one : worst;
+        worst = MAX(one, worst);
     }
     return worst;
 }
 
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.owner != NULL && e->pub.owner->is_down)
-        return STATE_CRITICAL;
-    if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
-        return spec_has_health_check(e->pub.spec, e->pub.service->policy.check) ? STATE_STARTING : STATE_PASSING;
+    if (e->pub.owner != NULL) {
+        if (e->pub.owner->is_down)
+            return STATE_CRITICAL;
+        if (spec_has_health_check(e->pub.spec, e->pub.service->policy.check))
+            return STATE_STARTING; /* The owner runs the checks and will report the actual state. */
+        return STATE_PASSING;
+    }
     enum instance_state state = health_state(e->pub.checks);
-    return state != STATE_STARTING && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
+    if (state != STATE_STARTING && entry_is_suppressed(e, now_ms))
+        return STATE_HELD;
+    return state;
 }
 
 enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.state == STATE_LOST || (e->pub.deadline_ms <= now_ms && instance_is_retained(&e->pub)))
+    if (e->pub.state == STATE_LOST)
         return STATE_LOST;
-    return e->pub.is_draining ? STATE_DRAINING : entry_health(e, now_ms);
+    bool is_expired = e->pub.deadline_ms <= now_ms;
+    if (is_expired && instance_is_retained(&e->pub))
+        return STATE_LOST;
+    if (e->pub.is_draining)
+        return STATE_DRAINING;
+    return entry_health(e, now_ms);
 }
 
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
@@ -141,7 +154,9 @@ void checks_reconsider(struct entry *e, uint64_t now_ms)
 {
     enum failure_kind kind;
     struct instance_checks *checks = e->pub.checks;
-    if (!instance_has_failed_fast(&e->pub, now_ms, &kind) || instance_may_store_failure(&e->pub, kind))
+    if (!instance_has_failed_fast(&e->pub, now_ms, &kind))
+        return;
+    if (instance_may_store_failure(&e->pub, kind))
         return;
     if (checks->is_overdue)
         overdue_postpone(e, now_ms);
@@ -157,23 +172,28 @@ uint64_t checks_due_ms(const struct entry *e)
 {
     uint64_t due = UINT64_MAX;
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        due = e->pub.checks->states[i].expiry_ms < due ? e->pub.checks->states[i].expiry_ms : due;
+        due = MIN(e->pub.checks->states[i].expiry_ms, due);
     return due;
 }
 
-/* Removal is postponed during protection mode, because the failures may have a common external cause. */
 uint64_t remove_due_ms(const struct entry *e)
 {
-    uint64_t due = UINT64_MAX, protection_end_ms = service_protection_end_ms(e->pub.service);
-    for (size_t i = 0; !e->is_static && i < instance_n_checks(&e->pub); i++) {
+    if (e->is_static)
+        return UINT64_MAX;
+    uint64_t due_ms = UINT64_MAX;
+    for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         const struct check_state *c = &e->pub.checks->states[i];
         uint32_t remove_ms = e->pub.checks->specs[i].remove_ms;
         if (c->status != CHECK_CRITICAL || remove_ms == 0 || c->is_unconfirmed)
             continue;
-        uint64_t end = c->since_ms + remove_ms, earliest = service_of(e)->registry->resumed_ms + remove_ms / 2;
-        end = end > earliest ? end
-                             : earliest; /* Allow extra time, because REPORT is rejected while the node is paused. */
-        due = end < due ? end : due;
+        /* Allow extra time after a pause of this node, because it rejected every REPORT. */
+        uint64_t earliest_ms = service_of(e)->registry->resumed_ms + remove_ms / 2;
+        uint64_t end_ms = MAX(c->since_ms + remove_ms, earliest_ms);
+        due_ms = MIN(due_ms, end_ms);
     }
-    return protection_end_ms != UINT64_MAX && due < protection_end_ms ? protection_end_ms : due;
+    /* Removal is postponed during protection mode, because the failures may have a common external cause. */
+    uint64_t protection_end_ms = service_protection_end_ms(e->pub.service);
+    if (protection_end_ms != UINT64_MAX)
+        return MAX(due_ms, protection_end_ms);
+    return due_ms;
 }

@@ -5,7 +5,8 @@
 #include "registry/entry.h"
 #include "registry/write/op.h"
 
-/* `n_excluded` is the number of healthy instances that would leave, in addition to those with a pending write. */
+/* Returns whether enough of the service remains if `n_excluded` healthy instances leave, in addition to those with a
+ * pending write. After refused connections, one instance or another cluster is enough; otherwise half must remain. */
 static bool service_has_margin(const struct service *s, unsigned n_excluded, enum failure_kind kind)
 {
     int64_t n_remaining = (int64_t)s->n_served - s->n_leaving - n_excluded;
@@ -17,7 +18,7 @@ static bool service_has_margin(const struct service *s, unsigned n_excluded, enu
 
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
 {
-    const struct entry *e = CONTAINER_OF((struct instance *)(uintptr_t)i, struct entry, pub);
+    const struct entry *e = const_entry_of(i);
     bool is_leaving = e->pending != NULL && e->pending->is_leaving;
     if (!instance_is_healthy(i) || is_leaving)
         return true;

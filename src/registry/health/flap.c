@@ -11,6 +11,7 @@
  * disables the feature, a suppressed instance is released at its next check result. */
 #include "registry/health/flap.h"
 
+#include "base/minmax.h"
 #include "registry/entry.h"
 #include "registry/health/checks.h"
 #include "registry/private.h"
@@ -19,35 +20,44 @@
 
 static bool is_flap(enum instance_state from, enum instance_state to)
 {
-    return (instance_state_is_served(from) && to == STATE_CRITICAL) ||
-           (from == STATE_CRITICAL && instance_state_is_served(to));
+    if (to == STATE_CRITICAL)
+        return instance_state_is_served(from);
+    return from == STATE_CRITICAL && instance_state_is_served(to);
 }
 
-/* Adds one transition to the leaky bucket and returns whether the bucket overflows. */
+/* Adds one transition to the leaky bucket and returns whether the bucket overflows. Levels are expressed as the time
+ * at which the bucket will be empty. */
 static bool count_transition(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
 {
-    uint64_t each_ms = o->flap_window_ms / o->flap_changes, full_ms = now_ms + o->flap_window_ms;
-    uint64_t level_ms = (c->flap_ms > now_ms ? c->flap_ms : now_ms) + each_ms;
-    c->flap_ms = level_ms < full_ms + each_ms ? level_ms : full_ms + each_ms;
+    uint64_t transition_ms = o->flap_window_ms / o->flap_changes;
+    uint64_t full_ms = now_ms + o->flap_window_ms;
+    uint64_t level_ms = MAX(c->flap_ms, now_ms) + transition_ms;
+    c->flap_ms = MIN(level_ms, full_ms + transition_ms);
     return level_ms > full_ms;
 }
 
+/* Starts a suppression. Each recent one doubles its duration, and each quiet window since the last forgives one. */
 static void suppress(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
 {
     uint64_t quiet_windows = (now_ms - c->suppressed_until_ms) / o->flap_window_ms;
-    c->n_suppressions = quiet_windows < c->n_suppressions ? (uint8_t)(c->n_suppressions - quiet_windows) : 0;
+    c->n_suppressions -= (uint8_t)MIN(quiet_windows, c->n_suppressions);
     uint64_t ms = (uint64_t)o->flap_hold_ms << c->n_suppressions;
-    c->suppressed_until_ms = now_ms + (ms < o->flap_hold_max_ms ? ms : o->flap_hold_max_ms);
-    c->n_suppressions += c->n_suppressions < DOUBLINGS_MAX;
+    c->suppressed_until_ms = now_ms + MIN(ms, o->flap_hold_max_ms);
+    if (c->n_suppressions < DOUBLINGS_MAX)
+        c->n_suppressions++;
 }
 
 enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     const struct registry_options *o = &r->options;
     enum instance_state next = entry_desired_state(e, now_ms);
+    if (o->flap_changes == 0 || instance_n_checks(&e->pub) == 0)
+        return next;
     bool is_retry = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
-    if (is_retry || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 ||
-        !is_flap(instance_stored_state(&e->pub), next) || !count_transition(e->pub.checks, o, now_ms))
+    if (is_retry || !is_flap(instance_stored_state(&e->pub), next))
+        return next;
+    bool has_overflowed = count_transition(e->pub.checks, o, now_ms);
+    if (!has_overflowed)
         return next;
     suppress(e->pub.checks, o, now_ms);
     r->counts.suppressions++;

@@ -35,12 +35,12 @@ struct protection {
 
 int protection_new(struct service_entry *s, struct protection **out)
 {
-    struct protection *g = calloc(1, sizeof(*g));
-    if (g == NULL)
+    struct protection *p = calloc(1, sizeof(*p));
+    if (p == NULL)
         return ERR_NOMEM;
-    wheel_entry_init(&g->timer);
-    g->service = s;
-    *out = g;
+    wheel_entry_init(&p->timer);
+    p->service = s;
+    *out = p;
     return 0;
 }
 
@@ -52,7 +52,8 @@ void protection_count(struct entry *e)
     else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
-    bool is_failed = has_failed && i->has_passed && !i->is_draining && !i->is_host_drained;
+    bool is_drained = i->is_draining || i->is_host_drained;
+    bool is_failed = has_failed && i->has_passed && !is_drained;
     i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
     i->is_failed = is_failed;
 }
@@ -63,54 +64,86 @@ static bool is_below_threshold(const struct service *s)
     return s->n_failed > 0 && (uint64_t)s->n_served * 100 < all * s->policy.protect_threshold;
 }
 
-static uint64_t remaining_ms(const struct protection *g)
+/* Returns the part of the protect_time budget that earlier periods have left. */
+static uint64_t remaining_ms(const struct protection *p)
 {
-    uint64_t budget_ms = g->service->pub.policy.protect_time_ms;
-    return budget_ms > g->used_ms ? budget_ms - g->used_ms : 0;
+    uint64_t budget_ms = p->service->pub.policy.protect_time_ms;
+    if (p->used_ms >= budget_ms)
+        return 0;
+    return budget_ms - p->used_ms;
 }
 
 uint64_t service_protection_end_ms(const struct service *s)
 {
-    const struct protection *g = CONTAINER_OF((struct service *)(uintptr_t)s, struct service_entry, pub)->protection;
-    return s->is_protected ? g->began_ms + remaining_ms(g) : UINT64_MAX;
+    if (!s->is_protected)
+        return UINT64_MAX;
+    const struct protection *p = const_service_entry_of(s)->protection;
+    return p->began_ms + remaining_ms(p);
 }
 
 uint64_t instance_state_end_ms(const struct instance *i)
 {
-    if (i->state == STATE_HELD)
-        return i->checks != NULL && i->owner == NULL ? i->checks->suppressed_until_ms : UINT64_MAX;
-    return i->state == STATE_LOST ? instance_end_ms(i) : UINT64_MAX;
+    if (i->state == STATE_LOST)
+        return instance_end_ms(i);
+    bool has_local_checks = i->checks != NULL && i->owner == NULL;
+    if (i->state == STATE_HELD && has_local_checks)
+        return i->checks->suppressed_until_ms;
+    return UINT64_MAX;
 }
 
-static void set_protected(struct registry *r, struct protection *g, bool is_on, uint64_t now_ms, struct effects *out)
+static void begin_protection(struct registry *r, struct protection *p, uint64_t now_ms, struct effects *out)
 {
-    if (is_on) {
-        g->began_ms = now_ms;
-        wheel_arm(&r->protections, &g->timer, now_ms + remaining_ms(g));
-        r->counts.protections_started++;
-    } else {
-        g->used_ms += now_ms - g->began_ms;
-        wheel_disarm(&r->protections, &g->timer);
-    }
-    r->counts.protections += (uint64_t)is_on - (uint64_t)!is_on;
-    g->service->pub.is_protected = is_on;
-    service_changed(r, g->service, is_on ? CHANGE_PROTECTION_STARTED : CHANGE_PROTECTION_ENDED, out);
+    p->began_ms = now_ms;
+    wheel_arm(&r->protections, &p->timer, now_ms + remaining_ms(p));
+    r->counts.protections_started++;
+    r->counts.protections++;
+    p->service->pub.is_protected = true;
+    service_changed(r, p->service, CHANGE_PROTECTION_STARTED, out);
+}
+
+static void end_protection(struct registry *r, struct protection *p, uint64_t now_ms, struct effects *out)
+{
+    p->used_ms += now_ms - p->began_ms;
+    wheel_disarm(&r->protections, &p->timer);
+    r->counts.protections--;
+    p->service->pub.is_protected = false;
+    service_changed(r, p->service, CHANGE_PROTECTION_ENDED, out);
+}
+
+/* Records whether the service is below its threshold. If it falls below after being healthy for protect_time, it has
+ * its whole budget again. */
+static void set_low(struct protection *p, bool is_low, uint64_t now_ms)
+{
+    if (is_low == p->is_low)
+        return;
+    p->is_low = is_low;
+    if (!is_low)
+        p->recovered_ms = now_ms;
+    else if (now_ms - p->recovered_ms >= p->service->pub.policy.protect_time_ms)
+        p->used_ms = 0;
 }
 
 void protection_update(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
                        struct effects *out)
 {
-    struct protection *g = s->protection;
-    if (g == NULL)
+    struct protection *p = s->protection;
+    if (p == NULL)
         return;
-    bool is_low = is_below_threshold(&s->pub);
-    if (is_low && !g->is_low && now_ms - g->recovered_ms >= s->pub.policy.protect_time_ms)
-        g->used_ms = 0;
-    if (!is_low && g->is_low)
-        g->recovered_ms = now_ms;
-    g->is_low = is_low;
-    if (s->pub.is_protected ? !is_low : is_low && may_begin && remaining_ms(g) > 0)
-        set_protected(r, g, is_low, now_ms, out);
+    set_low(p, is_below_threshold(&s->pub), now_ms);
+    if (s->pub.is_protected) {
+        if (!p->is_low)
+            end_protection(r, p, now_ms, out);
+        return;
+    }
+    if (p->is_low && may_begin && remaining_ms(p) > 0)
+        begin_protection(r, p, now_ms, out);
+}
+
+void protection_state_changed(struct registry *r, const struct entry *e, enum instance_state old, uint64_t now_ms,
+                              struct effects *out)
+{
+    bool has_just_failed = instance_state_is_served(old) && e->pub.is_failed;
+    protection_update(r, service_of(e), has_just_failed, now_ms, out);
 }
 
 void protection_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
@@ -130,10 +163,14 @@ int protections_expire(struct registry *r, uint32_t max, uint64_t now_ms, struct
     uint32_t n = 0;
     for (; n < max; n++) {
         int rc = effects_reserve(out, 1, 0);
-        struct wheel_entry *w = rc == 0 ? wheel_pop(&r->protections, now_ms) : NULL;
-        if (w == NULL)
-            return n > 0 ? (int)n : rc;
-        set_protected(r, CONTAINER_OF(w, struct protection, timer), false, now_ms, out);
+        if (rc != 0 && n == 0)
+            return rc;
+        if (rc != 0)
+            break;
+        struct wheel_entry *timer = wheel_pop(&r->protections, now_ms);
+        if (timer == NULL)
+            break;
+        end_protection(r, CONTAINER_OF(timer, struct protection, timer), now_ms, out);
     }
     return (int)n;
 }

@@ -12,6 +12,9 @@ void protection_count(struct entry *e);
  * effect, which the caller has reserved. */
 void protection_update(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
                        struct effects *out);
+/* Like protection_update, after the entry has left the state `old`. Protection may begin if the instance has failed. */
+void protection_state_changed(struct registry *r, const struct entry *e, enum instance_state old, uint64_t now_ms,
+                              struct effects *out);
 /* Like protection_update, but after a policy change. s->protection must be allocated if a threshold is set. */
 void protection_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
                            struct effects *out);

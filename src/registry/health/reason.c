@@ -25,25 +25,29 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
         (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
     if (worst < 0)
         return out;
-    const char *output =
-        checks->states[worst].output != NULL ? check_output_public(checks->states[worst].output, text) : "";
-    (void)snprintf(out, CHECKS_REASON_MAX, "%.80s%s%.70s", check_label(&checks->specs[worst], label),
-                   output[0] != '\0' ? ": " : "", output);
+    check_label(&checks->specs[worst], label);
+    const char *output = check_output_public(checks->states[worst].output, text);
+    if (output != NULL && output[0] != '\0')
+        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, output);
+    else
+        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
     for (char *c = out; *c != '\0'; c++)
-        *c = iscntrl((unsigned char)*c) ? ' ' : *c;
+        if (iscntrl((unsigned char)*c))
+            *c = ' ';
     return out;
 }
 
 char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
 {
     const struct instance *i = change->u.change.instance;
+    bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
     if (change->u.change.reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
-    else if (i->owner != NULL && i->owner->unreachable_ms != 0 && instance_n_checks(i) == 0)
+    else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
-    else if (i->owner != NULL && instance_n_checks(i) == 0)
+    else if (has_only_remote_checks)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
     else
         (void)checks_reason(i->checks, out);

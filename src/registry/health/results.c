@@ -27,11 +27,20 @@ struct check_result instance_probe_result(const struct instance *i, const struct
     return result;
 }
 
+/* An empty output is stored as NULL. */
+static bool is_same_output(const char *a, const char *b)
+{
+    if (a == NULL || b == NULL)
+        return a == b;
+    return strcmp(a, b) == 0;
+}
+
+/* Applies a result to check `i`, which takes ownership of `output`. */
 static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
     bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
-    bool has_new_output = strcmp(c->output != NULL ? c->output : "", output != NULL ? output : "") != 0;
+    bool has_new_output = !is_same_output(c->output, output);
     if (has_new_status || has_new_output)
         e->pub.service->check_changes++;
     free(c->output);
@@ -69,20 +78,23 @@ struct ttl_selection {
     bool skips_tags;
 };
 
-static bool is_ttl_due(const struct entry *e, size_t i, struct ttl_selection s)
+static bool is_selected(const struct entry *e, size_t i, struct ttl_selection s)
 {
-    const struct check_state *c = &e->pub.checks->states[i];
-    if (s.skips_tags && e->pub.checks->specs[i].has_tag)
+    const struct check_spec *spec = &e->pub.checks->specs[i];
+    const struct check_state *state = &e->pub.checks->states[i];
+    if (spec->type != CHECK_TTL || state->is_external)
         return false;
-    return i >= s.first && i < s.end && e->pub.checks->specs[i].type == CHECK_TTL && !c->is_external &&
-           c->expiry_ms <= s.until_ms;
+    if (s.skips_tags && spec->has_tag)
+        return false;
+    return i >= s.first && i < s.end && state->expiry_ms <= s.until_ms;
 }
 
-static size_t count_ttl_due(const struct entry *e, struct ttl_selection s)
+static size_t count_selected(const struct entry *e, struct ttl_selection s)
 {
     size_t n = 0;
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        n += is_ttl_due(e, i, s);
+        if (is_selected(e, i, s))
+            n++;
     return n;
 }
 
@@ -95,25 +107,35 @@ static struct ttl_selection select_one(size_t i)
 static struct ttl_selection select_unnamed(const struct entry *e)
 {
     struct ttl_selection s = {.end = SIZE_MAX, .until_ms = UINT64_MAX};
-    s.skips_tags = count_ttl_due(e, s) > 1;
+    s.skips_tags = count_selected(e, s) > 1;
     return s;
 }
 
-/* A CheckID takes precedence over a number or a tag. */
-static struct ttl_selection select_reported(const struct entry *e, const char *check)
+/* Returns whether `name` is the tag of check `i`, or its position counted from 1. */
+static bool is_tag_or_position(const struct entry *e, size_t i, const char *name)
 {
-    struct ttl_selection s = {.end = 0};
-    char text[CHECK_ID_SIZE], tag[CHECK_SPEC_TEXT_MAX];
-    if (check == NULL)
+    char text[CHECK_SPEC_TEXT_MAX];
+    const struct check_spec *spec = &e->pub.checks->specs[i];
+    if (spec->has_tag && label_equal(check_tag(spec, text), name))
+        return true;
+    *decimal_put(text, (uint16_t)(i + 1)) = '\0';
+    return strcmp(text, name) == 0;
+}
+
+/* Selects the check that a REPORT names, or none if the name is unknown. A CheckID takes precedence over a tag or a
+ * position. */
+static struct ttl_selection select_reported(const struct entry *e, const char *name)
+{
+    if (name == NULL)
         return select_unnamed(e);
+    struct ttl_selection s = {.end = 0};
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
-        const struct check_spec *spec = &e->pub.checks->specs[i];
-        const char *id = spec_check_id(e->pub.spec, i, text);
-        bool has_id = id != NULL && strcmp(id, check) == 0;
-        bool has_tag = spec->has_tag && label_equal(check_tag(spec, tag), check);
-        *decimal_put(text, (uint16_t)(i + 1)) = '\0';
-        bool has_other_name = has_tag || strcmp(text, check) == 0;
-        if (has_id || (s.end == 0 && has_other_name))
+        char buffer[CHECK_ID_SIZE];
+        const char *id = spec_check_id(e->pub.spec, i, buffer);
+        bool has_selected = s.end != 0;
+        if (id != NULL && strcmp(id, name) == 0)
+            s = select_one(i);
+        else if (!has_selected && is_tag_or_position(e, i, name))
             s = select_one(i);
     }
     return s;
@@ -128,8 +150,8 @@ static int copy_notes(const char *note, size_t n, char ***out)
     for (size_t i = 0; i < n; i++) {
         if (check_output_copy(note, &notes[i]) == 0)
             continue;
-        while (i-- > 0)
-            free(notes[i]);
+        for (size_t copied = 0; copied < i; copied++)
+            free(notes[copied]);
         free(notes);
         return ERR_NOMEM;
     }
@@ -142,17 +164,22 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check
                              uint64_t now_ms)
 {
     char **notes = NULL;
-    size_t n = count_ttl_due(e, s);
-    int rc = n > 0 ? copy_notes(note, n, &notes) : 0;
-    if (rc != 0 || n == 0)
+    size_t n = count_selected(e, s);
+    if (n == 0)
+        return 0;
+    int rc = copy_notes(note, n, &notes);
+    if (rc != 0)
         return rc;
     const struct check_result result = {.status = status, .is_immediate = true};
     bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
-        if (!is_ttl_due(e, i, s))
+        if (!is_selected(e, i, s))
             continue;
         apply_result(e, i, &result, notes[at++], now_ms);
-        e->pub.checks->states[i].expiry_ms = has_reported ? now_ms + e->pub.checks->specs[i].interval_ms : UINT64_MAX;
+        if (has_reported)
+            e->pub.checks->states[i].expiry_ms = now_ms + e->pub.checks->specs[i].interval_ms;
+        else
+            e->pub.checks->states[i].expiry_ms = UINT64_MAX;
     }
     free(notes);
     return 0;
@@ -171,7 +198,7 @@ int report_check(const struct op *op, struct err *x)
         return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                        e->pub.service->name);
     const struct ttl_selection reported = select_reported(e, op->check);
-    if (count_ttl_due(e, reported) > 0)
+    if (count_selected(e, reported) > 0)
         return 0;
     const char *id = e->pub.spec->id;
     if (op->check != NULL)
@@ -196,7 +223,9 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
     const struct instance *i = &op->entry->pub;
     char tags[CHECK_TAGS_SIZE] = "";
     for (size_t k = 0; k < instance_n_checks(i); k++) {
-        enum check_status status = is_ttl_due(op->entry, k, reported) ? op->status : i->checks->states[k].status;
+        enum check_status status = i->checks->states[k].status;
+        if (is_selected(op->entry, k, reported))
+            status = op->status;
         if (status == CHECK_PASSING)
             check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }

@@ -15,15 +15,21 @@
 
 uint64_t lease_slack(const struct registry *r, const struct entry *e)
 {
-    return r->options.is_shared ? r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR : 0;
+    if (!r->options.is_shared)
+        return 0;
+    return r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR;
 }
 
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
 {
-    uint64_t end = e->pub.spec->lease_ms == 0 ? UINT64_MAX : now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
-    uint64_t grace_end = now_ms + r->options.session_grace_ms;
-    e->is_shortened = is_shortened && grace_end < end;
-    return e->is_shortened ? grace_end : end;
+    uint64_t end_ms = UINT64_MAX;
+    if (e->pub.spec->lease_ms != 0)
+        end_ms = now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
+    uint64_t grace_end_ms = now_ms + r->options.session_grace_ms;
+    e->is_shortened = is_shortened && grace_end_ms < end_ms;
+    if (e->is_shortened)
+        return grace_end_ms;
+    return end_ms;
 }
 
 void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out)
@@ -46,6 +52,7 @@ void reply_renewed(struct registry *r, uint64_t request, const struct entry *e, 
 
 /* ── after a pause of this node ── */
 
+/* Gives each TTL check at least half of its duration from the end of the pause. */
 static void extend_ttl_checks(struct registry *r, struct entry *e)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
@@ -61,8 +68,10 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
     uint64_t old_ms = e->pub.deadline_ms;
     if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
         return;
-    uint64_t half_ms = (e->is_shortened ? r->options.session_grace_ms : e->pub.spec->lease_ms) / 2;
-    uint64_t earliest_ms = r->resumed_ms + half_ms + lease_slack(r, e);
+    uint64_t duration_ms = e->pub.spec->lease_ms;
+    if (e->is_shortened)
+        duration_ms = r->options.session_grace_ms;
+    uint64_t earliest_ms = r->resumed_ms + duration_ms / 2 + lease_slack(r, e);
     if (old_ms < earliest_ms) {
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);

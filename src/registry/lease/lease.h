@@ -4,7 +4,8 @@
 
 #include "registry/entry.h"
 
-/* Returns the deadline of a lease that starts now. `is_shortened` caps it at the grace period of a closed session. */
+/* Returns the deadline of a lease that starts now. `is_shortened` caps it at the grace period of a closed session.
+ * Records in the entry whether the cap applied. */
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms);
 /* Milliseconds for which a lease outlasts its acknowledged deadline (rule 4 of docs/design/lease-protocol.md). */
 uint64_t lease_slack(const struct registry *r, const struct entry *e);

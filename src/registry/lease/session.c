@@ -44,33 +44,34 @@ static struct session *session_create(struct registry *r, uint64_t id)
 
 int binding_new(struct registry *r, uint64_t session, struct binding **out)
 {
-    struct binding *t = calloc(1, sizeof(*t));
-    if (t == NULL)
+    struct binding *binding = calloc(1, sizeof(*binding));
+    if (binding == NULL)
         return ERR_NOMEM;
-    list_init(&t->link);
-    t->session = session_find(r, session);
-    if (t->session == NULL)
-        t->session = session_create(r, session);
-    if (t->session == NULL) {
-        free(t);
+    list_init(&binding->link);
+    binding->session = session_find(r, session);
+    if (binding->session == NULL)
+        binding->session = session_create(r, session);
+    if (binding->session == NULL) {
+        free(binding);
         return ERR_NOMEM;
     }
-    t->session->n_bindings++;
-    *out = t;
+    binding->session->n_bindings++;
+    *out = binding;
     return 0;
 }
 
-void binding_free(struct registry *r, struct binding *t)
+void binding_free(struct registry *r, struct binding *binding)
 {
-    if (t == NULL)
+    if (binding == NULL)
         return;
-    struct session *s = t->session;
-    list_remove(&t->link);
+    struct session *s = binding->session;
+    list_remove(&binding->link);
     if (list_is_empty(&s->bindings))
         list_remove(&s->link); /* No leases remain to shorten, but pending operations may have bindings. */
-    free(t);
+    free(binding);
     must(s->n_bindings > 0);
-    if (--s->n_bindings > 0)
+    s->n_bindings--;
+    if (s->n_bindings > 0)
         return;
     if (!s->is_closed)
         map_remove(&r->sessions, &s->node);
@@ -83,19 +84,20 @@ void entry_unbind(struct registry *r, struct entry *e)
     e->binding = NULL;
 }
 
-void entry_bind(struct registry *r, struct entry *e, struct binding **t)
+void entry_bind(struct registry *r, struct entry *e, struct binding **binding)
 {
     entry_unbind(r, e);
-    if (*t == NULL || binding_is_closed(*t))
+    if (*binding == NULL || binding_is_closed(*binding))
         return;
-    e->binding = *t;
-    *t = NULL;
+    e->binding = *binding;
+    *binding = NULL;
     e->binding->entry = e;
     list_push(&e->binding->session->bindings, &e->binding->link);
 }
 
 /* ── closing sessions ── */
 
+/* Unbinds an instance from its closed session, and moves its deadline to `expiry_ms` if that is earlier. */
 static void shorten_lease(struct registry *r, struct entry *e, uint64_t expiry_ms, uint64_t now_ms, struct effects *out)
 {
     uint64_t old = e->pub.deadline_ms;
@@ -113,10 +115,13 @@ int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, s
     uint32_t n = 0;
     for (; n < max && !list_is_empty(&r->closing); n++) {
         struct session *s = CONTAINER_OF(r->closing.next, struct session, link);
-        if (effects_reserve(out, 1, 0) != 0)
-            return n > 0 ? (int)n : ERR_NOMEM;
-        struct binding *t = CONTAINER_OF(s->bindings.next, struct binding, link);
-        shorten_lease(r, t->entry, s->expiry_ms, now_ms, out);
+        int rc = effects_reserve(out, 1, 0);
+        if (rc != 0 && n == 0)
+            return rc;
+        if (rc != 0)
+            break;
+        struct binding *binding = CONTAINER_OF(s->bindings.next, struct binding, link);
+        shorten_lease(r, binding->entry, s->expiry_ms, now_ms, out);
     }
     return (int)n;
 }

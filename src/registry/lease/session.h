@@ -24,13 +24,14 @@ struct binding {
 
 /* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
 int binding_new(struct registry *r, uint64_t session, struct binding **out) MUST_CHECK;
-void binding_free(struct registry *r, struct binding *t); /* Accepts NULL. */
-static inline bool binding_is_closed(const struct binding *t)
+void binding_free(struct registry *r, struct binding *binding); /* Accepts NULL. */
+static inline bool binding_is_closed(const struct binding *binding)
 {
-    return t != NULL && t->session->is_closed;
+    return binding != NULL && binding->session->is_closed;
 }
-/* Replaces the entry's binding and takes ownership of *t. Only unbinds if *t is NULL or its session is closed. */
-void entry_bind(struct registry *r, struct entry *e, struct binding **t);
+/* Replaces the entry's binding and takes ownership of the new one. Only unbinds if that is NULL or its session is
+ * closed. */
+void entry_bind(struct registry *r, struct entry *e, struct binding **binding);
 void entry_unbind(struct registry *r, struct entry *e);
 /* Shortens up to `max` leases of closed sessions. Returns their number, or ERR_NOMEM if it made no progress. */
 int sessions_shorten_leases(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;

@@ -4,33 +4,51 @@
 #include "registry/lease/timer.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "registry/entry.h"
 #include "registry/health/check_tags.h"
 #include "registry/health/checks.h"
 #include "registry/lease/overdue.h"
 #include "registry/private.h"
 
-static uint64_t later(uint64_t a, uint64_t b)
+/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends. */
+static uint64_t timeout_ms(const struct entry *e)
 {
-    return a > b ? a : b;
+    uint64_t end_ms = instance_state_end_ms(&e->pub);
+    if (e->pub.state == STATE_LOST) /* The lease has already expired, and a failed delete waits for its retry. */
+        end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
+    else
+        end_ms = MIN(end_ms, e->pub.deadline_ms);
+    return clock_earlier(end_ms, overdue_due_ms(e));
 }
 
+/* Returns when a failed write is retried, or else when a check's `remove=` option removes the instance. */
+static uint64_t next_write_ms(const struct entry *e)
+{
+    uint64_t retry_ms = e->retry_ms;
+    if (e->is_unsaved || e->is_static_dirty)
+        return retry_ms;
+    uint64_t remove_ms = remove_due_ms(e);
+    return MAX(remove_ms, retry_ms);
+}
+
+/* Returns the earliest time at which entry_reconcile has work for a locally owned entry without a pending write. */
 static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
 {
     if (e->is_static_dirty && e->retry_ms <= now_ms)
         return now_ms;
     if (!entry_is_registered(e)) {
-        uint64_t end = later(e->pub.deadline_ms, now_ms); /* End of the re-registration block. */
-        return e->is_static_dirty ? clock_earlier(e->retry_ms, end) : end;
+        uint64_t block_end_ms = MAX(e->pub.deadline_ms, now_ms);
+        if (e->is_static_dirty)
+            return clock_earlier(e->retry_ms, block_end_ms);
+        return block_end_ms;
     }
-    if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || check_tags_are_outdated(e))
+    bool has_outdated_state = entry_desired_state(e, now_ms) != instance_stored_state(&e->pub);
+    if (has_outdated_state || check_tags_are_outdated(e))
         /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
         return clock_earlier(now_ms, e->pub.deadline_ms);
-    uint64_t end = instance_state_end_ms(&e->pub);
-    end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : clock_earlier(end, e->pub.deadline_ms);
-    end = clock_earlier(end, overdue_due_ms(e));
-    uint64_t other = later(e->is_unsaved || e->is_static_dirty ? 0 : remove_due_ms(e), e->retry_ms);
-    return clock_earlier(checks_due_ms(e), clock_earlier(end, other));
+    uint64_t due = clock_earlier(timeout_ms(e), next_write_ms(e));
+    return clock_earlier(due, checks_due_ms(e));
 }
 
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
@@ -42,7 +60,8 @@ uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
         return due;
     if (due <= now_ms && entry_has_tombstone(e))
         return UINT64_MAX;
-    return later(due, e->retry_ms); /* In a cluster, a failed write has no effect and is retried at retry_ms. */
+    /* In a cluster, a failed write has no effect and is retried at retry_ms. */
+    return MAX(due, (uint64_t)e->retry_ms);
 }
 
 /* An armed timer is only moved to an earlier time. For a later deadline, it is rearmed when it fires. */

@@ -42,7 +42,10 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     rc = checks_alloc(op->spec, &op->checks);
     if (rc != 0)
         return rc;
-    op->state = op->cause == OP_ADOPT ? instance_own_state(&e->pub) : entry_state_with(e, op->spec, now_ms);
+    if (op->cause == OP_ADOPT)
+        op->state = instance_own_state(&e->pub);
+    else
+        op->state = entry_state_with(e, op->spec, now_ms);
     op->is_draining = e->pub.is_draining;
     return 0;
 }
@@ -68,10 +71,15 @@ int put_rewrite(struct registry *r, struct op *op, uint64_t now_ms, struct effec
     return rc;
 }
 
-static void put_failed(struct registry *r, const struct op *op, struct effects *out)
+/* Counts a committed put by its cause. An adoption or a renewal that rewrites the instance can also change its state. */
+static void count_put(struct registry *r, const struct op *op, enum change_kind kind, enum instance_state old_state)
 {
-    reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                "cannot write the registration to the store; nothing has changed, try again");
+    if (op->cause == OP_REGISTER)
+        r->counts.registers++;
+    if (op->cause == OP_RENEW)
+        r->counts.renews++;
+    if (kind == CHANGE_STATE && op->state != old_state)
+        r->counts.state_changes++;
 }
 
 void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
@@ -79,7 +87,8 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
 {
     struct entry *e = op->entry;
     if (update->kind != UPDATE_DONE) {
-        put_failed(r, op, out);
+        reply_error(r, out, op->request, ERR_UNAVAILABLE,
+                    "cannot write the registration to the store; nothing has changed, try again");
         return;
     }
     struct instance_spec *old_spec = e->pub.spec;
@@ -101,9 +110,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     revision_advance(r, update->revision);
     change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
     protection_update(r, service_of(e), false, now_ms, out);
-    r->counts.registers += op->cause == OP_REGISTER;
-    r->counts.renews += op->cause == OP_RENEW;
-    r->counts.state_changes += kind == CHANGE_STATE && op->state != old_state;
+    count_put(r, op, kind, old_state);
     reply_registered(r, op, now_ms, out);
 }
 
@@ -126,7 +133,7 @@ static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, st
     e->is_unsaved = true;
     revision_advance(r, 0);
     change_add(r, out, e, CHANGE_STATE, old);
-    protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
+    protection_state_changed(r, e, old, now_ms, out);
     r->counts.state_changes++;
 }
 
@@ -154,9 +161,12 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
     }
     revision_advance(r, update->revision);
     entry_unregister(r, e, kind, now_ms, out);
-    e->pub.deadline_ms = op->hold_ms > 0 ? now_ms + op->hold_ms : 0;
-    r->counts.expiries += kind == CHANGE_EXPIRED;
-    r->counts.deregisters += kind == CHANGE_DEREGISTERED;
+    if (op->hold_ms > 0)
+        e->pub.deadline_ms = now_ms + op->hold_ms;
+    if (kind == CHANGE_EXPIRED)
+        r->counts.expiries++;
+    if (kind == CHANGE_DEREGISTERED)
+        r->counts.deregisters++;
     reply_ok(r, out, op->request)->u.reply.removed = true;
 }
 
@@ -182,35 +192,51 @@ uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 
 void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out)
 {
-    reply_ok(r, out, request)->u.reply.safe_s = e->pub.is_draining ? service_safe_s(service_of(e), now_ms) : 0;
+    struct effect *reply = reply_ok(r, out, request);
+    if (e->pub.is_draining)
+        reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
 }
 
+/* Gives the instance the state, the draining flag and the check tags of `op`, and reports the change if there is one. */
+static void change_state(struct registry *r, const struct op *op, uint64_t revision, uint64_t now_ms,
+                         struct effects *out)
+{
+    struct entry *e = op->entry;
+    enum instance_state old = e->pub.state;
+    struct instance_spec *old_spec = e->pub.spec;
+    bool has_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
+    bool has_new_tags = op->spec != NULL;
+    if (!has_new_state && !has_new_tags)
+        return;
+    if (has_new_tags)
+        check_tags_install(r, e, op->spec);
+    e->pub.is_draining = op->is_draining;
+    entry_set_state(r, e, op->state);
+    revision_advance(r, revision);
+    struct effect *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
+    change->u.change.old_spec = old_spec;
+    protection_state_changed(r, e, old, now_ms, out);
+    if (has_new_state)
+        r->counts.state_changes++;
+}
+
+/* Handles the result of a STORE_STATE. A failed DRAIN is rejected. A health change applies regardless, and is written
+ * again later. */
 static void state_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                         struct effects *out)
 {
     struct entry *e = op->entry;
-    enum instance_state old = e->pub.state;
-    bool ok = update->kind == UPDATE_DONE;
-    if (!ok && op->cause == OP_DRAIN) {
+    bool has_failed = update->kind != UPDATE_DONE;
+    if (has_failed && op->cause == OP_DRAIN) {
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
                     "cannot write the change to the store; nothing has changed, try again");
         return;
     }
-    bool is_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
-    e->is_unsaved = !ok;
-    e->retry_ms = ok ? 0 : now_ms + RETRY_MS;
-    if (op->spec != NULL || is_new_state) {
-        struct instance_spec *old_spec = e->pub.spec;
-        if (op->spec != NULL)
-            check_tags_install(r, e, op->spec);
-        e->pub.is_draining = op->is_draining;
-        entry_set_state(r, e, op->state);
-        revision_advance(r, update->revision);
-        change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old)->u.change.old_spec = old_spec;
-        protection_update(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
-        if (is_new_state)
-            r->counts.state_changes++;
-    }
+    e->is_unsaved = has_failed;
+    e->retry_ms = 0;
+    if (has_failed)
+        e->retry_ms = now_ms + RETRY_MS;
+    change_state(r, op, update->revision, now_ms, out);
     if (op->cause == OP_DRAIN)
         reply_drained(r, op->request, e, now_ms, out);
     else

@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "registry/change.h"
 #include "registry/entry.h"
 #include "registry/health/checks.h"
@@ -18,66 +19,102 @@
 
 /* ── preserving check state across re-registration ── */
 
+/* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
+ * default check, which may be NULL. */
 static struct instance_spec *owner_for(const struct entry *e, struct instance_spec *spec)
 {
-    return spec->n_checks > 0 ? spec : service_of(e)->check_owner;
+    if (spec->n_checks > 0)
+        return spec;
+    return service_of(e)->check_owner;
+}
+
+static bool repeats_earlier_check(const struct instance_spec *owner, size_t k)
+{
+    for (size_t i = 0; i < k; i++)
+        if (strcmp(owner->more->checks[i].text, owner->more->checks[k].text) == 0)
+            return true;
+    return false;
 }
 
 /* Returns the index of the entry's check that check `k` of `owner` continues, or -1. Checks are matched by CheckID if
  * both have one. Otherwise the first check with the same text matches. */
 static int previous_check(const struct entry *e, const struct instance_spec *owner, size_t k)
 {
-    char a[CHECK_ID_SIZE], b[CHECK_ID_SIZE];
-    const char *id = spec_check_id(owner, k, a), *text = owner->more->checks[k].text;
-    size_t first = 0;
-    while (first < k && strcmp(owner->more->checks[first].text, text) != 0)
-        first++;
+    char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
+    const char *new_id = spec_check_id(owner, k, new_buffer);
+    bool may_match_by_text = !repeats_earlier_check(owner, k);
     for (uint16_t i = 0; i < instance_n_checks(&e->pub); i++) {
-        const char *old_id = id != NULL ? spec_check_id(e->pub.checks->owner, i, b) : NULL;
-        if (old_id != NULL ? strcmp(old_id, id) == 0 : first == k && strcmp(e->pub.checks->specs[i].text, text) == 0)
+        const char *old_id = NULL;
+        if (new_id != NULL)
+            old_id = spec_check_id(e->pub.checks->owner, i, old_buffer);
+        bool is_match;
+        if (old_id != NULL)
+            is_match = strcmp(old_id, new_id) == 0;
+        else
+            is_match = may_match_by_text && strcmp(e->pub.checks->specs[i].text, owner->more->checks[k].text) == 0;
+        if (is_match)
             return i;
     }
     return -1;
 }
 
-/* Computes the state with which check `k` of `owner` starts. Returns the check that still owns out->output, or NULL. */
+/* Computes the state with which check `k` of `owner` starts: the result that the registration states for an external
+ * check, the state of the check that it continues, or else a new state. Returns the continued check, which still owns
+ * out->output, or NULL. */
 static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *owner, size_t k,
                                          uint64_t now_ms, struct check_state *out)
 {
     const struct check_spec *spec = &owner->more->checks[k];
     enum check_status result = check_status_parse(spec_check_meta(owner, META_RESULT, k));
-    int i = previous_check(e, owner, k);
-    check_begin(out, spec, now_ms);
-    if (result != CHECK_NONE)
+    if (result != CHECK_NONE) {
         *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
-    if (out->is_external || i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
-    uint64_t expiry_ms = out->expiry_ms;
+    }
+    check_begin(out, spec, now_ms);
+    int i = previous_check(e, owner, k);
+    if (i < 0 || e->pub.checks->states[i].is_external)
+        return NULL;
+    uint64_t new_expiry_ms = out->expiry_ms;
     *out = e->pub.checks->states[i];
-    if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0)
-        out->expiry_ms = expiry_ms;
+    if (strcmp(e->pub.checks->specs[i].text, spec->text) != 0) /* The TTL may have changed. */
+        out->expiry_ms = new_expiry_ms;
     return &e->pub.checks->states[i];
+}
+
+/* Returns the health that the checks of `spec` start with if another node has run the entry's checks. Only the state of
+ * the whole instance is known here, and it holds only for the same checks. */
+static enum instance_state inherited_remote_health(const struct entry *e, const struct instance_spec *spec)
+{
+    enum instance_state state = instance_own_state(&e->pub);
+    bool is_health = state <= STATE_CRITICAL;
+    if (is_health && spec_same_checks(e->pub.spec, spec))
+        return state;
+    return STATE_STARTING;
 }
 
 enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
-    const struct instance_spec *owner = owner_for(e, spec);
-    enum instance_state state = STATE_PASSING, own = instance_own_state(&e->pub);
     if (e->pub.is_draining)
         return STATE_DRAINING;
-    for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
+    const struct instance_spec *owner = owner_for(e, spec);
+    if (owner == NULL)
+        return STATE_PASSING;
+    enum instance_state worst = STATE_PASSING;
+    for (size_t i = 0; i < owner->n_checks; i++) {
         struct check_state c;
         if (owner->more->checks[i].has_tag)
             continue;
         (void)inherit_check(e, owner, i, now_ms, &c);
-        enum instance_state one = check_health(&c);
-        if (e->pub.owner != NULL && !c.is_external) /* Another node runs the check, so it has no local state. */
-            one = own <= STATE_CRITICAL && spec_same_checks(e->pub.spec, spec) ? own : STATE_STARTING;
-        if (one == STATE_STARTING)
+        enum instance_state health = check_health(&c);
+        if (e->pub.owner != NULL && !c.is_external)
+            health = inherited_remote_health(e, spec);
+        if (health == STATE_STARTING)
             return STATE_STARTING;
-        state = one > state ? one : state;
+        worst = MAX(health, worst);
     }
-    return owner != NULL && entry_is_suppressed(e, now_ms) ? STATE_HELD : state;
+    if (entry_is_suppressed(e, now_ms))
+        return STATE_HELD;
+    return worst;
 }
 
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
@@ -104,8 +141,9 @@ static bool is_same_target(const struct entry *e, const struct instance_spec *sp
 {
     const struct instance_spec *old = e->pub.spec;
     size_t n = owner->n_checks;
-    if (old == NULL || n != instance_n_checks(&e->pub) || !spec_same_endpoint(old, spec) ||
-        !spec_same_author(old, spec))
+    if (old == NULL || n != instance_n_checks(&e->pub))
+        return false;
+    if (!spec_same_endpoint(old, spec) || !spec_same_author(old, spec))
         return false;
     for (size_t i = 0; i < n; i++)
         if (strcmp(e->pub.checks->specs[i].text, owner->more->checks[i].text) != 0)
@@ -113,6 +151,7 @@ static bool is_same_target(const struct entry *e, const struct instance_spec *sp
     return true;
 }
 
+/* Fills in the states of new `checks`, and moves the outputs of the entry's continued checks there. */
 static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
 {
     for (size_t i = 0; i < checks->n; i++) {
@@ -136,8 +175,10 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
 {
     struct instance_spec *owner = owner_for(e, spec);
     if (owner != NULL) {
-        bool is_same = is_same_target(e, spec, owner);
-        checks_attach(checks, owner, is_same ? e->pub.checks->epoch : ++r->next_epoch);
+        if (is_same_target(e, spec, owner))
+            checks_attach(checks, owner, e->pub.checks->epoch);
+        else
+            checks_attach(checks, owner, ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else if (renew_timeout_ms(spec) > 0) {
@@ -172,6 +213,7 @@ void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
     entry_set_owner(e, owner);
 }
 
+/* Resets a registered entry to the unregistered state. Its spec stays alive until the next step. */
 static void uninstall(struct registry *r, struct entry *e)
 {
     entry_set_owner(e, NULL);

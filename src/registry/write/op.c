@@ -20,7 +20,8 @@ int op_new(enum op_cause cause, struct entry *e, const struct event *request, st
         return ERR_NOMEM;
     op->cause = cause;
     op->entry = e;
-    op->request = request != NULL ? request->request : 0;
+    if (request != NULL)
+        op->request = request->request;
     if (request != NULL && request->actor != NULL)
         memcpy(op->actor, request->actor, strnlen(request->actor, ACTOR_MAX - 1));
     list_init(&op->link);
@@ -84,7 +85,11 @@ struct op *op_find(const struct registry *r, uint64_t ticket)
 
 enum change_kind removal_kind(enum op_cause cause)
 {
-    return cause == OP_EXPIRE ? CHANGE_EXPIRED : cause == OP_REMOVE ? CHANGE_REMOVED : CHANGE_DEREGISTERED;
+    if (cause == OP_EXPIRE)
+        return CHANGE_EXPIRED;
+    if (cause == OP_REMOVE)
+        return CHANGE_REMOVED;
+    return CHANGE_DEREGISTERED;
 }
 
 /* Returns whether the change applies even if a standalone store fails: a lease expiry or a health change. */
@@ -109,11 +114,13 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     const struct instance *i = &op->entry->pub;
     bool keeps_history = op->kind != STORE_DELETE && op->state != STATE_STARTING;
     to->base = i->revision;
-    to->owner = op->kind != STORE_PUT ? i->owner : NULL;
+    if (op->kind != STORE_PUT) /* A put makes this node the owner. */
+        to->owner = i->owner;
     to->reason = (uint8_t)removal_kind(op->cause);
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
     to->status = (uint8_t)op->status;
-    to->actor = op->actor[0] != '\0' ? op->actor : NULL;
+    if (op->actor[0] != '\0')
+        to->actor = op->actor;
     to->note = op->note;
     to->check = op->check;
     /* The owner must be the node that the client uses, or it would mistake that node's downtime for silence. */
@@ -122,6 +129,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
         to->checks = i->checks;
 }
 
+/* Returns whether the write removes a healthy instance, or gives it a state that is not served. */
 static bool takes_out_of_dns(const struct op *op, enum store_op_kind kind)
 {
     if (!instance_is_healthy(&op->entry->pub))
@@ -141,7 +149,8 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     to->service = e->pub.service->name;
     to->id = d != NULL ? d->id : e->folded;
-    to->spec = kind == STORE_PUT || kind == STORE_STATE ? d : NULL;
+    if (kind == STORE_PUT || kind == STORE_STATE)
+        to->spec = d;
     to->state = (uint8_t)op->state;
     to->is_draining = op->is_draining;
     to->hold_ms = op->hold_ms;

@@ -31,11 +31,11 @@
 
 /* ── the queue ── */
 
+/* Starts an operation on an entry without a pending write. Follows the contract of request_start. */
 static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    int rc = r->options.is_shared ? proxy_op_start(r, op, now_ms, out) : 0;
-    if (rc != 0)
-        return rc < 0 ? rc : 0;
+    if (r->options.is_shared)
+        return proxy_op_start(r, op, now_ms, out);
     return request_start(r, op, now_ms, out);
 }
 
@@ -56,6 +56,7 @@ int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects
     return rc;
 }
 
+/* Ends a completed operation. Reconciling its entry starts the requests behind it, and reuses or frees it. */
 static void op_end(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     op_clear(r, op);
@@ -73,7 +74,8 @@ int op_complete(struct registry *r, const struct store_update *update, uint64_t 
         return rc;
     op_untrack(r, op);
     bool is_deferred = r->options.is_shared && op->cause == OP_REMOVE; /* It fails until a peer has been reached. */
-    r->counts.store_failures += update->kind != UPDATE_DONE && !is_deferred;
+    if (update->kind != UPDATE_DONE && !is_deferred)
+        r->counts.store_failures++;
     if (!r->options.is_shared) {
         op_apply(r, op, update, now_ms, out);
         op_end(r, op, now_ms, out);
@@ -111,18 +113,20 @@ static void start_waiting(struct registry *r, struct entry *e, struct op *comple
 
 void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    struct op queue = {.n_waiting = op->n_waiting + 1};
     struct entry *e = op->entry;
     put_release(r, op);
     if (op->cause != OP_REGISTER) {
         spec_unref(op->spec);
         op->spec = NULL;
     }
-    if (op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND) {
+    bool is_internal =
+        op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND;
+    if (is_internal) {
         op_end(r, op, now_ms, out);
         return;
     }
     op->n_tries++;
+    struct op queue = {.n_waiting = op->n_waiting + 1}; /* Holds `op`, followed by the requests that were behind it. */
     list_init(&queue.waiting);
     list_push(&queue.waiting, &op->link);
     list_splice(&queue.waiting, &op->waiting);
@@ -133,72 +137,111 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
 
 /* ── reconciliation ── */
 
+/* Returns whether the store lacks the state or the check tags that the entry's lease and checks now call for. */
+static bool needs_state_write(const struct entry *e, uint64_t now_ms)
+{
+    if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub))
+        return true;
+    if (e->is_unsaved && e->retry_ms <= now_ms)
+        return true;
+    return check_tags_are_outdated(e);
+}
+
 /* Returns whether an expiry, removal or state change is due for a registered entry, and sets *cause accordingly. */
 static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
 {
     bool may_retry = e->retry_ms <= now_ms;
-    if (instance_end_ms(&e->pub) <= now_ms && (may_retry || e->pub.state != STATE_LOST))
+    bool awaits_delete_retry = e->pub.state == STATE_LOST && !may_retry;
+    if (instance_end_ms(&e->pub) <= now_ms && !awaits_delete_retry)
         *cause = OP_EXPIRE;
     else if (may_retry && remove_due_ms(e) <= now_ms)
         *cause = OP_REMOVE;
-    else if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub) || (e->is_unsaved && may_retry))
-        *cause = OP_STATE;
-    else if (check_tags_are_outdated(e))
+    else if (needs_state_write(e, now_ms))
         *cause = OP_STATE;
     else
         return false;
     return true;
 }
 
+/* Applies the timeouts of a registered entry, and starts the write that is due, if any. The write uses the operation
+ * *spare, which is allocated if it is NULL. Returns 0, or ERR_NOMEM if nothing has changed. */
 static int start_due_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
                             struct effects *out)
 {
-    enum op_cause cause;
-    int rc = 0;
     if (r->is_paused || entry_due_ms(e, now_ms) > now_ms)
         return 0;
+    if (*spare == NULL) {
+        int rc = op_new(OP_STATE, e, NULL, spare);
+        if (rc != 0)
+            return rc;
+    }
     bool has_expired_check = checks_due_ms(e) <= now_ms;
-    if (*spare == NULL)
-        rc = op_new(OP_STATE, e, NULL, spare);
-    if (rc == 0)
-        rc = checks_expire(e, now_ms);
+    int rc = checks_expire(e, now_ms);
     if (rc != 0)
         return rc;
     overdue_expire(e, now_ms);
     if (r->options.is_shared)
         checks_reconsider(e, now_ms);
+    enum op_cause cause;
     if (!find_due_change(e, now_ms, &cause))
         return 0;
-    char tags[CHECK_TAGS_SIZE];
-    if (cause == OP_STATE && check_tags_prepare(r, *spare, instance_checked_tags(&e->pub, tags)) != 0)
-        return has_expired_check ? 0 : ERR_NOMEM; /* ERR_NOMEM means that nothing changed. The timer retries both. */
     struct op *op = *spare;
+    if (cause == OP_STATE) {
+        char tags[CHECK_TAGS_SIZE];
+        rc = check_tags_prepare(r, op, instance_checked_tags(&e->pub, tags));
+        if (rc != 0 && has_expired_check)
+            return 0; /* The expiry was a change. The timer retries the write in either case. */
+        if (rc != 0)
+            return ERR_NOMEM;
+    }
     *spare = NULL;
     op->cause = cause;
-    op->state = cause == OP_STATE ? flap_next_state(r, e, now_ms) : instance_own_state(&e->pub);
     op->is_draining = e->pub.is_draining;
-    if (cause == OP_STATE)
+    if (cause == OP_STATE) {
+        op->state = flap_next_state(r, e, now_ms);
         op_write_state(r, op, now_ms, out);
-    else
+    } else {
+        op->state = instance_own_state(&e->pub);
         op_persist(r, op, STORE_DELETE, out);
+    }
     return 0;
+}
+
+/* Starts the next change of an entry without a pending write. A changed static definition comes first. */
+static int start_next_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+                             struct effects *out)
+{
+    if (e->is_static_dirty) {
+        bool is_busy;
+        int rc = static_reconcile(r, e, spare, &is_busy, now_ms, out);
+        if (rc != 0 || is_busy)
+            return rc;
+    }
+    if (!entry_is_registered(e))
+        return 0;
+    return start_due_change(r, e, spare, now_ms, out);
+}
+
+/* Returns whether the entry stands for nothing: no instance, write, definition or re-registration block. */
+static bool is_unused(const struct entry *e, uint64_t now_ms)
+{
+    if (entry_is_registered(e) || e->pending != NULL || e->is_static_dirty)
+        return false;
+    bool is_blocked = e->pub.deadline_ms > now_ms;
+    return !is_blocked && !entry_has_tombstone(e);
 }
 
 int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out)
 {
-    int rc = 0;
     if (spare != NULL)
         start_waiting(r, e, spare, now_ms, out);
     if (r->resumed_ms != 0)
         entry_extend_after_pause(r, e, out);
-    if (e->pending == NULL && e->is_static_dirty)
-        rc = static_reconcile(r, e, &spare, now_ms, out);
-    if (rc == 0 && e->pending == NULL && entry_is_registered(e))
-        rc = start_due_change(r, e, &spare, now_ms, out);
-    rc = rc < 0 ? rc : 0;
+    int rc = 0;
+    if (e->pending == NULL)
+        rc = start_next_change(r, e, &spare, now_ms, out);
     op_free(r, spare);
-    if (e->pending == NULL && !entry_is_registered(e) && e->pub.deadline_ms <= now_ms && !e->is_static_dirty &&
-        !entry_has_tombstone(e))
+    if (is_unused(e, now_ms))
         entry_discard(r, e);
     else
         entry_arm(r, e, now_ms);
@@ -230,29 +273,48 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     return 0;
 }
 
+/* Reconciles up to `max` entries whose timer is due. Returns their number, or ERR_NOMEM if it made no progress. If
+ * memory runs out, the current entry stays due. */
+static int reconcile_due_entries(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out)
+{
+    uint32_t n = 0;
+    int rc = 0;
+    while (n < max) {
+        rc = effects_reserve(out, START_EFFECTS, 0);
+        if (rc != 0)
+            break;
+        struct wheel_entry *timer = wheel_pop(&r->wheel, now_ms);
+        if (timer == NULL)
+            break;
+        rc = entry_reconcile(r, CONTAINER_OF(timer, struct entry, timer), NULL, now_ms, out);
+        if (rc != 0)
+            break;
+        n++;
+        if (r->dead_spec != NULL)
+            break; /* A static instance changed, and a step can release only one spec. */
+    }
+    if (n == 0)
+        return rc;
+    return (int)n;
+}
+
 /* Processes at most expiry_slice timers. Protection timeouts and the leases of closed sessions get up to half of this
- * budget. If memory runs out, the current entry stays due and the step ends. */
+ * budget. If memory runs out, the step ends, and it fails only if it has changed nothing. */
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     if (r->is_paused)
         return 0;
     uint32_t half = (r->options.expiry_slice + 1) / 2;
-    int n_protections = protections_expire(r, half, now_ms, out);
-    if (n_protections < 0)
-        return n_protections;
-    int n_shortened = sessions_shorten_leases(r, half - (uint32_t)n_protections, now_ms, out);
-    if (n_shortened < 0)
-        return n_protections > 0 ? 0 : n_shortened;
-    for (uint32_t n = (uint32_t)(n_protections + n_shortened); n < r->options.expiry_slice; n++) {
-        int rc = effects_reserve(out, START_EFFECTS, 0);
-        struct wheel_entry *w = rc == 0 ? wheel_pop(&r->wheel, now_ms) : NULL;
-        if (w == NULL)
-            return n > 0 ? 0 : rc;
-        struct entry *e = CONTAINER_OF(w, struct entry, timer);
-        if (entry_reconcile(r, e, NULL, now_ms, out) != 0)
-            return n > 0 ? 0 : ERR_NOMEM;
-        if (r->dead_spec != NULL)
-            return 0; /* A static instance changed, and a step can release only one spec. */
+    int result = protections_expire(r, half, now_ms, out);
+    if (result < 0)
+        return result;
+    uint32_t n_done = (uint32_t)result;
+    result = sessions_shorten_leases(r, half - n_done, now_ms, out);
+    if (result >= 0) {
+        n_done += (uint32_t)result;
+        result = reconcile_due_entries(r, r->options.expiry_slice - n_done, now_ms, out);
     }
+    if (result < 0 && n_done == 0)
+        return result;
     return 0;
 }

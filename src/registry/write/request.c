@@ -34,42 +34,48 @@ static void reply_not_found(struct registry *r, const struct event *ev, struct e
                     ev->service);
 }
 
-/* Copies the request's arguments from the event to the operation. */
+/* Copies the request's arguments from the event to the operation. Returns 0 or ERR_NOMEM. */
 static int copy_arguments(struct op *op, const struct event *ev)
 {
     op->is_proxied = ev->is_proxied;
     if (ev->type == EVENT_DEREGISTER)
         op->hold_ms = ev->u.deregister.hold_ms;
-    else if (ev->type == EVENT_DRAIN)
+    if (ev->type == EVENT_DRAIN)
         op->is_draining = !ev->u.drain.off;
-    else if (ev->type == EVENT_REPORT)
-        op->status = ev->u.report.status;
-    if (ev->type == EVENT_REPORT && ev->u.report.check != NULL &&
-        (op->check = strndup(ev->u.report.check, CHECK_ID_SIZE)) == NULL)
-        return ERR_NOMEM;
-    return ev->type == EVENT_REPORT ? check_output_copy(ev->u.report.note, &op->note) : 0;
+    if (ev->type != EVENT_REPORT)
+        return 0;
+    op->status = ev->u.report.status;
+    if (ev->u.report.check != NULL) {
+        op->check = strndup(ev->u.report.check, CHECK_ID_SIZE);
+        if (op->check == NULL)
+            return ERR_NOMEM;
+    }
+    return check_output_copy(ev->u.report.note, &op->note);
 }
 
 int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
                    struct effects *out)
 {
-    struct op *op = NULL;
-    int rc = e == NULL && r->options.is_shared ? entry_create_unlimited(r, ev->service, ev->id, &e) : 0;
-    if (e == NULL && rc != ERR_NOMEM) {
+    /* The replica may lag, so a cluster node creates an entry on which the request can wait for STORE_SYNC. */
+    if (e == NULL && r->options.is_shared) {
+        int rc = entry_create_unlimited(r, ev->service, ev->id, &e);
+        if (rc == ERR_NOMEM)
+            return rc;
+    }
+    if (e == NULL) {
         reply_not_found(r, ev, out);
         return 0;
     }
-    if (rc == 0)
-        rc = op_new(cause, e, ev, &op);
+    struct op *op = NULL;
+    int rc = op_new(cause, e, ev, &op);
     if (rc == 0)
         rc = copy_arguments(op, ev);
     if (rc == 0)
         rc = op_submit(r, op, now_ms, out);
-    if (rc == 0)
-        return 0;
-    op_free(r, op);
-    if (e != NULL)
+    if (rc != 0) {
+        op_free(r, op);
         entry_discard_if_unused(r, e);
+    }
     return rc;
 }
 
@@ -89,29 +95,36 @@ int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 static bool is_leaving(const struct entry *e)
 {
     const struct op *op = e->pending;
-    return op != NULL && (op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST));
+    if (op == NULL)
+        return false;
+    return op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST);
 }
 
-/* Returns whether this node can renew the lease without consulting the cluster. Always true in standalone mode. */
-static bool can_renew_locally(const struct registry *r, const struct entry *e)
+/* Returns whether a renewal only has to move the deadline. Otherwise it needs an operation, to wait for earlier
+ * requests, to consult the cluster, or to write the instance again. */
+static bool can_renew_at_once(const struct registry *r, const struct entry *e)
 {
-    return e->pub.owner == NULL && !e->is_delete_in_doubt && !r->is_paused;
+    if (!entry_is_registered(e))
+        return false;
+    bool needs_cluster = e->pub.owner != NULL || e->is_delete_in_doubt || r->is_paused;
+    if (needs_cluster || entry_has_waiting(e))
+        return false;
+    return e->pub.state != STATE_LOST && !is_leaving(e);
 }
 
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, ev->u.renew.hash);
-    bool is_registered = e != NULL && entry_is_registered(e);
     int rc = effects_reserve(out, 2, 1);
     if (rc != 0)
         return rc;
-    if (is_registered && can_renew_locally(r, e) && !entry_has_waiting(e) && e->pub.state != STATE_LOST &&
-        !is_leaving(e)) {
+    if (e != NULL && can_renew_at_once(r, e)) {
         lease_renew(r, e, false, now_ms, out);
         reply_renewed(r, ev->request, e, out);
         return 0;
     }
-    if (!r->options.is_shared && !is_registered && (e == NULL || e->pending == NULL)) {
+    bool is_known = e != NULL && (entry_is_registered(e) || e->pending != NULL);
+    if (!is_known && !r->options.is_shared) {
         reply_not_found(r, ev, out);
         return 0;
     }
@@ -135,7 +148,9 @@ void registry_prefetch(const struct registry *r, struct event *renewals, size_t 
 static int check_lease(const struct registry_options *o, uint32_t lease_ms, struct err *e)
 {
     char min[DURATION_TEXT_MAX], max[DURATION_TEXT_MAX], requested[DURATION_TEXT_MAX];
-    if (lease_ms == 0 ? o->allow_permanent : lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms)
+    if (lease_ms == 0 && o->allow_permanent)
+        return 0;
+    if (lease_ms != 0 && lease_ms >= o->lease_min_ms && lease_ms <= o->lease_max_ms)
         return 0;
     duration_format(o->lease_min_ms, min);
     duration_format(o->lease_max_ms, max);
@@ -173,7 +188,11 @@ static int add_service(struct registry *r, const char *name, const struct instan
     if (rc != 0)
         return rc;
     service_charge(r, *out, spec);
-    if ((*out)->share == NULL || (*out)->share->refs - 1 <= max - r->services.len)
+    if ((*out)->share == NULL)
+        return 0;
+    size_t n_created_before = (*out)->share->refs - 1;
+    size_t n_free = max - r->services.len;
+    if (n_created_before <= n_free)
         return 0;
     service_discard_if_unused(r, *out);
     return err_set(x, ERR_LIMIT, "cannot add a service: token \"%s\" has used its share of [registry] max_services",
@@ -186,9 +205,14 @@ int entry_find_or_create(struct registry *r, const char *service, const struct i
     if (service_name_is_internal(service))
         return override_entry(r, spec, out, x);
     struct service_entry *s = service_find(r, service);
-    int rc = s == NULL ? add_service(r, service, spec, &s, x) : 0;
-    if (rc != 0 || (*out = entry_find(s, spec->id)) != NULL)
+    int rc = 0;
+    if (s == NULL)
+        rc = add_service(r, service, spec, &s, x);
+    if (rc != 0)
         return rc;
+    *out = entry_find(s, spec->id);
+    if (*out != NULL)
+        return 0;
     if (s->n_entries >= r->options.max_instances)
         rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
                      r->options.max_instances);
@@ -214,7 +238,8 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     if (rc != 0)
         return rc;
     op->spec = spec_ref(ev->u.reg.spec);
-    op->base = ev->u.reg.base != NULL ? spec_ref(ev->u.reg.base) : NULL;
+    if (ev->u.reg.base != NULL)
+        op->base = spec_ref(ev->u.reg.base);
     op->no_takeover = ev->u.reg.no_takeover;
     if (ev->u.reg.session != 0)
         rc = binding_new(r, ev->u.reg.session, &op->binding);
@@ -231,13 +256,16 @@ void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg
     r->verify_arg = arg;
 }
 
-/* An identical registration is a renewal, which must still succeed after the configuration has changed. */
+/* Lets the verifier judge the checks of a REGISTER. An identical registration is exempt: it is a renewal, which must
+ * still succeed after the configuration has changed. */
 static int verify_checks(struct registry *r, const struct event *ev, struct err *x)
 {
     if (r->verify == NULL || ev->u.reg.spec->n_checks == 0)
         return 0;
     const struct instance *old = registry_find(r, ev->service, ev->u.reg.spec->id);
-    return old != NULL && spec_equal(old->spec, ev->u.reg.spec) ? 0 : r->verify(r->verify_arg, ev, x);
+    if (old != NULL && spec_equal(old->spec, ev->u.reg.spec))
+        return 0;
+    return r->verify(r->verify_arg, ev, x);
 }
 
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
@@ -265,9 +293,12 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 
 /* ── static definitions ── */
 
-static int reconcile_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
+/* Reconciles the entry, unless a pending write will do so when it completes. */
+static int reconcile_if_idle(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
 {
-    return e->pending == NULL ? entry_reconcile(r, e, NULL, now_ms, out) : 0;
+    if (e->pending != NULL)
+        return 0;
+    return entry_reconcile(r, e, NULL, now_ms, out);
 }
 
 int registry_add_static(struct registry *r, const char *service, struct instance_spec *spec, const char *file,
@@ -287,7 +318,7 @@ int registry_add_static(struct registry *r, const char *service, struct instance
     if (rc == 0)
         rc = static_def_set(r, e, spec, file);
     if (rc == 0)
-        return reconcile_now(r, e, now_ms, out);
+        return reconcile_if_idle(r, e, now_ms, out);
     entry_discard_if_unused(r, e);
     return rc;
 }
@@ -298,8 +329,11 @@ int registry_remove_static(struct registry *r, const char *service, const char *
     registry_free_dead(r);
     struct entry *e = entry_lookup(r, service, id, 0);
     int rc = effects_reserve(out, START_EFFECTS, 0);
-    if (rc != 0 || e == NULL || (!e->is_static && !e->is_static_dirty))
+    if (rc != 0)
         return rc;
+    bool is_defined = e != NULL && (e->is_static || e->is_static_dirty);
+    if (!is_defined)
+        return 0;
     static_def_unset(r, e);
-    return reconcile_now(r, e, now_ms, out);
+    return reconcile_if_idle(r, e, now_ms, out);
 }

@@ -23,6 +23,7 @@
 
 /* ── REGISTER ── */
 
+/* Completes a REGISTER that repeats the current spec as a renewal, and frees `op`. A static instance has no session. */
 static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -35,69 +36,110 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
     op_free(r, op);
 }
 
+/* Returns whether both strings are set and are different. */
 static bool texts_differ(const char *a, const char *b)
 {
     return a != NULL && b != NULL && strcmp(a, b) != 0;
 }
 
-/* Different ServiceIDs, such as Web_1 and web-1, can map to the same instance ID, and each node has its own ServiceIDs.
- * Only a remote client's instance, or one without a recorded node, is recognized at another node by its endpoint. */
+/* Returns whether `spec` is for another Consul instance than the registered one with the same ID. Different ServiceIDs,
+ * such as Web_1 and web-1, can map to the same instance ID, and each node has its own ServiceIDs. */
 static bool is_other_instance(const struct entry *e, const struct instance_spec *spec)
 {
     const struct instance_spec *old = e->pub.spec;
-    if (old == NULL || texts_differ(spec_meta(old, META_ID), spec_meta(spec, META_ID)))
-        return old != NULL;
-    const char *node = attribute_text(old, ATTRIBUTE_NODE);
-    if (spec_same_endpoint(old, spec) && (node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0))
+    if (old == NULL)
         return false;
-    return node != NULL ? texts_differ(node, attribute_text(spec, ATTRIBUTE_NODE)) : e->pub.owner != NULL;
+    if (texts_differ(spec_meta(old, META_ID), spec_meta(spec, META_ID)))
+        return true;
+    /* A remote client's instance, or one without a recorded node, is recognized at any node by its endpoint. */
+    const char *old_node = attribute_text(old, ATTRIBUTE_NODE);
+    bool can_change_node = old_node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0;
+    if (can_change_node && spec_same_endpoint(old, spec))
+        return false;
+    if (old_node == NULL) /* Its owner counts as its node. */
+        return e->pub.owner != NULL;
+    return texts_differ(old_node, attribute_text(spec, ATTRIBUTE_NODE));
 }
 
-/* Hosts that import the same service file would otherwise replace each other's instances. */
+/* Returns whether `spec` would replace a host-bound instance of another live node with one that is bound elsewhere.
+ * Hosts that import the same service file would otherwise replace each other's instances. */
 static bool is_on_other_host(const struct entry *e, const struct instance_spec *spec)
 {
-    return entry_is_registered(e) && e->pub.owner != NULL && !e->pub.owner->is_down && spec_is_bound(e->pub.spec) &&
-           spec_is_bound(spec) && !spec_same_endpoint(e->pub.spec, spec) &&
-           texts_differ(e->pub.owner->name, attribute_text(spec, ATTRIBUTE_NODE));
+    const struct owner *owner = e->pub.owner;
+    if (!entry_is_registered(e) || owner == NULL || owner->is_down)
+        return false;
+    if (!spec_is_bound(e->pub.spec) || !spec_is_bound(spec))
+        return false;
+    if (spec_same_endpoint(e->pub.spec, spec))
+        return false;
+    return texts_differ(owner->name, attribute_text(spec, ATTRIBUTE_NODE));
+}
+
+/* Returns an error if the entry's current registration, or its re-registration block, forbids the REGISTER. */
+static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x)
+{
+    const struct entry *e = op->entry;
+    const char *id = op->spec->id;
+    if (op->base != NULL) {
+        bool is_base_current = entry_is_registered(e) && spec_equal(e->pub.spec, op->base);
+        if (!is_base_current)
+            return err_set(x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", id);
+    } else if (op->no_takeover && is_other_instance(e, op->spec)) {
+        return err_set(x, ERR_MOVED, "id \"%s\" is already used by a different instance", id);
+    }
+    if (is_on_other_host(e, op->spec))
+        return err_set(x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
+                       id, e->pub.owner->name);
+    if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
+        return err_set(x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more", id,
+                       (e->pub.deadline_ms - now_ms + 999) / 1000);
+    return 0;
+}
+
+/* Returns whether `spec` repeats a static instance that stays. The client need not know that a file defines it. */
+static bool repeats_static(const struct registry *r, const struct entry *e, const struct instance_spec *spec)
+{
+    if (!e->is_static || e->is_static_dirty || r->is_changing_static)
+        return false;
+    return spec_equal_except_lease(e->pub.spec, spec);
+}
+
+/* Returns whether the store already has this registration. A static instance whose file was removed is not stored, and
+ * a lost one may be about to be deleted. */
+static bool repeats_stored(const struct entry *e, const struct instance_spec *spec)
+{
+    if (!entry_is_registered(e) || e->is_static || e->pub.state == STATE_LOST)
+        return false;
+    return spec_equal(e->pub.spec, spec);
+}
+
+/* Replies with an error and frees `op`. Returns 0, because the request has been handled. */
+static int reject(struct registry *r, struct op *op, const struct err *x, struct effects *out)
+{
+    reply_err(r, out, op->request, x);
+    op_free(r, op);
+    return 0;
 }
 
 static int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
-    struct err x = {0};
-    int rc = 0;
-    if (e->is_static && !e->is_static_dirty && !r->is_changing_static &&
-        spec_equal_except_lease(e->pub.spec, op->spec)) {
-        renew_same(r, op, now_ms, out); /* The client need not know that a file also defines the instance. */
-        return 0;
-    }
-    if (static_reject_write(r, op, out)) {
-        op_free(r, op);
-        return 0;
-    }
-    if (op->base != NULL && !(entry_is_registered(e) && spec_equal(e->pub.spec, op->base)))
-        rc = err_set(&x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", op->spec->id);
-    else if (op->no_takeover && op->base == NULL && is_other_instance(e, op->spec))
-        rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance", op->spec->id);
-    else if (is_on_other_host(e, op->spec))
-        rc = err_set(&x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
-                     op->spec->id, e->pub.owner->name);
-    else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
-        rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
-                     op->spec->id, (e->pub.deadline_ms - now_ms + 999) / 1000);
-    /* An identical stored registration is a renewal. A static instance whose file was removed needs a write. */
-    else if (entry_is_registered(e) && !e->is_static && e->pub.state != STATE_LOST &&
-             spec_equal(e->pub.spec, op->spec)) {
+    struct err x;
+    if (repeats_static(r, e, op->spec)) {
         renew_same(r, op, now_ms, out);
         return 0;
-    } else {
-        rc = check_name_conflicts(r, e, op->spec, &x);
     }
-    if (rc == 0)
-        return put_start(r, op, now_ms, out);
-    reply_err(r, out, op->request, &x);
-    op_free(r, op);
-    return 0;
+    if (static_check_write(r, e, &x) != 0)
+        return reject(r, op, &x, out);
+    if (check_replacement(op, now_ms, &x) != 0)
+        return reject(r, op, &x, out);
+    if (repeats_stored(e, op->spec)) {
+        renew_same(r, op, now_ms, out);
+        return 0;
+    }
+    if (check_name_conflicts(r, e, op->spec, &x) != 0)
+        return reject(r, op, &x, out);
+    return put_start(r, op, now_ms, out);
 }
 
 /* ── requests for an existing instance ── */
@@ -105,27 +147,29 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
 static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
+    struct err x;
     if (!entry_is_registered(e)) {
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
-    } else if (e->pub.state == STATE_LOST && static_reject_write(r, op, out)) {
-        /* The request was rejected. The instance will be restored from its service file. */
-    } else if (e->pub.state == STATE_LOST) {
-        return put_rewrite(r, op, now_ms, out);
-    } else {
-        lease_renew(r, e, false, now_ms, out);
-        reply_renewed(r, op->request, e, out);
+        op_free(r, op);
+        return 0;
     }
+    if (e->pub.state == STATE_LOST) {
+        if (static_check_write(r, e, &x) != 0) /* The instance will be restored from its service file. */
+            return reject(r, op, &x, out);
+        return put_rewrite(r, op, now_ms, out); /* A delete with an unknown outcome may still be in flight. */
+    }
+    lease_renew(r, e, false, now_ms, out);
+    reply_renewed(r, op->request, e, out);
     op_free(r, op);
     return 0;
 }
 
 static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    if (static_reject_write(r, op, out)) {
-        op_free(r, op);
-        return 0;
-    }
+    struct err x;
+    if (static_check_write(r, op->entry, &x) != 0)
+        return reject(r, op, &x, out);
     if (entry_is_registered(op->entry)) {
         op_persist(r, op, STORE_DELETE, out);
         return 0;
@@ -141,28 +185,31 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
     if (!entry_is_registered(e)) {
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"", e->folded,
                     e->pub.service->name);
-    } else if (op->is_draining == e->pub.is_draining) {
-        reply_drained(r, op->request, e, now_ms, out);
-    } else {
-        op->state = e->pub.state;
-        if (op->state != STATE_LOST)
-            op->state = op->is_draining ? STATE_DRAINING : entry_health(e, now_ms);
-        op_write_state(r, op, now_ms, out);
+        op_free(r, op);
         return 0;
     }
-    op_free(r, op);
+    if (op->is_draining == e->pub.is_draining) {
+        reply_drained(r, op->request, e, now_ms, out);
+        op_free(r, op);
+        return 0;
+    }
+    if (e->pub.state == STATE_LOST)
+        op->state = STATE_LOST;
+    else if (op->is_draining)
+        op->state = STATE_DRAINING;
+    else
+        op->state = entry_health(e, now_ms);
+    op_write_state(r, op, now_ms, out);
     return 0;
 }
 
+/* Updates the TTL checks at once. The store is involved only if that changes the instance's state or tags. */
 static int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
     struct err x;
-    if (report_check(op, &x) != 0) {
-        reply_err(r, out, op->request, &x);
-        op_free(r, op);
-        return 0;
-    }
+    if (report_check(op, &x) != 0)
+        return reject(r, op, &x, out);
     int rc = report_apply_with_tags(r, op, now_ms);
     if (rc != 0)
         return rc;

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "registry/emit.h"
 #include "registry/entry.h"
 #include "registry/lease/session.h"
 #include "registry/private.h"
@@ -37,51 +36,58 @@ static struct static_def *find(const struct registry *r, const struct entry *e)
 {
     if (!e->is_static && !e->is_static_dirty)
         return NULL;
-    MAP_FOR_EACH_HASH (struct static_def, placement, &r->static_defs, node, static_def_hash(r, e))
-        if (placement->entry == e)
-            return placement;
+    MAP_FOR_EACH_HASH (struct static_def, def, &r->static_defs, node, static_def_hash(r, e))
+        if (def->entry == e)
+            return def;
     return NULL;
 }
 
-static void static_def_free(struct static_def *p)
+static void static_def_free(struct static_def *def)
 {
-    spec_unref(p->spec);
-    free(p);
+    spec_unref(def->spec);
+    free(def);
 }
 
-static void static_def_remove(struct registry *r, struct static_def *p)
+static void static_def_remove(struct registry *r, struct static_def *def)
 {
-    map_remove(&r->static_defs, &p->node);
-    static_def_free(p);
+    map_remove(&r->static_defs, &def->node);
+    static_def_free(def);
 }
 
 void static_defs_free(struct registry *r)
 {
     if (r->static_defs.buckets == NULL) /* The map was never initialized. */
         return;
-    MAP_FOR_EACH_SAFE (struct static_def, placement, &r->static_defs, node)
-        static_def_free(placement);
+    MAP_FOR_EACH_SAFE (struct static_def, def, &r->static_defs, node)
+        static_def_free(def);
     map_fini(&r->static_defs);
 }
 
 const char *registry_file(const struct registry *r, const struct instance *i)
 {
-    const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
+    const struct entry *e = const_entry_of(i);
     /* A pending write means that a client registered the ID while the file was temporarily missing. */
-    bool is_installed = e->is_static && e->pending == NULL;
-    const struct static_def *p = is_installed ? find(r, e) : NULL;
-    return p != NULL ? p->file : NULL;
+    if (!e->is_static || e->pending != NULL)
+        return NULL;
+    const struct static_def *def = find(r, e);
+    if (def == NULL)
+        return NULL;
+    return def->file;
 }
 
-bool static_reject_write(struct registry *r, const struct op *op, struct effects *out)
+int static_check_write(const struct registry *r, const struct entry *e, struct err *x)
 {
-    const struct static_def *p = find(r, op->entry);
-    if (p == NULL)
-        return false;
-    reply_error(r, out, op->request, r->is_changing_static ? ERR_UNAVAILABLE : ERR_BADARG,
-                "instance \"%s\" of service \"%s\" is defined by %.128s: %s", p->spec->id, op->entry->pub.service->name,
-                p->file, r->is_changing_static ? "the service files are being applied; try again" : "change it there");
-    return true;
+    const struct static_def *def = find(r, e);
+    if (def == NULL)
+        return 0;
+    int code = ERR_BADARG;
+    const char *advice = "change it there";
+    if (r->is_changing_static) {
+        code = ERR_UNAVAILABLE;
+        advice = "the service files are being applied; try again";
+    }
+    return err_set(x, code, "instance \"%s\" of service \"%s\" is defined by %.128s: %s", def->spec->id,
+                   e->pub.service->name, def->file, advice);
 }
 
 void registry_set_changing_static(struct registry *r, bool is_changing)
@@ -111,40 +117,66 @@ static int install(struct registry *r, struct entry *e, struct instance_spec *sp
     return 0;
 }
 
-int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms, struct effects *out)
+/* What an entry needs in order to match its definition. */
+enum static_step {
+    STATIC_WAIT,       /* The delete of its stored row has failed, and the retry is not due yet. */
+    STATIC_FORGET,     /* The definition was removed before it took effect. */
+    STATIC_DELETE_ROW, /* The store has a registration or a re-registration block, which must go first. */
+    STATIC_INSTALL,
+    STATIC_REMOVE,
+};
+
+/* `def` is the entry's definition, or NULL if it has been removed. */
+static enum static_step next_step(const struct entry *e, const struct static_def *def, uint64_t now_ms)
 {
-    const struct static_def *p = find(r, e);
-    bool has_row = !e->is_static && (entry_is_registered(e) || e->pub.deadline_ms > now_ms);
-    int rc = 0;
-    if (!e->is_static_dirty || (p != NULL && has_row && e->retry_ms > now_ms))
-        return 0;
-    /* The definition was removed before it took effect. */
-    if (p == NULL && (!e->is_static || !entry_is_registered(e))) {
-        e->is_static = e->is_static_dirty = false;
-        return 0;
+    if (def == NULL) {
+        if (e->is_static && entry_is_registered(e))
+            return STATIC_REMOVE;
+        return STATIC_FORGET;
     }
+    bool has_row = !e->is_static && (entry_is_registered(e) || e->pub.deadline_ms > now_ms);
+    if (!has_row)
+        return STATIC_INSTALL;
+    if (e->retry_ms > now_ms)
+        return STATIC_WAIT;
+    return STATIC_DELETE_ROW;
+}
+
+int static_reconcile(struct registry *r, struct entry *e, struct op **spare, bool *is_busy, uint64_t now_ms,
+                     struct effects *out)
+{
+    const struct static_def *def = find(r, e);
+    enum static_step step = next_step(e, def, now_ms);
+    if (step == STATIC_FORGET)
+        e->is_static = e->is_static_dirty = false;
+    *is_busy = step != STATIC_WAIT && step != STATIC_FORGET;
+    if (!*is_busy)
+        return 0;
     if (r->dead_spec != NULL)
-        return 1; /* A step can release only one spec. The timer retries this immediately. */
+        return 0; /* A step can release only one spec. The timer retries this immediately. */
+    int rc = 0;
     if (*spare == NULL)
         rc = op_new(OP_ADD_STATIC, e, NULL, spare);
     if (rc != 0)
         return rc;
     struct op *op = *spare;
-    op->cause = p != NULL ? OP_ADD_STATIC : OP_REMOVE_STATIC;
-    if (p != NULL && !has_row) {
-        rc = install(r, e, p->spec, op, now_ms, out);
-    } else if (p != NULL) {
-        *spare = NULL;
-        op->spec = spec_ref(p->spec);
+    *spare = NULL;
+    if (step == STATIC_DELETE_ROW) {
+        op->cause = OP_ADD_STATIC;
+        op->spec = spec_ref(def->spec);
         op_persist(r, op, STORE_DELETE, out);
-        return 1;
+        return 0;
+    }
+    if (step == STATIC_INSTALL) {
+        op->cause = OP_ADD_STATIC;
+        rc = install(r, e, def->spec, op, now_ms, out);
     } else {
+        op->cause = OP_REMOVE_STATIC;
         delete_apply(r, op, &committed, now_ms, out);
         e->is_static_dirty = false;
     }
     op_free(r, op);
-    *spare = NULL;
-    return rc == 0 ? 1 : rc;
+    return rc;
 }
 
 /* ── adding and removing definitions ── */
@@ -152,35 +184,43 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uin
 int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file)
 {
     struct static_def *old = find(r, e);
-    if (r->static_defs.buckets == NULL && map_init(&r->static_defs) != 0)
-        return ERR_NOMEM;
+    if (r->static_defs.buckets == NULL) {
+        int rc = map_init(&r->static_defs);
+        if (rc != 0)
+            return rc;
+    }
     size_t size = strlen(file) + 1;
-    struct static_def *p = malloc(sizeof(*p) + size);
-    if (p == NULL)
+    struct static_def *def = malloc(sizeof(*def) + size);
+    if (def == NULL)
         return ERR_NOMEM;
-    *p = (struct static_def){.entry = e, .spec = spec_ref(spec)};
-    memcpy(p->file, file, size);
+    *def = (struct static_def){.entry = e, .spec = spec_ref(spec)};
+    memcpy(def->file, file, size);
     if (old != NULL)
         static_def_remove(r, old);
-    map_insert(&r->static_defs, &p->node, static_def_hash(r, e));
+    map_insert(&r->static_defs, &def->node, static_def_hash(r, e));
     e->is_static_dirty = true;
     return 0;
 }
 
 void static_def_unset(struct registry *r, struct entry *e)
 {
-    struct static_def *p = find(r, e);
-    if (p != NULL)
-        static_def_remove(r, p);
+    struct static_def *def = find(r, e);
+    if (def != NULL)
+        static_def_remove(r, def);
     e->is_static_dirty = true;
 }
 
 const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind)
 {
     const struct instance *instance = registry_find(r, service, id);
-    const char *origin = instance != NULL ? registry_file(r, instance) : NULL;
+    if (instance == NULL)
+        return NULL;
+    const char *origin = registry_file(r, instance);
     if (origin == NULL)
         return NULL;
     bool is_imported = strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
-    return is_imported == (kind == ORIGIN_ETCD) ? origin : NULL;
+    enum origin_kind actual_kind = is_imported ? ORIGIN_ETCD : ORIGIN_FILE;
+    if (actual_kind != kind)
+        return NULL;
+    return origin;
 }

@@ -7,12 +7,13 @@
 /* These set or remove the definition of an entry, which static_reconcile then applies. On ERR_NOMEM nothing changes. */
 int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file) MUST_CHECK;
 void static_def_unset(struct registry *r, struct entry *e);
-/* Applies a changed static definition. Returns 1 if it made, started or deferred a change, 0 if none is due, or
- * ERR_NOMEM. May consume the reusable operation *spare. */
-int static_reconcile(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+/* Applies the changed definition of an entry that has is_static_dirty set and no pending write. Sets *is_busy if it
+ * made, started or deferred a change. May consume the reusable operation *spare. Returns 0 or ERR_NOMEM. */
+int static_reconcile(struct registry *r, struct entry *e, struct op **spare, bool *is_busy, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
-/* If a file defines the instance, appends an error reply and returns true. The caller reserves the effect. */
-bool static_reject_write(struct registry *r, const struct op *op, struct effects *out);
+/* Returns ERR_BADARG if a file defines the instance, so that clients must not change it, or ERR_UNAVAILABLE if the
+ * files are being applied. */
+int static_check_write(const struct registry *r, const struct entry *e, struct err *x) MUST_CHECK;
 /* Frees all static definitions at shutdown. */
 void static_defs_free(struct registry *r);
 
