@@ -3,6 +3,7 @@
 #include <string.h>
 
 #define ETCD_PEER_PORT 2380
+#define MAPPED_V4_AT   12 /* offset of the IPv4 address in ::ffff:a.b.c.d */
 
 static const struct config_network denied[] = {
     {false, 16, {169, 254}},           /* link-local (RFC 3927), with the metadata service of most clouds */
@@ -22,26 +23,41 @@ static const struct config_network denied[] = {
 struct in6_addr guard_address(bool is_v6, const void *bytes)
 {
     struct in6_addr a = {.s6_addr = {[10] = 0xff, 0xff}};
-    memcpy(a.s6_addr + (is_v6 ? 0 : 12), bytes, is_v6 ? 16 : 4);
+    if (is_v6)
+        memcpy(a.s6_addr, bytes, sizeof(struct in6_addr));
+    else
+        memcpy(a.s6_addr + MAPPED_V4_AT, bytes, sizeof(struct in_addr));
     return a;
 }
 
-static bool contains(const struct config_network *n, const struct in6_addr *a)
+static bool contains(const struct config_network *network, const struct in6_addr *a)
 {
-    const uint8_t *bytes = a->s6_addr + (n->is_v6 ? 0 : 12);
-    unsigned whole = n->prefix_len / 8, bits = n->prefix_len % 8;
-    return n->is_v6 == !IN6_IS_ADDR_V4MAPPED(a) && memcmp(bytes, n->address, whole) == 0 &&
-           (bits == 0 || (bytes[whole] ^ n->address[whole]) >> (8 - bits) == 0);
+    bool is_v6 = !IN6_IS_ADDR_V4MAPPED(a);
+    if (network->is_v6 != is_v6)
+        return false;
+    const uint8_t *bytes = a->s6_addr;
+    if (!is_v6)
+        bytes += MAPPED_V4_AT;
+    unsigned n_whole_bytes = network->prefix_len / 8;
+    unsigned n_extra_bits = network->prefix_len % 8;
+    if (memcmp(bytes, network->address, n_whole_bytes) != 0)
+        return false;
+    if (n_extra_bits == 0)
+        return true;
+    unsigned differing_bits = bytes[n_whole_bytes] ^ network->address[n_whole_bytes];
+    return differing_bits >> (8 - n_extra_bits) == 0;
 }
 
 static bool is_unspecified(const struct in6_addr *a)
 {
-    return IN6_IS_ADDR_UNSPECIFIED(a) || contains(&(struct config_network){.prefix_len = 32}, a);
+    static const struct config_network v4_unspecified = {.prefix_len = 32}; /* 0.0.0.0 */
+    return IN6_IS_ADDR_UNSPECIFIED(a) || contains(&v4_unspecified, a);
 }
 
 bool guard_is_loopback(const struct in6_addr *a)
 {
-    return is_unspecified(a) || IN6_IS_ADDR_LOOPBACK(a) || (IN6_IS_ADDR_V4MAPPED(a) && a->s6_addr[12] == 127);
+    bool is_v4_loopback = IN6_IS_ADDR_V4MAPPED(a) && a->s6_addr[MAPPED_V4_AT] == IN_LOOPBACKNET;
+    return is_v4_loopback || IN6_IS_ADDR_LOOPBACK(a) || is_unspecified(a);
 }
 
 bool guard_is_own(const struct guard *g, const struct in6_addr *a)
@@ -62,32 +78,56 @@ static int longest_match(const struct config_network *list, size_t n, const stru
     return longest;
 }
 
-/* Only our own listeners are known exactly. A peer is assumed to listen on our ports too, and a peer or etcd member on
- * this host to listen on all of its addresses. */
+/* Returns whether a connection to `a` may arrive at the endpoint's address. `is_own` says that `a` is on this host.
+ * Only our own listeners are known exactly: a peer or etcd member on this host may listen on all of its addresses. */
+static bool reaches_host(const struct guard *g, const struct guard_endpoint *x, const struct in6_addr *a, bool is_own)
+{
+    if (x->kind == GUARD_ETCD_NAME || IN6_ARE_ADDR_EQUAL(a, &x->address))
+        return true;
+    if (!is_own)
+        return false;
+    if (x->kind == GUARD_LISTENER)
+        return is_unspecified(&x->address) || is_unspecified(a);
+    return guard_is_own(g, &x->address);
+}
+
+static bool reaches_port(const struct guard_endpoint *x, uint16_t port)
+{
+    bool is_etcd = x->kind >= GUARD_ETCD;
+    return x->port == port || (is_etcd && port == ETCD_PEER_PORT);
+}
+
+/* Returns whether this server, a peer or etcd may listen at the address. A peer is assumed to use our ports too. */
 static bool is_server(const struct guard *g, const struct in6_addr *a, uint16_t port)
 {
-    const struct guard_endpoint *x = (const void *)g->endpoints.data;
-    bool is_own = guard_is_own(g, a), is_our_port = false, is_peer = false;
-    for (size_t n = g->endpoints.len / sizeof(*x); n > 0; n--, x++) {
-        bool is_port = x->port == port || (x->kind >= GUARD_ETCD && port == ETCD_PEER_PORT);
-        bool is_host = x->kind == GUARD_ETCD_NAME || IN6_ARE_ADDR_EQUAL(a, &x->address);
-        if (is_own && !is_host)
-            is_host = x->kind == GUARD_LISTENER ? is_unspecified(&x->address) || is_unspecified(a)
-                                                : guard_is_own(g, &x->address);
+    const struct guard_endpoint *endpoints = (const void *)g->endpoints.data;
+    size_t n_endpoints = g->endpoints.len / sizeof(*endpoints);
+    bool is_own = guard_is_own(g, a);
+    bool is_our_port = false;
+    bool is_remote_peer = false;
+    for (size_t i = 0; i < n_endpoints; i++) {
+        const struct guard_endpoint *x = &endpoints[i];
+        bool is_port = reaches_port(x, port);
+        bool is_host = reaches_host(g, x, a, is_own);
         if (is_host && is_port)
             return true;
-        is_our_port |= x->kind == GUARD_LISTENER && is_port;
-        is_peer |= x->kind == GUARD_PEER && is_host && !is_own;
+        if (x->kind == GUARD_LISTENER && is_port)
+            is_our_port = true;
+        if (x->kind == GUARD_PEER && is_host && !is_own)
+            is_remote_peer = true;
     }
-    return is_peer && is_our_port;
+    return is_remote_peer && is_our_port;
 }
 
 const char *guard_denial(const struct guard *g, enum probe_reach reach, const struct in6_addr *a, uint16_t port)
 {
-    int allowed = g->config.n_allow > 0 ? longest_match(g->config.allow, g->config.n_allow, a) : 0;
-    if (allowed < 0)
+    int allowed_bits = 0; /* An empty list allows everything, like a prefix of length 0. */
+    if (g->config.n_allow > 0)
+        allowed_bits = longest_match(g->config.allow, g->config.n_allow, a);
+    if (allowed_bits < 0)
         return "denied: the address is not in [health] allow";
-    if (allowed < longest_match(denied, sizeof(denied) / sizeof(denied[0]), a))
+    int denied_bits = longest_match(denied, sizeof(denied) / sizeof(denied[0]), a);
+    if (allowed_bits < denied_bits)
         return "denied: link-local, multicast or metadata address; see [health] allow";
     if (reach < REACH_LOOPBACK && guard_is_loopback(a))
         return "denied: only an admin or a local client may probe loopback";

@@ -28,6 +28,7 @@
 #include "base/must.h"
 #include "base/wheel.h"
 #include "health/group.h"
+#include "base/minmax.h"
 
 #define RETRY_MS      100
 #define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
@@ -158,11 +159,16 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
 
 /* ── slots and plans ── */
 
+/* Identifies the host and port that a check probes. They default to those of the instance. */
 static uint64_t endpoint_hash(const struct health *h, const struct instance_spec *spec, const struct check_spec *check)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *host = check->host[0] != '\0' ? check->host : spec_target(spec, NULL, address);
-    uint16_t port = check->port != 0 ? check->port : spec->port;
+    const char *host = check->host;
+    if (host[0] == '\0')
+        host = spec_target(spec, NULL, address);
+    uint16_t port = check->port;
+    if (port == 0)
+        port = spec->port;
     return hash_bytes(host, strlen(host), h->seed + port);
 }
 
@@ -182,7 +188,8 @@ static bool is_probed(const struct slot *s)
 /* Unschedules the slot. A running probe continues, but its result will be discarded. */
 static void slot_clear(struct health *h, struct slot *s)
 {
-    h->counts.checks -= is_probed(s);
+    if (is_probed(s))
+        h->counts.checks--;
     slot_set_cost(h, s, 0);
     group_leave(&h->groups, &s->by_endpoint);
     group_leave(&h->groups, &s->by_tag);
@@ -197,9 +204,16 @@ static void slot_clear(struct health *h, struct slot *s)
     }
 }
 
+static struct plan *plan_of(const struct instance *i)
+{
+    if (i->checks == NULL)
+        return NULL;
+    return i->checks->health;
+}
+
 static void plan_remove(struct health *h, struct instance *i)
 {
-    struct plan *plan = i->checks != NULL ? i->checks->health : NULL;
+    struct plan *plan = plan_of(i);
     if (plan == NULL)
         return;
     for (uint16_t k = 0; k < plan->n_slots; k++)
@@ -260,14 +274,17 @@ static bool is_current(const struct plan *plan)
 /* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. */
 static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 {
-    const struct plan *old = i->checks != NULL ? i->checks->health : NULL;
+    const struct plan *old = plan_of(i);
     if (old != NULL && is_current(old))
         return 0;
     plan_remove(h, i);
     if (!has_probes(i))
         return 0;
     struct plan *plan = calloc(1, sizeof(*plan) + instance_n_checks(i) * sizeof(plan->slots[0]));
-    if (plan == NULL || (plan->share = fair_get(&h->queue, spec_token(i->spec), i->service->name)) == NULL) {
+    if (plan == NULL)
+        return ERR_NOMEM;
+    plan->share = fair_get(&h->queue, spec_token(i->spec), i->service->name);
+    if (plan->share == NULL) {
         free(plan);
         return ERR_NOMEM;
     }
@@ -326,7 +343,9 @@ static void slot_hasten(struct health *h, struct slot *s, uint64_t now_ms)
 void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
 {
     struct slot_group *group = group_find(&h->groups, hash);
-    if (group == NULL || !admit_event(h, group, now_ms))
+    if (group == NULL)
+        return;
+    if (!admit_event(h, group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_endpoint.link)
         slot_hasten(h, s, now_ms);
@@ -336,7 +355,9 @@ void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
 static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
 {
     struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
-    if (group == NULL || !admit_event(h, group, now_ms))
+    if (group == NULL)
+        return;
+    if (!admit_event(h, group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {
         const struct instance *i = s->plan->instance;
@@ -365,8 +386,10 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
     if (x->type != EFFECT_CHANGE)
         return 0;
     struct instance *i = x->u.change.instance;
+    if (x->u.change.kind == CHANGE_POLICY && i == NULL)
+        return service_sync(h, x->u.change.service, now_ms);
     if (i == NULL)
-        return x->u.change.kind == CHANGE_POLICY ? service_sync(h, x->u.change.service, now_ms) : 0;
+        return 0;
     if (x->u.change.is_removed) {
         plan_remove(h, i);
         return 0;
@@ -415,8 +438,10 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
  * stay in the timing wheel with their original due times. */
 static void enqueue_due(struct health *h, uint64_t now_ms)
 {
-    struct wheel_entry *e;
-    for (int i = 0; i < HEALTH_BATCH && (e = wheel_pop(&h->wheel, now_ms)) != NULL; i++) {
+    for (int i = 0; i < HEALTH_BATCH; i++) {
+        struct wheel_entry *e = wheel_pop(&h->wheel, now_ms);
+        if (e == NULL)
+            return;
         struct slot *s = CONTAINER_OF(e, struct slot, timer);
         fair_push(s->plan->share, &s->waiting);
         h->counts.waiting++;
@@ -427,7 +452,8 @@ static void count_late(struct health *h, uint64_t late_ms, uint32_t interval_ms)
 {
     struct health_counts *n = &h->counts;
     for (size_t i = 0; i < HEALTH_LATE_BUCKETS; i++)
-        n->late[i] += late_ms > health_late_ms[i];
+        if (late_ms > health_late_ms[i])
+            n->late[i]++;
     n->skipped += late_ms / interval_ms;
     if (late_ms > n->late_max_ms)
         n->late_max_ms = late_ms;
@@ -453,7 +479,10 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     if (now_ms < h->retry_ms)
         return 0;
     size_t n = 0;
-    for (struct list *next; n < cap && (next = fair_peek(&h->queue)) != NULL;) {
+    while (n < cap) {
+        struct list *next = fair_peek(&h->queue);
+        if (next == NULL)
+            break;
         struct slot *s = CONTAINER_OF(next, struct slot, waiting);
         struct active_probe *run = run_new(h, s, now_ms);
         if (run == NULL) {
@@ -503,7 +532,7 @@ void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)
 /* A persistent connection must be opened too, so only a cost that repeats counts. */
 static void update_cost(struct health *h, struct slot *s, uint8_t cost)
 {
-    slot_set_cost(h, s, cost < s->last_cost ? cost : s->last_cost);
+    slot_set_cost(h, s, MIN(cost, s->last_cost));
     s->last_cost = cost;
 }
 
@@ -544,8 +573,8 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
         s->contested_ms = 0;
         return regular_due_ms(h, run);
     }
-    s->has_timed_out =
-        run->check_spec->is_adaptive && result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    bool is_timeout = result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
+    s->has_timed_out = run->check_spec->is_adaptive && is_timeout;
     if (s->has_timed_out)
         return run->start_ms + CONNECT_MS;
     return now_ms + REPEAT_MS;
@@ -580,7 +609,7 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     };
     update_cost(h, s, run->cost);
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
-    wheel_arm(&h->wheel, &s->timer, due_ms > now_ms ? due_ms : now_ms);
+    wheel_arm(&h->wheel, &s->timer, MAX(due_ms, now_ms));
     return status != CHECK_NONE;
 }
 

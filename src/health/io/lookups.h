@@ -22,13 +22,16 @@ struct lookups {                             /* must be zero-initialised */
 /* Records that a probe timed out while its lookup was still running. */
 static inline void lookups_abandon(struct lookups *l, uint64_t client, uint64_t now_ms)
 {
-    l->end_ms[l->next] = l->client_end_ms[client % LOOKUPS_CLIENTS] = now_ms + LOOKUP_MS;
+    l->end_ms[l->next] = now_ms + LOOKUP_MS;
+    l->client_end_ms[client % LOOKUPS_CLIENTS] = now_ms + LOOKUP_MS;
     l->next = (l->next + 1) % LOOKUPS_ABANDONED_MAX;
 }
 
 static inline bool lookups_at_limit(const struct lookups *l, uint64_t client, uint64_t now_ms)
 {
-    return l->end_ms[l->next] > now_ms && l->client_end_ms[client % LOOKUPS_CLIENTS] > now_ms;
+    bool is_ring_full = l->end_ms[l->next] > now_ms; /* Even the oldest lookup may still be running. */
+    bool has_client_abandoned_one = l->client_end_ms[client % LOOKUPS_CLIENTS] > now_ms;
+    return is_ring_full && has_client_abandoned_one;
 }
 
 #endif

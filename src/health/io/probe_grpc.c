@@ -27,7 +27,8 @@
 #define IDLE_MS      30000 /* An unused connection is closed after this time, because its check may be gone. */
 #define PATH         "/grpc.health.v1.Health/Check"
 
-enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
+/* The statuses of grpc.health.v1, and a value for a call that returned none. */
+enum { NO_STATUS = -1, SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
 
 struct probe_grpc {
     struct ev_loop *loop;
@@ -169,10 +170,15 @@ static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events)
 
 static int status_of(const struct grpc_end *end)
 {
-    Pb__HealthCheckResponse *m = pb__health_check_response__unpack(NULL, end->len, end->response);
-    int status = m != NULL ? m->status : -1;
-    if (m != NULL)
-        pb__health_check_response__free_unpacked(m, NULL);
+    if (end->status == GRPC_NOT_FOUND)
+        return SERVICE_UNKNOWN;
+    if (end->status != GRPC_OK)
+        return NO_STATUS;
+    Pb__HealthCheckResponse *response = pb__health_check_response__unpack(NULL, end->len, end->response);
+    if (response == NULL)
+        return NO_STATUS;
+    int status = response->status;
+    pb__health_check_response__free_unpacked(response, NULL);
     return status;
 }
 
@@ -180,7 +186,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
 {
     struct probe *p = arg;
     char text[ERR_TEXT_MAX];
-    int status = end->status == GRPC_OK ? status_of(end) : end->status == GRPC_NOT_FOUND ? SERVICE_UNKNOWN : -1;
+    int status = status_of(end);
     keep_connection(p);
     if (status == SERVING) {
         finish(p, CHECK_PASSING, "SERVING");
@@ -190,9 +196,10 @@ static void on_ended(void *arg, const struct grpc_end *end)
         snprintf(text, sizeof(text), "unknown gRPC service \"%.128s\"", p->spec->path);
     else if (end->status == GRPC_UNIMPLEMENTED)
         snprintf(text, sizeof(text), "the server does not implement grpc.health.v1");
+    else if (status == NOT_SERVING)
+        snprintf(text, sizeof(text), "NOT_SERVING");
     else if (end->status == GRPC_OK)
-        snprintf(text, sizeof(text), "%s",
-                 status == NOT_SERVING ? "NOT_SERVING" : "the gRPC health status is neither SERVING nor NOT_SERVING");
+        snprintf(text, sizeof(text), "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
         snprintf(text, sizeof(text), "gRPC status %d: %.200s", (int)end->status, end->reason);
     finish(p, CHECK_CRITICAL, text);
@@ -237,9 +244,13 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
     if (spec->type == CHECK_GRPC)
         return 0;
     struct tls **t = &g->tls[spec->is_insecure];
-    int rc = *t != NULL ? 0 : tls_new(&(struct tls_files){.ca = g->ca_file, .is_insecure = spec->is_insecure}, t, e);
+    if (*t == NULL) {
+        int rc = tls_new(&(struct tls_files){.ca = g->ca_file, .is_insecure = spec->is_insecure}, t, e);
+        if (rc != 0)
+            return rc;
+    }
     *out = *t;
-    return rc;
+    return 0;
 }
 
 /* Probes share a connection only if it meets the same requirements, and if the guard treats them alike. */
@@ -256,7 +267,9 @@ static int reuse_connection(struct probe *p, struct connection *c, struct err *e
     connection_leave_idle(c);
     c->probe = p;
     p->connection = c;
-    return start_call(p) ? 0 : err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    if (!start_call(p))
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
 }
 
 static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
@@ -268,9 +281,11 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
                              .port = p->target.port,
                              .filter = target_filter,
                              .filter_arg = &p->target,
-                             .server_name = check_option(spec, "sni", sni) > 0 ? sni : p->target.host,
+                             .server_name = p->target.host,
                              .open_ms = spec->timeout_ms + MARGIN_MS,
                              .buffer_max = RESPONSE_MAX};
+    if (check_option(spec, "sni", sni) > 0)
+        o.server_name = sni;
     uint64_t key = connection_key(p, &o);
     struct connection *c = find_connection(p, key, job->must_reconnect);
     if (c != NULL)
@@ -288,7 +303,9 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     g->connections->n++;
     struct grpc_callbacks callbacks = {.arg = c, .opened = on_opened, .closed = on_closed};
     rc = grpc_new(&o, &callbacks, &c->grpc);
-    return rc == 0 ? 0 : err_set(e, rc, "%s", err_string(rc));
+    if (rc != 0)
+        return err_set(e, rc, "%s", err_string(rc));
+    return 0;
 }
 
 int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const struct probe_target *target,
@@ -306,7 +323,8 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     p->id = job->probe;
     p->spec = job->check_spec;
     p->has_connect_timeout = job->connect_timeout_ms != 0;
-    double timeout_s = job->check_spec->timeout_ms / 1e3, period_s = target_connect_period_s(job);
+    double timeout_s = job->check_spec->timeout_ms / 1e3;
+    double period_s = target_connect_period_s(job);
     ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);
     ev_timer_init(&p->connect_timer, on_connect_timer, period_s, period_s);
     p->timeout.data = p->connect_timer.data = p;

@@ -27,16 +27,17 @@
 #include "health/io/lookups.h"
 #include "health/io/request.h"
 #include "net/curl_loop.h"
+#include "base/minmax.h"
 
 #define SHARDS         64    /* targets are spread over this many libcurl multi handles; see shard_of */
 #define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
 #define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
-#define POOL_MAX       128   /* maximum number of idle libcurl handles kept for reuse */
+#define POOL_MAX       128   /* maximum number of spare libcurl handles kept for reuse */
 #define CA_CACHE_S     3600L /* how long libcurl caches the CA certificates */
 #define DNS_CACHE_S    60L   /* how long libcurl caches a resolved host name */
 
 struct probe_transfer {
-    struct list link; /* in net->running or net->idle */
+    struct list link; /* in net->running or net->spare */
     struct probe_net *owner;
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
@@ -59,8 +60,8 @@ struct probe_net {
     struct idle_connections *connections;
     uint64_t seed;
     char *ca_file;
-    struct list running, idle;
-    size_t n_idle;
+    struct list running, spare; /* transfers */
+    size_t n_spare;
     struct lookups *lookups;
     probe_done_fn *done;
     probe_cost_fn *cost;
@@ -79,9 +80,18 @@ static bool is_local_error(CURLcode code, long os_errno)
     return is_exhausted && code == CURLE_COULDNT_CONNECT;
 }
 
+/* Returns whether the system's error is the cause of the failure. libcurl may keep one from an earlier transfer. */
+static bool is_caused_by_os(const struct probe_transfer *t, CURLcode code, long os_errno)
+{
+    if (os_errno == 0)
+        return false;
+    if (code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)
+        return strstr(t->error, strerror((int)os_errno)) != NULL;
+    return code == CURLE_COULDNT_CONNECT;
+}
+
 static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
-    const char *text = os_errno != 0 ? strerror((int)os_errno) : NULL;
     if (code == CURLE_OPERATION_TIMEDOUT && t->is_connect_late) {
         snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
@@ -90,14 +100,15 @@ static void format_error(const struct probe_transfer *t, CURLcode code, long os_
         snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
     } else if (code == CURLE_GOT_NOTHING) {
         snprintf(out, cap, "connection closed without a response");
-    } else if (text != NULL &&
-               (code == CURLE_COULDNT_CONNECT ||
-                ((code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR) && strstr(t->error, text) != NULL))) {
-        snprintf(out, cap, "%s", text);
-        if (out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a')
+    } else if (is_caused_by_os(t, code, os_errno)) {
+        snprintf(out, cap, "%s", strerror((int)os_errno));
+        bool is_capitalized_word = out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a';
+        if (is_capitalized_word)
             out[0] = (char)(out[0] - 'A' + 'a');
+    } else if (t->error[0] != '\0') {
+        snprintf(out, cap, "%s", t->error);
     } else {
-        snprintf(out, cap, "%s", t->error[0] != '\0' ? t->error : curl_easy_strerror(code));
+        snprintf(out, cap, "%s", curl_easy_strerror(code));
     }
 }
 
@@ -115,7 +126,9 @@ static bool needs_fresh_connection(const struct check_spec *spec)
 static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
                                   char out[CHECK_OUTPUT_MAX])
 {
-    if (t->denial != NULL && (!t->has_socket || code == CURLE_ABORTED_BY_CALLBACK)) {
+    /* A denial does not matter if another address of the host was allowed and used. */
+    bool sent_no_request = !t->has_socket || code == CURLE_ABORTED_BY_CALLBACK;
+    if (t->denial != NULL && sent_no_request) {
         snprintf(out, CHECK_OUTPUT_MAX, "%s%s", t->denial, t->request.n_redirects > 0 ? " (after a redirect)" : "");
         return CHECK_CRITICAL;
     }
@@ -146,18 +159,19 @@ static void transfer_release(struct probe_net *n, struct probe_transfer *t)
     ev_timer_stop(n->loop, &t->connect_timer);
     request_fini(&t->request);
     list_remove(&t->link);
-    if (n->n_idle == POOL_MAX) {
+    if (n->n_spare == POOL_MAX) {
         transfer_free(t);
         return;
     }
-    list_push(&n->idle, &t->link);
-    n->n_idle++;
+    list_push(&n->spare, &t->link);
+    n->n_spare++;
 }
 
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
     struct probe_transfer *t = arg;
-    if ((t->denial = target_filter(&t->request.target, &at->addr)) != NULL)
+    t->denial = target_filter(&t->request.target, &at->addr);
+    if (t->denial != NULL)
         return CURL_SOCKET_BAD;
     t->has_socket = true;
     t->fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
@@ -229,10 +243,10 @@ static void on_connect_timer(struct ev_loop *loop, ev_timer *timer, int events);
 
 static struct probe_transfer *transfer_get(struct probe_net *n)
 {
-    if (n->n_idle > 0) {
-        struct probe_transfer *t = CONTAINER_OF(n->idle.next, struct probe_transfer, link);
+    if (n->n_spare > 0) {
+        struct probe_transfer *t = CONTAINER_OF(n->spare.next, struct probe_transfer, link);
         list_remove(&t->link);
-        n->n_idle--;
+        n->n_spare--;
         return t;
     }
     struct probe_transfer *t = calloc(1, sizeof(*t));
@@ -263,39 +277,59 @@ static int shard_of(struct probe_net *n, const struct probe_request *r, struct c
     const char *host = target_address(&r->target, r->host);
     uint64_t hash = hash_bytes(host, strlen(host), n->seed + r->port);
     bool needs_cache = r->is_tls || target_needs_lookup(&r->target, r->host);
-    struct curl_loop **at =
-        &n->shards[needs_cache ? hash % CACHING_SHARDS : CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS)];
-    long idle = (long)(n->connections->max / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
-    int rc = *at == NULL ? curl_loop_new(n->loop, idle > SHARD_IDLE_MIN ? idle : SHARD_IDLE_MIN, on_done, n, at) : 0;
-    *out = *at;
-    return rc;
+    size_t index = CACHING_SHARDS + hash % (SHARDS - CACHING_SHARDS);
+    if (needs_cache)
+        index = hash % CACHING_SHARDS;
+    if (n->shards[index] == NULL) {
+        long max_idle = (long)(n->connections->max / (SHARDS - CACHING_SHARDS) * 5 / 4); /* 25 % for uneven hashing */
+        int rc = curl_loop_new(n->loop, MAX(max_idle, SHARD_IDLE_MIN), on_done, n, &n->shards[index]);
+        if (rc != 0)
+            return rc;
+    }
+    *out = n->shards[index];
+    return 0;
 }
 
-/* Sends the current request. A fresh connection resumes no TLS session, which would hide an expired certificate.
- * Returns 0 or ERR_NOMEM. */
+/* Sets the libcurl options for TLS and for the connection. A fresh connection resumes no TLS session, which would hide
+ * an expired certificate. Returns false if out of memory. */
+static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
+{
+    const struct probe_request *r = &t->request;
+    long verifies_peer = !r->spec->is_insecure;
+    long verifies_host = verifies_peer ? 2 : 0;
+    long connects_only = is_connect_only(r->spec);
+    long is_fresh = needs_fresh_connection(r->spec);
+    long closes = is_fresh || idle_is_full(n->connections);
+    long dns_cache_s = 0;
+    if (target_needs_lookup(&r->target, r->host))
+        dns_cache_s = DNS_CACHE_S;
+    return curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verifies_peer) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verifies_host) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
+}
+
+/* Sends the current request. Returns 0 or ERR_NOMEM. */
 static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {
-    struct probe_request *r = &t->request;
-    long dns_cache_s = target_needs_lookup(&r->target, r->host) ? DNS_CACHE_S : 0;
-    long connects_only = is_connect_only(r->spec), is_fresh = needs_fresh_connection(r->spec);
-    long closes = is_fresh || idle_is_full(n->connections);
     t->fd = -1;
     t->denial = NULL;
     t->has_socket = false;
     t->is_connect_late = false;
     t->open_errno = 0;
     t->error[0] = '\0';
-    bool is_set = shard_of(n, r, &t->loop) == 0 && request_apply(r, t->easy) &&
-                  curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, r->spec->is_insecure ? 0L : 1L) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, r->spec->is_insecure ? 0L : 2L) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
-                  curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
-    return is_set ? curl_loop_add(t->loop, t->easy) : ERR_NOMEM;
+    if (shard_of(n, &t->request, &t->loop) != 0)
+        return ERR_NOMEM;
+    if (!request_apply(&t->request, t->easy))
+        return ERR_NOMEM;
+    if (!set_connection_options(n, t, now_ms))
+        return ERR_NOMEM;
+    return curl_loop_add(t->loop, t->easy);
 }
 
 static CURLcode fail(struct probe_transfer *t, CURLcode code, const char *message)
@@ -304,6 +338,7 @@ static CURLcode fail(struct probe_transfer *t, CURLcode code, const char *messag
     return code;
 }
 
+/* Starts the transfer for a redirect. Returns CURLE_OK, or the error that ends the probe. */
 static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long status, const char *location)
 {
     struct probe_request *r = &t->request;
@@ -320,9 +355,13 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
     curl_easy_getinfo(t->easy, CURLINFO_PRIMARY_IP, &address);
     if (r->has_left_origin)
         target_redirected(&r->target, address);
-    if (rc == 0 && lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
+    if (rc != 0)
+        return CURLE_OUT_OF_MEMORY;
+    if (lookups_at_limit(n->lookups, r->target.client, now_ms) && target_needs_lookup(&r->target, r->host))
         return fail(t, CURLE_FAILED_INIT, LOOKUPS_STALLED);
-    return rc == 0 && transfer_start(n, t, now_ms) == 0 ? CURLE_OK : CURLE_OUT_OF_MEMORY;
+    if (transfer_start(n, t, now_ms) != 0)
+        return CURLE_OUT_OF_MEMORY;
+    return CURLE_OK;
 }
 
 static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
@@ -392,12 +431,32 @@ static void report_cost(struct probe_net *n, const struct probe_transfer *t, CUR
     n->cost(n->arg, t->probe, t->request.is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
 }
 
+/* Returns the outcome of a transfer for the purpose of a check, which can differ from libcurl's `code`. */
+static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long http_status)
+{
+    const struct probe_request *r = &t->request;
+    if (r->body.failed)
+        return CURLE_OUT_OF_MEMORY;
+
+    curl_off_t responded_us = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
+    bool has_partial_header = responded_us > 0 && !r->has_headers && !is_connect_only(r->spec);
+    /* libcurl accepts a truncated header, and reports a line over 100 KiB as a lack of memory. */
+    if (has_partial_header && (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY))
+        return fail(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
+
+    if (r->body_len > REQUEST_BODY_MAX) /* We ended the transfer ourselves. */
+        return CURLE_OK;
+    bool has_final_header = r->has_headers && http_status >= 200;
+    if (r->spec->is_consul && has_final_header) /* Consul ignores errors while it reads the body. */
+        return CURLE_OK;
+    return code;
+}
+
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
     struct probe_transfer *t = NULL;
-    curl_off_t looked_up_us = 0, responded_us = 0;
-    long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     bool was_discarded = code == CURLE_ABORTED_BY_CALLBACK && has_old_connection(t);
     t->must_reconnect = false;
@@ -405,23 +464,23 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
         restart(n, t);
         return;
     }
+    curl_off_t looked_up_us = 0;
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
-    curl_easy_getinfo(easy, CURLINFO_STARTTRANSFER_TIME_T, &responded_us);
-    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
-    const struct probe_request *r = &t->request;
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
-        lookups_abandon(n->lookups, r->target.client, clock_mono_ms());
-    if (r->body.failed)
-        code = CURLE_OUT_OF_MEMORY;
-    else if (!r->has_headers && responded_us > 0 && !is_connect_only(r->spec) &&
-             (code == CURLE_OK || code == CURLE_OUT_OF_MEMORY)) /* libcurl's code for a line over 100 KiB */
-        code = fail(t, CURLE_WEIRD_SERVER_REPLY, "the response header is incomplete or too large");
-    else if (r->body_len > REQUEST_BODY_MAX || (r->spec->is_consul && r->has_headers && http_status >= 200))
-        code = CURLE_OK; /* Consul ignores errors while it reads the body. */
+        lookups_abandon(n->lookups, t->request.target.client, clock_mono_ms());
+
+    long http_status = 0;
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
+    code = corrected_code(t, code, http_status);
     report_cost(n, t, code);
-    const char *location = code == CURLE_OK ? request_location(r, easy, http_status) : NULL;
-    if (location != NULL && (code = follow(n, t, http_status, location)) == CURLE_OK)
-        return;
+    const char *location = NULL;
+    if (code == CURLE_OK)
+        location = request_location(&t->request, easy, http_status);
+    if (location != NULL) {
+        code = follow(n, t, http_status, location);
+        if (code == CURLE_OK)
+            return;
+    }
     finish(n, t, code, http_status);
 }
 
@@ -456,7 +515,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     if (n == NULL)
         return ERR_NOMEM;
     list_init(&n->running);
-    list_init(&n->idle);
+    list_init(&n->spare);
     n->loop = o->loop;
     n->connections = o->idle;
     n->cost = o->cost;
@@ -493,7 +552,7 @@ void probe_net_free(struct probe_net *n)
         request_fini(&t->request);
     }
     free_all(&n->running);
-    free_all(&n->idle);
+    free_all(&n->spare);
     for (size_t i = 0; i < SHARDS; i++)
         curl_loop_free(n->shards[i]);
     free(n->ca_file);

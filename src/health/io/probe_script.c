@@ -7,6 +7,7 @@
 
 #include "sys/exec.h"
 #include "sys/exec_env.h"
+#include "base/minmax.h"
 
 /* A metadata key becomes a variable only if it consists of these characters. */
 #define KEY_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
@@ -19,10 +20,16 @@ struct script_runner {
 
 static enum check_status status_of(int exit_status)
 {
-    return exit_status == 0              ? CHECK_PASSING
-           : exit_status == 1            ? CHECK_WARNING
-           : exit_status == PROGRAM_LOST ? CHECK_NONE
-                                         : CHECK_CRITICAL;
+    switch (exit_status) {
+    case 0:
+        return CHECK_PASSING;
+    case 1:
+        return CHECK_WARNING;
+    case PROGRAM_LOST:
+        return CHECK_NONE;
+    default:
+        return CHECK_CRITICAL;
+    }
 }
 
 static void on_end(void *arg, uint64_t number, const struct program_result *end)
@@ -35,41 +42,53 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
 /* A check may shorten the script's configured timeout, but not extend it. */
 static uint32_t timeout_of(const struct program *s, const struct check_spec *spec)
 {
-    bool is_shorter = spec->timeout_ms != 0 && spec->timeout_ms < s->timeout_ms;
-    return is_shorter ? spec->timeout_ms : s->timeout_ms;
+    if (spec->timeout_ms == 0)
+        return s->timeout_ms;
+    return MIN(spec->timeout_ms, s->timeout_ms);
+}
+
+static void put_address(struct exec_env *e, const char *name, int family, const void *bytes)
+{
+    char text[INET6_ADDRSTRLEN];
+    exec_env_put(e, name, "", inet_ntop(family, bytes, text, sizeof(text)));
 }
 
 static void put_addresses(struct exec_env *e, const struct probe_job *job)
 {
-    const struct instance_spec *d = job->spec;
+    const struct instance_spec *spec = job->spec;
     const struct host_addresses *host = job->resolved;
     char text[ADDRESS_TEXT_MAX];
-    exec_env_put(e, "ROLLCALL_ADDRESS", "", spec_target(d, host, text));
-    if (d->has_v4 || (host != NULL && host->n_v4 > 0))
-        exec_env_put(e, "ROLLCALL_ADDRESS_V4", "",
-                     inet_ntop(AF_INET, d->has_v4 ? d->v4 : host->v4[0], text, sizeof(text)));
-    if (d->has_v6 || (host != NULL && host->n_v6 > 0))
-        exec_env_put(e, "ROLLCALL_ADDRESS_V6", "",
-                     inet_ntop(AF_INET6, d->has_v6 ? d->more->v6 : host->v6[0], text, sizeof(text)));
-    if (d->has_host)
-        exec_env_put(e, "ROLLCALL_HOST", "", d->more->host);
+    exec_env_put(e, "ROLLCALL_ADDRESS", "", spec_target(spec, host, text));
+    if (spec->has_v4)
+        put_address(e, "ROLLCALL_ADDRESS_V4", AF_INET, spec->v4);
+    else if (host != NULL && host->n_v4 > 0)
+        put_address(e, "ROLLCALL_ADDRESS_V4", AF_INET, host->v4[0]);
+    if (spec->has_v6)
+        put_address(e, "ROLLCALL_ADDRESS_V6", AF_INET6, spec->more->v6);
+    else if (host != NULL && host->n_v6 > 0)
+        put_address(e, "ROLLCALL_ADDRESS_V6", AF_INET6, host->v6[0]);
+    if (spec->has_host)
+        exec_env_put(e, "ROLLCALL_HOST", "", spec->more->host);
 }
 
 static void put_instance(struct exec_env *e, const struct probe_job *job)
 {
-    const struct instance_spec *d = job->spec;
+    const struct instance_spec *spec = job->spec;
     put_addresses(e, job);
-    exec_env_put_number(e, "ROLLCALL_PORT", "", d->port);
-    for (uint16_t i = 0; i < d->n_ports; i++)
-        exec_env_put_number(e, "ROLLCALL_PORT_", d->more->ports[i].name, d->more->ports[i].number);
+    exec_env_put_number(e, "ROLLCALL_PORT", "", spec->port);
+    for (uint16_t i = 0; i < spec->n_ports; i++)
+        exec_env_put_number(e, "ROLLCALL_PORT_", spec->more->ports[i].name, spec->more->ports[i].number);
     buf_puts(&e->text, "ROLLCALL_TAGS=");
-    for (uint16_t i = 0; i < d->n_tags; i++)
-        buf_printf(&e->text, "%s%s", i > 0 ? "," : "", d->more->tags[i]);
+    for (uint16_t i = 0; i < spec->n_tags; i++)
+        buf_printf(&e->text, "%s%s", i > 0 ? "," : "", spec->more->tags[i]);
     buf_putc(&e->text, '\0');
     e->n++;
-    for (uint16_t i = 0; i < d->n_meta; i++)
-        if (d->more->meta[i].key[0] != '\0' && d->more->meta[i].key[strspn(d->more->meta[i].key, KEY_CHARS)] == '\0')
-            exec_env_put(e, "ROLLCALL_META_", d->more->meta[i].key, d->more->meta[i].value);
+    for (uint16_t i = 0; i < spec->n_meta; i++) {
+        const struct meta *item = &spec->more->meta[i];
+        bool is_variable_name = item->key[0] != '\0' && strspn(item->key, KEY_CHARS) == strlen(item->key);
+        if (is_variable_name)
+            exec_env_put(e, "ROLLCALL_META_", item->key, item->value);
+    }
 }
 
 /* The values come from the network, so a script must quote them. */

@@ -42,7 +42,9 @@ int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const stru
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
     *a = (struct tcp_attempt){
         .owner = t, .probe = job->probe, .timeout_ms = job->check_spec->timeout_ms, .target = *target};
-    uint32_t limit_ms = job->connect_timeout_ms != 0 ? job->connect_timeout_ms : a->timeout_ms;
+    uint32_t limit_ms = a->timeout_ms;
+    if (job->connect_timeout_ms != 0)
+        limit_ms = job->connect_timeout_ms;
     ev_now_update(t->loop); /* libev's cached time may be stale in a long event loop iteration */
     int rc = dial_start(t->loop, target_address(target, target->host), target->port, limit_ms, on_dialled, a, &a->dial);
     if (rc != 0) {

@@ -48,7 +48,8 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
         lookups_abandon(x->owner->lookups, x->target.client, clock_mono_ms());
         finish(x, CHECK_CRITICAL, "timeout while resolving the host name");
     } else if (x->dial == NULL) {
-        finish(x, check_option(x->spec, "match", match) > 0 ? CHECK_CRITICAL : CHECK_PASSING, "no response");
+        bool expects_response = check_option(x->spec, "match", match) > 0;
+        finish(x, expects_response ? CHECK_CRITICAL : CHECK_PASSING, "no response");
     }
 }
 
@@ -58,10 +59,14 @@ static void on_readable(struct ev_loop *loop, ev_io *io, int events)
     char match[CHECK_SPEC_TEXT_MAX], response[UINT16_MAX];
     size_t match_len = check_option(x->spec, "match", match);
     ssize_t len = recv(io->fd, response, sizeof(response), 0);
-    if (len >= 0 && memmem(response, (size_t)len, match, match_len) != NULL)
+    if (len < 0 && errno == EAGAIN)
+        return;
+    if (len < 0)
+        finish(x, CHECK_CRITICAL, dial_strerror(errno));
+    else if (memmem(response, (size_t)len, match, match_len) == NULL)
+        finish(x, CHECK_CRITICAL, "the response does not match");
+    else
         finish(x, CHECK_PASSING, "response received");
-    else if (len >= 0 || errno != EAGAIN)
-        finish(x, CHECK_CRITICAL, len >= 0 ? "the response does not match" : dial_strerror(errno));
 }
 
 static void on_dialled(void *arg, int fd, const char *reason)
@@ -72,12 +77,16 @@ static void on_dialled(void *arg, int fd, const char *reason)
     ev_io_set(&x->io, fd, EV_READ);
     if (fd < 0) {
         finish(x, fd == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
-    } else if (send(fd, body, check_option(x->spec, "body", body), 0) < 0) {
-        finish(x, errno == ENOBUFS || errno == ENOMEM ? CHECK_NONE : CHECK_CRITICAL, dial_strerror(errno));
-    } else {
-        ev_io_start(x->owner->loop, &x->io);
-        ev_timer_again(x->owner->loop, &x->timeout); /* A timeout passes, so the target gets all of it. */
+        return;
     }
+    size_t body_len = check_option(x->spec, "body", body);
+    if (send(fd, body, body_len, 0) < 0) {
+        bool is_local_failure = errno == ENOBUFS || errno == ENOMEM;
+        finish(x, is_local_failure ? CHECK_NONE : CHECK_CRITICAL, dial_strerror(errno));
+        return;
+    }
+    ev_io_start(x->owner->loop, &x->io);
+    ev_timer_again(x->owner->loop, &x->timeout); /* A timeout passes, so the target gets all of it. */
 }
 
 int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const struct probe_target *target, struct err *e)

@@ -77,11 +77,15 @@ static int start_script(struct prober *p, const struct probe_job *job, const str
 {
     const struct program *s = program_table_find(p->scripts, job->check_spec->script);
     const char *denial = target_denial(t, t->instance, t->port);
-    if (s == NULL)
+    if (s == NULL) {
         (void)err_set(e, ERR_BADARG, "there is no [script %s] in the configuration", job->check_spec->script);
-    else if (denial != NULL)
+        return report_invalid(p, job, e);
+    }
+    if (denial != NULL) {
         (void)err_set(e, ERR_BADARG, "%s", denial);
-    return s != NULL && denial == NULL ? script_start(p->runner, s, job, e) : report_invalid(p, job, e);
+        return report_invalid(p, job, e);
+    }
+    return script_start(p->runner, s, job, e);
 }
 
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
@@ -103,7 +107,9 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
         return probe_grpc_start(p->grpc, job, &target, e);
     int rc = probe_net_start(p->net, job, &target, e);
-    return rc == ERR_BADARG ? report_invalid(p, job, e) : rc;
+    if (rc == ERR_BADARG)
+        return report_invalid(p, job, e);
+    return rc;
 }
 
 static void warn_if_root(const struct config_script *scripts, size_t n)
@@ -126,6 +132,27 @@ int prober_set_scripts(struct prober *p, const struct config_script *scripts, si
     return 0;
 }
 
+/* Creates the parts that can fail. The caller frees them after an error. */
+static int create_probers(struct prober *p, const struct prober_options *o, struct err *e)
+{
+    if (o->ca_file != NULL && access(o->ca_file, R_OK) != 0)
+        return err_set(e, ERR_BADARG, "[health] ca_file %s: %s", o->ca_file, strerror(errno));
+    int rc = prober_set_scripts(p, o->scripts, o->n_scripts, e);
+    if (rc != 0)
+        return rc;
+    struct prober_options options = *o;
+    options.lookups = &p->lookups;
+    options.idle = &p->idle;
+    rc = script_runner_new(o->loop, o->done, o->arg, &p->runner);
+    if (rc == 0)
+        rc = probe_net_new(&options, &p->net);
+    if (rc == 0)
+        rc = probe_grpc_new(&options, &p->grpc);
+    if (rc != 0)
+        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return 0;
+}
+
 int prober_new(const struct prober_options *o, struct prober **out, struct err *e)
 {
     struct prober *p = calloc(1, sizeof(*p));
@@ -140,15 +167,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
     p->result_timer.data = p;
-    int rc = o->ca_file != NULL && access(o->ca_file, R_OK) != 0
-                 ? err_set(e, ERR_BADARG, "[health] ca_file %s: %s", o->ca_file, strerror(errno))
-                 : prober_set_scripts(p, o->scripts, o->n_scripts, e);
-    struct prober_options options = *o;
-    options.lookups = &p->lookups;
-    options.idle = &p->idle;
-    if (rc == 0 && (script_runner_new(o->loop, o->done, o->arg, &p->runner) != 0 ||
-                    probe_net_new(&options, &p->net) != 0 || probe_grpc_new(&options, &p->grpc) != 0))
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    int rc = create_probers(p, o, e);
     if (rc != 0) {
         prober_free(p);
         return rc;

@@ -23,52 +23,87 @@ static bool parse_address(const char *host, struct in6_addr *out)
 static bool is_own(const struct probe_target *t, const char *host)
 {
     struct in6_addr a;
-    return parse_address(host, &a) ? guard_is_own(t->guard, &a) : host_is_loopback(host);
+    if (!parse_address(host, &a))
+        return host_is_loopback(host);
+    return guard_is_own(t->guard, &a);
+}
+
+/* Returns whether the configuration alone decides where the probe connects. The instance's author has no influence on a
+ * [service NAME] check that names both its host and its port. */
+static bool is_configured(const struct probe_target *t, const struct probe_job *job)
+{
+    bool is_service_check = job->spec->n_checks == 0;
+    bool names_port = job->check_spec->port != 0;
+    bool names_host = target_address(t, t->host) == t->host;
+    return is_service_check && names_port && names_host;
 }
 
 void target_init(struct probe_target *t, const struct probe_job *job, const struct guard *guard)
 {
-    const struct check_spec *spec = job->check_spec;
-    const char *client = spec_token(job->spec) != NULL ? spec_token(job->spec) : job->service;
+    const struct check_spec *check = job->check_spec;
+    const char *client = spec_token(job->spec);
+    if (client == NULL)
+        client = job->service;
     *t = (struct probe_target){.guard = guard,
                                .client = hash_bytes(client, strlen(client), 0),
-                               .port = spec->port != 0 ? spec->port : job->spec->port,
-                               .is_instance = spec->host[0] == '\0'};
-    snprintf(t->host, sizeof(t->host), "%s", t->is_instance ? spec_target(job->spec, NULL, t->instance) : spec->host);
+                               .port = check->port,
+                               .is_instance = check->host[0] == '\0'};
+    if (t->port == 0)
+        t->port = job->spec->port;
+
+    char registered[ADDRESS_TEXT_MAX];
+    const char *host = check->host;
+    if (t->is_instance)
+        host = spec_target(job->spec, NULL, registered);
+    snprintf(t->host, sizeof(t->host), "%s", host);
     spec_target(job->spec, job->resolved, t->instance);
-    t->replaces_loopback = spec->is_consul && !is_own(t, t->instance);
-    /* The author has no influence on a [service NAME] check that names both its host and its port. */
-    bool is_configured = job->spec->n_checks == 0 && spec->port != 0 && target_address(t, t->host) == t->host;
-    t->reach = is_configured ? REACH_SERVERS : author_reach(attribute_text(job->spec, ATTRIBUTE_AUTHOR));
+    t->replaces_loopback = check->is_consul && !is_own(t, t->instance);
+
+    if (is_configured(t, job))
+        t->reach = REACH_SERVERS;
+    else
+        t->reach = author_reach(attribute_text(job->spec, ATTRIBUTE_AUTHOR));
 }
 
 const char *target_denial(const struct probe_target *t, const char *address, uint16_t port)
 {
     struct in6_addr a;
-    return parse_address(address, &a) ? guard_denial(t->guard, t->reach, &a, port) : NULL;
+    if (!parse_address(address, &a))
+        return NULL;
+    return guard_denial(t->guard, t->reach, &a, port);
 }
 
 const char *target_filter(const void *target, const struct sockaddr *to)
 {
     const struct probe_target *t = target;
-    const struct sockaddr_in *v4 = (const void *)to;
-    const struct sockaddr_in6 *v6 = (const void *)to;
-    if (to->sa_family != AF_INET && to->sa_family != AF_INET6)
-        return "denied: not an IP address";
-    struct in6_addr a = to->sa_family == AF_INET6 ? v6->sin6_addr : guard_address(false, &v4->sin_addr);
-    return guard_denial(t->guard, t->reach, &a, ntohs(to->sa_family == AF_INET6 ? v6->sin6_port : v4->sin_port));
+    if (to->sa_family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = (const void *)to;
+        return guard_denial(t->guard, t->reach, &v6->sin6_addr, ntohs(v6->sin6_port));
+    }
+    if (to->sa_family == AF_INET) {
+        const struct sockaddr_in *v4 = (const void *)to;
+        struct in6_addr mapped = guard_address(false, &v4->sin_addr);
+        return guard_denial(t->guard, t->reach, &mapped, ntohs(v4->sin_port));
+    }
+    return "denied: not an IP address";
 }
 
 void target_redirected(struct probe_target *t, const char *address)
 {
-    t->reach = t->reach >= REACH_LOOPBACK && address != NULL && is_own(t, address) ? REACH_LOOPBACK : REACH_NETWORK;
+    bool is_from_this_host = address != NULL && is_own(t, address);
+    if (is_from_this_host && t->reach >= REACH_LOOPBACK)
+        t->reach = REACH_LOOPBACK;
+    else
+        t->reach = REACH_NETWORK;
 }
 
 const char *target_address(const struct probe_target *t, const char *host)
 {
-    return (t->is_instance && strcasecmp(host, t->host) == 0) || (t->replaces_loopback && host_is_loopback(host))
-               ? t->instance
-               : host;
+    if (t->is_instance && strcasecmp(host, t->host) == 0)
+        return t->instance;
+    if (t->replaces_loopback && host_is_loopback(host))
+        return t->instance;
+    return host;
 }
 
 bool target_needs_lookup(const struct probe_target *t, const char *host)
@@ -81,7 +116,9 @@ double target_connect_period_s(const struct probe_job *job)
 {
     if (job->connect_timeout_ms != 0)
         return job->connect_timeout_ms / 1e3;
-    return job->check_spec->is_adaptive ? CONNECT_LATE_S : 0;
+    if (job->check_spec->is_adaptive)
+        return CONNECT_LATE_S;
+    return 0;
 }
 
 char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])
