@@ -18,7 +18,9 @@ struct arena_block {
 
 static struct arena_block *add_block(struct arena *a, size_t size)
 {
-    size_t cap = a->blocks != NULL ? 2 * a->blocks->cap : BLOCK_MIN;
+    size_t cap = BLOCK_MIN;
+    if (a->blocks != NULL)
+        cap = 2 * a->blocks->cap;
     while (cap < size)
         cap *= 2;
     struct arena_block *b = malloc(sizeof(*b) + cap);
@@ -31,7 +33,10 @@ static struct arena_block *add_block(struct arena *a, size_t size)
 
 void *arena_alloc(struct arena *a, size_t size)
 {
-    if (size > TOTAL_MAX || a->used + size > (a->limit != 0 ? a->limit : TOTAL_MAX))
+    size_t limit = a->limit;
+    if (limit == 0)
+        limit = TOTAL_MAX;
+    if (size > TOTAL_MAX || a->used + size > limit)
         return NULL;
     size = (size + ALIGN - 1) / ALIGN * ALIGN;
     struct arena_block *b = a->blocks;
@@ -47,13 +52,17 @@ void *arena_alloc(struct arena *a, size_t size)
 void *arena_zalloc(struct arena *a, size_t size)
 {
     void *p = arena_alloc(a, size);
-    return p != NULL ? memset(p, 0, size) : NULL;
+    if (p != NULL)
+        memset(p, 0, size);
+    return p;
 }
 
 char *arena_copy(struct arena *a, const void *bytes, size_t len)
 {
     char *copy = arena_zalloc(a, len + 1);
-    return copy != NULL && len > 0 ? memcpy(copy, bytes, len) : copy;
+    if (copy != NULL && len > 0)
+        memcpy(copy, bytes, len);
+    return copy;
 }
 
 void arena_reset(struct arena *a, size_t limit)

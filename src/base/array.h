@@ -11,8 +11,12 @@ static inline void *array_reserve(void *items, size_t size, size_t n, size_t *ca
 {
     if (n < *cap)
         return items;
-    size_t new_cap = *cap == 0 ? first_cap : 2 * *cap;
-    void *grown = new_cap <= SIZE_MAX / size ? realloc(items, new_cap * size) : NULL;
+    size_t new_cap = 2 * *cap;
+    if (*cap == 0)
+        new_cap = first_cap;
+    if (new_cap > SIZE_MAX / size)
+        return NULL;
+    void *grown = realloc(items, new_cap * size);
     if (grown != NULL)
         *cap = new_cap;
     return grown;

@@ -34,7 +34,9 @@ static bool grow(struct buf *b, size_t need)
 {
     if (need < b->cap)
         return true;
-    size_t cap = b->cap != 0 ? b->cap : BUF_CAP_MIN;
+    size_t cap = b->cap;
+    if (cap == 0)
+        cap = BUF_CAP_MIN;
     while (cap <= need)
         if (__builtin_mul_overflow(cap, (size_t)2, &cap))
             return false;
@@ -51,10 +53,14 @@ uint8_t *buf_reserve(struct buf *b, size_t n)
     size_t need;
     if (b->failed)
         return NULL;
-    if (__builtin_add_overflow(b->len, n, &need) || (b->limit != 0 && need > b->limit) || !grow(b, need)) {
+    bool overflows = __builtin_add_overflow(b->len, n, &need);
+    bool exceeds_limit = b->limit != 0 && need > b->limit;
+    if (overflows || exceeds_limit)
         b->failed = true;
+    else
+        b->failed = !grow(b, need);
+    if (b->failed)
         return NULL;
-    }
     return b->data + b->len;
 }
 
@@ -84,8 +90,13 @@ void buf_printf(struct buf *b, const char *fmt, ...)
     va_list args, args_copy;
     va_start(args, fmt);
     va_copy(args_copy, args);
-    size_t room = b->data != NULL ? b->cap - b->len : 0;
-    int n = vsnprintf(room != 0 ? (char *)b->data + b->len : NULL, room, fmt, args);
+    char *end = NULL;
+    size_t room = 0;
+    if (b->data != NULL) {
+        end = (char *)b->data + b->len;
+        room = b->cap - b->len;
+    }
+    int n = vsnprintf(end, room, fmt, args);
     if (n < 0) {
         b->failed = true;
     } else if (buf_reserve(b, (size_t)n) != NULL) {

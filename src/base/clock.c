@@ -4,6 +4,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "base/minmax.h"
+
 #define DAY_S             86400
 #define DAYS_IN_400_YEARS 146097 /* the period of the Gregorian calendar */
 
@@ -11,7 +13,10 @@ static unsigned days_in_month(unsigned year, unsigned month)
 {
     static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
     bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    return month == 1 && is_leap ? 29 : days[month];
+    bool is_february = month == 1;
+    if (is_february && is_leap)
+        return 29;
+    return days[month];
 }
 
 char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_MAX])
@@ -20,12 +25,16 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
                                      "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     /* 1970-01-01 was a Thursday. */
     static const char weekdays[][4] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"};
-    unsigned days = (unsigned)(wall_us / 1000000 / DAY_S), s = (unsigned)(wall_us / 1000000 % DAY_S);
-    unsigned year = 1970 + days / DAYS_IN_400_YEARS * 400, month = 0, day = days % DAYS_IN_400_YEARS + 1;
+    unsigned days = (unsigned)(wall_us / 1000000 / DAY_S);
+    unsigned s = (unsigned)(wall_us / 1000000 % DAY_S);
+    unsigned year = 1970 + days / DAYS_IN_400_YEARS * 400;
+    unsigned month = 0; /* January */
+    unsigned day = days % DAYS_IN_400_YEARS + 1;
     while (day > days_in_month(year, month)) {
         day -= days_in_month(year, month);
         month = (month + 1) % 12;
-        year += month == 0;
+        if (month == 0)
+            year++;
     }
     char hms[sizeof("23:59:59")];
     snprintf(hms, sizeof(hms), "%02u:%02u:%02u", s / 3600 % 24, s / 60 % 60, s % 60);
@@ -50,6 +59,6 @@ uint64_t lease_clock_advance(struct lease_clock *c, uint64_t mono_ms)
         return c->now_ms;
     uint64_t elapsed = mono_ms - c->mono_ms;
     c->mono_ms = mono_ms;
-    c->now_ms += elapsed < LEASE_CLOCK_STEP_MS ? elapsed : LEASE_CLOCK_STEP_MS;
+    c->now_ms += MIN(elapsed, LEASE_CLOCK_STEP_MS);
     return c->now_ms;
 }

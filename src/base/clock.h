@@ -19,7 +19,11 @@ static inline uint64_t clock_earlier(uint64_t a, uint64_t b) /* Both times must 
 /* Converts a deadline between two clocks, given the current time on each. UINT64_MAX (never) is preserved. */
 static inline uint64_t clock_convert(uint64_t deadline, uint64_t from_now, uint64_t to_now)
 {
-    return deadline == UINT64_MAX ? deadline : to_now + (deadline > from_now ? deadline - from_now : 0);
+    if (deadline == UINT64_MAX)
+        return UINT64_MAX;
+    if (deadline <= from_now)
+        return to_now;
+    return to_now + (deadline - from_now);
 }
 
 #define CLOCK_TEXT_MAX 40

@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
+
 /* In descending order, because duration_format uses the first unit that divides the value. */
 static const struct duration_unit {
     const char *name;
@@ -14,7 +16,9 @@ static const struct duration_unit {
 } duration_units[] = {
     {"d", 86400000}, {"h", 3600000}, {"m", 60000}, {"s", 1000}, {"ms", 1},
 };
-#define N_UNITS (sizeof(duration_units) / sizeof(duration_units[0]))
+#define COMPONENT_DIGITS_MAX 8
+#define COMPOUND_LEN_MAX     63 /* Together, these keep the sum from overflowing. */
+#define N_UNITS              (sizeof(duration_units) / sizeof(duration_units[0]))
 
 static uint64_t unit_ms(const char *name)
 {
@@ -30,11 +34,16 @@ int duration_parse(const char *text, uint64_t *ms)
 {
     uint64_t n = 0;
     const char *p = text;
-    for (; *p >= '0' && *p <= '9'; p++)
-        if (__builtin_mul_overflow(n, UINT64_C(10), &n) || __builtin_add_overflow(n, (uint64_t)(*p - '0'), &n))
+    for (; ascii_is_digit(*p); p++) {
+        if (__builtin_mul_overflow(n, UINT64_C(10), &n))
             return ERR_BADARG;
+        if (__builtin_add_overflow(n, (uint64_t)(*p - '0'), &n))
+            return ERR_BADARG;
+    }
     uint64_t unit = unit_ms(p);
-    if (p == text || unit == 0 || __builtin_mul_overflow(n, unit, &n))
+    if (p == text || unit == 0)
+        return ERR_BADARG;
+    if (__builtin_mul_overflow(n, unit, &n))
         return ERR_BADARG;
     *ms = n;
     return 0;
@@ -53,13 +62,17 @@ char *duration_format(uint64_t ms, char out[DURATION_TEXT_MAX])
 
 char *duration_format_approx(uint64_t ms, char out[DURATION_TEXT_MAX])
 {
-    size_t i = 0;
-    while (i + 2 < N_UNITS && ms < duration_units[i].ms)
-        i++;
-    int len = snprintf(out, DURATION_TEXT_MAX, "%" PRIu64 "%s", ms / duration_units[i].ms, duration_units[i].name);
-    uint64_t rest = i + 2 < N_UNITS ? ms % duration_units[i].ms / duration_units[i + 1].ms : 0;
+    const struct duration_unit *seconds = &duration_units[N_UNITS - 2];
+    const struct duration_unit *unit = duration_units;
+    while (unit < seconds && ms < unit->ms)
+        unit++;
+    int len = snprintf(out, DURATION_TEXT_MAX, "%" PRIu64 "%s", ms / unit->ms, unit->name);
+    if (unit == seconds)
+        return out;
+    const struct duration_unit *smaller = unit + 1;
+    uint64_t rest = ms % unit->ms / smaller->ms;
     if (rest > 0)
-        snprintf(out + len, DURATION_TEXT_MAX - (size_t)len, "%" PRIu64 "%s", rest, duration_units[i + 1].name);
+        snprintf(out + len, DURATION_TEXT_MAX - (size_t)len, "%" PRIu64 "%s", rest, smaller->name);
     return out;
 }
 
@@ -73,17 +86,21 @@ static const char *parse_component(const char *at, uint64_t *us)
     uint64_t whole = 0, scale = 1;
     size_t digits = 0;
     bool is_fraction = false;
-    for (; (*at >= '0' && *at <= '9') || (*at == '.' && !is_fraction); at++) {
+    for (; ascii_is_digit(*at) || (*at == '.' && !is_fraction); at++) {
         if (*at == '.') {
             is_fraction = true;
             continue;
         }
-        if (++digits > 8)
+        digits++;
+        if (digits > COMPONENT_DIGITS_MAX)
             return NULL;
         whole = whole * 10 + (uint64_t)(*at - '0');
-        scale *= is_fraction ? 10 : 1;
+        if (is_fraction)
+            scale *= 10;
     }
-    for (size_t i = 0; digits > 0 && i < sizeof(units) / sizeof(units[0]); i++) {
+    if (digits == 0)
+        return NULL;
+    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
         size_t len = strlen(units[i].name);
         if (strncmp(at, units[i].name, len) == 0) {
             *us += whole * units[i].us / scale;
@@ -98,11 +115,15 @@ int duration_parse_compound(const char *text, uint64_t *ms)
     uint64_t us = 0;
     if (duration_parse(text, ms) == 0)
         return 0;
-    const char *at = strlen(text) < 64 ? text : NULL;
-    do
-        at = at != NULL ? parse_component(at, &us) : NULL;
-    while (at != NULL && *at != '\0');
-    if (at == NULL || us % 1000 != 0)
+    if (strlen(text) > COMPOUND_LEN_MAX)
+        return ERR_BADARG;
+    const char *at = text;
+    do {
+        at = parse_component(at, &us);
+        if (at == NULL)
+            return ERR_BADARG;
+    } while (*at != '\0');
+    if (us % 1000 != 0)
         return ERR_BADARG;
     *ms = us / 1000;
     return 0;

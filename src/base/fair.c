@@ -22,7 +22,9 @@ void fair_fini(struct fair_queue *q)
 /* The keyed hash stands for the name. A collision would only make two siblings use one share. */
 static struct fair_share *child_get(struct fair_queue *q, struct fair_share *parent, const char *name)
 {
-    uint64_t hash = name != NULL ? hash_bytes(name, strlen(name), q->seed ^ parent->node.hash) : ~parent->node.hash;
+    uint64_t hash = ~parent->node.hash; /* Administrators have no name. */
+    if (name != NULL)
+        hash = hash_bytes(name, strlen(name), q->seed ^ parent->node.hash);
     MAP_FOR_EACH_HASH (struct fair_share, s, &q->shares, node, hash)
         if (s->parent == parent) {
             s->refs++;
@@ -42,14 +44,19 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
 struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service)
 {
     struct fair_share *parent = child_get(q, &q->root, token);
-    struct fair_share *s = parent != NULL ? child_get(q, parent, service) : NULL;
+    if (parent == NULL)
+        return NULL;
+    struct fair_share *s = child_get(q, parent, service);
     fair_put(q, parent);
     return s;
 }
 
 void fair_put(struct fair_queue *q, struct fair_share *s)
 {
-    if (s == NULL || --s->refs > 0 || s == &q->root)
+    if (s == NULL)
+        return;
+    s->refs--;
+    if (s->refs > 0 || s == &q->root)
         return;
     fair_put(q, s->parent);
     map_remove(&q->shares, &s->node);
@@ -70,17 +77,24 @@ void fair_remove(struct fair_share *s, struct list *item)
         fair_remove(s->parent, &s->turn);
 }
 
+/* A token may use half of what the other tokens leave free, and the administrators seven eighths. */
 static int64_t token_limit(const struct fair_queue *q, const struct fair_share *token)
 {
     int64_t left = (int64_t)q->limit - (q->root.running - token->running);
-    return left - left / (token->is_admin ? 8 : 2);
+    if (token->is_admin)
+        return left - left / 8;
+    return left - left / 2;
 }
 
 /* A service's part shrinks with what is left, because new services cost a client nothing. */
 bool fair_is_full(const struct fair_queue *q, const struct fair_share *s)
 {
-    int64_t limit = token_limit(q, s->parent), left = limit - (s->parent->running - s->running);
-    return s->parent->running >= limit || 4 * limit * s->running >= 3 * left * left;
+    int64_t limit = token_limit(q, s->parent);
+    if (s->parent->running >= limit)
+        return true;
+    int64_t left = limit - (s->parent->running - s->running); /* what the token's other services leave free */
+    /* The part is 3/4 * left * (left / limit), compared here without a division. */
+    return 4 * limit * s->running >= 3 * left * left;
 }
 
 struct list *fair_peek(const struct fair_queue *q)
@@ -96,7 +110,8 @@ struct list *fair_peek(const struct fair_queue *q)
 void fair_start(struct fair_share *s, struct list *item)
 {
     fair_remove(s, item);
-    for (s->refs++; s != NULL; s = s->parent) {
+    s->refs++;
+    for (; s != NULL; s = s->parent) {
         s->running++;
         if (s->parent != NULL && !list_is_empty(&s->waiting)) {
             list_remove(&s->turn);

@@ -39,8 +39,11 @@ static struct map_node **bucket_of(const struct map *m, uint64_t hash)
 int map_init(struct map *m)
 {
     struct map_node **buckets = calloc(MAP_BUCKETS_MIN, sizeof(struct map_node *));
-    *m = (struct map){.buckets = buckets, .n_buckets = buckets != NULL ? MAP_BUCKETS_MIN : 0};
-    return buckets != NULL ? 0 : ERR_NOMEM;
+    *m = (struct map){.buckets = buckets};
+    if (buckets == NULL)
+        return ERR_NOMEM;
+    m->n_buckets = MAP_BUCKETS_MIN;
+    return 0;
 }
 
 void map_fini(struct map *m)
@@ -92,12 +95,18 @@ static void grow(struct map *m)
 {
     if (!reserve_bucket(m))
         return;
-    size_t added = m->n_buckets++, from = added - floor_pow2(added);
-    struct map_node *n = m->buckets[from], **old_tail = &m->buckets[from], **new_tail = &m->buckets[added];
-    for (; n != NULL; n = n->next) {
-        struct map_node ***to = index_of(m, n->hash) == added ? &new_tail : &old_tail;
-        **to = n;
-        *to = &n->next;
+    size_t added = m->n_buckets++;
+    size_t from = added - floor_pow2(added);
+    struct map_node **old_tail = &m->buckets[from];
+    struct map_node **new_tail = &m->buckets[added];
+    for (struct map_node *n = m->buckets[from]; n != NULL; n = n->next) {
+        if (index_of(m, n->hash) == added) {
+            *new_tail = n;
+            new_tail = &n->next;
+        } else {
+            *old_tail = n;
+            old_tail = &n->next;
+        }
     }
     *old_tail = NULL;
     *new_tail = NULL;

@@ -17,7 +17,9 @@ static const char *type_name(const struct metric *row)
     const char *suffix = strrchr(row->name, '_');
     if (row->kind == METRIC_HISTOGRAM)
         return "histogram";
-    return suffix != NULL && strcmp(suffix, "_total") == 0 ? "counter" : "gauge";
+    if (suffix != NULL && strcmp(suffix, "_total") == 0)
+        return "counter";
+    return "gauge";
 }
 
 void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ...)
@@ -52,10 +54,11 @@ void metric_sample(struct metric_sink *sink, uint64_t value, ...)
     va_list args;
     va_start(args, value);
     buf_puts(sink->out, sink->name);
-    for (const char *label; (label = va_arg(args, const char *)) != NULL; has_labels = true) {
+    for (const char *label = va_arg(args, const char *); label != NULL; label = va_arg(args, const char *)) {
         const char *text = va_arg(args, const char *);
         buf_printf(sink->out, "%c%s=", has_labels ? ',' : '{', label);
         buf_json_string(sink->out, text, strlen(text)); /* JSON and Prometheus escape printable text in the same way. */
+        has_labels = true;
     }
     va_end(args);
     if (has_labels)
@@ -79,7 +82,9 @@ static void write_histogram(struct metric_sink *sink, const struct metric_histog
 
 static uint64_t read_number(const struct metric *row, const void *member)
 {
-    return row->kind == METRIC_BOOL ? *(const bool *)member : *(const uint64_t *)member;
+    if (row->kind == METRIC_BOOL)
+        return *(const bool *)member;
+    return *(const uint64_t *)member;
 }
 
 static void write_prometheus_row(struct metric_sink *sink, const struct metric *row, const void *member)
@@ -120,7 +125,8 @@ void metrics_emit(struct metric_sink *sink, const struct metric_table *table, co
         const struct metric *row = &table->rows[i];
         const void *member = (const char *)values + row->offset;
         bool is_absent = row->kind == METRIC_U64 && read_number(row, member) == METRIC_ABSENT;
-        if (is_absent || (is_info ? row->field : row->name) == NULL)
+        const char *name = is_info ? row->field : row->name;
+        if (is_absent || name == NULL)
             continue;
         if (is_info)
             write_info_row(sink, row, member);

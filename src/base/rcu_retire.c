@@ -4,10 +4,11 @@
 #include <malloc.h>
 #include <stdlib.h>
 
+/* The list must not be empty. */
 static struct retired *pop(struct retired **list)
 {
     struct retired *first = *list;
-    *list = first != NULL ? first->next : NULL;
+    *list = first->next;
     return first;
 }
 
@@ -32,18 +33,21 @@ void retire_holder(struct retire_batch *b, struct retired *holder, void (*releas
 
 void retire_move(struct retire_batch *to, struct retire_batch *from)
 {
-    for (struct retired *at; (at = pop(&from->first)) != NULL;)
-        retire(to, at);
-    for (struct retired *at; (at = pop(&from->holders)) != NULL;)
-        retire_holder(to, at, from->release);
+    while (from->first != NULL)
+        retire(to, pop(&from->first));
+    while (from->holders != NULL)
+        retire_holder(to, pop(&from->holders), from->release);
     from->bytes = 0;
 }
 
 void retire_free_all(struct retire_batch *b)
 {
-    for (struct retired *at; (at = pop(&b->holders)) != NULL; free(at))
-        b->release(at);
-    for (struct retired *at; (at = pop(&b->first)) != NULL;)
-        free(at);
+    while (b->holders != NULL) {
+        struct retired *holder = pop(&b->holders);
+        b->release(holder);
+        free(holder);
+    }
+    while (b->first != NULL)
+        free(pop(&b->first));
     b->bytes = 0;
 }

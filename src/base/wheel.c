@@ -152,8 +152,12 @@ static void clear_used(struct wheel *w, uint64_t tick)
 /* Advances the wheel to the start of a slot. Its entries become due (level 0) or are queued for cascading. */
 static void enter_slot(struct wheel *w, const struct slot_pos *at)
 {
-    struct list *from = at->level < WHEEL_LEVELS ? &w->slots[at->level][at->slot] : &w->far;
-    list_splice(at->level == 0 ? &w->due : &w->cascading, from);
+    if (at->level == 0)
+        list_splice(&w->due, &w->slots[0][at->slot]);
+    else if (at->level < WHEEL_LEVELS)
+        list_splice(&w->cascading, &w->slots[at->level][at->slot]);
+    else
+        list_splice(&w->cascading, &w->far);
     clear_used(w, at->tick);
     w->tick = at->tick;
 }
@@ -202,5 +206,7 @@ uint64_t wheel_next_ms(const struct wheel *w)
         return 0;
     if (!find_next(w, &next))
         return UINT64_MAX;
-    return next.tick > UINT64_MAX / WHEEL_TICK_MS ? UINT64_MAX : next.tick * WHEEL_TICK_MS;
+    if (next.tick > UINT64_MAX / WHEEL_TICK_MS)
+        return UINT64_MAX;
+    return next.tick * WHEEL_TICK_MS;
 }

@@ -16,8 +16,13 @@ void acl_init(struct acl *a)
 
 bool acl_add(struct acl *a, const struct config_network *network)
 {
-    struct acl_network *list = network->is_v6 ? a->v6 : a->v4, new = {.mask = {0}};
-    size_t *n = network->is_v6 ? &a->n_v6 : &a->n_v4;
+    struct acl_network *list = a->v4;
+    size_t *n = &a->n_v4;
+    if (network->is_v6) {
+        list = a->v6;
+        n = &a->n_v6;
+    }
+    struct acl_network new = {.mask = {0}};
     uint8_t mask[16] = {0};
     for (unsigned bit = 0; bit < network->prefix_len; bit++)
         mask[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
@@ -68,17 +73,24 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
 void acl_identify(int fd, struct access_client *out)
 {
     struct sockaddr_storage peer = {0}, local = {0};
-    struct ucred user = {.uid = (uid_t)-1};
-    if (getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){sizeof(peer)}) != 0 ||
-        getsockname(fd, (struct sockaddr *)&local, &(socklen_t){sizeof(local)}) != 0) {
+    socklen_t peer_len = sizeof(peer), local_len = sizeof(local);
+    if (getpeername(fd, (struct sockaddr *)&peer, &peer_len) != 0 ||
+        getsockname(fd, (struct sockaddr *)&local, &local_len) != 0) {
         strcpy(out->address, "unknown");
-    } else if (peer.ss_family == AF_UNIX) {
+        return;
+    }
+    if (peer.ss_family == AF_UNIX) {
+        struct ucred user = {.uid = (uid_t)-1};
         (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &user, &(socklen_t){sizeof(user)});
         snprintf(out->address, sizeof(out->address), "unix:%u", (unsigned)user.uid);
         out->is_local = true;
-    } else {
-        struct cookie_client from = acl_client(&peer, NULL), to = acl_client(&local, NULL);
-        inet_ntop(from.len == 4 ? AF_INET : AF_INET6, from.address, out->address, sizeof(out->address));
-        out->is_local = memcmp(from.address, to.address, from.len) == 0 || (from.len == 4 && from.address[0] == 127);
+        return;
     }
+    struct cookie_client from = acl_client(&peer, NULL);
+    struct cookie_client to = acl_client(&local, NULL);
+    bool is_v4 = from.len == 4;
+    inet_ntop(is_v4 ? AF_INET : AF_INET6, from.address, out->address, sizeof(out->address));
+    bool is_same_address = memcmp(from.address, to.address, from.len) == 0;
+    bool is_v4_loopback = is_v4 && from.address[0] == IN_LOOPBACKNET;
+    out->is_local = is_same_address || is_v4_loopback;
 }

@@ -22,7 +22,7 @@ static struct admission_owner *find(const struct admission *a, enum admission_ra
 
 static struct admission_owner *largest(const struct admission *a, enum admission_rank rank)
 {
-    for (int i = ADMISSION_SIZES; i-- > 0;)
+    for (int i = ADMISSION_SIZES - 1; i >= 0; i--)
         if (!list_is_empty(&a->by_size[rank][i]))
             return CONTAINER_OF(a->by_size[rank][i].next, struct admission_owner, link);
     return NULL;
@@ -61,7 +61,8 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
 {
     struct admission_owner *o = find(a, rank, id);
     if (o == NULL) {
-        if ((o = calloc(1, sizeof(*o))) == NULL)
+        o = calloc(1, sizeof(*o));
+        if (o == NULL)
             return ERR_NOMEM;
         o->rank = rank;
         list_init(&o->link);
@@ -92,8 +93,14 @@ static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_
 {
     if (a->n[RANK_READER] + a->n[RANK_TRUSTED] < a->limit)
         return true;
-    struct admission_owner *o = largest(a, a->n[RANK_READER] > 0 ? RANK_READER : rank);
-    if (o == NULL || (o->rank == rank && o->n <= n_own + 1))
+    enum admission_rank victim_rank = rank;
+    if (a->n[RANK_READER] > 0)
+        victim_rank = RANK_READER;
+    struct admission_owner *o = largest(a, victim_rank);
+    if (o == NULL)
+        return false;
+    bool is_larger = o->n > n_own + 1;
+    if (o->rank == rank && !is_larger)
         return false;
     evict_from(a, o);
     return true;
@@ -107,11 +114,21 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
     list_push(&entry->owner->entries, &entry->link);
     if (rank <= entry->owner->rank)
         return;
-    uint64_t id = token != NULL ? hash_bytes(token, strlen(token), a->key + 1) : entry->source;
+    uint64_t id = entry->source;
+    if (token != NULL)
+        id = hash_bytes(token, strlen(token), a->key + 1);
     const struct admission_owner *own = find(a, rank, id);
-    uint32_t n_own = own != NULL ? own->n : 0;
-    if ((token != NULL || n_own < a->source_limit) && (entry->owner->rank != RANK_NEW || make_room(a, rank, n_own)))
-        (void)assign(a, entry, rank, id); /* Without memory, the connection keeps its rank. */
+    uint32_t n_own = 0;
+    if (own != NULL)
+        n_own = own->n;
+    if (token == NULL && n_own >= a->source_limit)
+        return;
+    bool needs_place = entry->owner->rank == RANK_NEW;
+    if (needs_place) {
+        if (!make_room(a, rank, n_own))
+            return;
+    }
+    (void)assign(a, entry, rank, id); /* Without memory, the connection keeps its rank. */
 }
 
 void admission_demote(struct admission *a, struct admission_entry *entry)

@@ -27,9 +27,11 @@ struct socket_watcher { /* watches one curl socket; attached to it with curl_mul
 
 static void report_finished(struct curl_loop *c)
 {
-    CURLMsg *msg;
-    int left;
-    while ((msg = curl_multi_info_read(c->multi, &left)) != NULL) {
+    for (;;) {
+        int left;
+        CURLMsg *msg = curl_multi_info_read(c->multi, &left);
+        if (msg == NULL)
+            return;
         if (msg->msg != CURLMSG_DONE)
             continue;
         CURL *easy = msg->easy_handle;
@@ -51,7 +53,11 @@ static void step(struct curl_loop *c, curl_socket_t fd, int events)
 static void on_io(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct curl_loop *c = ((struct socket_watcher *)io)->owner;
-    int events = (revents & EV_READ ? CURL_CSELECT_IN : 0) | (revents & EV_WRITE ? CURL_CSELECT_OUT : 0);
+    int events = 0;
+    if (revents & EV_READ)
+        events |= CURL_CSELECT_IN;
+    if (revents & EV_WRITE)
+        events |= CURL_CSELECT_OUT;
     step(c, io->fd, events);
 }
 
@@ -84,13 +90,19 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
     }
     if (w == NULL) {
         w = malloc(sizeof(*w));
-        if (w == NULL || curl_multi_assign(c->multi, fd, w) != CURLM_OK) {
+        if (w == NULL)
+            return -1;
+        if (curl_multi_assign(c->multi, fd, w) != CURLM_OK) {
             free(w);
             return -1;
         }
         w->owner = c;
     }
-    int events = (what & CURL_POLL_IN ? EV_READ : 0) | (what & CURL_POLL_OUT ? EV_WRITE : 0);
+    int events = 0;
+    if (what & CURL_POLL_IN)
+        events |= EV_READ;
+    if (what & CURL_POLL_OUT)
+        events |= EV_WRITE;
     ev_io_init(&w->io, on_io, fd, events);
     ev_io_start(c->loop, &w->io);
     return 0;
@@ -137,7 +149,9 @@ void curl_loop_free(struct curl_loop *c)
 
 int curl_loop_add(struct curl_loop *c, CURL *easy)
 {
-    return curl_multi_add_handle(c->multi, easy) == CURLM_OK ? 0 : ERR_NOMEM;
+    if (curl_multi_add_handle(c->multi, easy) != CURLM_OK)
+        return ERR_NOMEM;
+    return 0;
 }
 
 void curl_loop_remove(struct curl_loop *c, CURL *easy)

@@ -8,7 +8,6 @@
  * between attempts or by counting them (health/io/lookups.h). */
 #include "config.h" /* _GNU_SOURCE */
 #include "net/dial.h"
-#include "sys/thread.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -21,6 +20,9 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
+
+#include "base/minmax.h"
+#include "sys/thread.h"
 
 struct dial_lookup {         /* shared by the event loop and the lookup thread */
     atomic_bool is_released; /* One of the two owners has released the lookup, so the other frees it. */
@@ -83,7 +85,9 @@ static int lookup_start(struct dial_lookup *l)
     pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
     int rc = thread_start(&thread, &attr, lookup_run, l);
     pthread_attr_destroy(&attr);
-    return rc == 0 ? 0 : ERR_IO;
+    if (rc != 0)
+        return ERR_IO;
+    return 0;
 }
 
 /* ── connection attempts ── */
@@ -119,47 +123,66 @@ static void wait_for(struct dial *d, int events, double s)
 {
     ev_io_set(&d->io, d->io.fd, events);
     ev_io_start(d->loop, &d->io);
-    ev_timer_set(&d->timer, s > 0 ? s : 0., 0.);
+    ev_timer_set(&d->timer, MAX(s, 0.), 0.);
     ev_timer_start(d->loop, &d->timer);
 }
 
-/* Starts connecting to the next address that does not fail immediately, or returns false if none is left. The remaining
- * time is divided equally among the remaining addresses. */
-static bool try_next(struct dial *d)
+/* Returns a socket that is connecting to the address, or -1 after recording the reason. */
+static int start_connect(struct dial *d, const struct addrinfo *a)
 {
-    for (; d->next != NULL; d->next = d->next->ai_next) {
-        const struct addrinfo *a = d->next;
-        const char *denial = d->filter != NULL ? d->filter(d->filter_arg, a->ai_addr) : NULL;
+    if (d->filter != NULL) {
+        const char *denial = d->filter(d->filter_arg, a->ai_addr);
         if (denial != NULL) {
             snprintf(d->reason, sizeof(d->reason), "%s", denial);
-            continue;
+            return -1;
         }
-        int fd = socket(a->ai_family, (d->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-        if (fd >= 0 && (connect(fd, a->ai_addr, a->ai_addrlen) == 0 || errno == EINPROGRESS)) {
-            unsigned left = 0;
-            for (; a != NULL; a = a->ai_next)
-                left++;
-            d->next = d->next->ai_next;
-            d->io.fd = fd;
-            wait_for(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / left);
-            return true;
-        }
-        set_error(d, errno);
-        if (fd >= 0)
-            close(fd);
     }
-    return false;
+    int type = d->is_udp ? SOCK_DGRAM : SOCK_STREAM;
+    int fd = socket(a->ai_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        set_error(d, errno);
+        return -1;
+    }
+    int rc = connect(fd, a->ai_addr, a->ai_addrlen);
+    if (rc != 0 && errno != EINPROGRESS) {
+        set_error(d, errno);
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+/* Starts connecting to the next address that does not fail immediately, or reports the last failure if none is left.
+ * The remaining time is divided equally among the remaining addresses. */
+static void try_next(struct dial *d)
+{
+    while (d->next != NULL) {
+        const struct addrinfo *a = d->next;
+        d->next = a->ai_next;
+        int fd = start_connect(d, a);
+        if (fd < 0)
+            continue;
+        unsigned n_addresses = 0;
+        for (; a != NULL; a = a->ai_next)
+            n_addresses++;
+        d->io.fd = fd;
+        wait_for(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / n_addresses);
+        return;
+    }
+    finish(d, d->code);
 }
 
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct dial *d = timer->data;
-    bool is_resolving = d->lookup != NULL;
     stop(d);
-    snprintf(d->reason, sizeof(d->reason), "%s",
-             is_resolving ? "timeout while resolving the host name" : dial_strerror(ETIMEDOUT));
-    if (is_resolving || !try_next(d))
+    if (dial_is_resolving(d)) {
+        snprintf(d->reason, sizeof(d->reason), "timeout while resolving the host name");
         finish(d, d->code);
+        return;
+    }
+    snprintf(d->reason, sizeof(d->reason), "%s", dial_strerror(ETIMEDOUT));
+    try_next(d);
 }
 
 static void on_connected(struct dial *d)
@@ -177,8 +200,7 @@ static void on_connected(struct dial *d)
     }
     stop(d);
     set_error(d, code);
-    if (!try_next(d))
-        finish(d, d->code);
+    try_next(d);
 }
 
 static void on_resolved(struct dial *d)
@@ -191,8 +213,7 @@ static void on_resolved(struct dial *d)
     d->found = d->next = l->found;
     l->found = NULL;
     lookup_release(l);
-    if (!try_next(d))
-        finish(d, d->code);
+    try_next(d);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
@@ -237,23 +258,25 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
     size_t host_size = strlen(host) + 1;
     struct dial *d = calloc(1, sizeof(*d));
     struct dial_lookup *l = calloc(1, sizeof(*l) + host_size);
-    int rc = d == NULL || l == NULL ? ERR_NOMEM : 0;
-    if (rc == 0) {
-        memcpy(l->host, host, host_size);
-        snprintf(l->port, sizeof(l->port), "%u", port);
-        *d = (struct dial){.loop = loop,
-                           .done = done,
-                           .arg = arg,
-                           .deadline = ev_now(loop) + timeout_ms / 1e3,
-                           .code = ERR_UNAVAILABLE};
-        ev_io_init(&d->io, on_io, -1, 0);
-        ev_timer_init(&d->timer, on_timer, 0., 0.);
-        d->io.data = d->timer.data = d;
-        d->lookup = l;
-        rc = start_resolving(d, l, timeout_ms / 1e3);
+    if (d == NULL || l == NULL) {
+        free(l);
+        free(d);
+        return ERR_NOMEM;
     }
+    memcpy(l->host, host, host_size);
+    snprintf(l->port, sizeof(l->port), "%u", port);
+    *d = (struct dial){.loop = loop,
+                       .done = done,
+                       .arg = arg,
+                       .lookup = l,
+                       .deadline = ev_now(loop) + timeout_ms / 1e3,
+                       .code = ERR_UNAVAILABLE};
+    ev_io_init(&d->io, on_io, -1, 0);
+    ev_timer_init(&d->timer, on_timer, 0., 0.);
+    d->io.data = d->timer.data = d;
+    int rc = start_resolving(d, l, timeout_ms / 1e3);
     if (rc != 0) {
-        if (l != NULL && l->found != NULL)
+        if (l->found != NULL)
             freeaddrinfo(l->found);
         free(l);
         free(d);

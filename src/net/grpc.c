@@ -18,13 +18,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text/ascii.h"
+#include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 
-#define PREFIX       5          /* message prefix: compression flag and 32-bit length */
-#define STREAM_BYTES (4 << 20)  /* flow control window of each stream */
-#define WINDOW_BYTES (16 << 20) /* flow control window of the connection */
-#define STATUS_NONE  (-1)
+#define PREFIX         5          /* message prefix: compression flag and 32-bit length */
+#define STREAM_BYTES   (4 << 20)  /* flow control window of each stream */
+#define WINDOW_BYTES   (16 << 20) /* flow control window of the connection */
+#define TIMEOUT_MS_MAX 99999999   /* The grpc-timeout header allows at most eight digits. */
+#define STATUS_NONE    (-1)
 
 struct grpc_call {
     struct list link;       /* in grpc.calls */
@@ -136,11 +138,15 @@ static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len
 
 static void dispatch_messages(struct grpc_call *c)
 {
-    size_t at = 0, len;
-    const uint8_t *message;
+    size_t at = 0;
     int parse_status = GRPC_OK;
-    while (!c->is_cancelled && !c->grpc->is_freed && (message = next_message(&c->in, &at, &len, &parse_status)) != NULL)
+    while (!c->is_cancelled && !c->grpc->is_freed) {
+        size_t len;
+        const uint8_t *message = next_message(&c->in, &at, &len, &parse_status);
+        if (message == NULL)
+            break;
         c->handler.message(c->handler.arg, message, len);
+    }
     c->grpc->buffered -= at;
     buf_consume(&c->in, at);
     if (parse_status != GRPC_OK && !c->is_finished && !c->is_cancelled) {
@@ -161,7 +167,12 @@ static void dispatch_end(struct grpc_call *c)
             snprintf(c->reason, sizeof(c->reason), "expected exactly one gRPC response message");
         }
     }
-    end.reason = end.status == GRPC_OK ? "" : c->reason[0] != '\0' ? c->reason : "gRPC error without a message";
+    if (end.status == GRPC_OK)
+        end.reason = "";
+    else if (c->reason[0] != '\0')
+        end.reason = c->reason;
+    else
+        end.reason = "gRPC error without a message";
     c->handler.ended(c->handler.arg, &end);
 }
 
@@ -223,25 +234,34 @@ static void decode_message(char out[ERR_TEXT_MAX], const uint8_t *text, size_t l
 {
     size_t n = 0;
     for (size_t i = 0; i < len && n + 1 < ERR_TEXT_MAX; i++) {
-        unsigned c = text[i];
-        if (c == '%' && i + 2 < len && ascii_hex_value(text[i + 1]) >= 0 && ascii_hex_value(text[i + 2]) >= 0) {
-            c = (unsigned)(ascii_hex_value(text[i + 1]) << 4 | ascii_hex_value(text[i + 2]));
-            i += 2;
+        int c = text[i];
+        if (c == '%' && i + 2 < len) {
+            int decoded = ascii_hex_byte((const char *)&text[i + 1]);
+            if (decoded >= 0) {
+                c = decoded;
+                i += 2;
+            }
         }
-        out[n++] = c < 0x20 || c == 0x7f ? ' ' : (char)c;
+        bool is_control = c < 0x20 || c == 0x7f;
+        if (is_control)
+            c = ' ';
+        out[n++] = (char)c;
     }
     out[n] = '\0';
 }
 
+/* Parses a status of up to three digits. Returns GRPC_INTERNAL for anything else. */
 static int parse_code(const uint8_t *text, size_t len)
 {
+    if (len == 0 || len > 3)
+        return GRPC_INTERNAL;
     int n = 0;
     for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9' || i == 3)
+        if (!ascii_is_digit(text[i]))
             return GRPC_INTERNAL;
         n = n * 10 + text[i] - '0';
     }
-    return len > 0 ? n : GRPC_INTERNAL;
+    return n;
 }
 
 static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint8_t *name, size_t name_len,
@@ -330,7 +350,9 @@ static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *ar
 
 static int on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
-    struct grpc_call *c = frame->hd.type == NGHTTP2_HEADERS ? call_of(h2, frame->hd.stream_id) : NULL;
+    if (frame->hd.type != NGHTTP2_HEADERS)
+        return 0;
+    struct grpc_call *c = call_of(h2, frame->hd.stream_id);
     if (c != NULL)
         c->is_sent = true;
     return 0;
@@ -349,7 +371,8 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
     size_t n = 0;
     while (n < cap && c->n_sent < PREFIX)
         out[n++] = prefix[c->n_sent++];
-    size_t left = PREFIX + c->len - c->n_sent, more = left < cap - n ? left : cap - n;
+    size_t left = PREFIX + c->len - c->n_sent;
+    size_t more = MIN(left, cap - n);
     if (c->n_sent >= PREFIX && more > 0) {
         memcpy(out + n, c->message + c->n_sent - PREFIX, more);
         c->n_sent += more;
@@ -359,10 +382,9 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
         return (ssize_t)n;
     if (!c->is_stream)
         *flags |= NGHTTP2_DATA_FLAG_EOF;
-    return n > 0 || !c->is_stream ? (ssize_t)n
-                                  /* A streaming call keeps its request side open, although it has no more data to
-                                   * send. */
-                                  : NGHTTP2_ERR_DEFERRED;
+    else if (n == 0) /* A streaming call keeps its request side open, although it has no more data to send. */
+        return NGHTTP2_ERR_DEFERRED;
+    return (ssize_t)n;
 }
 
 #define NV(name, value, flags)                                                                                         \
@@ -374,8 +396,7 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
 static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request *r)
 {
     char timeout[16];
-    /* The grpc-timeout header allows at most eight digits. */
-    snprintf(timeout, sizeof(timeout), "%um", r->timeout_ms < 99999999 ? r->timeout_ms : 99999999);
+    snprintf(timeout, sizeof(timeout), "%um", MIN(r->timeout_ms, TIMEOUT_MS_MAX));
     nghttp2_nv headers[8 + GRPC_HEADERS_MAX] = {
         NV(":method", "POST", NO_COPY), NV(":scheme", g->scheme, NO_COPY),
         NV(":path", r->path, NO_COPY),  NV(":authority", g->authority, NO_COPY),
@@ -391,7 +412,9 @@ static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request
         nghttp2_submit_request(g->h2, NULL, headers, n, &(nghttp2_data_provider){.read_callback = read_request}, c);
     if (nghttp2_session_get_next_stream_id(g->h2) > INT32_MAX) /* Stream IDs are exhausted: force a reconnect. */
         nghttp2_session_terminate_session(g->h2, NGHTTP2_NO_ERROR);
-    return c->stream > 0 ? 0 : ERR_NOMEM;
+    if (c->stream <= 0)
+        return ERR_NOMEM;
+    return 0;
 }
 
 struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const struct grpc_handler *h)
@@ -428,7 +451,9 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
 
 int grpc_receive(struct grpc *g, const uint8_t *bytes, size_t len)
 {
-    return nghttp2_session_mem_recv(g->h2, bytes, len) == (ssize_t)len ? 0 : ERR_FORMAT;
+    if (nghttp2_session_mem_recv(g->h2, bytes, len) != (ssize_t)len)
+        return ERR_FORMAT;
+    return 0;
 }
 
 static int session_new(struct grpc *g)
@@ -447,9 +472,11 @@ static int session_new(struct grpc *g)
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
     int rc = nghttp2_session_client_new(&g->h2, callbacks, g);
     nghttp2_session_callbacks_del(callbacks);
-    if (rc != 0 ||
-        nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, sizeof(settings) / sizeof(settings[0])) != 0 ||
-        nghttp2_session_set_local_window_size(g->h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES) != 0)
+    if (rc == 0)
+        rc = nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, sizeof(settings) / sizeof(settings[0]));
+    if (rc == 0)
+        rc = nghttp2_session_set_local_window_size(g->h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES);
+    if (rc != 0)
         return ERR_NOMEM;
     return 0;
 }
@@ -471,7 +498,8 @@ int grpc_new(const struct grpc_options *o, const struct grpc_callbacks *callback
     list_init(&g->calls);
     list_init(&g->ready);
     const char *name = o->server_name != NULL ? o->server_name : o->host;
-    snprintf(g->authority, sizeof(g->authority), strchr(name, ':') != NULL ? "[%s]:%u" : "%s:%u", name, o->port);
+    bool is_v6 = strchr(name, ':') != NULL;
+    snprintf(g->authority, sizeof(g->authority), is_v6 ? "[%s]:%u" : "%s:%u", name, o->port);
     int rc = grpc_wire_start(g, o);
     if (rc == 0)
         rc = session_new(g);

@@ -13,11 +13,9 @@
  * other components have already run and would not process the work that a handler creates. */
 #include "net/grpc_private.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -63,33 +61,15 @@ static void fail(struct grpc *g, int code, const char *reason)
 
 /* ── socket I/O ── */
 
-static ssize_t read_bytes(struct grpc *g, uint8_t *to, size_t cap, struct err *e)
-{
-    if (g->tls_conn != NULL)
-        return tls_read(g->tls_conn, to, cap, e);
-    ssize_t n = recv(g->io.fd, to, cap, 0);
-    if (n > 0)
-        return n;
-    if (n < 0 && (errno == EAGAIN || errno == EINTR))
-        return 0;
-    return err_set(e, ERR_IO, "%s", n == 0 ? "connection closed by peer" : dial_strerror(errno));
-}
-
-static ssize_t write_bytes(struct grpc *g, const uint8_t *from, size_t len, struct err *e)
-{
-    if (g->tls_conn != NULL)
-        return tls_write(g->tls_conn, from, len, e);
-    ssize_t n = send(g->io.fd, from, len, MSG_NOSIGNAL);
-    if (n >= 0)
-        return n;
-    return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_strerror(errno));
-}
-
 /* Always watches the socket for reading, and also for writing while the send buffer is full. */
 static void set_interest(struct grpc *g)
 {
-    bool wants_write = g->tls_conn != NULL ? tls_wants_write(g->tls_conn) : g->is_blocked;
-    int events = EV_READ | (wants_write ? EV_WRITE : 0);
+    bool wants_write = g->is_blocked;
+    if (g->tls_conn != NULL)
+        wants_write = tls_wants_write(g->tls_conn);
+    int events = EV_READ;
+    if (wants_write)
+        events |= EV_WRITE;
     if ((g->io.events & (EV_READ | EV_WRITE)) == events && ev_is_active(&g->io))
         return;
     ev_io_stop(g->loop, &g->io);
@@ -105,7 +85,7 @@ static void receive(struct grpc *g)
     uint8_t bytes[READ_BYTES];
     struct err e;
     for (int i = 0; i < READS && g->state != GRPC_CLOSED; i++) {
-        ssize_t n = read_bytes(g, bytes, sizeof(bytes), &e);
+        ssize_t n = transport_read(g->io.fd, g->tls_conn, bytes, sizeof(bytes), &e);
         if (n == 0)
             break;
         if (n < 0) {
@@ -123,11 +103,16 @@ static void receive(struct grpc *g)
 /* Collects pending output from nghttp2, up to about WRITE_BYTES. Returns false on error. */
 static bool collect_output(struct grpc *g)
 {
-    const uint8_t *bytes;
-    ssize_t n = 0;
-    while (g->out.len < WRITE_BYTES && (n = nghttp2_session_mem_send(g->h2, &bytes)) > 0)
+    while (g->out.len < WRITE_BYTES) {
+        const uint8_t *bytes;
+        ssize_t n = nghttp2_session_mem_send(g->h2, &bytes);
+        if (n < 0)
+            return false;
+        if (n == 0)
+            break;
         buf_append(&g->out, bytes, (size_t)n);
-    return n >= 0 && !g->out.failed;
+    }
+    return !g->out.failed;
 }
 
 static void flush(struct grpc *g)
@@ -144,7 +129,7 @@ static void flush(struct grpc *g)
         }
         if (g->out.len == 0)
             break;
-        ssize_t n = write_bytes(g, g->out.data + g->out_at, g->out.len - g->out_at, &e);
+        ssize_t n = transport_write(g->io.fd, g->tls_conn, g->out.data + g->out_at, g->out.len - g->out_at, &e);
         if (n < 0) {
             fail(g, ERR_UNAVAILABLE, e.text);
             return;
@@ -153,10 +138,13 @@ static void flush(struct grpc *g)
         g->out_at += (size_t)n;
     }
     set_interest(g);
-    if (nghttp2_session_want_read(g->h2) == 0 && nghttp2_session_want_write(g->h2) == 0)
-        fail(g, ERR_UNAVAILABLE,
-             g->state == GRPC_OPENING ? "the server does not support HTTP/2"
-                                      : "the server is closing the connection (GOAWAY)");
+    bool has_session_ended = nghttp2_session_want_read(g->h2) == 0 && nghttp2_session_want_write(g->h2) == 0;
+    if (!has_session_ended)
+        return;
+    if (g->state == GRPC_OPENING)
+        fail(g, ERR_UNAVAILABLE, "the server does not support HTTP/2");
+    else
+        fail(g, ERR_UNAVAILABLE, "the server is closing the connection (GOAWAY)");
 }
 
 /* ── events ── */
@@ -192,14 +180,21 @@ void grpc_wire_resume(struct grpc *g)
 static void check_keepalive(struct grpc *g)
 {
     uint64_t now_ms = clock_mono_ms();
-    bool is_ping_pending = g->pinged_ms > g->received_ms;
-    if (list_is_empty(&g->calls))
+    if (list_is_empty(&g->calls)) {
         g->received_ms = now_ms; /* Idle time does not count while no call is pending. */
-    else if (is_ping_pending && now_ms - g->pinged_ms >= PING_TIMEOUT_MS)
-        fail(g, ERR_UNAVAILABLE, "silent");
-    else if (!is_ping_pending && now_ms - g->received_ms >= PING_IDLE_MS &&
-             (g->has_responded || now_ms - g->pinged_ms >= PING_INTERVAL_MS) &&
-             nghttp2_submit_ping(g->h2, NGHTTP2_FLAG_NONE, NULL) == 0) {
+        return;
+    }
+    bool is_ping_pending = g->pinged_ms > g->received_ms;
+    if (is_ping_pending) {
+        if (now_ms - g->pinged_ms >= PING_TIMEOUT_MS)
+            fail(g, ERR_UNAVAILABLE, "silent");
+        return;
+    }
+    bool is_quiet = now_ms - g->received_ms >= PING_IDLE_MS;
+    bool may_ping = g->has_responded || now_ms - g->pinged_ms >= PING_INTERVAL_MS;
+    if (!is_quiet || !may_ping)
+        return;
+    if (nghttp2_submit_ping(g->h2, NGHTTP2_FLAG_NONE, NULL) == 0) {
         g->pinged_ms = now_ms;
         g->has_responded = false;
     }
@@ -219,17 +214,19 @@ static void on_dialled(void *arg, int fd, const char *reason)
 {
     struct grpc *g = arg;
     g->dial = NULL;
-    if (fd >= 0) {
-        g->io.fd = fd;
-        if (g->tls != NULL && tls_open(g->tls, fd, g->server_name, &g->tls_conn) != 0) {
-            fail(g, ERR_LIMIT, "cannot start TLS: out of memory");
-        } else {
-            set_interest(g);
-            ev_prepare_start(g->loop, &g->flush);
-        }
-    } else {
+    if (fd < 0) {
         fail(g, fd, reason);
+        return;
     }
+    g->io.fd = fd;
+    if (g->tls != NULL) {
+        if (tls_open(g->tls, fd, g->server_name, &g->tls_conn) != 0) {
+            fail(g, ERR_LIMIT, "cannot start TLS: out of memory");
+            return;
+        }
+    }
+    set_interest(g);
+    ev_prepare_start(g->loop, &g->flush);
 }
 
 int grpc_wire_start(struct grpc *g, const struct grpc_options *o)

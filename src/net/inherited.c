@@ -29,17 +29,34 @@ int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
     return 0;
 }
 
+/* Returns the number of descriptors that systemd has passed to this process. */
+static int count_passed(void)
+{
+    const char *pid = getenv("LISTEN_PID");
+    const char *count = getenv("LISTEN_FDS");
+    if (pid == NULL || count == NULL)
+        return 0;
+    bool is_for_us = atoi(pid) == getpid();
+    bool is_for_our_init = atoi(pid) == 1 && getppid() == 1; /* see daemonize.h */
+    if (!is_for_us && !is_for_our_init)
+        return 0;
+    return atoi(count);
+}
+
 int inherited_from_systemd(struct inherited *set)
 {
-    const char *pid = getenv("LISTEN_PID"), *count = getenv("LISTEN_FDS");
-    bool is_ours = pid != NULL && (atoi(pid) == getpid() || (atoi(pid) == 1 && getppid() == 1)); /* see daemonize.h */
-    int rc = 0, n = is_ours && count != NULL ? atoi(count) : 0;
-    for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
-        rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
+    int end_fd = FIRST_FD + count_passed();
     unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */
     unsetenv("LISTEN_FDS");
     unsetenv("LISTEN_FDNAMES");
-    return rc;
+    for (int fd = FIRST_FD; fd < end_fd; fd++) {
+        if (fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
+            break;
+        int rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 /* Gets the address that `fd` is bound to. Returns false unless it is an IPv4, IPv6 or Unix socket. */
@@ -71,27 +88,34 @@ static int type_of(int fd)
 {
     int type = 0;
     socklen_t len = sizeof(type);
-    return getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) == 0 ? type : 0;
+    if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) != 0)
+        return 0;
+    return type;
 }
 
 static bool is_same(const struct config_listen *a, const struct config_listen *b)
 {
-    return a->is_unix == b->is_unix && a->is_v6 == b->is_v6 &&
-           (a->is_unix ? strcmp(a->path, b->path) == 0
-                       : a->port == b->port && memcmp(a->address, b->address, a->is_v6 ? 16 : 4) == 0);
+    if (a->is_unix != b->is_unix || a->is_v6 != b->is_v6)
+        return false;
+    if (a->is_unix)
+        return strcmp(a->path, b->path) == 0;
+    size_t address_len = a->is_v6 ? 16 : 4;
+    return a->port == b->port && memcmp(a->address, b->address, address_len) == 0;
 }
 
 int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner)
 {
     for (size_t i = 0; i < set->n; i++) {
-        struct config_listen bound;
         int fd = set->sockets[i].fd;
-        if (fd >= 0 && type_of(fd) == socktype && bound_address(fd, &bound) && is_same(&bound, at)) {
-            set->sockets[i].fd = -1;
-            if (owner != NULL)
-                *owner = set->sockets[i].owner;
-            return fd;
-        }
+        if (fd < 0 || type_of(fd) != socktype)
+            continue;
+        struct config_listen bound;
+        if (!bound_address(fd, &bound) || !is_same(&bound, at))
+            continue;
+        set->sockets[i].fd = -1;
+        if (owner != NULL)
+            *owner = set->sockets[i].owner;
+        return fd;
     }
     return -1;
 }

@@ -82,16 +82,19 @@ static const char *hint(const struct config_listen *at, int error)
     return "";
 }
 
+/* Closes `fd` unless it is -1, and reports the errno value `error` as ERR_IO. */
 static int fail(const struct config_listen *at, int socktype, int fd, int error, struct err *e)
 {
     char text[LISTEN_TEXT_MAX];
     if (fd >= 0)
         close(fd);
-    return err_set(e, ERR_IO, "cannot listen on %s%s: %s%s", listen_text(at, text),
-                   at->is_unix              ? ""
-                   : socktype == SOCK_DGRAM ? "/udp"
-                                            : "/tcp",
-                   strerror(error), hint(at, error));
+    const char *protocol = "/tcp";
+    if (at->is_unix)
+        protocol = "";
+    else if (socktype == SOCK_DGRAM)
+        protocol = "/udp";
+    return err_set(e, ERR_IO, "cannot listen on %s%s: %s%s", listen_text(at, text), protocol, strerror(error),
+                   hint(at, error));
 }
 
 static int set_int(int fd, int level, int name, int value)
@@ -111,7 +114,9 @@ static int set_udp_options(int fd, const struct config_listen *at)
         (void)set_int(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
     if (!listen_is_wildcard(at))
         return 0;
-    return at->is_v6 ? set_int(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1) : set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
+    if (at->is_v6)
+        return set_int(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1);
+    return set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 
 static int read_bound_port(struct config_listen *at, int fd)
@@ -120,8 +125,26 @@ static int read_bound_port(struct config_listen *at, int fd)
     socklen_t len = sizeof(addr);
     if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
         return -1;
-    at->port = ntohs(at->is_v6 ? ((struct sockaddr_in6 *)&addr)->sin6_port : ((struct sockaddr_in *)&addr)->sin_port);
+    if (at->is_v6)
+        at->port = ntohs(((struct sockaddr_in6 *)&addr)->sin6_port);
+    else
+        at->port = ntohs(((struct sockaddr_in *)&addr)->sin_port);
     return 0;
+}
+
+/* Sets the options that must precede bind. Returns 0, or -1 with errno set. */
+static int set_options(int fd, const struct config_listen *at, int socktype, enum sharing sharing)
+{
+    int rc = 0;
+    if (at->is_v6)
+        rc = set_int(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+    if (rc == 0 && socktype == SOCK_STREAM)
+        rc = set_int(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+    if (rc == 0 && socktype == SOCK_DGRAM)
+        rc = set_udp_options(fd, at);
+    if (rc == 0 && sharing == SHARED)
+        rc = set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1);
+    return rc;
 }
 
 /* Opens and binds a socket without listening. Returns 0, or -1 with errno set; the caller then closes *fd if >= 0. */
@@ -130,13 +153,15 @@ static int open_inet(struct config_listen *at, int socktype, enum sharing sharin
     struct listen_address address;
     listen_address(at, &address);
     *fd = socket(address.addr.ss_family, socktype | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (*fd < 0 || (at->is_v6 && set_int(*fd, IPPROTO_IPV6, IPV6_V6ONLY, 1) != 0) ||
-        (socktype == SOCK_STREAM && set_int(*fd, SOL_SOCKET, SO_REUSEADDR, 1) != 0) ||
-        (socktype == SOCK_DGRAM && set_udp_options(*fd, at) != 0) ||
-        (sharing == SHARED && set_int(*fd, SOL_SOCKET, SO_REUSEPORT, 1) != 0) ||
-        bind(*fd, (struct sockaddr *)&address.addr, address.len) != 0)
+    if (*fd < 0)
         return -1;
-    return at->port == 0 ? read_bound_port(at, *fd) : 0;
+    if (set_options(*fd, at, socktype, sharing) != 0)
+        return -1;
+    if (bind(*fd, (struct sockaddr *)&address.addr, address.len) != 0)
+        return -1;
+    if (at->port == 0)
+        return read_bound_port(at, *fd);
+    return 0;
 }
 
 /* Returns true if a process is listening on the Unix socket. */
@@ -174,14 +199,22 @@ static int open_unix(const struct config_listen *at, int *fd)
             return -1;
     }
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    return *fd >= 0 ? bind_unix(*fd, &address) : -1;
+    if (*fd < 0)
+        return -1;
+    return bind_unix(*fd, &address);
 }
 
 int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e)
 {
     *fd = -1;
-    int rc = at->is_unix ? open_unix(at, fd) : open_inet(at, socktype, EXCLUSIVE, fd);
-    if (rc != 0 || (socktype == SOCK_STREAM && listen(*fd, BACKLOG) != 0)) {
+    int rc;
+    if (at->is_unix)
+        rc = open_unix(at, fd);
+    else
+        rc = open_inet(at, socktype, EXCLUSIVE, fd);
+    if (rc == 0 && socktype == SOCK_STREAM)
+        rc = listen(*fd, BACKLOG);
+    if (rc != 0) {
         rc = fail(at, socktype, *fd, errno, e);
         *fd = -1;
         return rc;
@@ -192,17 +225,24 @@ int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e)
 static int set_nonblock_cloexec(int fd)
 {
     int flags = fcntl(fd, F_GETFL);
-    return flags < 0 || fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 ? -1 : 0;
+    if (flags < 0)
+        return -1;
+    if (fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0)
+        return -1;
+    return fcntl(fd, F_SETFD, FD_CLOEXEC);
 }
 
 /* Returns true for a [::] socket that also accepts IPv4. Its IPv4-mapped clients would not match configured
  * networks. */
 static bool is_dual_stack(const struct config_listen *at, int fd)
 {
+    if (!at->is_v6 || !listen_is_wildcard(at))
+        return false;
     int is_v6_only = 1;
     socklen_t len = sizeof(is_v6_only);
-    return at->is_v6 && listen_is_wildcard(at) && getsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &is_v6_only, &len) == 0 &&
-           !is_v6_only;
+    if (getsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &is_v6_only, &len) != 0)
+        return false;
+    return !is_v6_only;
 }
 
 int listen_adopt(const struct config_listen *at, int socktype, int fd, struct err *e)
@@ -212,7 +252,12 @@ int listen_adopt(const struct config_listen *at, int socktype, int fd, struct er
                        "the inherited socket for %s also accepts IPv4; set BindIPv6Only=ipv6-only in its socket unit",
                        at->text);
     }
-    if (set_nonblock_cloexec(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0)
+    int rc = set_nonblock_cloexec(fd);
+    if (rc == 0 && socktype == SOCK_DGRAM)
+        rc = set_udp_options(fd, at);
+    else if (rc == 0)
+        rc = listen(fd, BACKLOG);
+    if (rc != 0)
         return fail(at, socktype, -1, errno, e);
     return 0;
 }
@@ -264,20 +309,26 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
 /* Opens the first pair when no socket is inherited. With port 0, retries until a port is free for UDP and TCP. */
 static int open_new(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
-    int rc = ERR_MORE;
-    for (unsigned tries = 0; tries < PORT_ATTEMPTS && rc == ERR_MORE; tries++)
-        rc = open_first(at, pair, e);
-    return rc == ERR_MORE ? fail(at, SOCK_STREAM, -1, EADDRINUSE, e) : rc;
+    for (unsigned attempt = 0; attempt < PORT_ATTEMPTS; attempt++) {
+        int rc = open_first(at, pair, e);
+        if (rc != ERR_MORE)
+            return rc;
+    }
+    return fail(at, SOCK_STREAM, -1, EADDRINUSE, e);
 }
 
+/* Prepares a socket for use by a worker. Does nothing if `fd` is -1. */
 static int adopt(const struct config_listen *at, int socktype, int fd, struct err *e)
 {
-    int rc = fd >= 0 ? listen_adopt(at, socktype, fd, e) : 0;
+    if (fd < 0)
+        return 0;
+    int rc = listen_adopt(at, socktype, fd, e);
     (void)set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1); /* lets the other workers bind the same port */
     return rc;
 }
 
-/* Opens *fd if it is missing: in the SO_REUSEPORT group of `first`, or exclusively if `first` is -1. */
+/* Opens *fd if it is missing: in the SO_REUSEPORT group of `first`, or exclusively if `first` is -1. If it cannot join
+ * the group, the workers share `first` itself. */
 static int open_if_missing(struct config_listen *at, int socktype, int first, int *fd, struct err *e)
 {
     if (*fd >= 0)
@@ -287,8 +338,12 @@ static int open_if_missing(struct config_listen *at, int socktype, int first, in
     int error = errno;
     if (*fd >= 0)
         close(*fd);
-    *fd = first >= 0 ? fcntl(first, F_DUPFD_CLOEXEC, 0) : -1;
-    return *fd >= 0 ? 0 : fail(at, socktype, -1, error, e);
+    *fd = -1;
+    if (first >= 0)
+        *fd = fcntl(first, F_DUPFD_CLOEXEC, 0);
+    if (*fd < 0)
+        return fail(at, socktype, -1, error, e);
+    return 0;
 }
 
 int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e)
@@ -302,15 +357,22 @@ int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
     return rc;
 }
 
+static int open_all_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e)
+{
+    int rc = open_new(at, &pairs[0], e);
+    if (rc != 0)
+        return rc;
+    if (listen(pairs[0].tcp, BACKLOG) != 0)
+        return fail(at, SOCK_STREAM, -1, errno, e);
+    return listen_fill_pairs(at, pairs, n, e);
+}
+
 int listen_open_pairs(struct config_listen *at, struct listen_pair *pairs, unsigned n, struct err *e)
 {
+    bool is_inherited = pairs[0].udp >= 0 || pairs[0].tcp >= 0;
+    if (!is_inherited)
+        return open_all_pairs(at, pairs, n, e);
     int rc = 0;
-    if (pairs[0].udp < 0 && pairs[0].tcp < 0) {
-        rc = open_new(at, &pairs[0], e);
-        if (rc == 0 && listen(pairs[0].tcp, BACKLOG) != 0)
-            rc = fail(at, SOCK_STREAM, -1, errno, e);
-        return rc == 0 ? listen_fill_pairs(at, pairs, n, e) : rc;
-    }
     for (unsigned i = 0; rc == 0 && i < n; i++) {
         rc = adopt(at, SOCK_DGRAM, pairs[i].udp, e);
         if (rc == 0)
@@ -318,5 +380,7 @@ int listen_open_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
     }
     if (rc == 0)
         rc = open_if_missing(at, SOCK_DGRAM, -1, &pairs[0].udp, e);
-    return rc == 0 ? open_if_missing(at, SOCK_STREAM, -1, &pairs[0].tcp, e) : rc;
+    if (rc == 0)
+        rc = open_if_missing(at, SOCK_STREAM, -1, &pairs[0].tcp, e);
+    return rc;
 }

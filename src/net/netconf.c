@@ -21,10 +21,13 @@
 /* Returns the bytes of an IPv4 or IPv6 address, or NULL for any other family. */
 static const uint8_t *address_bytes(const struct sockaddr *a)
 {
-    if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6))
+    if (a == NULL)
         return NULL;
-    return a->sa_family == AF_INET6 ? ((const struct sockaddr_in6 *)(const void *)a)->sin6_addr.s6_addr
-                                    : (const uint8_t *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
+    if (a->sa_family == AF_INET6)
+        return ((const struct sockaddr_in6 *)(const void *)a)->sin6_addr.s6_addr;
+    if (a->sa_family == AF_INET)
+        return (const uint8_t *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
+    return NULL;
 }
 
 int netconf_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address), void *arg)
@@ -47,18 +50,33 @@ int netconf_networks(void (*each)(void *arg, const struct config_network *networ
     return 0;
 }
 
-static void offer_address(void *arg, const struct config_network *network, const uint8_t *a)
+static bool is_loopback_or_link_local(bool is_v6, const uint8_t *address)
+{
+    if (is_v6)
+        return address[0] == 0 || address[0] == 0xfe;
+    bool is_link_local = address[0] == 169 && address[1] == 254;
+    return is_link_local || address[0] == IN_LOOPBACKNET;
+}
+
+/* Keeps, as text in `arg`, the first IPv4 address that other hosts can reach, or else the first such IPv6 address. */
+static void offer_address(void *arg, const struct config_network *network, const uint8_t *address)
 {
     char *best = arg;
-    bool is_local = network->is_v6 ? a[0] == 0 || a[0] == 0xfe : a[0] == 127 || (a[0] == 169 && a[1] == 254);
-    if (!is_local && (best[0] == '\0' || (!network->is_v6 && strchr(best, ':') != NULL)))
-        inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, a, best, ADDRESS_TEXT_MAX);
+    if (is_loopback_or_link_local(network->is_v6, address))
+        return;
+    bool is_first = best[0] == '\0';
+    bool replaces_v6 = !network->is_v6 && strchr(best, ':') != NULL;
+    if (is_first || replaces_v6)
+        inet_ntop(network->is_v6 ? AF_INET6 : AF_INET, address, best, ADDRESS_TEXT_MAX);
 }
 
 char *netconf_host_address(char out[ADDRESS_TEXT_MAX])
 {
     out[0] = '\0';
-    return netconf_networks(offer_address, out) == 0 && out[0] != '\0' ? out : strcpy(out, "127.0.0.1");
+    int rc = netconf_networks(offer_address, out);
+    if (rc != 0 || out[0] == '\0')
+        strcpy(out, "127.0.0.1");
+    return out;
 }
 
 /* Adds an address to an order-independent hash. IPv6 link-local addresses are skipped, because every new container adds
@@ -73,7 +91,9 @@ static void add_to_digest(void *digest, const struct config_network *network, co
 uint64_t netconf_networks_digest(void)
 {
     uint64_t digest = 0;
-    return netconf_networks(add_to_digest, &digest) == 0 ? digest : 0;
+    if (netconf_networks(add_to_digest, &digest) != 0)
+        return 0;
+    return digest;
 }
 
 /* The default server of glibc, 127.0.0.1, is not applied, because it is usually this server. */
@@ -93,9 +113,13 @@ static int read_name_servers(const char *path, struct forward_server *out, size_
     for (n = 0; n < cap && n < conf.n_servers; n++) {
         const char *scope = strchr(conf.servers[n], '%');
         out[n] = conf.addresses[n];
-        out[n].scope = scope != NULL ? if_nametoindex(scope + 1) : 0;
+        out[n].scope = 0;
+        if (scope != NULL)
+            out[n].scope = if_nametoindex(scope + 1);
     }
-    return is_read ? (int)n : ERR_IO;
+    if (!is_read)
+        return ERR_IO;
+    return (int)n;
 }
 
 /* Returns true for 127.0.0.53, the stub listener of systemd-resolved. */
@@ -112,7 +136,9 @@ int netconf_name_servers(const char *path, struct forward_server *out, size_t ca
     if (n != 1 || !is_systemd_resolved(&out[0]))
         return n;
     int n_upstreams = read_name_servers(RESOLVED_FILE, out, cap);
-    return n_upstreams >= 0 ? n_upstreams : read_name_servers(path, out, cap);
+    if (n_upstreams < 0) /* The failed attempt may have overwritten `out`. */
+        return read_name_servers(path, out, cap);
+    return n_upstreams;
 }
 
 int netconf_save_name_servers(const char *path, const struct forward_server *servers, size_t n)
@@ -126,10 +152,18 @@ int netconf_save_name_servers(const char *path, const struct forward_server *ser
     for (const struct forward_server *s = servers; s < servers + n; s++) {
         bool has_scope = s->scope != 0 && if_indextoname(s->scope, interface) != NULL;
         inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, address, sizeof(address));
-        fprintf(f, "nameserver %s%s%s\n", address, has_scope ? "%" : "", has_scope ? interface : "");
+        if (has_scope)
+            fprintf(f, "nameserver %s%%%s\n", address, interface);
+        else
+            fprintf(f, "nameserver %s\n", address);
     }
     bool is_written = fflush(f) == 0 && fsync(fileno(f)) == 0;
-    return fclose(f) == 0 && is_written && rename(temporary, path) == 0 ? 0 : ERR_IO;
+    bool is_closed = fclose(f) == 0;
+    if (!is_written || !is_closed)
+        return ERR_IO;
+    if (rename(temporary, path) != 0)
+        return ERR_IO;
+    return 0;
 }
 
 uint64_t netconf_name_servers_digest(const char *path)

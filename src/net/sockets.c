@@ -39,15 +39,17 @@ static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct in
 static int open_dns(const struct config *c, unsigned n_workers, struct inherited *inherited, struct sockets *s,
                     struct err *e)
 {
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < c->dns.n_listen; i++) {
+    for (size_t i = 0; i < c->dns.n_listen; i++) {
         s->dns[i] = c->dns.listen[i];
         s->n_dns++;
-        rc = make_pairs(s, i, n_workers, inherited);
-        rc = rc == 0 ? listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e)
-                     : err_set(e, rc, "%s", err_string(rc));
+        int rc = make_pairs(s, i, n_workers, inherited);
+        if (rc != 0)
+            return err_set(e, rc, "%s", err_string(rc));
+        rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 int sockets_fill(struct sockets *s, struct err *e)
@@ -63,7 +65,8 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct in
     s->fds[i] = inherited_take(inherited, &s->at[i], SOCK_STREAM, &s->owner[i]);
     if (s->fds[i] >= 0)
         return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
-    s->has_created_dir[i] = s->at[i].is_unix && parent_dir_create(s->at[i].path, user);
+    if (s->at[i].is_unix)
+        s->has_created_dir[i] = parent_dir_create(s->at[i].path, user);
     return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
 }
 
@@ -109,8 +112,10 @@ static void change_owner(struct sockets *s, enum socket_owner from, enum socket_
     struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
-            lists[i]->owner[k] = lists[i]->owner[k] == from ? to : lists[i]->owner[k];
-            lists[i]->has_created_dir[k] &= to == SOCKET_IS_OURS;
+            if (lists[i]->owner[k] == from)
+                lists[i]->owner[k] = to;
+            if (to != SOCKET_IS_OURS)
+                lists[i]->has_created_dir[k] = false;
         }
     }
 }
@@ -132,7 +137,8 @@ int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum so
     for (size_t i = 0; i < s->n_dns; i++) {
         for (unsigned k = 0; rc == 0 && k < s->n_pairs[i]; k++) {
             rc = each(arg, s->pairs[i][k].udp, SOCKET_IS_OURS);
-            rc = rc == 0 ? each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS) : rc;
+            if (rc == 0)
+                rc = each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS);
         }
     }
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
@@ -157,7 +163,8 @@ void sockets_text(const struct config_listen *list, size_t n, struct buf *out)
 {
     char text[LISTEN_TEXT_MAX];
     for (size_t i = 0; i < n; i++) {
-        buf_puts(out, i > 0 ? "," : "");
+        if (i > 0)
+            buf_putc(out, ',');
         buf_puts(out, listen_text(&list[i], text));
     }
 }

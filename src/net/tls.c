@@ -57,20 +57,34 @@ static bool files_changed(struct tls *t)
 static const char *last_error(void)
 {
     unsigned long code = ERR_peek_error();
-    const char *text = ERR_SYSTEM_ERROR(code) ? dial_strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
-    return text != NULL ? text : "unknown TLS error";
+    if (ERR_SYSTEM_ERROR(code))
+        return dial_strerror(ERR_GET_REASON(code));
+    const char *text = ERR_reason_error_string(code);
+    if (text == NULL)
+        return "unknown TLS error";
+    return text;
+}
+
+/* Trusts the certificates in the file, or those of the system if `path` is NULL. */
+static bool load_ca(SSL_CTX *ctx, const char *path)
+{
+    if (path == NULL)
+        return SSL_CTX_set_default_verify_paths(ctx) == 1;
+    return SSL_CTX_load_verify_locations(ctx, path, NULL) == 1;
 }
 
 /* Loads the files into `ctx`. Returns the index of the first invalid file, or FILES on success. */
 static int load_files(SSL_CTX *ctx, const struct tls *t)
 {
-    const char *ca = t->files[FILE_CA].path, *cert = t->files[FILE_CERT].path, *key = t->files[FILE_KEY].path;
-    if (ca == NULL ? SSL_CTX_set_default_verify_paths(ctx) != 1 : SSL_CTX_load_verify_locations(ctx, ca, NULL) != 1)
+    if (!load_ca(ctx, t->files[FILE_CA].path))
         return FILE_CA;
-    if (cert != NULL && SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
+    if (t->files[FILE_CERT].path == NULL) /* Then there is no key either. */
+        return FILES;
+    if (SSL_CTX_use_certificate_chain_file(ctx, t->files[FILE_CERT].path) != 1)
         return FILE_CERT;
-    if (key != NULL &&
-        (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(ctx) != 1))
+    if (SSL_CTX_use_PrivateKey_file(ctx, t->files[FILE_KEY].path, SSL_FILETYPE_PEM) != 1)
+        return FILE_KEY;
+    if (SSL_CTX_check_private_key(ctx) != 1)
         return FILE_KEY;
     return FILES;
 }
@@ -81,13 +95,22 @@ static int no_passphrase(char *out, int cap, int is_writing, void *arg)
     return -1;
 }
 
-static int load(struct tls *t, struct err *e)
+static bool set_protocols(SSL_CTX *ctx, bool is_resp)
 {
     static const unsigned char h2[] = {2, 'h', '2'};
+    if (SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1)
+        return false;
+    if (is_resp)
+        return true;
+    return SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) == 0; /* Unlike the others, this returns 0 on success. */
+}
+
+/* Replaces the context with one made from the current files. After an error, the previous context stays. */
+static int load(struct tls *t, struct err *e)
+{
     ERR_clear_error();
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    if (ctx == NULL || SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1 ||
-        (!t->is_resp && SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) != 0)) {
+    if (ctx == NULL || !set_protocols(ctx, t->is_resp)) {
         SSL_CTX_free(ctx);
         return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     }
@@ -119,18 +142,21 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     if ((files->cert == NULL) != (files->key == NULL))
         return err_set(e, ERR_BADARG, "TLS requires both a certificate and its key");
     struct tls *t = calloc(1, sizeof(*t));
-    bool has_memory = t != NULL;
-    for (int i = 0; has_memory && i < FILES; i++) {
-        t->files[i].path = paths[i] != NULL ? strdup(paths[i]) : NULL;
-        has_memory = paths[i] == NULL || t->files[i].path != NULL;
+    if (t == NULL)
+        return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
+    for (int i = 0; i < FILES; i++) {
+        if (paths[i] == NULL)
+            continue;
+        t->files[i].path = strdup(paths[i]);
+        if (t->files[i].path == NULL) {
+            tls_free(t);
+            return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
+        }
     }
-    int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
-    if (rc == 0) {
-        t->is_insecure = files->is_insecure;
-        t->is_resp = files->is_resp;
-        files_changed(t);
-        rc = load(t, e);
-    }
+    t->is_insecure = files->is_insecure;
+    t->is_resp = files->is_resp;
+    files_changed(t); /* records their current state */
+    int rc = load(t, e);
     if (rc != 0) {
         tls_free(t);
         return rc;
@@ -152,14 +178,19 @@ void tls_free(struct tls *t)
 static uint64_t expiry_of(const X509 *certificate)
 {
     struct tm end = {.tm_year = 0};
-    bool is_known = certificate != NULL && ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1;
-    return is_known ? (uint64_t)timegm(&end) * 1000000 : 0;
+    if (certificate == NULL)
+        return 0;
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1)
+        return 0;
+    return (uint64_t)timegm(&end) * 1000000;
 }
 
 uint64_t tls_certificate_expiry_us(const char *pem)
 {
     BIO *in = BIO_new_mem_buf(pem, -1);
-    X509 *certificate = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
+    X509 *certificate = NULL;
+    if (in != NULL)
+        certificate = PEM_read_bio_X509(in, NULL, NULL, NULL);
     uint64_t expiry_us = expiry_of(certificate);
     X509_free(certificate);
     BIO_free(in);
@@ -172,6 +203,22 @@ uint64_t tls_expiry_us(const struct tls *t)
     return expiry_of(SSL_CTX_get0_certificate(t->ctx));
 }
 
+/* Verifies our certificate as a client that connects to `address` would. Returns X509_V_OK or an X509_V_ERR_* code. */
+static int verify_own_certificate(X509_STORE_CTX *verifier, const struct tls *t, const char *address)
+{
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(t->ctx, &chain);
+    if (X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(t->ctx), SSL_CTX_get0_certificate(t->ctx), chain) != 1)
+        return X509_V_ERR_OUT_OF_MEM;
+    if (X509_STORE_CTX_set_default(verifier, "ssl_server") != 1)
+        return X509_V_ERR_OUT_OF_MEM;
+    if (X509_VERIFY_PARAM_set1_ip_asc(X509_STORE_CTX_get0_param(verifier), address) != 1)
+        return X509_V_ERR_OUT_OF_MEM;
+    if (X509_verify_cert(verifier) != 1)
+        return X509_STORE_CTX_get_error(verifier);
+    return X509_V_OK;
+}
+
 int tls_check(const struct tls *t, const char *address, struct err *e)
 {
     X509 *own = SSL_CTX_get0_certificate(t->ctx);
@@ -181,15 +228,11 @@ int tls_check(const struct tls *t, const char *address, struct err *e)
         return err_set(e, ERR_BADARG, "%s: the certificate %s", path, age > 0 ? "has expired" : "is not valid yet");
     if (address == NULL)
         return 0;
-    STACK_OF(X509) *chain = NULL;
-    X509_STORE_CTX *v = X509_STORE_CTX_new();
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
     int code = X509_V_ERR_OUT_OF_MEM;
-    SSL_CTX_get0_chain_certs(t->ctx, &chain);
-    if (v != NULL && X509_STORE_CTX_init(v, SSL_CTX_get_cert_store(t->ctx), own, chain) == 1 &&
-        X509_STORE_CTX_set_default(v, "ssl_server") == 1 &&
-        X509_VERIFY_PARAM_set1_ip_asc(X509_STORE_CTX_get0_param(v), address) == 1)
-        code = X509_verify_cert(v) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(v);
-    X509_STORE_CTX_free(v);
+    if (verifier != NULL)
+        code = verify_own_certificate(verifier, t, address);
+    X509_STORE_CTX_free(verifier);
     if (code == X509_V_OK)
         return 0;
     return err_set(e, ERR_BADARG, "%s: %s; other nodes require a certificate for %s that tls_ca has signed", path,
@@ -215,22 +258,33 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx)
     SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
 }
 
+/* Makes `ssl` a client of the server `name`, or a server if `name` is NULL. Returns false if out of memory. */
+static bool set_role(SSL *ssl, int fd, const char *name)
+{
+    if (SSL_set_fd(ssl, fd) != 1)
+        return false;
+    if (name == NULL) {
+        SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);
+        SSL_set_accept_state(ssl);
+        return true;
+    }
+    if (!set_peer_name(ssl, name))
+        return false;
+    SSL_set_connect_state(ssl);
+    return true;
+}
+
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
 {
     if (!t->is_resp && files_changed(t))
         (void)load(t, NULL);
     struct tls_conn *c = calloc(1, sizeof(*c));
-    if (c != NULL)
-        c->ssl = SSL_new(t->ctx);
-    if (c == NULL || c->ssl == NULL || (name != NULL && !set_peer_name(c->ssl, name)) || SSL_set_fd(c->ssl, fd) != 1) {
+    if (c == NULL)
+        return ERR_NOMEM;
+    c->ssl = SSL_new(t->ctx);
+    if (c->ssl == NULL || !set_role(c->ssl, fd, name)) {
         tls_close(c);
         return ERR_NOMEM;
-    }
-    if (name != NULL) {
-        SSL_set_connect_state(c->ssl);
-    } else {
-        SSL_set_verify(c->ssl, SSL_VERIFY_NONE, NULL);
-        SSL_set_accept_state(c->ssl);
     }
     *out = c;
     return 0;
@@ -276,7 +330,9 @@ ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
     ERR_clear_error();
     errno = 0;
     int rc = SSL_read_ex(c->ssl, to, cap, &n);
-    return rc == 1 ? (ssize_t)n : translate_error(c, rc, errno, e);
+    if (rc != 1)
+        return translate_error(c, rc, errno, e);
+    return (ssize_t)n;
 }
 
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
@@ -285,7 +341,9 @@ ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *
     ERR_clear_error();
     errno = 0;
     int rc = SSL_write_ex(c->ssl, from, len, &n);
-    return rc == 1 ? (ssize_t)n : translate_error(c, rc, errno, e);
+    if (rc != 1)
+        return translate_error(c, rc, errno, e);
+    return (ssize_t)n;
 }
 
 int tls_handshake(struct tls_conn *c, struct err *e)
@@ -293,7 +351,9 @@ int tls_handshake(struct tls_conn *c, struct err *e)
     ERR_clear_error();
     errno = 0;
     int rc = SSL_do_handshake(c->ssl);
-    return rc == 1 ? 1 : (int)translate_error(c, rc, errno, e);
+    if (rc != 1)
+        return (int)translate_error(c, rc, errno, e);
+    return 1;
 }
 
 bool tls_wants_write(const struct tls_conn *c)
@@ -301,19 +361,28 @@ bool tls_wants_write(const struct tls_conn *c)
     return c->wants_write;
 }
 
+/* Converts the result of recv or send to that of tls_read and tls_write. */
 static ssize_t socket_result(ssize_t n, struct err *e)
 {
-    if (n < 0)
-        return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_strerror(errno));
-    return n > 0 ? n : err_set(e, ERR_MORE, "connection closed by peer");
+    if (n > 0)
+        return n;
+    if (n == 0)
+        return err_set(e, ERR_MORE, "connection closed by peer");
+    if (errno == EAGAIN || errno == EINTR)
+        return 0;
+    return err_set(e, ERR_IO, "%s", dial_strerror(errno));
 }
 
 ssize_t transport_read(int fd, struct tls_conn *c, void *to, size_t cap, struct err *e)
 {
-    return c != NULL ? tls_read(c, to, cap, e) : socket_result(recv(fd, to, cap, 0), e);
+    if (c != NULL)
+        return tls_read(c, to, cap, e);
+    return socket_result(recv(fd, to, cap, 0), e);
 }
 
 ssize_t transport_write(int fd, struct tls_conn *c, const void *from, size_t len, struct err *e)
 {
-    return c != NULL ? tls_write(c, from, len, e) : socket_result(send(fd, from, len, MSG_NOSIGNAL), e);
+    if (c != NULL)
+        return tls_write(c, from, len, e);
+    return socket_result(send(fd, from, len, MSG_NOSIGNAL), e);
 }

@@ -59,10 +59,15 @@ struct log_line {
 static bool is_journal(void)
 {
     const char *stream = getenv("JOURNAL_STREAM");
+    if (stream == NULL)
+        return false;
     uint64_t device, inode;
+    if (sscanf(stream, "%" SCNu64 ":%" SCNu64, &device, &inode) != 2)
+        return false;
     struct stat st;
-    return stream != NULL && sscanf(stream, "%" SCNu64 ":%" SCNu64, &device, &inode) == 2 &&
-           fstat(STDERR_FILENO, &st) == 0 && st.st_dev == device && st.st_ino == inode;
+    if (fstat(STDERR_FILENO, &st) != 0)
+        return false;
+    return st.st_dev == device && st.st_ino == inode;
 }
 
 void log_open_stderr(void)
@@ -124,12 +129,15 @@ static bool is_plain(const char *value)
 static const char *quoted_char(const uint8_t *s, size_t len, bool is_json, size_t *n, char out[8])
 {
     *n = utf8_char_len(s, len);
+    bool is_invalid = *n == 0;
+    bool is_c0 = s[0] < 0x20 || s[0] == 0x7f;
     bool is_c1 = *n == 2 && s[0] == 0xc2 && s[1] < 0xa0;
-    bool is_unsafe = *n == 0 || is_c1 || s[0] < 0x20 || s[0] == 0x7f;
-    if (is_unsafe && is_json) {
-        snprintf(out, 8, "\\u%04x", *n == 0 ? 0xfffd : s[is_c1]);
-        *n = 1 + is_c1;
-    } else if (is_unsafe) {
+    if (is_json && is_invalid) {
+        *n = 1;
+        strcpy(out, "\\ufffd");
+    } else if (is_json && (is_c0 || is_c1)) {
+        snprintf(out, 8, "\\u%04x", s[*n - 1]); /* For these, the last byte is the code point. */
+    } else if (is_invalid || is_c0 || is_c1) {
         *n = 1;
         snprintf(out, 8, "\\x%02x", s[0]);
     } else if (s[0] == '"' || s[0] == '\\') {
@@ -208,7 +216,9 @@ static bool try_write(const struct log_line *l, enum log_sink sink)
             return n == len;
     }
     struct pollfd fd = {.fd = STDERR_FILENO, .events = POLLOUT};
-    return poll(&fd, 1, 0) == 1 && (fd.revents & POLLOUT) != 0 && write(STDERR_FILENO, l->text, l->len) == len;
+    if (poll(&fd, 1, 0) != 1 || (fd.revents & POLLOUT) == 0)
+        return false;
+    return write(STDERR_FILENO, l->text, l->len) == len;
 }
 
 static void write_line(struct log_line *l, enum log_sink sink)
@@ -242,7 +252,7 @@ void log_event(enum log_level level, const char *event, ...)
     put_pair(&l, "event", event);
     va_list args;
     va_start(args, event);
-    for (const char *key; (key = va_arg(args, const char *)) != NULL;)
+    for (const char *key = va_arg(args, const char *); key != NULL; key = va_arg(args, const char *))
         put_pair(&l, key, va_arg(args, const char *));
     va_end(args);
     if (l.is_truncated)

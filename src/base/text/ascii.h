@@ -24,8 +24,23 @@ static inline int ascii_hex_value(int c)
 {
     if (ascii_is_digit(c))
         return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+    if (c >= 'a' && c <= 'f')
+        return c - 'a' + 10;
+    if (c >= 'A' && c <= 'F')
+        return c - 'A' + 10;
+    return -1;
+}
+
+/* Returns the value of two hexadecimal digits, or -1. Reads text[1] only if text[0] is a digit. */
+static inline int ascii_hex_byte(const char *text)
+{
+    int high = ascii_hex_value(text[0]);
+    if (high < 0)
+        return -1;
+    int low = ascii_hex_value(text[1]);
+    if (low < 0)
+        return -1;
+    return high * 16 + low;
 }
 
 #endif

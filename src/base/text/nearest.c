@@ -2,18 +2,23 @@
  * common typing error and counts as one edit. The input is untrusted, so its length is limited to NEAREST_WORD_MAX. */
 #include "base/text/nearest.h"
 
+#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 static unsigned char fold(char c)
 {
-    return c >= 'A' && c <= 'Z' ? (unsigned char)(c - 'A' + 'a') : (unsigned char)c;
+    if (c >= 'A' && c <= 'Z')
+        return (unsigned char)(c - 'A' + 'a');
+    return (unsigned char)c;
 }
 
 static size_t min3(size_t a, size_t b, size_t c)
 {
-    size_t ab = a < b ? a : b;
-    return ab < c ? ab : c;
+    size_t ab = MIN(a, b);
+    return MIN(ab, c);
 }
 
 size_t nearest_distance(const char *a, const char *b)
@@ -30,8 +35,11 @@ size_t nearest_distance(const char *a, const char *b)
         for (size_t j = 1; j <= len_b; j++) {
             unsigned char x = fold(a[i - 1]), y = fold(b[j - 1]);
             row[j] = min3(above[j] + 1, row[j - 1] + 1, above[j - 1] + (x != y));
-            if (i > 1 && j > 1 && x == fold(b[j - 2]) && y == fold(a[i - 2]) && two_above[j - 2] + 1 < row[j])
-                row[j] = two_above[j - 2] + 1;
+            if (i == 1 || j == 1)
+                continue;
+            bool is_swapped = x == fold(b[j - 2]) && y == fold(a[i - 2]);
+            if (is_swapped)
+                row[j] = MIN(row[j], two_above[j - 2] + 1);
         }
     }
     return rows[len_a % 3][len_b];
@@ -46,7 +54,7 @@ void nearest_offer(struct nearest *n, const char *word)
 {
     size_t distance = nearest_distance(n->input, word);
     size_t allowed = strlen(word) / 3;
-    if (distance <= (allowed == 0 ? 1 : allowed) && distance < n->distance) {
+    if (distance <= MAX(allowed, 1) && distance < n->distance) {
         n->best = word;
         n->distance = distance;
     }

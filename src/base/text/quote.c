@@ -20,8 +20,10 @@ void quote_write(struct buf *out, const char *text)
         const char *special = strchr(escaped, *at);
         if (special != NULL)
             buf_printf(out, "\\%c", letters[special - escaped]);
+        else if (*at >= ' ' && *at <= '~')
+            buf_putc(out, *at);
         else
-            buf_printf(out, *at >= ' ' && *at <= '~' ? "%c" : "\\x%02x", (unsigned char)*at);
+            buf_printf(out, "\\x%02x", (unsigned char)*at);
     }
     buf_putc(out, '"');
 }
@@ -29,29 +31,60 @@ void quote_write(struct buf *out, const char *text)
 size_t quote_span(const char *text)
 {
     size_t len = 0;
-    if (*text == '"')
-        for (len = 1; text[len] != '\0' && text[len] != '"'; len++)
-            len += text[len] == '\\' && text[len + 1] != '\0';
+    if (*text == '"') {
+        for (len = 1; text[len] != '\0' && text[len] != '"'; len++) {
+            bool starts_escape = text[len] == '\\' && text[len + 1] != '\0';
+            if (starts_escape)
+                len++;
+        }
+    }
     return len + strcspn(text + len, " \t");
+}
+
+/* Decodes the text after a backslash into *out. Returns the length of that text, or 0 if it is not a valid escape. */
+static size_t read_escape(const char *text, char *out)
+{
+    if (*text == '\0')
+        return 0;
+    if (*text == 'x') {
+        int byte = ascii_hex_byte(text + 1);
+        if (byte < 0)
+            return 0;
+        *out = (char)byte;
+        return strlen("xHH");
+    }
+    const char *letter = strchr(letters, *text);
+    if (letter == NULL)
+        return 0;
+    *out = escaped[letter - letters];
+    return 1;
 }
 
 int quote_read(const char *text, char *out)
 {
-    bool is_quoted = *text == '"';
-    const char *at = text + is_quoted, *end = text + quote_span(text), *letter;
+    size_t span = quote_span(text);
+    if (*text != '"') {
+        memmove(out, text, span);
+        out[span] = '\0';
+        return (int)span;
+    }
+    const char *end = text + span;
+    const char *at = text + 1;
     int len = 0;
-    for (; at < end && !(is_quoted && *at == '"'); at++) {
-        if (!is_quoted || *at != '\\') {
-            out[len++] = *at;
-        } else if (*++at == 'x' && ascii_hex_value(at[1]) >= 0 && ascii_hex_value(at[2]) >= 0) {
-            out[len++] = (char)(ascii_hex_value(at[1]) * 16 + ascii_hex_value(at[2]));
-            at += 2;
-        } else if (*at != '\0' && (letter = strchr(letters, *at)) != NULL) {
-            out[len++] = escaped[letter - letters];
+    for (; at < end && *at != '"'; at++) {
+        if (*at == '\\') {
+            size_t escape_len = read_escape(at + 1, &out[len]);
+            if (escape_len == 0)
+                return ERR_FORMAT;
+            at += escape_len;
         } else {
-            return ERR_FORMAT;
+            out[len] = *at;
         }
+        len++;
     }
     out[len] = '\0';
-    return at + is_quoted == end ? len : ERR_FORMAT;
+    bool ends_with_quote = at + 1 == end;
+    if (!ends_with_quote)
+        return ERR_FORMAT;
+    return len;
 }
