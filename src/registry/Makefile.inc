@@ -57,6 +57,8 @@ libregistry_a_SOURCES = \
 	src/registry/resolved.h \
 	src/registry/restore.c \
 	src/registry/save.c \
+	src/registry/setting/setting.c \
+	src/registry/setting/setting.h \
 	src/registry/store.h \
 	src/registry/write/commit.c \
 	src/registry/write/commit.h \

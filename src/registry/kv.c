@@ -38,27 +38,32 @@ void kv_fini(struct kv *k)
 
 struct kv_entry *kv_find(const struct kv *k, const char *key)
 {
-    struct map_node *n = map_first(&k->by_key, hash_of(key));
-    while (n != NULL && strcmp(CONTAINER_OF(n, struct kv_entry, by_key)->key, key) != 0)
-        n = map_next(n);
-    return n != NULL ? CONTAINER_OF(n, struct kv_entry, by_key) : NULL;
+    for (struct map_node *n = map_first(&k->by_key, hash_of(key)); n != NULL; n = map_next(n)) {
+        struct kv_entry *v = CONTAINER_OF(n, struct kv_entry, by_key);
+        if (strcmp(v->key, key) == 0)
+            return v;
+    }
+    return NULL;
 }
 
 int kv_set(struct kv *k, const char *key, const void *value, size_t len)
 {
-    size_t size = strlen(key) + 1;
-    if (size == 1 || size > KV_KEY_MAX + 1 || len > KV_VALUE_MAX)
+    size_t key_len = strlen(key);
+    if (key_len == 0 || key_len > KV_KEY_MAX || len > KV_VALUE_MAX)
         return ERR_BADARG;
-    struct kv_entry *v = malloc(sizeof(*v) + size + len), *old = kv_find(k, key);
+    struct kv_entry *v = malloc(sizeof(*v) + key_len + 1 + len);
     if (v == NULL)
         return ERR_NOMEM;
-    *v = (struct kv_entry){.len = len, .data = v->key + size};
-    memcpy(v->key, key, size);
+    char *data = v->key + key_len + 1;
+    *v = (struct kv_entry){.len = len, .data = data};
+    memcpy(v->key, key, key_len + 1);
     if (len > 0)
-        memcpy(v->key + size, value, len);
+        memcpy(data, value, len);
+
+    struct kv_entry *old = kv_find(k, key);
     if (old != NULL)
         kv_remove(k, old);
-    map_insert(&k->by_key, &v->by_key, hash_of(key));
+    map_insert(&k->by_key, &v->by_key, hash_of(v->key));
     list_push(&k->values, &v->link);
     return 0;
 }
@@ -88,10 +93,10 @@ void kv_merge_older(struct kv *k, struct kv *older)
 
 int kv_each(const struct kv *k, kv_visit_fn *each, void *arg)
 {
-    int rc = 0;
-    for (struct list *at = k->values.next; at != &k->values && rc == 0; at = at->next) {
-        const struct kv_entry *v = CONTAINER_OF(at, struct kv_entry, link);
-        rc = each(arg, v->key, v->data, v->len);
+    LIST_FOR_EACH (const struct kv_entry, v, &k->values, link) {
+        int rc = each(arg, v->key, v->data, v->len);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }

@@ -17,6 +17,7 @@
 
 #include "base/err.h"
 #include "registry/kv.h"
+#include "registry/setting/setting.h"
 #include "spec/address.h"
 
 struct instance_spec;
@@ -37,8 +38,9 @@ enum store_op_kind {
     STORE_PUT, /* Writes an instance's spec, state and draining flag. */
     /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
     STORE_DELETE,
-    STORE_STATE,  /* Writes only the state, the draining flag and the check tags. */
-    STORE_HEALTH, /* Saves the same for a static instance; STATE_NONE deletes them. */
+    STORE_STATE,   /* Writes only the state, the draining flag and the check tags. */
+    STORE_HEALTH,  /* Saves the same for a static instance; STATE_NONE deletes them. */
+    STORE_SETTING, /* Writes or deletes a setting. */
     /* The remaining operations exist only in a cluster and write nothing. */
     STORE_PROXY, /* Proxies a RENEW or REPORT to the node that owns the instance. */
     STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
@@ -70,7 +72,8 @@ struct node_list {
 struct store_op {
     uint64_t ticket; /* Caller's ID, echoed in the result; 0 if the result is not needed. */
     enum store_op_kind kind;
-    const char *service, *id; /* In their original spelling. */
+    const char *service, *id; /* In their original spelling; "" if the operation is not for an instance. */
+    const struct registry_setting *setting; /* For STORE_SETTING. The store copies it. */
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *spec;
     uint8_t state; /* enum instance_state */
@@ -95,8 +98,11 @@ struct store_op {
     const struct instance_checks *checks;
 };
 
-/* A stored record: an instance, a re-registration block (HOLD), a static instance's saved health, or a deletion. */
+/* A stored record: an instance, a re-registration block (HOLD), a static instance's saved health, a setting, or the
+ * deletion of one of them. */
 struct store_record {
+    /* NULL unless the record is a setting. Of the other members, a setting has only `revision` and `actor`. */
+    const struct registry_setting *setting;
     const char *service, *id;   /* In their original spelling. */
     struct instance_spec *spec; /* NULL unless the record is a registered instance. */
     bool is_saved_health;
@@ -117,6 +123,9 @@ struct store_record {
     const char *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };
+
+/* Receives a record that is valid only during the call. Returns 0 to continue, or an error. */
+typedef int store_record_fn(const struct store_record *rec, void *arg);
 
 enum store_update_kind {
     UPDATE_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
@@ -176,9 +185,9 @@ struct store_vtable {
     uint64_t (*revision)(const struct store *s);
     /* Optional. Returns the revision from which all nodes of a shared store currently count. */
     uint64_t (*first_revision)(const struct store *s);
-    /* Calls `each` for every record at startup, except expired re-registration blocks. Stops at the first nonzero
-     * result and returns it. */
-    int (*load)(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg, struct err *e);
+    /* Calls `each` for every record at startup, except expired re-registration blocks. Settings come first. Stops at
+     * the first nonzero result and returns it. */
+    int (*load)(struct store *s, store_record_fn *each, void *arg, struct err *e);
     /* Queues an operation without blocking. After ERR_UNAVAILABLE or ERR_NOMEM, `poll` returns no result for it. */
     int (*submit)(struct store *s, const struct store_op *op);
     /* Writes up to `cap` updates to `out` and returns their number. */

@@ -3,6 +3,7 @@
  * is rejected. */
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "registry/store.h"
 
 #define RING_MIN 64
@@ -49,16 +50,16 @@ static uint64_t memory_revision(const struct store *s)
     return 0;
 }
 
-static int memory_load(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg,
-                       struct err *e)
+static int memory_load(struct store *s, store_record_fn *each, void *arg, struct err *e)
 {
     (void)s, (void)each, (void)arg, (void)e;
     return 0;
 }
 
+/* Doubles the ring, and moves its completions to the front. */
 static int grow(struct memory_store *s)
 {
-    size_t cap = s->cap > 0 ? s->cap * 2 : RING_MIN;
+    size_t cap = MAX(2 * s->cap, RING_MIN);
     struct store_update *ring = malloc(cap * sizeof(*ring));
     if (ring == NULL)
         return ERR_NOMEM;
@@ -74,8 +75,11 @@ static int grow(struct memory_store *s)
 static int memory_submit(struct store *store, const struct store_op *op)
 {
     struct memory_store *s = (struct memory_store *)store;
-    if (s->n == s->cap && grow(s) != 0)
-        return ERR_NOMEM;
+    if (s->n == s->cap) {
+        int rc = grow(s);
+        if (rc != 0)
+            return rc;
+    }
     s->ring[(s->first + s->n) & (s->cap - 1)] = (struct store_update){.kind = UPDATE_DONE, .ticket = op->ticket};
     s->n++;
     if (s->n == 1 && s->wake != NULL)

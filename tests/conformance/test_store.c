@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/buf.h"
 #include "registry/registry.h"
 #include "spec/spec.h"
 #include "store/io/backends.h"
@@ -315,6 +316,92 @@ static void saved_health_states_survive_reopen(void **state)
     assert_true(c.n == 1 && c.n_saved_states == 0);
 }
 
+/* ── settings ── */
+
+/* `value` is NULL for a deletion. */
+static struct store_op setting_op(struct registry_setting *setting, const char *key, const char *value, size_t len)
+{
+    *setting = (struct registry_setting){.kind = SETTING_OVERRIDE, .key = key, .value = value, .len = len};
+    return (struct store_op){.kind = STORE_SETTING, .service = "", .id = "", .setting = setting};
+}
+
+/* Submits a copy that is gone by the time of the commit. */
+static void put_setting(struct fixture *f, const char *key, const char *value, size_t len)
+{
+    struct registry_setting setting;
+    struct store_op op = setting_op(&setting, key, value, len);
+    struct registry_setting *copy = setting_copy(&setting);
+    assert_non_null(copy);
+    op.setting = copy;
+    assert_int_equal(submit(f, op), 0);
+    free(copy);
+}
+
+/* Appends "KEY=VALUE " or "instance " to the buffer `arg`. */
+static int list_record(const struct store_record *rec, void *arg)
+{
+    if (rec->setting == NULL) {
+        buf_puts(arg, "instance ");
+        return 0;
+    }
+    assert_int_equal(rec->setting->kind, SETTING_OVERRIDE);
+    assert_non_null(rec->setting->value);
+    buf_printf(arg, "%s=", rec->setting->key);
+    buf_append(arg, rec->setting->value, rec->setting->len);
+    buf_putc(arg, ' ');
+    return 0;
+}
+
+static void check_records_after_reopen(struct fixture *f, const char *expected, size_t len)
+{
+    struct buf listed = {0};
+    f->vtable->close(f->store);
+    open_store(f);
+    assert_int_equal(f->vtable->load(f->store, list_record, &listed, NULL), 0);
+    assert_int_equal(listed.len, len);
+    assert_memory_equal(listed.data, expected, len);
+    buf_fini(&listed);
+}
+
+static void settings_complete_in_order_with_instances(void **state)
+{
+    struct fixture *f = *state;
+    for (unsigned n = 0; n < 100; n++) {
+        put(f, n, STATE_PASSING);
+        put_setting(f, "a", "1", 1);
+        put_setting(f, "a", NULL, 0);
+    }
+    await_completions(f);
+
+    struct registry_setting setting;
+    heap_fail_from(0);
+    int rc = submit(f, setting_op(&setting, "a", "2", 1));
+    heap_reset();
+    assert_true(rc == 0 || rc == ERR_NOMEM);
+    await_completions(f);
+}
+
+/* Settings are loaded before the instances, in order of creation. Keys are compared exactly, and a value may be empty
+ * or contain any byte. */
+static void settings_survive_reopen(void **state)
+{
+    static const char first[] = "b=new a_1=\0\n\xff A-1= instance ", second[] = "A-1= b=again instance ";
+    struct fixture *f = *state;
+    put(f, 1, STATE_PASSING);
+    put_setting(f, "b", "old", 3);
+    put_setting(f, "a_1", "\0\n\xff", 3);
+    put_setting(f, "A-1", "", 0);
+    put_setting(f, "b", "new", 3);
+    put_setting(f, "absent", NULL, 0);
+    await_completions(f);
+    check_records_after_reopen(f, first, sizeof(first) - 1);
+    put_setting(f, "a_1", NULL, 0);
+    put_setting(f, "b", NULL, 0);
+    put_setting(f, "b", "again", 5);
+    await_completions(f);
+    check_records_after_reopen(f, second, sizeof(second) - 1);
+}
+
 /* ── key-value state ── */
 
 /* Copies a value into the array `arg`, indexed by its key, which is a single letter. */
@@ -457,6 +544,7 @@ int main(void)
             TEST(operations_complete_in_order),
             TEST(revisions_increase),
             TEST(store_closes_with_pending_operations),
+            TEST(settings_complete_in_order_with_instances),
             TEST(kv_returns_latest_values),
             TEST(kv_is_unchanged_when_out_of_memory),
             TEST(submit_recovers_from_out_of_memory),
@@ -467,6 +555,7 @@ int main(void)
             TEST(instances_survive_reopen),
             TEST(reregistration_blocks_survive_reopen),
             TEST(saved_health_states_survive_reopen),
+            TEST(settings_survive_reopen),
         };
         failed += cmocka_run_group_tests_name(vtable->name, tests, NULL, NULL);
         if (vtable->is_durable)

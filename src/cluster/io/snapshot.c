@@ -111,8 +111,10 @@ static bool collect_next(struct local_snapshot *s)
     }
     /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
     bool is_protected = instance_is_served(i) && !instance_state_is_served(i->state);
-    const struct sqlite_copy_row row = {s->service, i->spec, is_protected ? STATE_PASSING : instance_own_state(i),
-                                        i->is_draining};
+    const struct sqlite_copy_row row = {.service = s->service,
+                                        .spec = i->spec,
+                                        .state = is_protected ? STATE_PASSING : instance_own_state(i),
+                                        .is_draining = i->is_draining};
     buf_append(&s->rows, &row, sizeof(row));
     return !s->rows.failed && spec_ref(i->spec) != NULL;
 }

@@ -117,6 +117,8 @@ static int submit(struct store *interface, const struct store_op *op)
         return proxy_submit(s, op);
     case STORE_SYNC:
         return freshness_sync(s, op);
+    case STORE_SETTING:
+        return ERR_UNAVAILABLE;
     case STORE_HEALTH:
         break; /* The health of static (file-defined) instances is not shared with other nodes. */
     }

@@ -11,7 +11,9 @@ static const struct store_vtable *const stores[] = {&store_memory, &store_sqlite
 
 const struct store_vtable *store_at(size_t index)
 {
-    return index < N_STORES ? stores[index] : NULL;
+    if (index >= N_STORES)
+        return NULL;
+    return stores[index];
 }
 
 const struct store_vtable *store_find(const char *name)

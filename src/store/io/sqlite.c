@@ -32,6 +32,7 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "spec/spec.h"
 #include "spec/spec_text.h"
 #include "store/io/sqlite_file.h"
@@ -127,7 +128,10 @@ static void update_status(struct sqlite_store *s, int rc, const struct err *e)
 {
     pthread_mutex_lock(&s->lock);
     bool was_failing = s->status.error[0] != '\0';
-    (void)snprintf(s->status.error, sizeof(s->status.error), "%s", rc == 0 ? "" : e->text);
+    if (rc == 0)
+        s->status.error[0] = '\0';
+    else
+        (void)snprintf(s->status.error, sizeof(s->status.error), "%s", e->text);
     pthread_mutex_unlock(&s->lock);
     if (rc != 0 && !was_failing)
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", e->text, "impact",
@@ -137,6 +141,7 @@ static void update_status(struct sqlite_store *s, int rc, const struct err *e)
         log_event(LOG_LEVEL_WARN, "store_recovered", "path", s->path, NULL);
 }
 
+/* Moves the oldest GROUP_MAX pending writes, or all if there are fewer, to `group`. The caller holds s->lock. */
 static void take_group(struct sqlite_store *s, struct queue *group)
 {
     queue_init(group);
@@ -148,25 +153,17 @@ static void take_group(struct sqlite_store *s, struct queue *group)
         queue_push(group, queue_pop(&s->pending));
 }
 
-static void commit_group(struct sqlite_store *s, struct queue *group)
+/* Hands a finished group to the control thread. Key-value changes that failed are queued again. */
+static void finish_group(struct sqlite_store *s, struct queue *group, bool is_committed)
 {
-    struct err e;
-    pthread_mutex_lock(&s->file_lock);
-    int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
-    for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
-        w->is_committed = rc == 0;
-        /* Use the maximum, because the write of a static instance's health state may carry no revision. */
-        s->revision = w->revision > s->revision ? w->revision : s->revision;
-    }
-    pthread_mutex_unlock(&s->file_lock);
-    update_status(s, rc, &e);
     pthread_mutex_lock(&s->lock);
-    if (rc == 0) {
+    if (is_committed) {
         s->status.writes += group->n + s->kv_in_flight.by_key.len;
         s->status.commits++;
         kv_clear(&s->kv_in_flight);
+    } else {
+        kv_merge_older(&s->kv_pending, &s->kv_in_flight);
     }
-    kv_merge_older(&s->kv_pending, &s->kv_in_flight);
     s->group = NULL;
     while (group->n > 0) {
         struct sqlite_write *w = queue_pop(group);
@@ -177,6 +174,22 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     }
     pthread_mutex_unlock(&s->lock);
     s->wake(s->wake_arg);
+}
+
+/* Writes the group and s->kv_in_flight in one transaction, and empties both. */
+static void commit_group(struct sqlite_store *s, struct queue *group)
+{
+    struct err e;
+    pthread_mutex_lock(&s->file_lock);
+    int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
+    for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
+        w->is_committed = rc == 0;
+        /* Use the maximum, because the write of a static instance's health state may carry no revision. */
+        s->revision = MAX(s->revision, w->revision);
+    }
+    pthread_mutex_unlock(&s->file_lock);
+    update_status(s, rc, &e);
+    finish_group(s, group, rc == 0);
 }
 
 static void heartbeat(struct sqlite_store *s)
@@ -196,15 +209,21 @@ static struct timespec next_heartbeat(void)
     return t;
 }
 
+/* The caller holds s->lock. */
+static bool has_work(const struct sqlite_store *s)
+{
+    return s->pending.n > 0 || s->is_kv_due;
+}
+
 /* Waits for writes, shutdown or the next heartbeat, and dequeues a group. Returns false when the thread should exit. */
 static bool wait_for_work(struct sqlite_store *s, const struct timespec *until, struct queue *group)
 {
-    int rc = 0;
     pthread_mutex_lock(&s->lock);
     s->busy_since_ms = 0;
-    while (s->pending.n == 0 && !s->is_kv_due && !s->is_stopping && rc == 0)
-        rc = pthread_cond_timedwait(&s->work, &s->lock, until);
-    bool should_exit = s->is_stopping && s->pending.n == 0 && !s->is_kv_due;
+    bool is_timed_out = false;
+    while (!has_work(s) && !s->is_stopping && !is_timed_out)
+        is_timed_out = pthread_cond_timedwait(&s->work, &s->lock, until) != 0;
+    bool should_exit = s->is_stopping && !has_work(s);
     take_group(s, group);
     kv_merge_older(&s->kv_in_flight, &s->kv_pending);
     s->is_kv_due = false;
@@ -218,7 +237,9 @@ static bool is_past(const struct timespec *t)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec > t->tv_sec || (now.tv_sec == t->tv_sec && now.tv_nsec >= t->tv_nsec);
+    if (now.tv_sec != t->tv_sec)
+        return now.tv_sec > t->tv_sec;
+    return now.tv_nsec >= t->tv_nsec;
 }
 
 static void *thread_main(void *arg)
@@ -228,7 +249,7 @@ static void *thread_main(void *arg)
     struct timespec next = next_heartbeat();
     pthread_setname_np(pthread_self(), "store");
     while (wait_for_work(s, &next, &group)) {
-        if (group.n + s->kv_in_flight.by_key.len > 0)
+        if (group.n > 0 || s->kv_in_flight.by_key.len > 0)
             commit_group(s, &group);
         if (is_past(&next)) {
             heartbeat(s);
@@ -243,8 +264,10 @@ static void *thread_main(void *arg)
 static int start_thread(struct sqlite_store *s, struct err *e)
 {
     int rc = thread_start(&s->thread, NULL, thread_main, s);
-    s->is_running = rc == 0;
-    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
+    if (rc != 0)
+        return err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
+    s->is_running = true;
+    return 0;
 }
 
 /* ── open and close ── */
@@ -268,7 +291,8 @@ static void sqlite_close(struct store *store)
     if (s->is_running) {
         pthread_mutex_lock(&s->lock);
         queue_join(&s->pending, &s->staged);
-        s->is_stopping = s->is_kv_due = true; /* make a last attempt to write the key-value state */
+        s->is_stopping = true;
+        s->is_kv_due = true; /* make a last attempt to write the key-value state */
         pthread_cond_signal(&s->work);
         pthread_mutex_unlock(&s->lock);
         pthread_join(s->thread, NULL);
@@ -299,9 +323,13 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     buf_init(&s->text, 0);
     init_locks(s);
     s->path = strdup(path);
-    bool has_memory = kv_init(&s->kv_pending) == 0;
-    has_memory = kv_init(&s->kv_in_flight) == 0 && has_memory && s->path != NULL;
-    int rc = has_memory ? sqlite_file_open(path, &s->file, e) : err_set(e, ERR_NOMEM, "out of memory");
+    int pending_rc = kv_init(&s->kv_pending); /* sqlite_close needs both maps initialized, even if one fails. */
+    int in_flight_rc = kv_init(&s->kv_in_flight);
+    if (s->path == NULL || pending_rc != 0 || in_flight_rc != 0) {
+        sqlite_close(&s->base);
+        return err_set(e, ERR_NOMEM, "out of memory");
+    }
+    int rc = sqlite_file_open(path, &s->file, e);
     if (rc == 0) {
         s->revision = sqlite_file_revision(s->file);
         s->status.path = s->path;
@@ -322,8 +350,7 @@ static uint64_t sqlite_revision(const struct store *store)
     return sqlite_file_revision(s->file);
 }
 
-static int sqlite_load(struct store *store, int (*each)(const struct store_record *rec, void *arg), void *arg,
-                       struct err *e)
+static int sqlite_load(struct store *store, store_record_fn *each, void *arg, struct err *e)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->file_lock);
@@ -334,6 +361,7 @@ static int sqlite_load(struct store *store, int (*each)(const struct store_recor
 
 /* ── writes ── */
 
+/* Copies `text` to *at, and moves *at past the copy. Returns the copy. */
 static const char *copy_string(char **at, const char *text)
 {
     size_t size = strlen(text) + 1;
@@ -343,16 +371,16 @@ static const char *copy_string(char **at, const char *text)
 }
 
 /* Copies the operation and its strings into one allocation. `attributes` may be "". Returns NULL if out of memory. */
-static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *attributes)
+static struct sqlite_write *make_instance_write(const struct store_op *op, const char *address, const char *attributes)
 {
+    enum { N_STRINGS = 5 };
     char tags[CHECK_TAGS_SIZE] = "";
     if (op->spec != NULL)
         spec_check_tags(op->spec, tags);
-    size_t size = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes) + 5;
-    struct sqlite_write *w = malloc(sizeof(*w) + size);
+    size_t len = strlen(op->service) + strlen(op->id) + strlen(tags) + strlen(address) + strlen(attributes);
+    struct sqlite_write *w = malloc(sizeof(*w) + len + N_STRINGS);
     if (w == NULL)
         return NULL;
-    char *at = w->bytes;
     *w = (struct sqlite_write){
         .ticket = op->ticket,
         .revision = op->revision,
@@ -360,31 +388,59 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
         .kind = op->kind,
         .state = op->state,
         .is_draining = op->is_draining,
-        .is_best_effort = op->is_forced,
-        .service = copy_string(&at, op->service),
-        .id = copy_string(&at, op->id),
-        .check_tags = copy_string(&at, tags),
-        .address = copy_string(&at, address),
-        .attributes = attributes[0] != '\0' ? copy_string(&at, attributes) : NULL,
+        .is_forced = op->is_forced,
     };
+    char *at = w->bytes;
+    w->service = copy_string(&at, op->service);
+    w->id = copy_string(&at, op->id);
+    w->check_tags = copy_string(&at, tags);
+    w->address = copy_string(&at, address);
+    if (attributes[0] != '\0')
+        w->attributes = copy_string(&at, attributes);
     return w;
 }
 
 static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
-    const struct instance_spec *d = op->spec;
+    const struct instance_spec *spec = op->spec;
     buf_reset(&s->text);
-    spec_text_write(d, &s->text);
+    spec_text_write(spec, &s->text);
     const char *attributes = buf_cstr(&s->text);
-    struct sqlite_write *w = s->text.failed ? NULL : make_write(op, spec_address(d, address), attributes);
-    if (w != NULL) {
-        w->port = d->port;
-        w->weight = d->weight;
-        w->priority = d->priority;
-        w->lease_ms = d->lease_ms;
-    }
+    if (s->text.failed)
+        return NULL;
+    struct sqlite_write *w = make_instance_write(op, spec_address(spec, address), attributes);
+    if (w == NULL)
+        return NULL;
+    w->port = spec->port;
+    w->weight = spec->weight;
+    w->priority = spec->priority;
+    w->lease_ms = spec->lease_ms;
     return w;
+}
+
+static struct sqlite_write *make_setting_write(const struct store_op *op)
+{
+    const struct registry_setting *setting = op->setting;
+    struct sqlite_write *w = malloc(sizeof(*w) + strlen(setting->key) + 1 + setting->len);
+    if (w == NULL)
+        return NULL;
+    *w = (struct sqlite_write){.ticket = op->ticket, .revision = op->revision, .kind = op->kind, .setting = *setting};
+    char *at = w->bytes;
+    w->setting.key = copy_string(&at, setting->key);
+    if (setting->value != NULL)
+        w->setting.value = memcpy(at, setting->value, setting->len);
+    return w;
+}
+
+/* Returns a copy of the operation for the store thread, or NULL if out of memory. */
+static struct sqlite_write *make_write(struct sqlite_store *s, const struct store_op *op)
+{
+    if (op->kind == STORE_PUT)
+        return make_put(s, op);
+    if (op->kind == STORE_SETTING)
+        return make_setting_write(op);
+    return make_instance_write(op, "", "");
 }
 
 static int sqlite_submit(struct store *store, const struct store_op *op)
@@ -392,7 +448,7 @@ static int sqlite_submit(struct store *store, const struct store_op *op)
     struct sqlite_store *s = (struct sqlite_store *)store;
     if (s->n_waiting >= PENDING_MAX)
         return ERR_UNAVAILABLE;
-    struct sqlite_write *w = op->kind == STORE_PUT ? make_put(s, op) : make_write(op, "", "");
+    struct sqlite_write *w = make_write(s, op);
     if (w == NULL)
         return ERR_NOMEM;
     queue_push(&s->staged, w);
@@ -401,21 +457,22 @@ static int sqlite_submit(struct store *store, const struct store_op *op)
 }
 
 /* Reports queued and in-flight writes as failed if they must not wait for a hung disk (lease expiries and health
- * changes). In-flight writes are only flagged, because the store thread still reads them; it frees them afterwards. */
-static size_t abandon(struct sqlite_store *s, struct store_update *out, size_t cap)
+ * changes). In-flight writes are only flagged, because the store thread still reads them; it frees them afterwards.
+ * Returns the number of updates written to `out`. The caller holds s->lock. */
+static size_t abandon_forced_writes(struct sqlite_store *s, struct store_update *out, size_t cap)
 {
     size_t n = 0;
     struct queue others;
     queue_init(&others);
     for (struct sqlite_write *w = s->group; w != NULL && n < cap; w = w->next) {
-        if (!w->is_best_effort || w->is_abandoned)
+        if (!w->is_forced || w->is_abandoned)
             continue;
         w->is_abandoned = true;
         out[n++] = (struct store_update){.kind = UPDATE_FAILED, .ticket = w->ticket};
     }
     while (s->pending.n > 0) {
         struct sqlite_write *w = queue_pop(&s->pending);
-        if (!w->is_best_effort || n == cap) {
+        if (!w->is_forced || n == cap) {
             queue_push(&others, w);
             continue;
         }
@@ -449,7 +506,8 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
     pthread_mutex_lock(&s->lock);
     if (s->staged.n > 0 || s->has_kv_changes) {
         queue_join(&s->pending, &s->staged);
-        s->is_kv_due = s->is_kv_due || s->has_kv_changes;
+        if (s->has_kv_changes)
+            s->is_kv_due = true;
         s->has_kv_changes = false;
         pthread_cond_signal(&s->work);
     }
@@ -459,7 +517,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
         free(w);
     }
     if (check_hung(s))
-        n += abandon(s, out + n, cap - n);
+        n += abandon_forced_writes(s, out + n, cap - n);
     pthread_mutex_unlock(&s->lock);
     s->n_waiting -= n;
     return n;
@@ -473,10 +531,12 @@ static int sqlite_kv_set(struct store *store, const char *key, const void *value
     pthread_mutex_lock(&s->lock);
     int rc = kv_set(&s->kv_pending, key, value, len);
     pthread_mutex_unlock(&s->lock);
-    s->has_kv_changes = s->has_kv_changes || rc == 0;
+    if (rc == 0)
+        s->has_kv_changes = true;
     return rc;
 }
 
+/* Visits the values in the file, and then the newer ones that wait to be written. */
 static int sqlite_kv_each(struct store *store, kv_visit_fn *each, void *arg, struct err *e)
 {
     struct sqlite_store *s = (struct sqlite_store *)store;

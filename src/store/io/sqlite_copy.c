@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "registry/registry.h"
 #include "spec/spec_text.h"
 #include "store/io/sqlite_rows.h"
@@ -23,111 +24,197 @@ static int os_error(const char *path, struct err *e)
     return err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
 }
 
-static int insert_row(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *text)
+/* ── writing ──
+ *
+ * The functions that insert rows return an SQLite result code. */
+
+static int run(sqlite3_stmt *s)
 {
-    char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
-    const struct instance_spec *d = row->spec;
-    buf_reset(text);
-    spec_text_write(d, text);
-    sqlite3_bind_text(s, 1, row->service, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 2, d->id, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 3, spec_address(d, address), -1, SQLITE_STATIC);
-    sqlite3_bind_int(s, 4, d->port);
-    sqlite3_bind_int(s, 5, d->weight);
-    sqlite3_bind_int(s, 6, d->priority);
-    sqlite3_bind_int64(s, 7, d->lease_ms);
-    sqlite3_bind_text(s, 8, instance_state_name((enum instance_state)row->state), -1, SQLITE_STATIC);
-    sqlite3_bind_int(s, 9, row->is_draining);
-    sqlite3_bind_text(s, 10, text->len > 0 ? buf_cstr(text) : NULL, -1, SQLITE_STATIC);
-    sqlite3_bind_text(s, 11, spec_check_tags(d, tags), -1, SQLITE_STATIC);
-    if (text->failed)
-        return SQLITE_NOMEM;
     (void)sqlite3_step(s); /* sqlite3_reset repeats the error. */
     return sqlite3_reset(s);
 }
 
+static int insert_setting(sqlite3_stmt *s, const struct registry_setting *setting)
+{
+    sqlite3_bind_text(s, 1, setting_kind_name(setting->kind), -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 2, setting->key, -1, SQLITE_STATIC);
+    sqlite3_bind_blob(s, 3, setting->value, (int)setting->len, SQLITE_STATIC);
+    return run(s);
+}
+
+/* `scratch` is reused for each row. */
+static int insert_instance(sqlite3_stmt *s, const struct sqlite_copy_row *row, struct buf *scratch)
+{
+    char address[ADDRESS_TEXT_MAX], tags[CHECK_TAGS_SIZE];
+    const struct instance_spec *spec = row->spec;
+    const char *attributes = NULL;
+    buf_reset(scratch);
+    spec_text_write(spec, scratch);
+    if (scratch->len > 0)
+        attributes = buf_cstr(scratch);
+    if (scratch->failed)
+        return SQLITE_NOMEM;
+    sqlite3_bind_text(s, 1, row->service, -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 2, spec->id, -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 3, spec_address(spec, address), -1, SQLITE_STATIC);
+    sqlite3_bind_int(s, 4, spec->port);
+    sqlite3_bind_int(s, 5, spec->weight);
+    sqlite3_bind_int(s, 6, spec->priority);
+    sqlite3_bind_int64(s, 7, spec->lease_ms);
+    sqlite3_bind_text(s, 8, instance_state_name((enum instance_state)row->state), -1, SQLITE_STATIC);
+    sqlite3_bind_int(s, 9, row->is_draining);
+    sqlite3_bind_text(s, 10, attributes, -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 11, spec_check_tags(spec, tags), -1, SQLITE_STATIC);
+    return run(s);
+}
+
+/* The rows are collected while the registry changes, so one may appear twice. The later one replaces the earlier. */
+static int insert_rows(sqlite3 *db, const struct sqlite_copy_row *rows, size_t n)
+{
+    static const char instance_sql[] = "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+    static const char setting_sql[] = "REPLACE INTO setting VALUES (NULL, ?, ?, ?)";
+    struct buf scratch = {0};
+    sqlite3_stmt *instances = NULL;
+    sqlite3_stmt *settings = NULL;
+    int code = sqlite3_prepare_v2(db, instance_sql, -1, &instances, NULL);
+    if (code == SQLITE_OK)
+        code = sqlite3_prepare_v2(db, setting_sql, -1, &settings, NULL);
+    for (size_t i = 0; i < n && code == SQLITE_OK; i++)
+        if (rows[i].setting != NULL)
+            code = insert_setting(settings, rows[i].setting);
+        else
+            code = insert_instance(instances, &rows[i], &scratch);
+    sqlite3_finalize(instances);
+    sqlite3_finalize(settings);
+    buf_fini(&scratch);
+    return code;
+}
+
 static int insert_all(sqlite3 *db, const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n)
 {
-    char begin[160];
-    struct buf text = {0};
-    sqlite3_stmt *s = NULL;
-    snprintf(begin, sizeof(begin),
+    char begin_sql[160];
+    snprintf(begin_sql, sizeof(begin_sql),
              "BEGIN; UPDATE registry SET id = %" PRId64 "; INSERT INTO server VALUES (1, %" PRIu64 ", '', 0, %" PRId64
              ")",
              (int64_t)c->source, c->wall_ms, (int64_t)c->revision);
-    int rc = sqlite3_exec(db, begin, NULL, NULL, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_prepare_v2(db, "REPLACE INTO instance VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", -1, &s,
-                                NULL);
-    for (size_t i = 0; i < n && rc == SQLITE_OK; i++)
-        rc = insert_row(s, &rows[i], &text);
-    sqlite3_finalize(s);
-    buf_fini(&text);
-    return rc == SQLITE_OK ? sqlite3_exec(db, "COMMIT", NULL, NULL, NULL) : rc;
+    int code = sqlite3_exec(db, begin_sql, NULL, NULL, NULL);
+    if (code != SQLITE_OK)
+        return code;
+    code = insert_rows(db, rows, n);
+    if (code != SQLITE_OK)
+        return code;
+    return sqlite3_exec(db, "COMMIT", NULL, NULL, NULL);
 }
 
-static int write_locked(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n, struct err *e)
+/* Makes a database of the empty file at `path`, without syncing it. */
+static int write_database(const char *path, const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
+                          struct err *e)
 {
-    char path[PATH_MAX];
     sqlite3 *db;
-    snprintf(path, sizeof(path), "%s.new", c->path);
-    int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return os_error(path, e);
     int code = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL);
     if (code == SQLITE_OK)
         code = sqlite3_exec(db, "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF", NULL, NULL, NULL);
-    int rc = code == SQLITE_OK ? sqlite_schema_apply(db, path, e) : sqlite_error(db, path, e);
-    if (rc == 0 && (code = insert_all(db, c, rows, n)) != SQLITE_OK)
-        rc = err_set(e, ERR_IO, "%s: %s", path, sqlite3_errstr(code));
+    int rc;
+    if (code == SQLITE_OK)
+        rc = sqlite_schema_apply(db, path, e);
+    else
+        rc = sqlite_error(db, path, e);
+    if (rc == 0) {
+        code = insert_all(db, c, rows, n);
+        if (code != SQLITE_OK)
+            rc = err_set(e, ERR_IO, "%s: %s", path, sqlite3_errstr(code));
+    }
     sqlite3_close(db);
-    if (rc == 0 && (fsync(fd) != 0 || rename(path, c->path) != 0))
-        rc = os_error(c->path, e);
+    return rc;
+}
+
+static int sync_and_rename(int fd, const char *from, const char *to, struct err *e)
+{
+    if (fsync(fd) != 0)
+        return os_error(to, e);
+    if (rename(from, to) != 0)
+        return os_error(to, e);
+    return 0;
+}
+
+/* Writes PATH.new and renames it to PATH. The caller holds the lock. */
+static int replace_file(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n, struct err *e)
+{
+    char new_path[PATH_MAX];
+    snprintf(new_path, sizeof(new_path), "%s.new", c->path);
+    int fd = open(new_path, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return os_error(new_path, e);
+    int rc = write_database(new_path, c, rows, n, e);
+    if (rc == 0)
+        rc = sync_and_rename(fd, new_path, c->path, e);
     if (rc != 0)
-        (void)unlink(path);
+        (void)unlink(new_path);
     close(fd);
     return rc;
 }
 
 int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n, struct err *e)
 {
-    char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s.lock", c->path); /* Two processes of a node overlap during an upgrade. */
-    int fd = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    char lock_path[PATH_MAX]; /* Two processes of a node overlap during an upgrade. */
+    snprintf(lock_path, sizeof(lock_path), "%s.lock", c->path);
+    int fd = open(lock_path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
-        return os_error(path, e);
-    int rc = flock(fd, LOCK_EX | LOCK_NB) == 0 ? write_locked(c, rows, n, e) : os_error(path, e);
+        return os_error(lock_path, e);
+    int rc;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+        rc = replace_file(c, rows, n, e);
+    else
+        rc = os_error(lock_path, e);
     close(fd);
     return rc;
 }
 
-static int read_header(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
+/* ── reading ── */
+
+/* Sets the time and the revision of `c`, or both to 0 and fails if the file has another source. */
+static int read_header(sqlite3 *db, struct sqlite_copy *c, struct err *e)
 {
-    sqlite3_stmt *s;
-    bool is_same =
-        sqlite3_prepare_v2(db, "SELECT r.id, alive_ms, revision FROM registry r, server", -1, &s, NULL) == SQLITE_OK &&
-        sqlite3_step(s) == SQLITE_ROW && (uint64_t)sqlite3_column_int64(s, 0) == c->source;
-    c->wall_ms = is_same ? (uint64_t)sqlite3_column_int64(s, 1) : 0;
-    c->revision = is_same ? (uint64_t)sqlite3_column_int64(s, 2) : 0;
-    sqlite3_finalize(s);
-    uint64_t now_ms = clock_wall_us() / 1000;
-    if (!is_same)
+    sqlite3_stmt *row;
+    int code = sqlite_first_row(db, "SELECT r.id, alive_ms, revision FROM registry r, server", &row);
+    bool is_same_source = code == SQLITE_ROW && (uint64_t)sqlite3_column_int64(row, 0) == c->source;
+    c->wall_ms = 0;
+    c->revision = 0;
+    if (is_same_source) {
+        c->wall_ms = (uint64_t)sqlite3_column_int64(row, 1);
+        c->revision = (uint64_t)sqlite3_column_int64(row, 2);
+    }
+    sqlite3_finalize(row);
+    if (!is_same_source)
         return err_set(e, ERR_FORMAT, "%s belongs to another cluster", c->path);
-    if ((now_ms > c->wall_ms ? now_ms - c->wall_ms : c->wall_ms - now_ms) >= max_age_ms)
+    return 0;
+}
+
+/* Verifies the format, the source and the age of the file, and sets the time and the revision of `c`. */
+static int check_file(sqlite3 *db, struct sqlite_copy *c, uint64_t max_age_ms, struct err *e)
+{
+    if (sqlite_schema_apply(db, c->path, NULL) != 0) /* Its advice is for the store, not for a copy. */
+        return err_set(e, ERR_FORMAT, "%s is damaged, or has the format of another version", c->path);
+    int rc = read_header(db, c, e);
+    if (rc != 0)
+        return rc;
+    uint64_t now_ms = clock_wall_us() / 1000;
+    uint64_t distance_ms = MAX(now_ms, c->wall_ms) - MIN(now_ms, c->wall_ms);
+    if (distance_ms >= max_age_ms)
         return err_set(e, ERR_LIMIT, "%s is too old, or the clock is wrong", c->path);
     return 0;
 }
 
-int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, int (*each)(const struct store_record *rec, void *arg),
-                     void *arg, struct err *e)
+int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn *each, void *arg, struct err *e)
 {
-    sqlite3 *db;
     if (access(c->path, R_OK) != 0)
         return os_error(c->path, e);
-    bool is_valid = sqlite3_open_v2(c->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
-                    sqlite_schema_apply(db, c->path, e) == 0;
-    int rc = is_valid ? read_header(db, c, max_age_ms, e)
-                      : err_set(e, ERR_FORMAT, "%s is damaged, or has the format of another version", c->path);
+    sqlite3 *db;
+    int rc;
+    if (sqlite3_open_v2(c->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK)
+        rc = check_file(db, c, max_age_ms, e);
+    else
+        rc = err_set(e, ERR_FORMAT, "%s cannot be opened as a database", c->path);
     if (rc == 0)
         rc = sqlite_rows_load(&(struct sqlite_source){.db = db, .path = c->path}, each, arg, e);
     sqlite3_close(db);

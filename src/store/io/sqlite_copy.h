@@ -1,11 +1,14 @@
-/* A copy of the registry's instances in the format of the SQLite store. It is written as a whole and then renamed, so a
- * reader needs no lock, no disk space and no write permission. Both functions block and may run on any thread. */
+/* A copy of the registry's instances and settings in the format of the SQLite store. It is written as a whole and then
+ * renamed, so a reader needs no lock, no disk space and no write permission. Both functions block and may run on any
+ * thread. */
 #ifndef STORE_IO_SQLITE_COPY_H
 #define STORE_IO_SQLITE_COPY_H
 
 #include "registry/store.h"
 
+/* An instance, or a setting. */
 struct sqlite_copy_row {
+    struct registry_setting *setting; /* NULL for an instance. A setting has none of the other members. */
     const char *service;
     struct instance_spec *spec;
     uint8_t state; /* enum instance_state */
@@ -22,9 +25,9 @@ struct sqlite_copy {
 /* Replaces the file, using PATH.new and PATH.lock. After an error, the previous file remains. */
 int sqlite_copy_write(const struct sqlite_copy *c, const struct sqlite_copy_row *rows, size_t n,
                       struct err *e) MUST_CHECK;
-/* Sets the time and revision, and calls `each` per instance. Fails if the file is missing or damaged, has another
+/* Sets the time and revision, and calls `each` per record. Fails if the file is missing or damaged, has another
  * source, or has a time that differs from the wall clock by `max_age_ms` or more. */
-int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, int (*each)(const struct store_record *rec, void *arg),
-                     void *arg, struct err *e) MUST_CHECK;
+int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn *each, void *arg,
+                     struct err *e) MUST_CHECK;
 
 #endif

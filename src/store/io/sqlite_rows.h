@@ -14,8 +14,7 @@ struct sqlite_source {
 };
 
 /* Implements store_vtable.load. Returns ERR_FORMAT if a row is invalid. */
-int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
-                     void *arg, struct err *e) MUST_CHECK;
+int sqlite_rows_load(const struct sqlite_source *from, store_record_fn *each, void *arg, struct err *e) MUST_CHECK;
 /* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
 int sqlite_rows_kv_each(const struct sqlite_source *from, kv_visit_fn *each, void *arg, struct err *e) MUST_CHECK;
 

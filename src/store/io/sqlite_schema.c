@@ -1,8 +1,7 @@
-/* Detects the file's schema version and migrates it. An empty file has version 0, so new and old files take the same
- * path. Each migration updates the version number in the same transaction.
+/* Creates the tables in an empty file, and verifies any other file before the store uses it.
  *
- * Nothing is written to a file that belongs to another program (judged by its application_id and tables), comes from a
- * newer rollcalld, is corrupt, or is not a database. */
+ * Nothing is written to a file that belongs to another program (judged by its application_id and tables), has another
+ * schema version, is corrupt, or is not a database. */
 #include "store/io/sqlite_schema.h"
 
 #include <errno.h>
@@ -11,27 +10,35 @@
 #include <string.h>
 
 #define APPLICATION_ID 0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
+#define SCHEMA_VERSION 6          /* Raise it with every change of the tables, and never reuse a lower number. */
+#define PRIMARY_CODE   0xff       /* the bits of an extended result code that hold the primary one */
 
-/* migrations[n] upgrades version n to n + 1. Never edit a released migration; add a new one instead. */
-static const char *const migrations[] = {
+/* sqlite_file.h describes the tables. */
+static const char schema_sql[] =
+    "CREATE TABLE registry (id INTEGER NOT NULL) STRICT;"
+    "INSERT INTO registry VALUES (random());"
+
     "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
     "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
+
     "CREATE TABLE instance (seq INTEGER PRIMARY KEY, service TEXT NOT NULL, id TEXT NOT NULL, address TEXT NOT NULL, "
-    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, state TEXT "
-    "NOT NULL, draining INTEGER NOT NULL, more TEXT) STRICT;"
+    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, "
+    "state TEXT NOT NULL, draining INTEGER NOT NULL, attributes TEXT, check_tags TEXT NOT NULL DEFAULT '') STRICT;"
     "CREATE UNIQUE INDEX instance_name ON instance (" SQL_NAME ");"
+
     "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
-    "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");",
-    /* IF NOT EXISTS is needed because the first migration used to create this table. */
-    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, "
-    "draining INTEGER NOT NULL) STRICT;"
-    "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
-    "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
-    "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
-    ("ALTER TABLE instance ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';"
-     "ALTER TABLE placed ADD COLUMN check_tags TEXT NOT NULL DEFAULT '';"),
-};
-#define VERSION ((int)(sizeof(migrations) / sizeof(migrations[0])))
+    "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");"
+
+    "CREATE TABLE static_health (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, "
+    "draining INTEGER NOT NULL, check_tags TEXT NOT NULL DEFAULT '') STRICT;"
+    "CREATE UNIQUE INDEX static_health_name ON static_health (" SQL_NAME ");"
+
+    "CREATE TABLE setting (seq INTEGER PRIMARY KEY, kind TEXT NOT NULL, key TEXT NOT NULL, value BLOB NOT NULL, "
+    "UNIQUE (kind, key)) STRICT;"
+
+    "CREATE TABLE kv (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;";
+
+/* ── errors ── */
 
 static int corruption_error(const char *path, const char *detail, struct err *e)
 {
@@ -44,24 +51,28 @@ static int corruption_error(const char *path, const char *detail, struct err *e)
 /* SQLite reports SQLITE_IOERR instead of SQLITE_FULL if the disk fills while the -shm file grows. */
 bool sqlite_is_full(sqlite3 *db)
 {
-    int code = sqlite3_extended_errcode(db) & 0xff, os_errno = sqlite3_system_errno(db);
-    return code == SQLITE_FULL || (code == SQLITE_IOERR && (os_errno == ENOSPC || os_errno == EDQUOT));
+    int code = sqlite3_extended_errcode(db) & PRIMARY_CODE;
+    if (code != SQLITE_IOERR)
+        return code == SQLITE_FULL;
+    int os_errno = sqlite3_system_errno(db);
+    return os_errno == ENOSPC || os_errno == EDQUOT;
 }
 
 static int io_error(sqlite3 *db, const char *path, struct err *e)
 {
-    int os_errno = sqlite3_system_errno(db);
     if (sqlite_is_full(db))
         return err_set(e, ERR_IO, "%s: no space left on the disk", path);
-    return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path,
-                   os_errno != 0 ? strerror(os_errno) : sqlite3_errmsg(db), sqlite3_extended_errcode(db));
+    const char *detail = sqlite3_errmsg(db);
+    if (sqlite3_system_errno(db) != 0)
+        detail = strerror(sqlite3_system_errno(db));
+    return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, detail, sqlite3_extended_errcode(db));
 }
 
 int sqlite_error(sqlite3 *db, const char *path, struct err *e)
 {
     int extended_code = sqlite3_extended_errcode(db);
     const char *detail = sqlite3_errmsg(db);
-    switch (extended_code & 0xff) {
+    switch (extended_code & PRIMARY_CODE) {
     case SQLITE_IOERR:
         return io_error(db, path, e);
     case SQLITE_NOTADB:
@@ -85,68 +96,94 @@ int sqlite_error(sqlite3 *db, const char *path, struct err *e)
     }
 }
 
-static int query_int(sqlite3 *db, const char *sql, int *out)
+/* ── validation ── */
+
+int sqlite_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **out)
 {
-    sqlite3_stmt *s;
-    int rc = sqlite3_prepare_v2(db, sql, -1, &s, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_step(s);
-    *out = rc == SQLITE_ROW ? sqlite3_column_int(s, 0) : 0;
-    (void)sqlite3_finalize(s); /* The result only repeats the error of sqlite3_step. */
-    return rc == SQLITE_ROW ? SQLITE_OK : rc;
+    int code = sqlite3_prepare_v2(db, sql, -1, out, NULL);
+    if (code != SQLITE_OK)
+        return code;
+    return sqlite3_step(*out);
+}
+
+/* What identifies the program and the version that wrote a database. All members are 0 for an empty one. */
+struct file_identity {
+    int application_id, version, n_objects;
+};
+
+static int read_identity(sqlite3 *db, const char *path, struct file_identity *out, struct err *e)
+{
+    static const char sql[] = "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema) "
+                              "FROM pragma_application_id, pragma_user_version";
+    sqlite3_stmt *row;
+    int rc = 0;
+    if (sqlite_first_row(db, sql, &row) == SQLITE_ROW) {
+        out->application_id = sqlite3_column_int(row, 0);
+        out->version = sqlite3_column_int(row, 1);
+        out->n_objects = sqlite3_column_int(row, 2);
+    } else {
+        rc = sqlite_error(db, path, e);
+    }
+    sqlite3_finalize(row);
+    return rc;
+}
+
+/* Skips the heading "*** in database main ***", with which most reports of quick_check begin. */
+static const char *skip_heading(const char *report)
+{
+    const char *newline = strchr(report, '\n');
+    if (newline == NULL)
+        return report;
+    return newline + 1;
 }
 
 /* Runs SQLite's quick_check, so that corruption is detected at startup and not by some later write. */
 static int check_pages(sqlite3 *db, const char *path, struct err *e)
 {
-    sqlite3_stmt *s;
-    int rc = sqlite3_prepare_v2(db, "PRAGMA quick_check(1)", -1, &s, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_step(s);
-    const char *found = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(s, 0) : NULL;
-    const char *line = found != NULL ? strchr(found, '\n') : NULL; /* skip the heading "*** in database main ***" */
-    int code = 0;
-    if (found == NULL)
-        code = sqlite_error(db, path, e);
-    else if (strcmp(found, "ok") != 0)
-        code = corruption_error(path, line != NULL ? line + 1 : found, e);
-    sqlite3_finalize(s);
-    return code;
+    sqlite3_stmt *row;
+    const char *report = NULL;
+    if (sqlite_first_row(db, "PRAGMA quick_check(1)", &row) == SQLITE_ROW)
+        report = (const char *)sqlite3_column_text(row, 0);
+    int rc = 0;
+    if (report == NULL)
+        rc = sqlite_error(db, path, e);
+    else if (strcmp(report, "ok") != 0)
+        rc = corruption_error(path, skip_heading(report), e);
+    sqlite3_finalize(row);
+    return rc;
 }
 
-static int migrate(sqlite3 *db, int from)
+/* Uses one transaction. After an error, closing the database rolls it back and leaves the file empty. */
+static int create_tables(sqlite3 *db, const char *path, struct err *e)
 {
     char commit_sql[96];
     (void)snprintf(commit_sql, sizeof(commit_sql), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
-                   APPLICATION_ID, from + 1);
-    int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_exec(db, migrations[from], NULL, NULL, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_exec(db, commit_sql, NULL, NULL, NULL);
-    return rc; /* After an error, closing the database rolls the incomplete migration back. */
+                   APPLICATION_ID, SCHEMA_VERSION);
+    int code = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+    if (code == SQLITE_OK)
+        code = sqlite3_exec(db, schema_sql, NULL, NULL, NULL);
+    if (code == SQLITE_OK)
+        code = sqlite3_exec(db, commit_sql, NULL, NULL, NULL);
+    if (code != SQLITE_OK)
+        return sqlite_error(db, path, e);
+    return 0;
 }
 
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
 {
-    int application, version, tables;
-    if (query_int(db, "PRAGMA application_id", &application) != SQLITE_OK ||
-        query_int(db, "PRAGMA user_version", &version) != SQLITE_OK ||
-        query_int(db, "SELECT count(*) FROM sqlite_schema", &tables) != SQLITE_OK)
-        return sqlite_error(db, path, e);
-    bool is_empty = application == 0 && version == 0 && tables == 0;
-    if (!is_empty && (application != APPLICATION_ID || version < 0))
-        return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
-    if (version > VERSION)
-        return err_set(e, ERR_FORMAT,
-                       "%s was written by a newer rollcalld (schema %d, this version supports %d); upgrade rollcalld, "
-                       "or change [store] path",
-                       path, version, VERSION);
-    int rc = check_pages(db, path, e);
+    struct file_identity file = {0};
+    int rc = read_identity(db, path, &file, e);
     if (rc != 0)
         return rc;
-    for (; version < VERSION; version++)
-        if (migrate(db, version) != SQLITE_OK)
-            return sqlite_error(db, path, e);
-    return 0;
+    bool is_empty = file.application_id == 0 && file.version == 0 && file.n_objects == 0;
+    if (is_empty)
+        return create_tables(db, path, e);
+    if (file.application_id != APPLICATION_ID)
+        return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
+    if (file.version != SCHEMA_VERSION)
+        return err_set(e, ERR_FORMAT,
+                       "%s has schema version %d, but this rollcalld supports only version %d; "
+                       "use the rollcalld that wrote it, or change [store] path",
+                       path, file.version, SCHEMA_VERSION);
+    return check_pages(db, path, e);
 }

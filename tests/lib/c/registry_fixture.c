@@ -118,7 +118,7 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
 
 static void print_persist(struct registry_fixture *w, const struct store_op *op)
 {
-    static const char *const kinds[] = {"put", "delete", "state", "note", "pass", "sync"};
+    static const char *const kinds[] = {"put", "delete", "state", "note", "setting", "pass", "sync"};
     buf_printf(&w->out, "store: %s %s/%s", kinds[op->kind], op->service, op->id);
     if (op->kind <= STORE_STATE && op->kind != STORE_DELETE)
         buf_printf(&w->out, " %s", instance_state_name((enum instance_state)op->state));

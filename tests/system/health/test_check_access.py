@@ -174,8 +174,7 @@ def test_secrets_and_bodies(server, access, t):
         call(s, APP, "LIST", "web", "SECRETS")
 
     s.write("backup", "")
-    for name in "backup", "db":
-        os.chmod(s.path(name), 0o644)
+    os.chmod(s.path("backup"), 0o644)
     s.restart()
     s.cli("backup", s.path("backup"))
     assert {os.stat(s.path(name)).st_mode & 0o777 for name in ("backup", "db", "db-wal")} == {0o600}

@@ -368,7 +368,12 @@ def newer_version(path):
         db.execute(f"PRAGMA user_version = {version + 1}")
 
 
-@pytest.mark.parametrize("damage", [corrupt, not_a_database, other_schema, newer_version])
+def older_version(path):
+    with contextlib.closing(sqlite3.connect(path)) as db, db:
+        db.execute("PRAGMA user_version = 5")
+
+
+@pytest.mark.parametrize("damage", [corrupt, not_a_database, other_schema, newer_version, older_version])
 def test_invalid_database_fails_startup(damage):
     """The error names the file, and the file is not modified."""
     s = new_server()

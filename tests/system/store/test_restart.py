@@ -250,7 +250,7 @@ def test_state_of_removed_static_instances_is_deleted(static_instances):
     assert [r["id"] for r in rows(s)] == ["b", "c"]
     s.stop()
     with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db:
-        assert sorted(id for id, in db.execute("SELECT id FROM placed")) == ["b", "c"]
+        assert sorted(id for id, in db.execute("SELECT id FROM static_health")) == ["b", "c"]
     s.expected_status = 0
     s.start()
 

@@ -248,38 +248,42 @@ static void test_foreign_database_is_rejected(void **state)
     assert_open_fails(f, ERR_FORMAT, "another program");
 }
 
-static void test_newer_schema_is_rejected(void **state)
+/* Returns the length of the file, whose bytes it copies to `out`. */
+static size_t read_file(const char *path, char *out, size_t cap)
 {
-    struct fixture *f = *state;
-    make_good_file(f);
-    sql(f, "PRAGMA user_version = 99");
-    assert_open_fails(f, ERR_FORMAT, "newer rollcalld (schema 99");
+    FILE *file = fopen(path, "r");
+    assert_non_null(file);
+    size_t len = fread(out, 1, cap, file);
+    assert_true(len < cap);
+    fclose(file);
+    return len;
 }
 
-/* A database with schema version 1 is migrated when it is opened. */
-static void test_older_schema_is_migrated(void **state)
+/* The version is changed in the WAL only, as by a server that crashed. A checkpoint would modify the file. */
+static void test_other_schema_versions_are_rejected(void **state)
 {
+    static const int versions[] = {-1, 0, 1, 2, 3, 4, 5, 7, 99};
+    static char before[1 << 17], after[1 << 17];
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "DROP TABLE placed; DROP TABLE registry; DROP TABLE kept; ALTER TABLE instance DROP COLUMN check_tags; "
-           "PRAGMA user_version = 1");
+    for (size_t i = 0; i < sizeof(versions) / sizeof(versions[0]); i++) {
+        char text[80];
+        sqlite3 *db;
+        snprintf(text, sizeof(text), "PRAGMA user_version = %d", versions[i]);
+        assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
+        assert_int_equal(sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)NULL), SQLITE_OK);
+        assert_int_equal(sqlite3_exec(db, text, NULL, NULL, NULL), SQLITE_OK);
+        assert_int_equal(sqlite3_close(db), SQLITE_OK);
+
+        size_t len = read_file(f->path, before, sizeof(before));
+        snprintf(text, sizeof(text), "has schema version %d, but this rollcalld supports only version 6", versions[i]);
+        assert_open_fails(f, ERR_FORMAT, text);
+        assert_int_equal(read_file(f->path, after, sizeof(after)), len);
+        assert_memory_equal(before, after, len);
+    }
+    sql(f, "PRAGMA user_version = 6");
     open_store(f);
     assert_int_equal(load(f).n, 1);
-    close_store(f);
-    sql(f, "SELECT * FROM placed");
-}
-
-/* Each migration step is atomic. Here a conflicting table makes the migration from version 0 to 1 fail. */
-static void test_failed_migration_is_rolled_back(void **state)
-{
-    struct fixture *f = *state;
-    sql(f, "PRAGMA application_id = 1919904876; CREATE TABLE hold (x); INSERT INTO hold VALUES (5)");
-    assert_open_fails(f, ERR_IO, "already exists");
-    sql(f, "INSERT INTO hold VALUES (6)");
-    assert_open_fails(f, ERR_IO,
-                      "already exists"); /* The table `server` was rolled back, so only `hold` conflicts again. */
-    sql(f, "DROP TABLE hold");
-    make_good_file(f);
 }
 
 static off_t page_with(int fd, const char *text)
@@ -366,9 +370,10 @@ static void test_invalid_rows_are_rejected(void **state)
         {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
         {"UPDATE instance SET state = 'passing', lease_ms = -1", "lease_ms -1"},
         {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
-        {"UPDATE instance SET lease_ms = 1000, more = 'tag'", "tag, meta, port, check, author, region, addr"},
-        {"UPDATE instance SET more = 'check nonsense'", "nonsense"},
-        {"UPDATE instance SET more = NULL, id = 'a b'", "\"a b\""},
+        {"UPDATE instance SET lease_ms = 1000, attributes = 'tag'", "tag, meta, port, check, author, region, addr"},
+        {"UPDATE instance SET attributes = 'check nonsense'", "nonsense"},
+        {"UPDATE instance SET attributes = NULL, id = 'a b'", "\"a b\""},
+        {"INSERT INTO setting VALUES (1, 'overrid', 'k', x'')", "setting \"k\" of \"overrid\": unknown kind"},
     };
     struct fixture *f = *state;
     make_good_file(f);
@@ -566,7 +571,7 @@ static int count_values(const struct fixture *f)
     sqlite3 *db;
     sqlite3_stmt *row;
     assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
-    assert_int_equal(sqlite3_prepare_v2(db, "SELECT count(*) FROM kept", -1, &row, NULL), SQLITE_OK);
+    assert_int_equal(sqlite3_prepare_v2(db, "SELECT count(*) FROM kv", -1, &row, NULL), SQLITE_OK);
     assert_int_equal(sqlite3_step(row), SQLITE_ROW);
     int n = sqlite3_column_int(row, 0);
     sqlite3_finalize(row);
@@ -632,9 +637,7 @@ int main(void)
         TEST(test_new_file_is_not_world_readable),
         TEST(test_empty_file_is_initialized),
         TEST(test_foreign_database_is_rejected),
-        TEST(test_newer_schema_is_rejected),
-        TEST(test_older_schema_is_migrated),
-        TEST(test_failed_migration_is_rolled_back),
+        TEST(test_other_schema_versions_are_rejected),
         TEST(test_corruption_is_detected),
         TEST(test_truncation_is_detected),
         TEST(test_second_server_is_locked_out),
