@@ -25,6 +25,7 @@ libhttp_a_SOURCES += \
 	src/http/consul/external.c \
 	src/http/consul/filter.c \
 	src/http/consul/filter.h \
+	src/http/consul/handlers.h \
 	src/http/consul/health.c \
 	src/http/consul/ids.c \
 	src/http/consul/ids.h \

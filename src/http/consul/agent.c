@@ -6,10 +6,11 @@
 #include <stdio.h>
 
 #include "base/hash.h"
+#include "http/consul/handlers.h"
 
 /* ── services ── */
 
-static void members(struct json *j, const struct instance *i)
+static void write_service_members(struct json *j, const struct instance *i)
 {
     char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
     json_text(j, "ID", http_service_id(i, id));
@@ -18,17 +19,20 @@ static void members(struct json *j, const struct instance *i)
     consul_meta(j, "Meta", i, false);
     json_uint(j, "Port", i->spec->port);
     /* Nomad registers a service without a port again and again unless its address is empty. */
-    json_text(j, "Address", spec_meta(i->spec, META_NO_ADDRESS) != NULL ? "" : consul_address(i, address));
+    if (spec_meta(i->spec, META_NO_ADDRESS) != NULL)
+        json_text(j, "Address", "");
+    else
+        json_text(j, "Address", consul_address(i, address));
     consul_tagged_addresses(j, "TaggedAddresses", i);
     consul_weights(j, "Weights", i);
     consul_locality(j, i);
     json_bool(j, "EnableTagOverride", spec_meta(i->spec, META_TAG_OVERRIDE) != NULL);
 }
 
-static void agent_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)
+static void write_service(const struct http_call *call, struct json *j, const char *key, const struct instance *i)
 {
     json_open(j, key, '{');
-    members(j, i);
+    write_service_members(j, i);
     json_text(j, "Datacenter", call->server->datacenter);
     json_close(j, '}');
 }
@@ -40,7 +44,7 @@ static void list_service(struct http_call *call, struct json *j, struct instance
         return;
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
-    agent_service(call, j, NULL, i);
+    write_service(call, j, NULL, i);
     consul_filter(call, j, &mark);
 }
 
@@ -53,24 +57,28 @@ enum http_outcome consul_agent_services(struct http_call *call)
 /* With ?hash, the request blocks until the instance's ContentHash differs from that value. */
 enum http_outcome consul_agent_service(struct http_call *call)
 {
-    struct json j;
-    char hash[17];
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
-    if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
-        return http_fail(call, 403, "Permission denied");
     if (i == NULL)
         return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
+    if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+        return consul_deny(call);
+    struct json j;
     if (!consul_begin(call, 0, &j))
         return HTTP_RESPONDED;
+
+    const struct buf *body = &call->response->body;
     json_open(&j, NULL, '{');
-    size_t from = call->response->body.len;
-    members(&j, i);
-    snprintf(hash, sizeof(hash), "%016" PRIx64,
-             hash_bytes(call->response->body.data + from, call->response->body.len - from, 1));
+    size_t members_start = body->len;
+    write_service_members(&j, i);
+    char hash[sizeof("0123456789abcdef")];
+    snprintf(hash, sizeof(hash), "%016" PRIx64, hash_bytes(body->data + members_start, body->len - members_start, 1));
+
     const char *client_hash = http_param(call, "hash");
-    if (client_hash != NULL && strcmp(client_hash, hash) == 0 &&
-        http_prepare_wait(call, TOPIC_SERVICE, i->service->name))
-        return HTTP_WAIT;
+    if (client_hash != NULL && strcmp(client_hash, hash) == 0) {
+        bool must_wait = http_prepare_wait(call, TOPIC_SERVICE, i->service->name);
+        if (must_wait)
+            return HTTP_WAIT;
+    }
     json_text(&j, "ContentHash", hash);
     json_text(&j, "Datacenter", call->server->datacenter);
     json_close(&j, '}');
@@ -83,7 +91,9 @@ enum http_outcome consul_agent_service(struct http_call *call)
 static void list_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     struct consul_check check;
-    for (uint16_t k = 0; http_is_on_agent(call->server, i) && consul_check_at(i, k, &check); k++) {
+    if (!http_is_on_agent(call->server, i))
+        return;
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
         consul_check(j, check.id, call, i, &check, 0);
         consul_filter(call, j, &mark);
@@ -100,15 +110,19 @@ enum http_outcome consul_agent_checks(struct http_call *call)
 
 static uint16_t http_status_of(enum check_status worst)
 {
-    return worst == CHECK_PASSING ? 200 : worst == CHECK_WARNING ? 429 : 503;
+    if (worst == CHECK_PASSING)
+        return 200;
+    if (worst == CHECK_WARNING)
+        return 429;
+    return 503;
 }
 
-static void health_entry(struct json *j, const struct http_call *call, const struct instance *i)
+static void write_health_entry(struct json *j, const struct http_call *call, const struct instance *i)
 {
     struct consul_check check;
     json_open(j, NULL, '{');
     json_text(j, "AggregatedStatus", consul_status(consul_instance_status(i)));
-    agent_service(call, j, "Service", i);
+    write_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call, i, &check, 0);
@@ -118,9 +132,11 @@ static void health_entry(struct json *j, const struct http_call *call, const str
 
 static bool wants_text(const struct http_call *call)
 {
-    const char *format = http_param(call, "format"), *accept = call->request->accept;
-    return (format != NULL && strcmp(format, "text") == 0) ||
-           (accept != NULL && strncmp(accept, "text/plain", 10) == 0);
+    const char *format = http_param(call, "format");
+    if (format != NULL && strcmp(format, "text") == 0)
+        return true;
+    const char *accept = call->request->accept;
+    return accept != NULL && strncmp(accept, "text/plain", strlen("text/plain")) == 0;
 }
 
 /* Starts a response whose HTTP status reflects `worst`. Returns true if the caller must write the JSON body. With
@@ -138,7 +154,7 @@ static bool health_begin(struct http_call *call, enum check_status worst, struct
     return false;
 }
 
-static enum http_outcome no_service(struct http_call *call, const char *what)
+static enum http_outcome respond_not_found(struct http_call *call, const char *what)
 {
     struct json j;
     if (wants_text(call))
@@ -153,7 +169,19 @@ static enum http_outcome no_service(struct http_call *call, const char *what)
 static void list_health(struct http_call *call, struct json *j, struct instance *i)
 {
     if (http_is_on_agent(call->server, i))
-        health_entry(j, call, i);
+        write_health_entry(j, call, i);
+}
+
+/* Returns the worst status among the instances of `s` that were registered at this node, or CHECK_NONE without any. */
+static enum check_status worst_status_on_agent(const struct http_server *server, const struct service *s)
+{
+    enum check_status worst = CHECK_NONE;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+        enum check_status status = consul_instance_status(i);
+        if (status > worst && http_is_on_agent(server, i))
+            worst = status;
+    }
+    return worst;
 }
 
 enum http_outcome consul_agent_health_name(struct http_call *call)
@@ -161,26 +189,25 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
     enum check_status worst = CHECK_NONE;
-    struct json j;
-    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
-        const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (consul_instance_status(i) > worst && http_is_on_agent(call->server, i))
-            worst = consul_instance_status(i);
-    }
+    if (s != NULL)
+        worst = worst_status_on_agent(call->server, s);
     if (worst == CHECK_NONE)
-        return no_service(call, "ServiceName");
-    return health_begin(call, worst, &j) ? http_list_service(call, &kind, s) : HTTP_RESPONDED;
+        return respond_not_found(call, "ServiceName");
+    struct json j;
+    if (!health_begin(call, worst, &j))
+        return HTTP_RESPONDED;
+    return http_list_service(call, &kind, s);
 }
 
 enum http_outcome consul_agent_health_id(struct http_call *call)
 {
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
-    struct json j;
-    if (i != NULL && !http_is_allowed(call, RIGHT_READ, i->service->name))
-        return http_fail(call, 403, "Permission denied");
     if (i == NULL)
-        return no_service(call, "ServiceId");
+        return respond_not_found(call, "ServiceId");
+    if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+        return consul_deny(call);
+    struct json j;
     if (health_begin(call, consul_instance_status(i), &j))
-        health_entry(&j, call, i);
+        write_health_entry(&j, call, i);
     return HTTP_RESPONDED;
 }

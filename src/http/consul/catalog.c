@@ -1,6 +1,8 @@
 /* GET /v1/catalog/...: reports the services, instances and nodes of the whole cluster. */
+#include "base/minmax.h"
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
+#include "http/consul/handlers.h"
 
 /* ── instances of one service ── */
 
@@ -30,7 +32,7 @@ static bool write_entry(struct http_call *call, struct json *j, struct instance 
     return consul_filter(call, j, &mark);
 }
 
-static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
+static void list_instance(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
         write_entry(call, j, i);
@@ -38,23 +40,29 @@ static void catalog_service(struct http_call *call, struct json *j, struct insta
 
 enum http_outcome consul_catalog_service(struct http_call *call)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .instance = catalog_service, .next = consul_next_pass};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = list_instance, .next = consul_next_pass};
     return consul_instances(call, &kind);
 }
 
 /* ── services: their names, and the tags of all their instances ── */
 
-/* The filter applies to the instance's catalog entry, which is not part of this response. */
+/* Returns true if the instance passes ?node-meta and ?filter. The filter applies to the instance's catalog entry, which
+ * is not part of this response, so the entry is written and then discarded. */
 static bool is_selected(struct http_call *call, struct json *j, struct instance *i)
 {
-    struct http_mark mark = http_filter_mark(j);
+    if (!consul_has_node_meta(call, i))
+        return false;
     const char *filter = http_param(call, "filter");
-    bool is_match = consul_has_node_meta(call, i) && (filter == NULL || filter[0] == '\0' || write_entry(call, j, i));
+    if (filter == NULL || filter[0] == '\0')
+        return true;
+    struct http_mark mark = http_filter_mark(j);
+    bool is_match = write_entry(call, j, i);
     http_filter_rewind(j, &mark);
     return is_match;
 }
 
-/* While a service's array is open, call->state is a JSON object whose keys are the tags written so far. */
+/* Adds the instance's tags to the array of its service, which the first selected instance opens. While that array is
+ * open, call->state is a JSON object whose keys are the tags written so far. */
 static void list_tags(struct http_call *call, struct json *j, struct instance *i)
 {
     if (!is_selected(call, j, i))
@@ -62,16 +70,19 @@ static void list_tags(struct http_call *call, struct json *j, struct instance *i
     if (call->state == NULL) {
         call->state = json_object();
         call->free_state = consul_free_json;
-        j->out->failed |= call->state == NULL;
+        if (call->state == NULL)
+            j->out->failed = true;
         json_name(j, i->service->name);
         json_open(j, NULL, '[');
     }
+    json_t *written = call->state;
     for (uint16_t k = 0; k < i->spec->n_tags; k++) {
         const char *tag = i->spec->more->tags[k];
-        if (json_object_get(call->state, tag) == NULL) {
-            json_text(j, NULL, tag);
-            j->out->failed |= json_object_set_new_nocheck(call->state, tag, json_null()) != 0;
-        }
+        if (json_object_get(written, tag) != NULL)
+            continue;
+        json_text(j, NULL, tag);
+        if (json_object_set_new_nocheck(written, tag, json_null()) != 0)
+            j->out->failed = true;
     }
 }
 
@@ -100,11 +111,12 @@ enum http_outcome consul_catalog_services(struct http_call *call)
 
 /* ── nodes ── */
 
+/* Writes the node of `i` or, if `i` is NULL, the server called `name`, unless ?node-meta or ?filter excludes it. */
 static void write_node(struct http_call *call, struct json *j, const struct instance *i, const char *name)
 {
-    struct http_mark mark = http_filter_mark(j);
     if (!consul_has_node_meta(call, i))
         return;
+    struct http_mark mark = http_filter_mark(j);
     consul_node(j, NULL, call->server, i, name);
     consul_filter(call, j, &mark);
 }
@@ -113,8 +125,10 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
     const char *node = spec_meta(i->spec, META_NODE);
-    if (node != NULL && http_ids_node_instance(call->server->ids, node) == i &&
-        consul_cluster_node(call->server, node) == NULL)
+    if (node == NULL || http_ids_node_instance(call->server->ids, node) != i)
+        return;
+    bool is_listed_as_server = consul_cluster_node(call->server, node) != NULL;
+    if (!is_listed_as_server)
         write_node(call, j, i, NULL);
 }
 
@@ -132,15 +146,17 @@ enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
     const struct http_server *s = call->server;
-    uint64_t revision = s->nodes != NULL ? s->nodes->revision : 0;
-    uint64_t index = http_index(s, revision > s->catalog_revision ? revision : s->catalog_revision);
+    uint64_t revision = s->catalog_revision;
+    if (s->nodes != NULL)
+        revision = MAX(revision, s->nodes->revision);
+    uint64_t index = http_index(s, revision);
     if (http_must_wait(call, TOPIC_CATALOG, NULL, index))
         return HTTP_WAIT;
     return consul_list(call, index, &kind);
 }
 
 /* catalog/node-services has an array of services where catalog/node has an object. */
-static bool has_array(const struct http_call *call)
+static bool lists_services_in_array(const struct http_call *call)
 {
     return strstr(call->route->pattern, "node-services") != NULL;
 }
@@ -151,23 +167,35 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
     if (!consul_is_on_node(call->server, i, call->args[0]))
         return;
     struct http_mark mark = http_filter_mark(j);
-    if (!has_array(call))
+    if (!lists_services_in_array(call))
         json_name(j, http_service_id(i, id));
     consul_service(j, NULL, call->server, i);
     consul_filter(call, j, &mark);
 }
 
+/* Writes the node that the path names, and opens its list of services. */
 static void open_node(struct http_call *call, struct json *j)
 {
-    const struct instance *i = http_ids_node_instance(call->server->ids, call->args[0]);
-    const struct owner *node = consul_cluster_node(call->server, call->args[0]);
-    consul_node(j, "Node", call->server, node != NULL ? NULL : i, node != NULL ? node->name : call->server->node);
-    json_open(j, "Services", has_array(call) ? '[' : '{');
+    const struct http_server *s = call->server;
+    const struct instance *external = http_ids_node_instance(s->ids, call->args[0]);
+    const struct owner *member = consul_cluster_node(s, call->args[0]);
+    if (member != NULL)
+        consul_node(j, "Node", s, NULL, member->name);
+    else
+        consul_node(j, "Node", s, external, s->node);
+    json_open(j, "Services", lists_services_in_array(call) ? '[' : '{');
 }
 
 static void close_services(struct http_call *call, struct json *j)
 {
-    json_close(j, has_array(call) ? ']' : '}');
+    json_close(j, lists_services_in_array(call) ? ']' : '}');
+}
+
+/* Returns true for this server, a cluster node or an external node. */
+static bool node_exists(const struct http_server *s, const char *name)
+{
+    return consul_names_node(name, s->node) || consul_cluster_node(s, name) != NULL ||
+           http_ids_node_instance(s->ids, name) != NULL;
 }
 
 enum http_outcome consul_catalog_node(struct http_call *call)
@@ -175,15 +203,17 @@ enum http_outcome consul_catalog_node(struct http_call *call)
     static const struct http_list_kind kind = {
         .bracket = '{', .first = open_node, .instance = list_of_node, .last = close_services};
     uint64_t index = http_latest_index(call->server);
-    struct json j;
     if (http_must_wait(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    if (consul_is_on_node(call->server, NULL, call->args[0]) ||
-        consul_cluster_node(call->server, call->args[0]) != NULL ||
-        http_ids_node_instance(call->server->ids, call->args[0]) != NULL)
+    if (node_exists(call->server, call->args[0]))
         return consul_list(call, index, &kind);
-    if (consul_begin(call, index, &j))
-        buf_puts(j.out, has_array(call) ? "{\"Node\":null,\"Services\":null}" : "null");
+    struct json j;
+    if (!consul_begin(call, index, &j))
+        return HTTP_RESPONDED;
+    if (lists_services_in_array(call))
+        buf_puts(j.out, "{\"Node\":null,\"Services\":null}");
+    else
+        buf_puts(j.out, "null");
     return HTTP_RESPONDED;
 }
 

@@ -5,64 +5,109 @@
 
 #include <stdio.h>
 
+#include "base/minmax.h"
+
 /* A check without a result takes the instance's status: critical, unless saved health was restored after a restart.
  * A check with a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
 static enum check_status status_at(const struct instance *i, uint16_t k)
 {
     if (http_check_spec(i, k)->has_tag)
         return CHECK_PASSING;
-    enum check_status status = k < instance_n_checks(i) ? i->checks->states[k].status
-                                                        : check_status_parse(spec_check_meta(i->spec, META_RESULT, k));
-    return status != CHECK_NONE ? status : consul_instance_status(i);
+    enum check_status status;
+    if (k < instance_n_checks(i))
+        status = i->checks->states[k].status;
+    else /* This node does not run the check. A catalog check has its status in the metadata. */
+        status = check_status_parse(spec_check_meta(i->spec, META_RESULT, k));
+    if (status == CHECK_NONE)
+        return consul_instance_status(i);
+    return status;
+}
+
+static const char *output_at(const struct instance *i, uint16_t k)
+{
+    if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
+        return i->checks->states[k].output;
+    const char *stored = spec_check_meta(i->spec, META_OUTPUT, k);
+    return stored != NULL ? stored : "";
+}
+
+/* Consul has no separate types for checks with TLS. */
+static const char *consul_type_name(enum check_type type)
+{
+    switch (type) {
+    case CHECK_HTTPS:
+        return "http";
+    case CHECK_TLS:
+        return "tcp";
+    case CHECK_GRPCS:
+        return "grpc";
+    default:
+        return check_type_name(type);
+    }
 }
 
 static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
 {
-    const struct check_spec *spec = http_check_spec(i, k);
-    const char *name = spec_check_meta(i->spec, META_CHECKNAME, k), *notes = spec_check_meta(i->spec, META_NOTES, k);
-    const char *output = k < instance_n_checks(i) ? i->checks->states[k].output : NULL;
-    output = output != NULL ? output : spec_check_meta(i->spec, META_OUTPUT, k);
-    snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
-             name != NULL ? name : i->service->name);
+    const char *name = spec_check_meta(i->spec, META_CHECKNAME, k);
+    const char *notes = spec_check_meta(i->spec, META_NOTES, k);
     http_check_id(i, k, out->id);
+    if (name != NULL)
+        snprintf(out->name, sizeof(out->name), "%s", name);
+    else
+        snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
     out->status = status_at(i, k);
-    out->output = output != NULL ? output : "";
+    out->output = output_at(i, k);
     out->notes = notes != NULL ? notes : "";
-    out->type = spec->type == CHECK_HTTPS   ? "http"
-                : spec->type == CHECK_TLS   ? "tcp"
-                : spec->type == CHECK_GRPCS ? "grpc"
-                                            : check_type_name(spec->type);
+    out->type = consul_type_name(http_check_spec(i, k)->type);
 }
 
 /* Builds the synthetic critical check for an instance state that the real checks do not explain. */
 static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
-    bool is_drained = i->is_draining || i->state == STATE_MAINTENANCE;
-    snprintf(out->id, sizeof(out->id), "%s:%.512s", is_drained ? "_service_maintenance" : "_service_state",
-             http_service_id(i, id));
-    snprintf(out->name, sizeof(out->name), "%s", is_drained ? "Service Maintenance Mode" : "Service State");
+    http_service_id(i, id);
+    if (i->is_draining || i->state == STATE_MAINTENANCE) {
+        snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
+        snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
+        out->notes = "Maintenance mode is enabled for this service, but no reason was provided.";
+        out->type = "maintenance";
+    } else {
+        snprintf(out->id, sizeof(out->id), "_service_state:%.512s", id);
+        snprintf(out->name, sizeof(out->name), "Service State");
+        out->notes = "";
+        out->type = "state";
+    }
+    if (i->is_host_drained)
+        out->notes = instance_drain_reason(i);
     out->status = CHECK_CRITICAL;
-    out->notes = is_drained ? "Maintenance mode is enabled for this service, but no reason was provided." : "";
-    out->notes = i->is_host_drained ? instance_drain_reason(i) : out->notes;
     out->output = instance_state_name(i->state);
-    out->type = is_drained ? "maintenance" : "state";
+}
+
+/* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
+static bool needs_synthetic_check(const struct instance *i)
+{
+    if (i->is_draining || i->is_host_drained)
+        return true;
+    enum check_status worst = CHECK_PASSING;
+    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+        enum check_status status = status_at(i, k);
+        worst = MAX(worst, status);
+    }
+    return consul_instance_status(i) > worst;
 }
 
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out)
 {
-    uint16_t n = http_n_checks(i);
-    enum check_status worst = CHECK_PASSING;
-    if (k < n) {
+    uint16_t n_real = http_n_checks(i);
+    if (k < n_real) {
         fill_real(i, k, out);
         return true;
     }
-    for (uint16_t c = 0; c < n; c++)
-        worst = status_at(i, c) > worst ? status_at(i, c) : worst;
-    if (k > n || (!i->is_draining && !i->is_host_drained && consul_instance_status(i) <= worst))
-        return false;
-    fill_synthetic(i, out);
-    return true;
+    if (k == n_real && needs_synthetic_check(i)) {
+        fill_synthetic(i, out);
+        return true;
+    }
+    return false;
 }
 
 /* ── JSON ── */
@@ -109,12 +154,14 @@ void consul_check(struct json *j, const char *key, const struct http_call *call,
 
 void consul_node_check(struct json *j, const char *node, bool is_down)
 {
-    const struct consul_check check = {.id = "serfHealth",
-                                       .name = "Serf Health Status",
-                                       .status = is_down ? CHECK_CRITICAL : CHECK_PASSING,
-                                       .notes = "",
-                                       .output =
-                                           is_down ? "Agent not live or unreachable" : "Agent alive and reachable"};
+    struct consul_check check = {.id = "serfHealth", .name = "Serf Health Status", .notes = ""};
+    if (is_down) {
+        check.status = CHECK_CRITICAL;
+        check.output = "Agent not live or unreachable";
+    } else {
+        check.status = CHECK_PASSING;
+        check.output = "Agent alive and reachable";
+    }
     json_open(j, NULL, '{');
     write_head(j, node, &check);
     json_text(j, "ServiceID", "");

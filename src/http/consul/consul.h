@@ -1,5 +1,5 @@
-/* Handlers of the Consul-compatible API, and helpers that write Consul's headers and JSON objects. A `key` parameter is
- * the JSON member name, or NULL inside an array. Private to http/. */
+/* Helpers of the Consul-compatible API that read its parameters and write its headers and JSON objects. A `key`
+ * parameter is the JSON member name, or NULL inside an array. Private to http/. */
 #ifndef HTTP_CONSUL_CONSUL_H
 #define HTTP_CONSUL_CONSUL_H
 
@@ -16,6 +16,7 @@
 /* Starts a JSON response. A nonzero `index` adds X-Consul-Index and the related headers. Returns false if out of
  * memory; the handler must then return HTTP_RESPONDED. */
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_CHECK;
+enum http_outcome consul_deny(struct http_call *call); /* responds with Consul's 403 */
 /* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
 /* Responds with an array, calling kind->instance for each instance of the service named in the path. Supports blocking
@@ -31,6 +32,8 @@ const char *consul_status(enum check_status status); /* "passing", "warning" or 
 /* Maps the instance's state to passing, warning or critical. */
 enum check_status consul_instance_status(const struct instance *i);
 
+/* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
+bool consul_names_node(const char *wanted, const char *node_name);
 /* Returns the listed cluster node with this name or ID, or NULL. */
 const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
 /* Calls `each` for all listed cluster nodes, or for a standalone server itself. */
@@ -65,7 +68,8 @@ void consul_service(struct json *j, const char *key, const struct http_server *s
 bool consul_reject(struct http_call *call);
 /* Returns true if the instance has every tag that the request names with ?tag. */
 bool consul_has_tags(const struct http_call *call, const struct instance *i);
-/* Returns true if the instance's node has every pair that the request names with ?node-meta. */
+/* Returns true if the instance's node has every pair that the request names with ?node-meta. Here and in the next
+ * function, a NULL instance stands for this server's node. */
 bool consul_has_node_meta(const struct http_call *call, const struct instance *i);
 /* Returns true if `node` is the name or the ID of the instance's node. */
 bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node);
@@ -76,8 +80,6 @@ bool consul_filter(struct http_call *call, struct json *j, const struct http_mar
 
 /* Returns a route that explains why the Consul feature at `path` is unavailable, or NULL for any other path. */
 const struct http_route *consul_unsupported_route(const char *path);
-/* Implements the reads of an empty key-value store. */
-enum http_outcome consul_kv(struct http_call *call);
 
 /* ── check.c ── */
 
@@ -92,21 +94,5 @@ bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *
 void consul_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,
                   const struct consul_check *c, uint64_t index);
 void consul_node_check(struct json *j, const char *node, bool is_down); /* writes the serfHealth check */
-
-/* ── handlers, described in routes.c ── */
-
-typedef enum http_outcome consul_handler(struct http_call *call);
-/* health.c */
-consul_handler consul_health_service, consul_health_checks, consul_health_state, consul_health_node;
-consul_handler consul_catalog_services, consul_catalog_service, consul_catalog_nodes, consul_catalog_node,
-    consul_catalog_datacenters; /* catalog.c */
-consul_handler consul_agent_services, consul_agent_service, consul_agent_checks, consul_agent_health_name,
-    consul_agent_health_id;                                                          /* agent.c */
-consul_handler consul_agent_self, consul_agent_members, consul_leader, consul_peers; /* status.c */
-/* register.c */
-consul_handler consul_register, consul_check_register, consul_check_deregister;
-consul_handler consul_catalog_register, consul_catalog_deregister; /* external.c */
-consul_handler consul_deregister, consul_maintenance, consul_check_pass, consul_check_warn, consul_check_fail,
-    consul_check_update; /* change.c */
 
 #endif

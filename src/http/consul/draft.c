@@ -10,19 +10,23 @@
 json_t *consul_member(const json_t *object, const char *key)
 {
     json_t *o = (json_t *)(uintptr_t)object; /* jansson has no const iterators */
-    for (void *at = json_object_iter(o); at != NULL; at = json_object_iter_next(o, at))
-        if (field_key_equals(json_object_iter_key(at), key) && !json_is_null(json_object_iter_value(at)))
-            return json_object_iter_value(at);
+    for (void *at = json_object_iter(o); at != NULL; at = json_object_iter_next(o, at)) {
+        json_t *value = json_object_iter_value(at);
+        if (field_key_equals(json_object_iter_key(at), key) && !json_is_null(value))
+            return value;
+    }
     return NULL;
 }
 
 int consul_text(const json_t *object, const char *key, const char **out, struct err *e)
 {
     const json_t *value = consul_member(object, key);
-    *out = json_string_length(value) > 0 ? json_string_value(value) : NULL;
-    return value == NULL || json_is_string(value)
-               ? 0
-               : err_set(e, ERR_BADARG, DECODE_FAILED ": %s: expected a string", key);
+    *out = NULL;
+    if (value != NULL && !json_is_string(value))
+        return err_set(e, ERR_BADARG, DECODE_FAILED ": %s: expected a string", key);
+    if (json_string_length(value) > 0)
+        *out = json_string_value(value);
+    return 0;
 }
 
 void consul_draft_init(struct consul_draft *d)
@@ -44,76 +48,127 @@ int consul_draft_add_check(struct consul_draft *d, const struct definition_check
     return definition_put_check(&d->decoder, &d->definition, c);
 }
 
+/* Adds the checks of d->old to the draft, except the one with the CheckID `without`, which may be NULL. */
 static int copy_checks(struct consul_draft *d, const char *without)
 {
     const struct instance_spec *from = d->old->spec;
-    char id[HTTP_ID_MAX];
-    int rc = 0;
-    for (uint16_t k = 0; rc == 0 && k < from->n_checks; k++) {
+    for (uint16_t k = 0; k < from->n_checks; k++) {
         struct definition_check c = {.spec = from->more->checks[k].text,
                                      .name = spec_check_meta(from, META_CHECKNAME, k),
                                      .notes = spec_check_meta(from, META_NOTES, k),
                                      .result = spec_check_meta(from, META_RESULT, k),
                                      .output = spec_check_meta(from, META_OUTPUT, k)};
-        rc = decoder_copy(&d->decoder, http_check_id(d->old, k, id), &c.id);
-        if (rc == 0 && (without == NULL || strcmp(id, without) != 0))
-            rc = definition_put_check(&d->decoder, &d->definition, &c);
+        char id[HTTP_ID_MAX];
+        int rc = decoder_copy(&d->decoder, http_check_id(d->old, k, id), &c.id);
+        if (rc != 0)
+            return rc;
+        if (without != NULL && strcmp(id, without) == 0)
+            continue;
+        rc = definition_put_check(&d->decoder, &d->definition, &c);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 /* ── from a request ── */
+
+/* Rejects the members that only a service file may have, and reserved metadata keys. */
+static int reject_file_members(struct consul_draft *d)
+{
+    const struct definition *def = &d->definition;
+    if (def->lease.ms != 0 || def->draining.text != NULL)
+        return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
+    if (def->first[ATTRIBUTE_NODE] != NULL || def->first[ATTRIBUTE_CLIENT] != NULL)
+        return err_set(&d->error, ERR_BADARG, "The server sets Node and Client; remove them from the service");
+    for (const struct definition_item *item = def->first[ATTRIBUTE_META]; item != NULL; item = item->next) {
+        bool is_from_client = item->pos.value != NULL; /* The decoder adds reserved keys of its own. */
+        if (is_from_client && http_meta_is_reserved(item->key))
+            return err_set(&d->error, ERR_BADARG, "Invalid Service Meta: the key '%.64s' is reserved", item->key);
+    }
+    return 0;
+}
 
 int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key)
 {
     struct definition *def = &d->definition;
     int rc = consul_text(json, name_key, &d->service, &d->error);
-    if (rc == 0 && d->service == NULL)
+    if (rc != 0)
+        return rc;
+    if (d->service == NULL)
         return err_set(&d->error, ERR_BADARG, "Missing service name");
-    rc = rc == 0 ? definition_decode(&d->decoder, &(struct json_pos){.value = json}, def) : rc;
-    if (rc == 0 && (def->lease.ms != 0 || def->draining.text != NULL))
-        return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
-    if (rc == 0 && (def->first[ATTRIBUTE_NODE] != NULL || def->first[ATTRIBUTE_CLIENT] != NULL))
-        return err_set(&d->error, ERR_BADARG, "The server sets Node and Client; remove them from the service");
-    for (const struct definition_item *i = def->first[ATTRIBUTE_META]; rc == 0 && i != NULL; i = i->next)
-        if (i->pos.value != NULL && http_meta_is_reserved(i->key))
-            return err_set(&d->error, ERR_BADARG, "Invalid Service Meta: the key '%.64s' is reserved", i->key);
-    d->service_id = def->first[ATTRIBUTE_ID] != NULL ? def->first[ATTRIBUTE_ID]->value : d->service;
-    def->port.text = def->port.text != NULL ? def->port.text : "0";
-    rc = rc == 0 ? service_name_check(d->service, &d->error) : rc;
-    return rc == 0 ? definition_name_checks(&d->decoder, def, d->service_id) : rc;
+    rc = definition_decode(&d->decoder, &(struct json_pos){.value = json}, def);
+    if (rc != 0)
+        return rc;
+    rc = reject_file_members(d);
+    if (rc != 0)
+        return rc;
+    rc = service_name_check(d->service, &d->error);
+    if (rc != 0)
+        return rc;
+
+    d->service_id = d->service;
+    if (def->first[ATTRIBUTE_ID] != NULL)
+        d->service_id = def->first[ATTRIBUTE_ID]->value;
+    if (def->port.text == NULL)
+        def->port.text = "0";
+    return definition_name_checks(&d->decoder, def, d->service_id);
 }
 
-/* An instance of another cluster node counts only if it has the same address. It then moves to this node. */
+/* Returns the instance that this registration replaces because it has the same ServiceID, or NULL. */
 static const struct instance *find_old(const struct consul_draft *d, const struct http_call *call)
 {
-    char address[ADDRESS_TEXT_MAX];
     const struct instance *i = http_ids_service(call, d->node, d->service_id);
-    if (i != NULL && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
+    if (i == NULL)
+        return NULL;
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return NULL; /* Both services may use the ID, so that neither can reserve it. */
-    if (i == NULL || d->node != NULL || strcmp(spec_address(i->spec, address), d->definition.address.text) == 0)
+    if (d->node != NULL || http_is_on_agent(call->server, i))
         return i;
-    return http_is_on_agent(call->server, i) ? i : NULL;
+    /* An instance of another cluster node counts only if it has the same address. It then moves to this node. */
+    char address[ADDRESS_TEXT_MAX];
+    if (strcmp(spec_address(i->spec, address), d->definition.address.text) == 0)
+        return i;
+    return NULL;
+}
+
+/* Returns true if the registration may take over the checks of `old`, the instance that it replaces. */
+static bool may_inherit_checks(const struct consul_draft *d, const struct http_call *call, const struct instance *old)
+{
+    const struct registry *registry = call->server->deps->registry;
+    if (registry_file(registry, old) != NULL)
+        return false;
+    /* Another token could have prepared this ID in its own service with a failing check. */
+    return access_is_author(&call->access, old->spec) || old->service == registry_service(registry, d->service);
 }
 
 /* The existing checks come first, so that repeating a registration yields an equal spec and needs no write. */
 int consul_draft_merge(struct consul_draft *d, const struct http_call *call, const char *address, bool replaces_checks)
 {
     struct definition *def = &d->definition;
-    const struct definition_item *requested = def->first[ATTRIBUTE_CHECK];
-    bool is_bare = d->node == NULL && def->address.text == NULL && strcmp(def->port.text, "0") == 0;
-    int rc = definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", is_bare ? ATTRIBUTE_FLAG_SET : NULL);
-    def->address.text = def->address.text != NULL ? def->address.text : address;
-    def->first[ATTRIBUTE_CHECK] = NULL;
+    bool has_no_endpoint = def->address.text == NULL && strcmp(def->port.text, "0") == 0;
+    if (has_no_endpoint && d->node == NULL) {
+        int rc = definition_add_meta(&d->decoder, def, META_NO_ADDRESS, "", ATTRIBUTE_FLAG_SET);
+        if (rc != 0)
+            return rc;
+    }
+    if (def->address.text == NULL)
+        def->address.text = address;
     d->old = find_old(d, call);
-    /* Another token could have prepared this ID with a failing check. */
-    replaces_checks |= d->old != NULL && !access_is_author(&call->access, d->old->spec) &&
-                       d->old->service != registry_service(call->server->deps->registry, d->service);
-    if (rc == 0 && !replaces_checks && d->old != NULL && registry_file(call->server->deps->registry, d->old) == NULL)
-        rc = copy_checks(d, NULL);
-    for (; rc == 0 && requested != NULL; requested = requested->next)
-        rc = consul_draft_add_check(d, &requested->check);
-    return rc;
+
+    const struct definition_item *requested = def->first[ATTRIBUTE_CHECK];
+    def->first[ATTRIBUTE_CHECK] = NULL;
+    if (!replaces_checks && d->old != NULL && may_inherit_checks(d, call, d->old)) {
+        int rc = copy_checks(d, NULL);
+        if (rc != 0)
+            return rc;
+    }
+    for (; requested != NULL; requested = requested->next) {
+        int rc = consul_draft_add_check(d, &requested->check);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 /* ── from a registered instance ── */
@@ -128,16 +183,23 @@ static bool is_rebuilt(const char *key)
     return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0;
 }
 
+/* Copies value `k` of an attribute of d->old, unless the draft gets that value in another way. */
 static int copy_item(struct consul_draft *d, enum attribute_id id, size_t k)
 {
+    if (id == ATTRIBUTE_CHECK)
+        return 0;
     struct attribute_item item;
     attribute_get(d->old->spec, id, k, &item);
-    if (id == ATTRIBUTE_CHECK || (id == ATTRIBUTE_META && is_rebuilt(item.key)))
-        return 0;
-    if (id == ATTRIBUTE_META && d->omits_node_meta && strncmp(item.key, META_NODE_META, strlen(META_NODE_META)) == 0)
-        return 0;
+    if (id == ATTRIBUTE_META) {
+        if (is_rebuilt(item.key))
+            return 0;
+        if (d->omits_node_meta && consul_node_meta_name(item.key) != NULL)
+            return 0;
+    }
     int rc = decoder_copy(&d->decoder, item.value, &item.value);
-    return rc == 0 ? definition_add(&d->decoder, &d->definition, id, item.key, item.value) : rc;
+    if (rc != 0)
+        return rc;
+    return definition_add(&d->decoder, &d->definition, id, item.key, item.value);
 }
 
 int consul_draft_copy(struct consul_draft *d, const struct instance *i, const char *without)
@@ -147,14 +209,24 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
     d->is_copy = true;
     d->service = i->service->name;
     d->node = spec_meta(i->spec, META_NODE);
-    snprintf(port, sizeof(port), "%u", i->spec->port);
     int rc = decoder_copy(&d->decoder, spec_address(i->spec, address), &d->definition.address.text);
-    rc = rc == 0 ? decoder_copy(&d->decoder, port, &d->definition.port.text) : rc;
-    rc = rc == 0 ? decoder_copy(&d->decoder, http_service_id(i, service_id), &d->service_id) : rc;
-    ATTRIBUTE_FOREACH (id)
-        for (uint16_t k = 0; rc == 0 && k < attribute_count(i->spec, id); k++)
+    if (rc != 0)
+        return rc;
+    snprintf(port, sizeof(port), "%u", i->spec->port);
+    rc = decoder_copy(&d->decoder, port, &d->definition.port.text);
+    if (rc != 0)
+        return rc;
+    rc = decoder_copy(&d->decoder, http_service_id(i, service_id), &d->service_id);
+    if (rc != 0)
+        return rc;
+    ATTRIBUTE_FOREACH (id) {
+        for (uint16_t k = 0; k < attribute_count(i->spec, id); k++) {
             rc = copy_item(d, id, k);
-    return rc == 0 ? copy_checks(d, without) : rc;
+            if (rc != 0)
+                return rc;
+        }
+    }
+    return copy_checks(d, without);
 }
 
 /* ── building the instance spec ── */
@@ -163,24 +235,38 @@ int consul_draft_copy(struct consul_draft *d, const struct instance *i, const ch
 static bool moves_secrets(const struct check_spec *c, const struct instance_spec *old, const struct spec_input *in)
 {
     char text[CHECK_SPEC_TEXT_MAX];
+    bool has_secrets = strcmp(check_redact(c, text), c->text) != 0;
+    if (!has_secrets)
+        return false;
     bool follows_address = c->host[0] == '\0' || (c->is_consul && host_is_loopback(c->host));
-    bool has_moved = (follows_address && strcmp(spec_address(old, text), in->address) != 0) ||
-                     (c->port == 0 && old->port != strtoul(in->port, NULL, 10));
-    return has_moved && strcmp(check_redact(c, text), c->text) != 0;
+    if (follows_address && strcmp(spec_address(old, text), in->address) != 0)
+        return true;
+    bool follows_port = c->port == 0;
+    return follows_port && old->port != strtoul(in->port, NULL, 10);
 }
 
-/* A check that the request does not repeat may be another client's. It must neither gain privileges nor be diverted. */
-static int restrict_kept_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
+/* Returns true if copy_checks put the check into the input. It borrows the text, so the pointers are equal. */
+static bool is_inherited(const struct check_spec *c, const struct spec_input *in)
+{
+    for (size_t k = 0; k < in->n_checks; k++)
+        if (in->checks[k] == c->text)
+            return true;
+    return false;
+}
+
+/* A probe that the request does not repeat may be another client's. It must not gain privileges, so the input keeps the
+ * less privileged author. Only an administrator may divert its secrets to another address or port. */
+static int restrict_inherited_checks(struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
     const struct instance_spec *old = d->old->spec;
+    const char *old_author = attribute_text(old, ATTRIBUTE_AUTHOR);
     for (size_t k = 0; k < old->n_checks; k++) {
         const struct check_spec *c = &old->more->checks[k];
-        bool is_kept = false;
-        for (size_t i = 0; i < in->n_checks; i++)
-            is_kept |= in->checks[i] == c->text && c->type != CHECK_TTL; /* copy_checks borrows the text. */
-        if (is_kept && author_reach(attribute_text(old, ATTRIBUTE_AUTHOR)) < author_reach(in->author))
-            in->author = attribute_text(old, ATTRIBUTE_AUTHOR);
-        if (is_kept && !http_is_allowed(call, RIGHT_ADMIN, NULL) && moves_secrets(c, old, in))
+        if (c->type == CHECK_TTL || !is_inherited(c, in))
+            continue;
+        if (author_reach(old_author) < author_reach(in->author))
+            in->author = old_author;
+        if (!http_is_allowed(call, RIGHT_ADMIN, NULL) && moves_secrets(c, old, in))
             return err_set(
                 &d->error, ERR_BADARG,
                 "Cannot change the address or port: check %zu has secrets; repeat it, or add ?replace-existing-checks",
@@ -189,50 +275,91 @@ static int restrict_kept_checks(struct consul_draft *d, const struct http_call *
     return 0;
 }
 
-/* Selects what publish_spec_new infers. Adding or removing a check can change whether an instance is host-bound. */
+/* Records where the registration comes from. In a cluster, publish_spec_new infers a NULL node; "" means none. */
 static void set_origin(const struct consul_draft *d, const struct http_server *server, const char *client,
                        struct spec_input *in)
 {
     in->is_from_agent = true;
-    if (d->node != NULL || (d->is_copy && !http_is_on_agent(server, d->old)))
-        in->node = in->node != NULL ? in->node : "";
-    else if (!d->is_copy)
+    bool is_external = d->node != NULL;
+    bool is_of_other_agent = d->is_copy && !http_is_on_agent(server, d->old);
+    if (is_external || is_of_other_agent) {
+        if (in->node == NULL)
+            in->node = "";
+    } else if (!d->is_copy) {
         in->client = client;
-    else if (server->nodes != NULL)
-        in->node = in->bound = NULL;
+    } else if (server->nodes != NULL) {
+        /* Adding or removing a check can change whether the instance is bound to its host. */
+        in->node = NULL;
+        in->bound = NULL;
+    }
+}
+
+/* Returns the instance ID for the draft, which may point into `buffer`, or NULL for the default ID. Sets *meta_id to
+ * the value for META_ID, or to NULL if the ServiceID follows from the instance ID. */
+static const char *choose_instance_id(const struct consul_draft *d, const struct http_server *server,
+                                      bool is_remote_client, char buffer[INSTANCE_ID_MAX + 1], const char **meta_id)
+{
+    if (d->is_copy) {
+        *meta_id = spec_meta(d->old->spec, META_ID);
+        return d->old->spec->id;
+    }
+    if (d->has_id_conflict) {
+        /* A remote client's instance can move, so the node alone does not identify it. */
+        const char *address = is_remote_client ? d->definition.address.text : "";
+        char unique[2 * HTTP_ID_MAX];
+        snprintf(unique, sizeof(unique), "%s:%s%s", d->service_id, server->node, address);
+        *meta_id = d->service_id;
+        return instance_id_derive(unique, buffer);
+    }
+    const char *id = http_instance_id(d->service, d->service_id, d->node, buffer, meta_id);
+    bool is_derived = id != NULL && *meta_id != NULL;
+    bool is_update = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
+    if (is_derived && is_update) /* The instance may have received another ID after a conflict. */
+        id = d->old->spec->id;
+    if (server->nodes != NULL) /* Removing a node must distinguish its Consul registrations from native ones. */
+        *meta_id = d->service_id;
+    return id;
+}
+
+/* Stores the ServiceID, the external node and the descriptions of the checks in the draft's metadata. */
+static int add_consul_meta(struct consul_draft *d, const char *meta_id)
+{
+    struct definition *def = &d->definition;
+    int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
+    if (rc != 0)
+        return rc;
+    rc = definition_add_meta(&d->decoder, def, META_NODE, "", d->node);
+    if (rc != 0)
+        return rc;
+    /* Without META_ID, the registry cannot derive the default CheckIDs that distinguish several checks. Passing no
+     * ServiceID stores those IDs too. */
+    bool has_several_checks = def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
+    if (meta_id == NULL && has_several_checks)
+        return definition_describe_checks(&d->decoder, def, NULL);
+    return definition_describe_checks(&d->decoder, def, d->service_id);
 }
 
 int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out)
 {
     const struct http_server *server = call->server;
-    struct definition *def = &d->definition;
-    struct spec_input in;
-    char label[INSTANCE_ID_MAX + 1], author[AUTHOR_SIZE], address[IP_ADDRESS_TEXT_MAX], unique[2 * HTTP_ID_MAX];
-    const char *meta_id, *client = http_remote_client(call, address);
-    const char *id = http_instance_id(d->service, d->service_id, d->node, label, &meta_id);
-    if (d->has_id_conflict) { /* A remote client's instance can move, so the node does not identify it. */
-        snprintf(unique, sizeof(unique), "%s:%s%s", d->service_id, server->node,
-                 client != NULL ? def->address.text : "");
-        id = instance_id_derive(unique, label);
-        meta_id = d->service_id;
-    }
-    bool is_same_service = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
-    if (d->is_copy || (is_same_service && id != NULL && meta_id != NULL && !d->has_id_conflict))
-        id = d->old->spec->id;
-    if (server->nodes != NULL) /* Removing a node must distinguish its Consul registrations from native ones. */
-        meta_id = d->service_id;
-    meta_id = d->is_copy ? spec_meta(d->old->spec, META_ID) : meta_id;
-    /* Without META_ID, the registry cannot derive the default CheckIDs that it needs to distinguish checks. */
-    bool needs_ids = meta_id == NULL && def->first[ATTRIBUTE_CHECK] != def->last[ATTRIBUTE_CHECK];
-    int rc = definition_add_meta(&d->decoder, def, META_ID, "", meta_id);
-    rc = rc == 0 ? definition_add_meta(&d->decoder, def, META_NODE, "", d->node) : rc;
-    rc = rc == 0 ? definition_describe_checks(&d->decoder, def, needs_ids ? NULL : d->service_id) : rc;
-    rc = rc == 0 ? definition_input(&d->decoder, def, &in) : rc;
-    rc = rc == 0 && d->old != NULL ? restrict_kept_checks(d, call, &in) : rc;
+    char id_buffer[INSTANCE_ID_MAX + 1], author_buffer[AUTHOR_SIZE], client_buffer[IP_ADDRESS_TEXT_MAX];
+    const char *client = http_remote_client(call, client_buffer);
+    const char *meta_id;
+    const char *id = choose_instance_id(d, server, client != NULL, id_buffer, &meta_id);
+    int rc = add_consul_meta(d, meta_id);
     if (rc != 0)
         return rc;
+    struct spec_input in;
+    rc = definition_input(&d->decoder, &d->definition, &in);
+    if (rc != 0)
+        return rc;
+    if (d->old != NULL) {
+        rc = restrict_inherited_checks(d, call, &in);
+        if (rc != 0)
+            return rc;
+    }
     in.id = id;
-    in.author = access_author(&call->access, in.author, author);
+    in.author = access_author(&call->access, in.author, author_buffer);
     set_origin(d, server, client, &in);
     in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);

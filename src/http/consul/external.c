@@ -4,6 +4,7 @@
  * it keeps the status that the last request gave it. */
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
+#include "http/consul/handlers.h"
 
 #include <stdlib.h>
 
@@ -45,10 +46,22 @@ static int read_fields(struct consul_draft *d, json_t *json, struct catalog_fiel
     const struct json_pos p = {.value = json};
     *out = (struct catalog_fields){.status.text = "critical"};
     d->decoder.skips_unknown = skip_all;
-    return json_is_object(json) ? fields_decode(&d->decoder, &p, &table, out)
-                                : decoder_error(&d->decoder, &p, "a check must be an object");
+    if (!json_is_object(json))
+        return decoder_error(&d->decoder, &p, "a check must be an object");
+    return fields_decode(&d->decoder, &p, &table, out);
 }
 
+/* Returns true if NodeMeta has a key besides the one that every server reports, which clients send back. */
+static bool has_custom_node_meta(const json_t *body)
+{
+    const json_t *meta = consul_member(body, "nodemeta");
+    size_t n_custom = json_object_size(meta);
+    if (json_object_get(meta, "consul-network-segment") != NULL)
+        n_custom--;
+    return n_custom > 0;
+}
+
+/* Reads and validates the top-level members of a request. Sets d->node unless the request names this server. */
 static int read_request(struct http_call *call, json_t *body, struct consul_draft *d, struct catalog_fields *out)
 {
     int rc = read_fields(d, body, out);
@@ -56,15 +69,16 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
         return rc;
     if (out->node.text == NULL || strlen(out->node.text) > CONSUL_ID_MAX)
         return err_set(&d->error, ERR_BADARG, "Must provide node: a name of up to %d bytes", CONSUL_ID_MAX);
-    d->node = strcmp(out->node.text, call->server->node) != 0 ? out->node.text : NULL;
-    const json_t *meta = consul_member(body, "nodemeta");
-    if (d->node == NULL && out->skips_node.text == NULL &&
-        json_object_size(meta) > (json_object_get(meta, "consul-network-segment") != NULL))
+    bool is_this_server = strcmp(out->node.text, call->server->node) == 0;
+    d->node = is_this_server ? NULL : out->node.text;
+    bool updates_node = out->skips_node.text == NULL;
+    if (is_this_server && updates_node && has_custom_node_meta(body))
         return err_set(&d->error, ERR_BADARG, "NodeMeta is not supported for a rollcall server; use another Node");
-    if (out->datacenter.text == NULL || strcmp(out->datacenter.text, call->server->datacenter) == 0)
-        return 0;
-    d->status = 500;
-    return err_set(&d->error, ERR_BADARG, "No path to datacenter \"%.64s\"", out->datacenter.text);
+    if (out->datacenter.text != NULL && strcmp(out->datacenter.text, call->server->datacenter) != 0) {
+        d->status = 500;
+        return err_set(&d->error, ERR_BADARG, "No path to datacenter \"%.64s\"", out->datacenter.text);
+    }
+    return 0;
 }
 
 /* ── catalog/register ── */
@@ -72,114 +86,195 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
 /* Copies the node's metadata from another of its instances. */
 static int copy_node_meta(struct consul_draft *d, const struct instance_spec *from)
 {
-    int rc = 0;
-    for (const struct meta *m = from->more->meta; rc == 0 && m < from->more->meta + from->n_meta; m++)
-        if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) == 0)
-            rc = definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, m->key, m->value);
-    return rc;
+    for (uint16_t k = 0; k < from->n_meta; k++) {
+        const struct meta *m = &from->more->meta[k];
+        if (consul_node_meta_name(m->key) == NULL)
+            continue;
+        int rc = definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, m->key, m->value);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
+/* Adds the request's NodeMeta, which may be NULL, to the draft's metadata. */
 static int read_node_meta(struct consul_draft *d, json_t *meta)
 {
-    int rc = 0;
     if (meta != NULL && !json_is_object(meta))
         return err_set(&d->error, ERR_BADARG, "Invalid NodeMeta: expected an object");
-    for (void *at = json_object_iter(meta); rc == 0 && at != NULL; at = json_object_iter_next(meta, at)) {
-        const char *key = json_object_iter_key(at), *value = json_string_value(json_object_iter_value(at));
-        rc = value != NULL ? definition_add_meta(&d->decoder, &d->definition, META_NODE_META, key, value)
-                           : err_set(&d->error, ERR_BADARG, "Invalid NodeMeta \"%.64s\": expected a string", key);
+    for (void *at = json_object_iter(meta); at != NULL; at = json_object_iter_next(meta, at)) {
+        const char *key = json_object_iter_key(at);
+        const char *value = json_string_value(json_object_iter_value(at));
+        if (value == NULL)
+            return err_set(&d->error, ERR_BADARG, "Invalid NodeMeta \"%.64s\": expected a string", key);
+        int rc = definition_add_meta(&d->decoder, &d->definition, META_NODE_META, key, value);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
+/* Returns the newest instance of an external node that this token or an administrator registered, or NULL. The node's
+ * address becomes that of a new instance, so another token must not be able to supply it. */
+static const struct instance *find_trusted_sibling(const struct http_call *call, const char *node)
+{
+    struct http_ids *ids = call->server->ids;
+    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i))
+        if (spec_token(i->spec) == NULL || access_is_author(&call->access, i->spec))
+            return i;
+    return NULL;
+}
+
+/* Fills the draft from the request's Service and node. With SkipNodeUpdate, an existing node keeps its address and
+ * metadata, which are therefore copied from one of its instances. */
 static int read_service(const struct http_call *call, json_t *body, const struct catalog_fields *f,
                         struct consul_draft *d)
 {
-    char text[ADDRESS_TEXT_MAX];
-    const char *address = f->address.text;
-    const struct instance *peer =
-        f->skips_node.text != NULL ? http_ids_node_instance(call->server->ids, f->node.text) : NULL;
-    /* The node's address becomes the instance's, so only this token or an admin may have supplied it. */
-    while (peer != NULL && spec_token(peer->spec) != NULL && !access_is_author(&call->access, peer->spec))
-        peer = http_ids_node_next(call->server->ids, peer);
     int rc = consul_draft_read(d, consul_member(body, "service"), "service");
-    if (rc == 0 && peer != NULL)
-        rc = decoder_copy(&d->decoder, consul_node_address(peer, text), &address);
-    if (address == NULL && f->skips_node.text != NULL)
-        address = d->definition.address.text;
-    if (rc != 0 || address == NULL)
-        return rc != 0 ? rc : err_set(&d->error, ERR_BADARG, "Must provide node and address");
-    rc = consul_draft_merge(d, call, address, false);
-    if (rc != 0 || d->node == NULL)
+    if (rc != 0)
         return rc;
-    rc = peer != NULL ? copy_node_meta(d, peer->spec) : read_node_meta(d, consul_member(body, "nodemeta"));
-    if (rc != 0 || strcmp(address, d->definition.address.text) == 0)
+    const struct instance *sibling = NULL;
+    const char *node_address = f->address.text;
+    if (f->skips_node.text != NULL) {
+        sibling = find_trusted_sibling(call, f->node.text);
+        if (node_address == NULL)
+            node_address = d->definition.address.text;
+    }
+    if (sibling != NULL) {
+        char text[ADDRESS_TEXT_MAX];
+        rc = decoder_copy(&d->decoder, consul_node_address(sibling, text), &node_address);
+        if (rc != 0)
+            return rc;
+    }
+    if (node_address == NULL)
+        return err_set(&d->error, ERR_BADARG, "Must provide node and address");
+    rc = consul_draft_merge(d, call, node_address, false);
+    if (rc != 0)
         return rc;
-    return definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, address);
+    if (d->node == NULL) /* The node is this server. */
+        return 0;
+
+    if (sibling != NULL)
+        rc = copy_node_meta(d, sibling->spec);
+    else
+        rc = read_node_meta(d, consul_member(body, "nodemeta"));
+    if (rc != 0)
+        return rc;
+    if (strcmp(node_address, d->definition.address.text) == 0)
+        return 0;
+    return definition_add(&d->decoder, &d->definition, ATTRIBUTE_META, META_NODE_ADDRESS, node_address);
 }
 
-/* Without a service in the request, the first check selects the instance to update. */
+/* Makes sure that the draft is that of the instance `service_id`. Without a service in the request, the first check
+ * selects the instance to update. */
+static int select_instance(const struct http_call *call, const char *node, const char *service_id,
+                           struct consul_draft *d)
+{
+    if (d->service == NULL) {
+        const struct instance *i = http_ids_service(call, node, service_id);
+        if (i != NULL) {
+            int rc = consul_draft_copy(d, i, NULL);
+            if (rc != 0)
+                return rc;
+        }
+    }
+    if (d->service != NULL && strcmp(d->service_id, service_id) == 0)
+        return 0;
+    d->status = 500;
+    return err_set(
+        &d->error, ERR_BADARG,
+        "Missing service registration \"%.64s\": all checks of a request must belong to one service of the node",
+        service_id);
+}
+
+/* Sets c->output to a sanitized copy of `text`, which the draft owns. */
+static int set_output(struct consul_draft *d, const char *text, struct definition_check *c)
+{
+    char *output = NULL;
+    if (check_output_copy(text, &output) != 0)
+        return decoder_nomem(&d->decoder);
+    if (output == NULL)
+        return 0;
+    int rc = decoder_copy(&d->decoder, output, &c->output);
+    free(output);
+    return rc;
+}
+
+/* Adds one check of a catalog request to the draft. */
 static int add_check(const struct http_call *call, const char *node, json_t *json, struct consul_draft *d)
 {
     struct catalog_fields f;
     int rc = read_fields(d, json, &f);
-    const char *service_id = f.service_id.text, *id = f.check_id.text != NULL ? f.check_id.text : f.name.text;
-    enum check_status status = check_status_parse(f.status.text);
-    if (rc != 0 || (service_id == NULL && status == CHECK_PASSING)) /* a passing node check affects no instance */
+    if (rc != 0)
         return rc;
-    if (service_id == NULL)
+    enum check_status status = check_status_parse(f.status.text);
+    if (f.service_id.text == NULL) {
+        if (status == CHECK_PASSING) /* A passing node check affects no instance. */
+            return 0;
         return err_set(&d->error, ERR_BADARG, "Missing ServiceID: node-level checks are not supported");
-    if (id == NULL || status == CHECK_NONE)
-        return err_set(&d->error, ERR_BADARG, "A check needs a CheckID and the Status passing, warning or critical");
-    const struct instance *i = d->service == NULL ? http_ids_service(call, node, service_id) : NULL;
-    rc = i != NULL ? consul_draft_copy(d, i, NULL) : 0;
-    if (rc == 0 && (d->service == NULL || strcmp(d->service_id, service_id) != 0)) {
-        d->status = 500;
-        return err_set(
-            &d->error, ERR_BADARG,
-            "Missing service registration \"%.64s\": all checks of a request must belong to one service of the node",
-            service_id);
     }
-    struct definition_check c = {
-        .spec = EXTERNAL_CHECK, .id = id, .name = f.name.text, .notes = f.notes.text, .result = f.status.text};
-    char *output = NULL;
-    if (rc == 0 && check_output_copy(f.output.text, &output) != 0)
-        return decoder_nomem(&d->decoder);
-    rc = output != NULL ? decoder_copy(&d->decoder, output, &c.output) : rc;
-    free(output);
-    return rc == 0 ? consul_draft_add_check(d, &c) : rc;
+    struct definition_check c = {.spec = EXTERNAL_CHECK,
+                                 .id = f.check_id.text,
+                                 .name = f.name.text,
+                                 .notes = f.notes.text,
+                                 .result = f.status.text};
+    if (c.id == NULL)
+        c.id = c.name;
+    if (c.id == NULL || status == CHECK_NONE)
+        return err_set(&d->error, ERR_BADARG, "A check needs a CheckID and the Status passing, warning or critical");
+    rc = select_instance(call, node, f.service_id.text, d);
+    if (rc != 0)
+        return rc;
+    rc = set_output(d, f.output.text, &c);
+    if (rc != 0)
+        return rc;
+    return consul_draft_add_check(d, &c);
 }
 
 static int prepare_registration(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
-    json_t *check = consul_member(body, "check"), *checks = consul_member(body, "checks");
     int rc = read_request(call, body, d, &f);
-    if (rc == 0 && checks != NULL && !json_is_array(checks))
+    if (rc != 0)
+        return rc;
+    json_t *checks = consul_member(body, "checks");
+    if (checks != NULL && !json_is_array(checks))
         return err_set(&d->error, ERR_BADARG, "Invalid Checks: expected a list");
-    if (rc == 0 && consul_member(body, "service") != NULL)
+    if (consul_member(body, "service") != NULL) {
         rc = read_service(call, body, &f, d);
-    for (size_t k = 0; rc == 0 && k < json_array_size(checks); k++)
+        if (rc != 0)
+            return rc;
+    }
+    for (size_t k = 0; k < json_array_size(checks); k++) {
         rc = add_check(call, f.node.text, json_array_get(checks, k), d);
-    if (rc == 0 && check != NULL && !field_is_blank(&(struct json_pos){.value = check}))
+        if (rc != 0)
+            return rc;
+    }
+    json_t *check = consul_member(body, "check");
+    if (check != NULL && !field_is_blank(&(struct json_pos){.value = check})) {
         rc = add_check(call, f.node.text, check, d);
-    if (rc == 0 && d->service == NULL)
+        if (rc != 0)
+            return rc;
+    }
+    if (d->service == NULL)
         return err_set(&d->error, ERR_BADARG, "Must provide a service: nodes without services are not supported");
-    return rc;
+    return 0;
 }
 
 static bool node_meta_equals(const struct instance_spec *spec, const json_t *meta)
 {
-    size_t n = 0;
-    for (const struct meta *m = spec->more->meta; m < spec->more->meta + spec->n_meta; m++) {
-        if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
+    size_t n_equal = 0;
+    for (uint16_t k = 0; k < spec->n_meta; k++) {
+        const struct meta *m = &spec->more->meta[k];
+        const char *name = consul_node_meta_name(m->key);
+        if (name == NULL)
             continue;
-        const char *value = json_string_value(json_object_get(meta, m->key + strlen(META_NODE_META)));
+        const char *value = json_string_value(json_object_get(meta, name));
         if (value == NULL || strcmp(value, m->value) != 0)
             return false;
-        n++;
+        n_equal++;
     }
-    return n == json_object_size(meta);
+    return n_equal == json_object_size(meta);
 }
 
 /* Gives the request's NodeMeta to one more instance of the node. A request updates at most as many instances as the
@@ -187,29 +282,39 @@ static bool node_meta_equals(const struct instance_spec *spec, const json_t *met
 static int prepare_node_update(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
+    int rc = read_request(call, body, d, &f);
+    if (rc != 0)
+        return rc;
+    if (f.skips_node.text != NULL || f.address.text == NULL)
+        return 0;
+
     struct http_ids *ids = call->server->ids;
     json_t *meta = consul_member(body, "nodemeta");
     const struct instance *stale = NULL;
-    size_t n = 0;
-    int rc = read_request(call, body, d, &f);
-    if (rc != 0 || f.skips_node.text != NULL || f.address.text == NULL)
-        return rc;
-    for (struct instance *i = http_ids_node_instance(ids, f.node.text); i != NULL; i = http_ids_node_next(ids, i), n++)
+    size_t n_instances = 0;
+    for (struct instance *i = http_ids_node_instance(ids, f.node.text); i != NULL; i = http_ids_node_next(ids, i)) {
+        n_instances++;
         if (!node_meta_equals(i->spec, meta) && http_is_allowed(call, RIGHT_WRITE, i->service->name))
             stale = i;
-    if (stale == NULL || call->n_writes > n)
+    }
+    if (stale == NULL || call->n_writes > n_instances)
         return 0;
     d->omits_node_meta = true;
     rc = consul_draft_copy(d, stale, NULL);
-    return rc == 0 ? read_node_meta(d, meta) : rc;
+    if (rc != 0)
+        return rc;
+    return read_node_meta(d, meta);
 }
 
+/* The first write registers the instance. Each successful write is followed by another that updates the NodeMeta of one
+ * more instance of the node, until none is left to update. */
 enum http_outcome consul_catalog_register(struct http_call *call)
 {
-    enum http_outcome out =
-        consul_write(call, CONSUL_CATALOG, call->n_writes == 0 ? prepare_registration : prepare_node_update);
-    if (out != HTTP_RESPONDED || call->response == NULL || call->response->status != 200)
-        return out;
+    consul_prepare_fn *prepare = call->n_writes == 0 ? prepare_registration : prepare_node_update;
+    enum http_outcome outcome = consul_write(call, CONSUL_CATALOG, prepare);
+    bool has_succeeded = outcome == HTTP_RESPONDED && call->response != NULL && call->response->status == 200;
+    if (!has_succeeded)
+        return outcome;
     call->step = 0;
     call->n_writes++;
     return consul_write(call, CONSUL_CATALOG, prepare_node_update);
@@ -220,57 +325,83 @@ enum http_outcome consul_catalog_register(struct http_call *call)
 static int prepare_check_removal(struct http_call *call, json_t *body, struct consul_draft *d)
 {
     struct catalog_fields f;
-    uint16_t ignored;
     int rc = read_request(call, body, d, &f);
-    if (rc != 0 || f.check_id.text == NULL)
+    if (rc != 0)
         return rc;
+    if (f.check_id.text == NULL)
+        return 0;
+    uint16_t ignored;
     const struct instance *i = http_ids_check(call, f.node.text, f.check_id.text, &ignored);
-    return i != NULL ? consul_draft_copy(d, i, f.check_id.text) : 0;
+    if (i == NULL)
+        return 0;
+    return consul_draft_copy(d, i, f.check_id.text);
 }
 
-/* Deregisters the next instance. call->state is the JSON array [node, ServiceID or null]. */
+/* Returns an instance that must be removed with the node, or NULL. Instances that were registered at a cluster node are
+ * removed only if that node is not running, because a running Consul agent would register them again. */
+static const struct instance *find_instance_of_node(const struct http_server *s, const char *node)
+{
+    const struct instance *external = http_ids_node_instance(s->ids, node);
+    if (external != NULL)
+        return external;
+    if (s->nodes == NULL)
+        return NULL;
+    const struct owner *member = consul_cluster_node(s, node);
+    if (member != NULL && member->is_live)
+        return NULL;
+    return http_ids_agent_instance(s->ids, node);
+}
+
+/* Deregisters the next instance, or responds if none is left. call->state is the JSON array [node, ServiceID], in which
+ * a null ServiceID selects all instances of the node. */
 static enum http_outcome remove_next(struct http_call *call)
 {
-    const char *node = json_string_value(json_array_get(call->state, 0)),
-               *service_id = json_string_value(json_array_get(call->state, 1));
     if (call->step > 0 && call->result->u.reply.code != 0)
         return consul_fail_event(call, call->result);
-    const struct instance *i = service_id == NULL ? http_ids_node_instance(call->server->ids, node)
-                               : call->step == 0  ? http_ids_service(call, node, service_id)
-                                                  : NULL;
-    const struct owner *member = consul_cluster_node(call->server, node);
-    if (i == NULL && service_id == NULL && (member == NULL ? call->server->nodes != NULL : !member->is_live))
-        i = http_ids_agent_instance(call->server->ids, node); /* A running Consul agent would register them again. */
+    const char *node = json_string_value(json_array_get(call->state, 0));
+    const char *service_id = json_string_value(json_array_get(call->state, 1));
+    const struct instance *i = NULL;
+    if (service_id == NULL)
+        i = find_instance_of_node(call->server, node);
+    else if (call->step == 0)
+        i = http_ids_service(call, node, service_id);
     if (i == NULL)
         return consul_done(call, true);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return http_fail(call, 403, "Permission denied");
+        return consul_deny(call);
     call->event = (struct event){.type = EVENT_DEREGISTER, .service = i->service->name, .id = i->spec->id};
     return HTTP_EVENT;
 }
 
+/* Starts to remove what the request names: an instance, else a check, else all instances of the node. */
+static enum http_outcome begin_removal(struct http_call *call, json_t *body, struct consul_draft *d)
+{
+    struct catalog_fields f;
+    if (read_request(call, body, d, &f) != 0)
+        return consul_fail_draft(call, d);
+    if (f.service_id.text == NULL && f.check_id.text != NULL)
+        return consul_write(call, CONSUL_CATALOG, prepare_check_removal);
+    call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
+    call->free_state = consul_free_json;
+    if (call->state == NULL)
+        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+    return remove_next(call);
+}
+
 enum http_outcome consul_catalog_deregister(struct http_call *call)
 {
-    struct consul_draft d;
-    struct catalog_fields f;
-    if (call->step > 0)
-        return call->event.type == EVENT_DEREGISTER ? remove_next(call)
-                                                    : consul_write(call, CONSUL_CATALOG, prepare_check_removal);
+    if (call->step > 0) {
+        if (call->event.type == EVENT_DEREGISTER)
+            return remove_next(call);
+        return consul_write(call, CONSUL_CATALOG, prepare_check_removal);
+    }
     json_t *body = consul_body(call);
     if (body == NULL)
         return HTTP_RESPONDED;
+    struct consul_draft d;
     consul_draft_init(&d);
-    enum http_outcome out;
-    if (read_request(call, body, &d, &f) != 0) {
-        out = consul_fail_draft(call, &d);
-    } else if (f.service_id.text == NULL && f.check_id.text != NULL) {
-        out = consul_write(call, CONSUL_CATALOG, prepare_check_removal);
-    } else {
-        call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
-        call->free_state = consul_free_json;
-        out = call->state != NULL ? remove_next(call) : http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    }
+    enum http_outcome outcome = begin_removal(call, body, &d);
     consul_draft_fini(&d);
     json_decref(body);
-    return out;
+    return outcome;
 }

@@ -41,190 +41,317 @@ struct test {
     struct regex *regex;
 };
 
-static bool eval_or(struct filter_parser *r);
+static bool eval_or(struct filter_parser *p);
 
-static bool fail(struct filter_parser *r, const char *error)
+/* Records the first error. Returns false, so that a parsing function can return the result. */
+static bool fail(struct filter_parser *p, const char *error)
 {
-    if (r->error == NULL) {
-        r->error = error;
-        r->error_at = r->test_at;
+    if (p->error == NULL) {
+        p->error = error;
+        p->error_at = p->test_at;
     }
     return false;
 }
 
 /* ── tokens ── */
 
-static void skip_spaces(struct filter_parser *r)
+static void skip_spaces(struct filter_parser *p)
 {
-    r->at += strspn(r->at, " \t\n");
+    p->at += strspn(p->at, " \t\n");
 }
 
-/* Decodes the escape sequence after a backslash. */
-static char read_escape(struct filter_parser *r)
+/* Returns the byte that the two hexadecimal digits at `digits` denote, or -1. */
+static int hex_byte(const char *digits)
 {
-    static const char names[] = "\\\"nrt", values[] = "\\\"\n\r\t";
-    const char *name = memchr(names, *r->at, sizeof(names) - 1);
-    int high = *r->at == 'x' ? ascii_hex_value(r->at[1]) : -1, low = high < 0 ? -1 : ascii_hex_value(r->at[2]);
-    if (name == NULL && (low < 0 || high + low == 0))
-        return (char)fail(r, "unsupported escape sequence; quote the value with backticks");
-    r->at += name != NULL ? 1 : 3;
-    return name != NULL ? values[name - names] : (char)(16 * high + low);
+    int high = ascii_hex_value(digits[0]);
+    if (high < 0)
+        return -1;
+    int low = ascii_hex_value(digits[1]);
+    if (low < 0)
+        return -1;
+    return 16 * high + low;
 }
 
-/* Reads a quoted string, or a token that ends before one of `delimiters`, into r->words. */
-static const char *read_word(struct filter_parser *r, const char *delimiters)
+/* Decodes the escape sequence after a backslash. Records an error and returns NUL for an unsupported one. */
+static char read_escape(struct filter_parser *p)
 {
-    const char *word = r->end;
-    char quote = *r->at == '"' || *r->at == '`' ? *r->at++ : '\0';
-    while (*r->at != '\0' && (quote != '\0' ? *r->at != quote : strchr(delimiters, *r->at) == NULL)) {
-        char c = *r->at++;
-        *r->end++ = c == '\\' && quote == '"' ? read_escape(r) : c;
+    static const char names[] = "\\\"nrt";
+    static const char values[] = "\\\"\n\r\t";
+    const char *name = memchr(names, *p->at, sizeof(names) - 1);
+    if (name != NULL) {
+        p->at++;
+        return values[name - names];
     }
-    if (quote != '\0' ? *r->at != quote : r->end == word)
-        fail(r, "expected a name, a value or a closing quote");
-    else
-        r->at += quote != '\0';
-    *r->end++ = '\0';
-    return word;
+    if (*p->at == 'x') {
+        int byte = hex_byte(p->at + 1);
+        if (byte > 0) {
+            p->at += strlen("x00");
+            return (char)byte;
+        }
+    }
+    fail(p, "unsupported escape sequence; quote the value with backticks");
+    return '\0';
 }
 
-static const char *read_value(struct filter_parser *r)
+/* Appends the string in quotes or backticks to p->words. Returns false if it is not closed. */
+static bool copy_quoted(struct filter_parser *p)
 {
-    skip_spaces(r);
-    return read_word(r, " \t\n()=!");
-}
-
-static bool consume(struct filter_parser *r, const char *text)
-{
-    size_t len = strlen(text);
-    skip_spaces(r);
-    bool is_name = text[0] >= 'a' && text[0] <= 'z';
-    if (strncmp(r->at, text, len) != 0 || (is_name && r->at[len] != '\0' && strchr(" \t\n(\"`", r->at[len]) == NULL))
-        return false;
-    r->at += len;
+    char quote = *p->at++;
+    while (*p->at != quote) {
+        if (*p->at == '\0')
+            return false;
+        char c = *p->at++;
+        if (c == '\\' && quote == '"')
+            c = read_escape(p);
+        *p->end++ = c;
+    }
+    p->at++;
     return true;
 }
 
+/* Appends the text before the first of `delimiters` to p->words. Returns false if it is empty. */
+static bool copy_token(struct filter_parser *p, const char *delimiters)
+{
+    size_t len = strcspn(p->at, delimiters);
+    memcpy(p->end, p->at, len);
+    p->at += len;
+    p->end += len;
+    return len > 0;
+}
+
+/* Reads a quoted string, or a token that ends before one of `delimiters`, into p->words. */
+static const char *read_word(struct filter_parser *p, const char *delimiters)
+{
+    const char *word = p->end;
+    bool is_valid;
+    if (*p->at == '"' || *p->at == '`')
+        is_valid = copy_quoted(p);
+    else
+        is_valid = copy_token(p, delimiters);
+    if (!is_valid)
+        fail(p, "expected a name, a value or a closing quote");
+    *p->end++ = '\0';
+    return word;
+}
+
+static const char *read_value(struct filter_parser *p)
+{
+    skip_spaces(p);
+    return read_word(p, " \t\n()=!");
+}
+
+/* Skips spaces and then `text`, if it is next. A keyword matches only a whole word. */
+static bool consume(struct filter_parser *p, const char *text)
+{
+    size_t len = strlen(text);
+    skip_spaces(p);
+    if (strncmp(p->at, text, len) != 0)
+        return false;
+    bool is_keyword = text[0] >= 'a' && text[0] <= 'z';
+    bool word_ends = p->at[len] == '\0' || strchr(" \t\n(\"`", p->at[len]) != NULL;
+    if (is_keyword && !word_ends)
+        return false;
+    p->at += len;
+    return true;
+}
+
+/* Returns true if `name` is one of the space-separated `names`. */
 static bool is_listed(const char *names, const char *name)
 {
-    for (size_t len; *names != '\0'; names += len + (names[len] == ' ')) {
-        len = strcspn(names, " ");
+    while (*names != '\0') {
+        size_t len = strcspn(names, " ");
         if (strncmp(names, name, len) == 0 && name[len] == '\0')
             return true;
+        names += len;
+        if (*names == ' ')
+            names++;
     }
     return false;
 }
 
 int http_parse_bool(const char *text)
 {
-    return is_listed("1 t T true True TRUE", text) ? 1 : is_listed("0 f F false False FALSE", text) ? 0 : -1;
+    if (is_listed("1 t T true True TRUE", text))
+        return 1;
+    if (is_listed("0 f F false False FALSE", text))
+        return 0;
+    return -1;
 }
 
 /* ── parsing a test ── */
 
-/* Reads a selector such as Service.Port or Meta["a.b"], and looks up the type of each name. */
-static bool read_selector(struct filter_parser *r, struct test *t)
+/* Returns the row of `table` that lists `name`, or NULL. A NULL table has no rows. */
+static const struct http_selector *find_selector(const struct http_selector *table, const char *name)
 {
-    const struct http_selector *row = r->selectors;
-    skip_spaces(r);
-    for (char separator = '.';; separator = *r->at++) {
-        const char *name = read_word(r, " \t\n()=!.[]");
-        bool is_key = t->n > 0 && t->types[t->n - 1] == SELECT_MAP;
-        while (!is_key && row != NULL && row->names != NULL && !is_listed(row->names, name))
-            row++;
-        if (row == NULL || row->names == NULL || t->n == PARTS_MAX || (separator == '[' && !consume(r, "]")))
-            return fail(r, "unknown selector for this endpoint");
+    for (const struct http_selector *row = table; row != NULL && row->names != NULL; row++)
+        if (is_listed(row->names, name))
+            return row;
+    return NULL;
+}
+
+/* Reads a selector such as Service.Port or Meta["a.b"], and looks up the type of each name. */
+static bool read_selector(struct filter_parser *p, struct test *t)
+{
+    static const char unknown[] = "unknown selector for this endpoint";
+    const struct http_selector *table = p->selectors;
+    bool is_in_brackets = false;
+    skip_spaces(p);
+    for (;;) {
+        const char *name = read_word(p, " \t\n()=!.[]");
+        bool is_map_key = t->n > 0 && t->types[t->n - 1] == SELECT_MAP;
+        const struct http_selector *row = table; /* A map has one row, which describes the value of any key. */
+        if (!is_map_key)
+            row = find_selector(table, name);
+        if (row == NULL || t->n == PARTS_MAX)
+            return fail(p, unknown);
+        if (is_in_brackets) {
+            if (!consume(p, "]"))
+                return fail(p, unknown);
+        }
         t->names[t->n] = name;
-        t->types[t->n++] = row->type;
-        row = row->members;
-        if (*r->at != '.' && *r->at != '[')
+        t->types[t->n] = row->type;
+        t->n++;
+        if (*p->at != '.' && *p->at != '[')
             return true;
+        is_in_brackets = *p->at == '[';
+        p->at++;
+        table = row->members;
     }
 }
 
 /* Reads the operator and the value that follow a selector. */
-static bool read_operator(struct filter_parser *r, struct test *t)
+static bool read_operator(struct filter_parser *p, struct test *t)
 {
-    bool has_is = consume(r, "is");
-    t->is_negated = consume(r, "not");
+    static const char no_operator[] = "expected ==, !=, in, contains, matches or is empty";
+    bool has_is = consume(p, "is");
+    t->is_negated = consume(p, "not");
     if (has_is) {
         t->op = TEST_EMPTY;
-        return consume(r, "empty") || fail(r, "expected \"is empty\" or \"is not empty\"");
+        if (!consume(p, "empty"))
+            return fail(p, "expected \"is empty\" or \"is not empty\"");
+        return true;
     }
-    if (consume(r, "contains"))
+    if (consume(p, "contains")) {
         t->op = TEST_CONTAINS;
-    else if (consume(r, "matches"))
+    } else if (consume(p, "matches")) {
         t->op = TEST_MATCHES;
-    else if (!t->is_negated && ((t->is_negated = consume(r, "!=")) || consume(r, "==")))
+    } else if (t->is_negated) { /* "not" cannot precede == or != */
+        return fail(p, no_operator);
+    } else if (consume(p, "!=")) {
         t->op = TEST_EQUAL;
-    else
-        return fail(r, "expected ==, !=, in, contains, matches or is empty");
-    t->value = read_value(r);
+        t->is_negated = true;
+    } else if (consume(p, "==")) {
+        t->op = TEST_EQUAL;
+    } else {
+        return fail(p, no_operator);
+    }
+    t->value = read_value(p);
     return true;
 }
 
-static bool read_test(struct filter_parser *r, struct test *t)
+/* Tries `value [not] in selector` first, and otherwise starts again to read `selector operator value`. */
+static bool read_test(struct filter_parser *p, struct test *t)
 {
-    r->end = r->words;
-    t->value = read_value(r);
-    t->is_negated = consume(r, "not");
-    t->op = TEST_CONTAINS;
-    if (consume(r, "in"))
-        return read_selector(r, t);
-    r->at = r->test_at;
-    r->end = r->words;
-    return read_selector(r, t) && read_operator(r, t);
+    p->end = p->words;
+    t->value = read_value(p);
+    t->is_negated = consume(p, "not");
+    if (consume(p, "in")) {
+        t->op = TEST_CONTAINS;
+        return read_selector(p, t);
+    }
+    p->at = p->test_at;
+    p->end = p->words;
+    if (!read_selector(p, t))
+        return false;
+    return read_operator(p, t);
+}
+
+static bool supports_operator(enum http_selector_type type, enum test_operator op)
+{
+    switch (op) {
+    case TEST_EQUAL:
+        return type == SELECT_STRING || type == SELECT_NUMBER || type == SELECT_BOOL;
+    case TEST_CONTAINS:
+        return type == SELECT_STRING || type == SELECT_STRINGS || type == SELECT_MAP;
+    case TEST_EMPTY:
+        return type == SELECT_STRINGS || type == SELECT_MAP || type == SELECT_OBJECTS;
+    case TEST_MATCHES:
+        return type == SELECT_STRING;
+    }
+    return false;
 }
 
 /* Checks the operator against the selector's type, and converts the value to that type. */
-static bool prepare_test(struct filter_parser *r, struct test *t)
+static bool prepare_test(struct filter_parser *p, struct test *t)
 {
-    static const unsigned types[] = {
-        [TEST_EQUAL] = 1 << SELECT_STRING | 1 << SELECT_NUMBER | 1 << SELECT_BOOL,
-        [TEST_CONTAINS] = 1 << SELECT_STRING | 1 << SELECT_STRINGS | 1 << SELECT_MAP,
-        [TEST_EMPTY] = 1 << SELECT_STRINGS | 1 << SELECT_MAP | 1 << SELECT_OBJECTS,
-        [TEST_MATCHES] = 1 << SELECT_STRING,
-    };
     enum http_selector_type type = t->types[t->n - 1];
-    char *end;
-    if ((types[t->op] >> type & 1) == 0)
-        return fail(r, "the selector's type does not support this operator");
-    t->number = strtoll(t->value, &end, 0);
-    if (type == SELECT_NUMBER && (end == t->value || *end != '\0'))
-        return fail(r, "expected an integer");
-    if (type == SELECT_BOOL && (t->number = http_parse_bool(t->value)) < 0)
-        return fail(r, "expected true or false");
-    if (t->op == TEST_MATCHES && ++r->n_regexes > REGEXES_MAX)
-        return fail(r, "too many regular expressions");
-    return t->op != TEST_MATCHES || regex_compile(t->regex, t->value) ||
-           fail(r, "invalid, unsupported or too long regular expression");
+    if (!supports_operator(type, t->op))
+        return fail(p, "the selector's type does not support this operator");
+    if (type == SELECT_NUMBER) {
+        char *end;
+        t->number = strtoll(t->value, &end, 0);
+        if (end == t->value || *end != '\0')
+            return fail(p, "expected an integer");
+    }
+    if (type == SELECT_BOOL) {
+        t->number = http_parse_bool(t->value);
+        if (t->number < 0)
+            return fail(p, "expected true or false");
+    }
+    if (t->op == TEST_MATCHES) {
+        p->n_regexes++;
+        if (p->n_regexes > REGEXES_MAX)
+            return fail(p, "too many regular expressions");
+        if (!regex_compile(t->regex, t->value))
+            return fail(p, "invalid, unsupported or too long regular expression");
+    }
+    return true;
 }
 
 /* ── evaluating a test ── */
 
+static bool test_string(const struct test *t, const char *text)
+{
+    if (t->op == TEST_MATCHES)
+        return regex_search(t->regex, text);
+    if (t->op == TEST_EQUAL)
+        return strcmp(text, t->value) == 0;
+    return strstr(text, t->value) != NULL;
+}
+
+/* Returns true if `collection` is an array with this string, or an object with this key. */
+static bool collection_contains(const json_t *collection, const char *text)
+{
+    for (size_t i = 0; i < json_array_size(collection); i++)
+        if (strcmp(json_string_value(json_array_get(collection, i)), text) == 0)
+            return true;
+    return json_object_get(collection, text) != NULL;
+}
+
 /* Applies the operator without its negation. An absent `value` is the zero value of its type. */
 static bool test_value(const struct test *t, const json_t *value)
 {
-    const char *text = json_is_string(value) ? json_string_value(value) : "";
-    if (t->op == TEST_MATCHES)
-        return regex_search(t->regex, text);
-    if (t->types[t->n - 1] == SELECT_STRING)
-        return t->op == TEST_EQUAL ? strcmp(text, t->value) == 0 : strstr(text, t->value) != NULL;
-    if (t->op == TEST_EQUAL)
-        return (json_is_true(value) ? 1 : json_integer_value(value)) == t->number;
+    if (t->types[t->n - 1] == SELECT_STRING) {
+        const char *text = json_string_value(value);
+        return test_string(t, text != NULL ? text : "");
+    }
     if (t->op == TEST_EMPTY)
-        return json_array_size(value) + json_object_size(value) == 0;
-    for (size_t i = 0; i < json_array_size(value); i++)
-        if (strcmp(json_string_value(json_array_get(value, i)), t->value) == 0)
-            return true;
-    return json_object_get(value, t->value) != NULL;
+        return json_array_size(value) == 0 && json_object_size(value) == 0;
+    if (t->op == TEST_CONTAINS)
+        return collection_contains(value, t->value);
+    /* A number or a boolean must equal the test's value. */
+    if (json_is_true(value))
+        return t->number == 1;
+    return t->number == json_integer_value(value);
 }
 
-/* Follows the selector from its name number `k`, which is a member of `parent`. */
+/* Returns the result of the test, including its negation. Follows the selector from its name number `k`, which is a
+ * member of `parent`. */
 static bool test_member(const struct test *t, const json_t *parent, size_t k)
 {
     const json_t *value = json_object_get(parent, t->names[k]);
-    if (value == NULL && k > 0 && t->types[k - 1] == SELECT_MAP)
+    bool is_map_key = k > 0 && t->types[k - 1] == SELECT_MAP;
+    if (is_map_key && value == NULL)
         return t->is_negated || t->op == TEST_MATCHES; /* in Consul, a missing key matches any regular expression */
     if (k + 1 == t->n)
         return test_value(t, value) != t->is_negated;
@@ -238,47 +365,60 @@ static bool test_member(const struct test *t, const json_t *parent, size_t k)
 
 /* ── expressions ── */
 
-static bool eval_comparison(struct filter_parser *r)
+static bool eval_comparison(struct filter_parser *p)
 {
     struct regex regex;
     struct test t = {.regex = &regex};
-    skip_spaces(r);
-    r->test_at = r->at;
-    return read_test(r, &t) && prepare_test(r, &t) && test_member(&t, r->element, 0);
+    skip_spaces(p);
+    p->test_at = p->at;
+    if (!read_test(p, &t))
+        return false;
+    if (!prepare_test(p, &t))
+        return false;
+    return test_member(&t, p->element, 0);
 }
 
-static bool eval_term(struct filter_parser *r)
+static bool eval_term(struct filter_parser *p)
 {
     bool result;
-    if (++r->depth > DEPTH_MAX)
-        return fail(r, "the expression is nested too deeply");
-    if (consume(r, "not")) {
-        result = !eval_term(r);
-    } else if (consume(r, "(")) {
-        result = eval_or(r);
-        if (!consume(r, ")"))
-            return fail(r, "missing closing parenthesis");
+    p->depth++;
+    if (p->depth > DEPTH_MAX)
+        return fail(p, "the expression is nested too deeply");
+    if (consume(p, "not")) {
+        result = !eval_term(p);
+    } else if (consume(p, "(")) {
+        result = eval_or(p);
+        if (!consume(p, ")"))
+            return fail(p, "missing closing parenthesis");
     } else {
-        result = eval_comparison(r);
+        result = eval_comparison(p);
     }
-    r->depth--;
+    p->depth--;
     return result;
 }
 
-static bool eval_and(struct filter_parser *r)
+static bool eval_and(struct filter_parser *p)
 {
-    bool result = eval_term(r);
-    while (r->error == NULL && consume(r, "and"))
-        result = eval_term(r) && result;
-    return result;
+    bool all_hold = true;
+    do {
+        if (!eval_term(p))
+            all_hold = false;
+        if (p->error != NULL)
+            break;
+    } while (consume(p, "and"));
+    return all_hold;
 }
 
-static bool eval_or(struct filter_parser *r)
+static bool eval_or(struct filter_parser *p)
 {
-    bool result = eval_and(r);
-    while (r->error == NULL && consume(r, "or"))
-        result = eval_and(r) || result;
-    return result;
+    bool any_holds = false;
+    do {
+        if (eval_and(p))
+            any_holds = true;
+        if (p->error != NULL)
+            break;
+    } while (consume(p, "or"));
+    return any_holds;
 }
 
 int http_filter_check(const char *text, const struct http_selector *selectors, struct err *e)
@@ -289,16 +429,15 @@ int http_filter_check(const char *text, const struct http_selector *selectors, s
         return err_set(e, ERR_BADARG, "this endpoint does not support ?filter; remove the parameter");
     if (strlen(text) > TEXT_MAX)
         return err_set(e, ERR_BADARG, "the filter exceeds %d bytes", TEXT_MAX);
-    struct filter_parser r = {.at = text, .test_at = text, .selectors = selectors};
-    (void)eval_or(&r);
-    r.test_at = r.at;
-    if (*r.at != '\0')
-        fail(&r, "expected \"and\" or \"or\"");
-    return r.error == NULL
-               ? 0
-               : err_set(e, ERR_BADARG,
-                         "Failed to create boolean expression evaluator at '%.80s': %s; see rollcall-http(7)",
-                         r.error_at, r.error);
+    struct filter_parser p = {.at = text, .test_at = text, .selectors = selectors};
+    (void)eval_or(&p);
+    p.test_at = p.at;
+    if (*p.at != '\0')
+        fail(&p, "expected \"and\" or \"or\"");
+    if (p.error == NULL)
+        return 0;
+    return err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator at '%.80s': %s; see rollcall-http(7)",
+                   p.error_at, p.error);
 }
 
 /* ── elements ── */
@@ -315,8 +454,10 @@ static const char *value_of(const char *at)
     if (*at != '"')
         return at;
     for (at++; *at != '"'; at++)
-        at += *at == '\\';
-    return at + 1 + strspn(at + 1, ": ");
+        if (*at == '\\')
+            at++;
+    at++;
+    return at + strspn(at, ": ");
 }
 
 void http_filter_rewind(struct json *j, const struct http_mark *mark)
@@ -332,7 +473,8 @@ bool http_filter_apply(const char *text, const struct http_selector *selectors, 
         return true;
     json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
     bool matches = eval_or(&(struct filter_parser){.at = text, .selectors = selectors, .element = element});
-    j->out->failed |= element == NULL; /* out of memory; an incomplete list would look valid */
+    if (element == NULL) /* out of memory; an incomplete list would look valid */
+        j->out->failed = true;
     json_decref(element);
     if (!matches)
         http_filter_rewind(j, mark);

@@ -1,5 +1,6 @@
 /* GET /v1/health/...: lists instances and their health checks. */
 #include "http/consul/consul.h"
+#include "http/consul/handlers.h"
 
 /* ── the instances of a service ── */
 
@@ -9,22 +10,31 @@ static bool is_passing(const struct instance *i)
     return i->state == STATE_PASSING || (instance_is_served(i) && i->state != STATE_WARNING);
 }
 
-static void write_entry(struct http_call *call, struct json *j, struct instance *i)
+/* Applies ?passing, ?tag, ?node-meta and ?near. */
+static bool is_selected(const struct http_call *call, const struct instance *i)
 {
     const char *passing = http_param(call, "passing");
-    bool must_pass = passing != NULL && http_parse_bool(passing) != 0;
-    struct http_mark mark = http_filter_mark(j);
-    struct consul_check check;
-    if ((must_pass && !is_passing(i)) || !consul_has_tags(call, i) || !consul_has_node_meta(call, i) ||
-        !consul_is_in_pass(call, i))
+    bool must_pass = passing != NULL && http_parse_bool(passing) != 0; /* An empty value means true. */
+    if (must_pass && !is_passing(i))
+        return false;
+    return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
+}
+
+static void write_entry(struct http_call *call, struct json *j, struct instance *i)
+{
+    if (!is_selected(call, i))
         return;
+    struct http_mark mark = http_filter_mark(j);
     json_open(j, NULL, '{');
     consul_node(j, "Node", call->server, i, NULL);
     consul_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
-    if (spec_meta(i->spec, META_NODE) == NULL)
-        consul_node_check(j, consul_node_name(call->server, i),
-                          i->owner != NULL && !i->owner->is_live && i->state == STATE_CRITICAL);
+    bool has_agent = spec_meta(i->spec, META_NODE) == NULL;
+    if (has_agent) {
+        bool is_owner_down = i->owner != NULL && !i->owner->is_live;
+        consul_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
+    }
+    struct consul_check check;
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
@@ -43,11 +53,17 @@ enum http_outcome consul_health_service(struct http_call *call)
 
 /* ── checks ── */
 
+static bool matches_state(const char *state, enum check_status status)
+{
+    return strcmp(state, "any") == 0 || strcmp(state, consul_status(status)) == 0;
+}
+
+/* Writes the checks of an instance that have the status `state`, or all of them if `state` is "any". */
 static void write_checks(struct http_call *call, struct json *j, struct instance *i, const char *state)
 {
     struct consul_check check;
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
-        if (state != NULL && strcmp(state, consul_status(check.status)) != 0)
+        if (!matches_state(state, check.status))
             continue;
         struct http_mark mark = http_filter_mark(j);
         consul_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
@@ -58,7 +74,7 @@ static void write_checks(struct http_call *call, struct json *j, struct instance
 static void write_all_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_node_meta(call, i) && consul_is_in_pass(call, i))
-        write_checks(call, j, i, NULL);
+        write_checks(call, j, i, "any");
 }
 
 enum http_outcome consul_health_checks(struct http_call *call)
@@ -67,20 +83,22 @@ enum http_outcome consul_health_checks(struct http_call *call)
     return consul_instances(call, &kind);
 }
 
-static void node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
+static void write_node_check(struct http_call *call, struct json *j, const char *name, bool is_down)
 {
     struct http_mark mark = http_filter_mark(j);
     consul_node_check(j, name, is_down);
     consul_filter(call, j, &mark);
 }
 
-/* Clients drop all instances of a critical node, so a node whose instances were all adopted is omitted. */
+/* Writes the serfHealth check of a node if it has the status that the path names. */
 static void node_in_state(struct http_call *call, struct json *j, const struct owner *node)
 {
-    bool is_match =
-        strcmp(call->args[0], "any") == 0 || strcmp(call->args[0], node->is_down ? "critical" : "passing") == 0;
-    if (is_match && (!node->is_down || node->n_instances > 0))
-        node_check(call, j, node->name, node->is_down);
+    /* Clients drop all instances of a critical node, so a node whose instances were all adopted is omitted. */
+    if (node->is_down && node->n_instances == 0)
+        return;
+    enum check_status status = node->is_down ? CHECK_CRITICAL : CHECK_PASSING;
+    if (matches_state(call->args[0], status))
+        write_node_check(call, j, node->name, node->is_down);
 }
 
 static void nodes_in_state(struct http_call *call, struct json *j)
@@ -89,17 +107,20 @@ static void nodes_in_state(struct http_call *call, struct json *j)
         consul_each_node(call, j, node_in_state);
 }
 
+/* Writes the serfHealth check of the node that the path names. An external node has none. */
 static void check_of_node(struct http_call *call, struct json *j)
 {
     const struct owner *node = consul_cluster_node(call->server, call->args[0]);
-    if (node != NULL || consul_is_on_node(call->server, NULL, call->args[0]))
-        node_check(call, j, node != NULL ? node->name : call->server->node, node != NULL && node->is_down);
+    if (node != NULL)
+        write_node_check(call, j, node->name, node->is_down);
+    else if (consul_names_node(call->args[0], call->server->node))
+        write_node_check(call, j, call->server->node, false);
 }
 
 static void list_in_state(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_has_node_meta(call, i))
-        write_checks(call, j, i, strcmp(call->args[0], "any") == 0 ? NULL : call->args[0]);
+        write_checks(call, j, i, call->args[0]);
 }
 
 enum http_outcome consul_health_state(struct http_call *call)
@@ -114,7 +135,7 @@ enum http_outcome consul_health_state(struct http_call *call)
 static void list_of_node(struct http_call *call, struct json *j, struct instance *i)
 {
     if (consul_is_on_node(call->server, i, call->args[0]))
-        write_checks(call, j, i, NULL);
+        write_checks(call, j, i, "any");
 }
 
 enum http_outcome consul_health_node(struct http_call *call)

@@ -48,6 +48,13 @@ bool http_meta_is_reserved(const char *key)
     return has_prefix(key, META_CONSUL);
 }
 
+const char *consul_node_meta_name(const char *key)
+{
+    if (!has_prefix(key, META_NODE_META))
+        return NULL;
+    return key + strlen(META_NODE_META);
+}
+
 /* Classifies a metadata pair. Returns false if its key is not indexed. */
 static bool kind_of(const struct meta *m, uint8_t *kind)
 {
@@ -83,12 +90,14 @@ static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t k
     return NULL;
 }
 
+/* Returns the next older entry with the same kind and text, or NULL. */
 static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
 {
     struct consul_id_entry *next = CONTAINER_OF(e->duplicates.next, struct consul_id_entry, duplicates);
     return next->is_newest ? NULL : next;
 }
 
+/* Returns any entry of the instance, or NULL. */
 static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct instance *i)
 {
     MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
@@ -115,36 +124,43 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
 static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *next = next_entry(e);
-    if (e->is_newest)
+    if (e->is_newest) {
         map_remove(&ids->by_text, &e->by_text);
-    if (e->is_newest && next != NULL) {
-        next->is_newest = true;
-        map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
+        if (next != NULL) {
+            next->is_newest = true;
+            map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
+        }
     }
     list_remove(&e->duplicates);
     map_remove(&ids->by_instance, &e->by_instance);
     free(e);
 }
 
-static void add_entry(struct http_ids *ids, const struct consul_id_entry *e)
+static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, const char *text)
 {
-    struct consul_id_entry *new = malloc(sizeof(*new));
-    ids->is_partial |= new == NULL;
-    if (new != NULL)
-        insert(ids, memcpy(new, e, sizeof(*e)));
+    struct consul_id_entry *e = malloc(sizeof(*e));
+    if (e == NULL) {
+        ids->is_partial = true;
+        return;
+    }
+    *e = (struct consul_id_entry){.instance = i, .text = text, .kind = kind};
+    insert(ids, e);
 }
 
-static void add(struct http_ids *ids, struct instance *i)
+static void index_instance(struct http_ids *ids, struct instance *i)
 {
-    const struct instance_spec *d = i->spec;
-    const char *node = d != NULL ? spec_local_node(d) : NULL;
-    for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
-        struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
-        if (kind_of(&d->more->meta[k], &e.kind))
-            add_entry(ids, &e);
+    const struct instance_spec *spec = i->spec;
+    if (spec == NULL)
+        return;
+    for (uint16_t k = 0; k < spec->n_meta; k++) {
+        const struct meta *m = &spec->more->meta[k];
+        uint8_t kind;
+        if (kind_of(m, &kind))
+            add_entry(ids, i, kind, m->value);
     }
+    const char *node = spec_local_node(spec);
     if (node != NULL)
-        add_entry(ids, &(struct consul_id_entry){.instance = i, .text = node, .kind = ENTRY_AGENT});
+        add_entry(ids, i, ENTRY_AGENT, node);
 }
 
 static void clear(struct http_ids *ids)
@@ -158,15 +174,19 @@ static void fill(struct http_ids *ids)
     ids->is_partial = false;
     for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
         LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
-            add(ids, instance);
+            index_instance(ids, instance);
 }
 
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
 {
     struct http_ids *ids = calloc(1, sizeof(*ids));
-    if (ids == NULL || map_init(&ids->by_text) != 0 || map_init(&ids->by_instance) != 0) {
-        if (ids != NULL)
-            map_fini(&ids->by_text);
+    if (ids == NULL)
+        return ERR_NOMEM;
+    int rc = map_init(&ids->by_text);
+    if (rc == 0)
+        rc = map_init(&ids->by_instance);
+    if (rc != 0) {
+        map_fini(&ids->by_text);
         free(ids);
         return ERR_NOMEM;
     }
@@ -187,18 +207,22 @@ void http_ids_free(struct http_ids *ids)
     free(ids);
 }
 
-void http_ids_change(struct http_ids *ids, const struct effect *x)
+void http_ids_change(struct http_ids *ids, const struct effect *change)
 {
-    if (x->u.change.instance == NULL || (x->u.change.old_spec == x->u.change.new_spec && !x->u.change.is_removed))
+    struct instance *i = change->u.change.instance;
+    bool is_removed = change->u.change.is_removed;
+    bool has_new_spec = change->u.change.old_spec != change->u.change.new_spec;
+    if (i == NULL || (!has_new_spec && !is_removed))
         return;
-    for (struct consul_id_entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
+    for (struct consul_id_entry *e = entry_of(ids, i); e != NULL; e = entry_of(ids, i))
         drop(ids, e);
-    if (!x->u.change.is_removed)
-        add(ids, x->u.change.instance);
+    if (!is_removed)
+        index_instance(ids, i);
 }
 
 /* ── lookup ── */
 
+/* Like first_entry, but first rebuilds an index that lacks entries. */
 static struct consul_id_entry *lookup(struct http_ids *ids, uint8_t kind, const char *text)
 {
     if (ids->is_partial) {
@@ -218,24 +242,41 @@ static struct instance *find_implicit(const struct http_ids *ids, const char *te
     memcpy(name, text, len);
     name[len] = '\0';
     struct instance *i = registry_find(ids->registry, name, text + len + 1);
-    return i != NULL && spec_meta(i->spec, META_ID) == NULL ? i : NULL;
+    if (i == NULL || spec_meta(i->spec, META_ID) != NULL)
+        return NULL;
+    return i;
 }
 
 bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
 {
-    char id[HTTP_ID_MAX];
-    for (*check = 0; i != NULL && *check < http_n_checks(i); ++*check)
-        if (strcmp(http_check_id(i, *check, id), check_id) == 0)
+    *check = 0;
+    if (i == NULL)
+        return false;
+    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+        char id[HTTP_ID_MAX];
+        if (strcmp(http_check_id(i, k, id), check_id) == 0) {
+            *check = k;
             return true;
+        }
+    }
     return false;
 }
 
 const char *consul_node_name(const struct http_server *s, const struct instance *i)
 {
-    const char *node = i != NULL ? spec_meta(i->spec, META_NODE) : s->node;
-    if (node == NULL && s->nodes != NULL)
-        node = attribute_text(i->spec, ATTRIBUTE_NODE);
-    return node != NULL ? node : i->owner != NULL ? i->owner->name : s->node;
+    if (i == NULL)
+        return s->node;
+    const char *external = spec_meta(i->spec, META_NODE);
+    if (external != NULL)
+        return external;
+    if (s->nodes != NULL) {
+        const char *registered_at = attribute_text(i->spec, ATTRIBUTE_NODE);
+        if (registered_at != NULL)
+            return registered_at;
+    }
+    if (i->owner != NULL)
+        return i->owner->name;
+    return s->node;
 }
 
 bool http_is_on_agent(const struct http_server *s, const struct instance *i)
@@ -243,82 +284,129 @@ bool http_is_on_agent(const struct http_server *s, const struct instance *i)
     return spec_meta(i->spec, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
 }
 
+/* Copies the first address of an X-Forwarded-For header. Returns false if the header does not start with one. */
+static bool parse_forwarded_for(const char *header, char out[IP_ADDRESS_TEXT_MAX])
+{
+    if (header[0] == '[')
+        header++;
+    if (sscanf(header, "%45[0-9a-fA-F.:]", out) != 1)
+        return false;
+    char *dot = strchr(out, '.');
+    if (dot != NULL) /* Some load balancers append the port to an IPv4 address. */
+        dot[strcspn(dot, ":")] = '\0';
+    return true;
+}
+
 const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX])
 {
-    const char *text = call->request->forwarded_for;
+    const struct http_request *request = call->request;
     if (call->server->nodes == NULL)
         return NULL;
-    if (text == NULL || sscanf(text + (text[0] == '['), "%45[0-9a-fA-F.:]", out) != 1)
-        return call->request->peer != NULL ? strcpy(out, call->request->peer) : NULL;
-    char *dot = strchr(out, '.');
-    if (dot != NULL) /* Some load balancers append the port. */
-        dot[strcspn(dot, ":")] = '\0';
-    return out;
+    if (request->forwarded_for != NULL) {
+        if (parse_forwarded_for(request->forwarded_for, out))
+            return out;
+    }
+    if (request->peer == NULL)
+        return NULL;
+    return strcpy(out, request->peer);
 }
 
 /* How well an instance matches a request, best first. */
 enum id_rank {
-    RANK_OWN_HERE,
-    RANK_OWN_ELSEWHERE, /* a remote client registered it at another node */
-    RANK_HERE,
-    RANK_UNPLACED,  /* an earlier version registered it without recording the node */
-    RANK_READ_ONLY, /* any of the above, but the client may not write its service */
-    RANK_FORBIDDEN,
-    RANK_NONE,
+    RANK_OWN_HERE,       /* this remote client registered it at this node */
+    RANK_OWN_OTHER_NODE, /* this remote client registered it at another node */
+    RANK_HERE,           /* it is on this node, or on the node that the search names */
+    RANK_NO_NODE,        /* it records no node, as after restoring a standalone server's backup into a cluster */
+    RANK_READ_ONLY,      /* any of the above, but the client may not write its service */
+    RANK_FORBIDDEN,      /* likewise, and the client may not read it either */
+    RANK_NONE,           /* it does not match */
 };
 
 struct id_search {
     const struct http_call *call;
-    const char *node, *check_id; /* each may be NULL */
-    struct instance *best[RANK_NONE];
-    bool is_ambiguous[RANK_NONE];
+    const char *node, *check_id;      /* each may be NULL */
+    struct instance *best[RANK_NONE]; /* the best candidate of each rank, or NULL */
+    bool is_ambiguous[RANK_NONE];     /* several instances of a service have this rank, so none of them can be chosen */
 };
 
-static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
+/* Returns true if the request comes from the remote client that registered the instance. */
+static bool is_from_registrant(const struct http_call *call, const struct instance *i)
 {
+    const char *registrant = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    if (registrant == NULL)
+        return false;
     char buffer[IP_ADDRESS_TEXT_MAX];
-    const struct instance_spec *d = i->spec;
-    if (s->node != NULL)
-        return strcmp(consul_node_name(s->call->server, i), s->node) == 0 ? RANK_HERE : RANK_NONE;
-    const char *client = attribute_text(d, ATTRIBUTE_CLIENT);
-    bool is_own = client != NULL && http_remote_client(s->call, buffer) != NULL && strcmp(client, buffer) == 0;
-    if (http_is_on_agent(s->call->server, i))
-        return is_own ? RANK_OWN_HERE : RANK_HERE;
-    if (attribute_count(d, ATTRIBUTE_NODE) > 0 || spec_meta(d, META_NODE) != NULL)
-        return is_own ? RANK_OWN_ELSEWHERE : RANK_NONE;
-    return d->n_checks > 0 || spec_meta(d, META_ID) != NULL ? RANK_UNPLACED : RANK_NONE;
+    const char *client = http_remote_client(call, buffer);
+    return client != NULL && strcmp(client, registrant) == 0;
 }
 
-/* Decides between two services with the same ID, so that one token cannot capture the ID of another. */
+/* Ranks an instance by where it was registered, without regard to the client's rights. */
+static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
+{
+    const struct http_server *server = s->call->server;
+    if (s->node != NULL) {
+        bool is_on_node = strcmp(consul_node_name(server, i), s->node) == 0;
+        return is_on_node ? RANK_HERE : RANK_NONE;
+    }
+    bool is_own = is_from_registrant(s->call, i);
+    if (http_is_on_agent(server, i))
+        return is_own ? RANK_OWN_HERE : RANK_HERE;
+    bool has_node = attribute_count(i->spec, ATTRIBUTE_NODE) > 0 || spec_meta(i->spec, META_NODE) != NULL;
+    if (has_node)
+        return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
+    /* A plain native instance never records its node. It belongs to the agent of its owner. */
+    bool is_plain = i->spec->n_checks == 0 && spec_meta(i->spec, META_ID) == NULL;
+    return is_plain ? RANK_NONE : RANK_NO_NODE;
+}
+
+/* Decides between two services with the same ID, so that one token cannot capture the ID of another. The client's own
+ * instance wins, and otherwise the older one. */
 static bool takes_precedence(const struct access_client *c, const struct instance *i, const struct instance *rival)
 {
     bool is_author = access_is_author(c, i->spec);
-    return is_author != access_is_author(c, rival->spec) ? is_author : i->order < rival->order;
+    if (is_author != access_is_author(c, rival->spec))
+        return is_author;
+    return i->order < rival->order;
 }
 
-/* Among equals, the first offer wins, which is the newest. */
+/* Considers a candidate of the search. Among equals, the first offer wins, which is the newest. */
 static void offer(struct id_search *s, struct instance *i)
 {
-    uint16_t ignored;
-    enum id_rank rank = i != NULL ? rank_of(s, i) : RANK_NONE;
-    if (rank == RANK_NONE || (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored)))
+    const struct http_call *call = s->call;
+    enum id_rank rank = rank_of(s, i);
+    if (rank == RANK_NONE)
         return;
-    if (!http_is_allowed(s->call, RIGHT_WRITE, i->service->name))
-        rank = http_is_allowed(s->call, RIGHT_READ, i->service->name) ? RANK_READ_ONLY : RANK_FORBIDDEN;
+    uint16_t ignored;
+    if (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored))
+        return;
+    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name)) {
+        bool may_read = http_is_allowed(call, RIGHT_READ, i->service->name);
+        rank = may_read ? RANK_READ_ONLY : RANK_FORBIDDEN;
+    }
+
     const struct instance *rival = s->best[rank];
-    if (rival == NULL || (s->call->server->tokens != NULL && rival->service != i->service &&
-                          takes_precedence(&s->call->access, i, rival)))
+    if (rival == NULL) {
         s->best[rank] = i;
-    else if (rival != i && rival->service == i->service)
-        s->is_ambiguous[rank] = rank == RANK_OWN_ELSEWHERE || rank == RANK_UNPLACED;
+    } else if (rival->service != i->service) {
+        if (call->server->tokens != NULL && takes_precedence(&call->access, i, rival))
+            s->best[rank] = i;
+    } else if (rival != i) {
+        /* A ServiceID is unique only per node, and these two ranks span several nodes. */
+        s->is_ambiguous[rank] = rank == RANK_OWN_OTHER_NODE || rank == RANK_NO_NODE;
+    }
 }
 
+/* Offers every instance that has this ServiceID or CheckID. */
 static void offer_all(struct id_search *s, uint8_t kind, const char *text)
 {
-    for (struct consul_id_entry *e = lookup(s->call->server->ids, kind, text); e != NULL; e = next_entry(e))
+    struct http_ids *ids = s->call->server->ids;
+    for (struct consul_id_entry *e = lookup(ids, kind, text); e != NULL; e = next_entry(e))
         offer(s, e->instance);
-    if (kind == ENTRY_SERVICE)
-        offer(s, find_implicit(s->call->server->ids, text));
+    if (kind != ENTRY_SERVICE)
+        return;
+    struct instance *implicit = find_implicit(ids, text);
+    if (implicit != NULL)
+        offer(s, implicit);
 }
 
 static struct instance *best_offer(const struct id_search *s)
@@ -339,18 +427,23 @@ struct instance *http_ids_service(const struct http_call *call, const char *node
 /* Default CheckIDs are not indexed, because they contain the ServiceID. */
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
 {
-    char id[HTTP_ID_MAX];
     struct id_search s = {.call = call, .node = node, .check_id = check_id};
     offer_all(&s, ENTRY_CHECK, check_id);
-    if (has_prefix(check_id, "service:") && strlen(check_id) < sizeof(id)) {
-        char *number = strrchr(strcpy(id, check_id + strlen("service:")), ':');
-        offer_all(&s, ENTRY_SERVICE, id);
-        if (number != NULL) {
-            *number = '\0';
-            offer_all(&s, ENTRY_SERVICE, id);
+    char service_id[HTTP_ID_MAX];
+    if (has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
+        strcpy(service_id, check_id + strlen("service:"));
+        offer_all(&s, ENTRY_SERVICE, service_id);
+        /* The part after the last colon may be the number of the check, not a part of the ServiceID. */
+        char *last_colon = strrchr(service_id, ':');
+        if (last_colon != NULL) {
+            *last_colon = '\0';
+            offer_all(&s, ENTRY_SERVICE, service_id);
         }
     }
-    return http_has_check(best_offer(&s), check_id, check) ? best_offer(&s) : NULL;
+    struct instance *best = best_offer(&s);
+    if (!http_has_check(best, check_id, check))
+        return NULL;
+    return best;
 }
 
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
@@ -377,7 +470,9 @@ struct instance *http_ids_node_next(const struct http_ids *ids, const struct ins
 
 uint16_t http_n_checks(const struct instance *i)
 {
-    return i->spec->n_checks > 0 ? i->spec->n_checks : instance_n_checks(i);
+    if (i->spec->n_checks > 0)
+        return i->spec->n_checks;
+    return instance_n_checks(i);
 }
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
@@ -392,7 +487,9 @@ char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 
 const struct check_spec *http_check_spec(const struct instance *i, uint16_t check)
 {
-    return i->spec->n_checks > 0 ? &i->spec->more->checks[check] : &i->checks->specs[check];
+    if (i->spec->n_checks > 0)
+        return &i->spec->more->checks[check];
+    return &i->checks->specs[check];
 }
 
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
@@ -405,26 +502,38 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
     return out;
 }
 
+/* Returns the instance ID in a ServiceID of the form SERVICE:ID, as http_service_id writes it, or NULL. */
+static const char *implicit_instance_id(const char *service, const char *service_id)
+{
+    size_t len = strlen(service);
+    if (strncmp(service, service_id, len) != 0 || service_id[len] != ':')
+        return NULL;
+    const char *id = service_id + len + 1;
+    if (strchr(id, '_') != NULL || instance_id_check(id, NULL) != 0)
+        return NULL;
+    return id;
+}
+
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
                              char out[INSTANCE_ID_MAX + 1], const char **meta_id)
 {
-    char a[HTTP_ID_MAX], b[HTTP_ID_MAX], qualified[2 * HTTP_ID_MAX];
-    size_t len = strlen(service);
     if (service_id == NULL || service_id[0] == '\0')
         service_id = service;
     *meta_id = service_id;
-    if (strlen(service_id) >= HTTP_ID_MAX || len >= HTTP_ID_MAX)
+    if (strlen(service_id) >= HTTP_ID_MAX || strlen(service) >= HTTP_ID_MAX)
         return NULL; /* the caller rejects the overlong value */
-    if (strcmp(label_fold(service, a), label_fold(service_id, b)) == 0)
+    char folded_service[HTTP_ID_MAX], folded_id[HTTP_ID_MAX];
+    if (strcmp(label_fold(service, folded_service), label_fold(service_id, folded_id)) == 0)
         return NULL;
     if (node != NULL) { /* include the node name, because another node may use the same ServiceID */
+        char qualified[2 * HTTP_ID_MAX];
         snprintf(qualified, sizeof(qualified), "%s:%.*s", service_id, CONSUL_ID_MAX, node);
         return instance_id_derive(qualified, out);
     }
-    if (strncmp(service, service_id, len) == 0 && service_id[len] == ':' && strchr(service_id + len, '_') == NULL &&
-        instance_id_check(service_id + len + 1, NULL) == 0) {
+    const char *implicit = implicit_instance_id(service, service_id);
+    if (implicit != NULL) {
         *meta_id = NULL;
-        return strcpy(out, service_id + len + 1);
+        return strcpy(out, implicit);
     }
     if (instance_id_check(service_id, NULL) == 0)
         return strcpy(out, service_id);

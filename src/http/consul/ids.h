@@ -59,5 +59,7 @@ const char *http_instance_id(const char *service, const char *service_id, const 
 
 /* Returns true for keys that start with META_CONSUL, which Consul clients cannot set or see. */
 bool http_meta_is_reserved(const char *key);
+/* Returns the rest of a metadata key that starts with META_NODE_META, or NULL for any other key. */
+const char *consul_node_meta_name(const char *key);
 
 #endif

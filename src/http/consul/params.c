@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "base/duration.h"
+#include "http/consul/handlers.h"
 
 #define PARSE_COST 8  /* time to filter a byte of JSON, relative to writing it */
 #define REGEX_COST 64 /* the same with the slowest regular expressions */
@@ -15,6 +16,7 @@ static bool is_set(const char *value)
     return value != NULL && value[0] != '\0';
 }
 
+/* Returns true after setting an error response if the request names a namespace, partition, peer or segment. */
 static bool reject_scope(struct http_call *call)
 {
     const struct {
@@ -31,7 +33,9 @@ static bool reject_scope(struct http_call *call)
     };
     for (size_t i = 0; i < sizeof(scopes) / sizeof(scopes[0]); i++) {
         const char *value = scopes[i].value;
-        if (is_set(value) && strcmp(value, scopes[i].local) != 0 && strcmp(value, scopes[i].wildcard) != 0) {
+        if (!is_set(value))
+            continue;
+        if (strcmp(value, scopes[i].local) != 0 && strcmp(value, scopes[i].wildcard) != 0) {
             (void)http_fail(call, 400,
                             "%s \"%.64s\" is not supported: rollcall has a single catalog; remove the setting",
                             scopes[i].name, value);
@@ -42,27 +46,52 @@ static bool reject_scope(struct http_call *call)
 }
 
 /* Consul answers these routes locally whatever ?dc says, and client libraries add it to every request. */
-static bool is_local(const struct http_route *route)
+static bool ignores_datacenter(const struct http_route *route)
 {
-    return strncmp(route->pattern, "/v1/agent/", 10) == 0 || route->run == consul_catalog_datacenters;
+    return strncmp(route->pattern, "/v1/agent/", strlen("/v1/agent/")) == 0 || route->run == consul_catalog_datacenters;
+}
+
+/* Returns true after setting an error response if the request names another datacenter. */
+static bool reject_datacenter(struct http_call *call)
+{
+    const char *dc = http_param(call, "dc");
+    if (!is_set(dc))
+        dc = http_param(call, "datacenter");
+    if (!is_set(dc) || strcmp(dc, call->server->datacenter) == 0 || ignores_datacenter(call->route))
+        return false;
+    (void)http_fail(call, 500, "No path to datacenter \"%.64s\": [http] datacenter is \"%s\"", dc,
+                    call->server->datacenter);
+    return true;
+}
+
+/* Returns true after setting an error response if the consistency parameters conflict or are invalid. */
+static bool reject_consistency(struct http_call *call)
+{
+    if (call->route->can_wait && http_param(call, "consistent") != NULL) {
+        const char *mode = "cached";
+        if (http_param(call, "stale") != NULL)
+            mode = "stale";
+        if (http_param(call, mode) != NULL) {
+            (void)http_fail(call, 400, "Cannot specify ?%s with ?consistent; remove one of them", mode);
+            return true;
+        }
+    }
+    const char *max_stale = http_param(call, "max_stale");
+    uint64_t ignored_ms;
+    if (is_set(max_stale) && duration_parse_compound(max_stale, &ignored_ms) != 0) {
+        (void)http_fail(call, 400, "Invalid max_stale value \"%.40s\": expected a duration such as 5s", max_stale);
+        return true;
+    }
+    return false;
 }
 
 bool consul_reject(struct http_call *call)
 {
-    const char *dc = http_param(call, is_set(http_param(call, "dc")) ? "dc" : "datacenter");
-    const char *max_stale = http_param(call, "max_stale"),
-               *mode = http_param(call, "stale") != NULL ? "stale" : "cached";
-    uint64_t ms;
-    if (is_set(dc) && strcmp(dc, call->server->datacenter) != 0 && !is_local(call->route))
-        (void)http_fail(call, 500, "No path to datacenter \"%.64s\": [http] datacenter is \"%s\"", dc,
-                        call->server->datacenter);
-    else if (call->route->can_wait && http_param(call, mode) != NULL && http_param(call, "consistent") != NULL)
-        (void)http_fail(call, 400, "Cannot specify ?%s with ?consistent; remove one of them", mode);
-    else if (is_set(max_stale) && duration_parse_compound(max_stale, &ms) != 0)
-        (void)http_fail(call, 400, "Invalid max_stale value \"%.40s\": expected a duration such as 5s", max_stale);
-    else
-        return reject_scope(call);
-    return true;
+    if (reject_datacenter(call))
+        return true;
+    if (reject_consistency(call))
+        return true;
+    return reject_scope(call);
 }
 
 /* ── selecting instances ── */
@@ -86,14 +115,17 @@ static bool has_tag(const struct instance *i, const char *tag)
     return false;
 }
 
-/* `pair` is KEY:VALUE, or KEY for an empty value. */
+/* `pair` is KEY:VALUE, or KEY for an empty value. A NULL instance stands for this server's node. */
 static bool has_node_meta(const struct instance *i, const char *pair)
 {
     char key[HTTP_ID_MAX];
-    int len = (int)strcspn(pair, ":");
-    const char *wanted = pair + len + (pair[len] == ':');
-    snprintf(key, sizeof(key), META_NODE_META "%.*s", len, pair);
-    if (i == NULL || spec_meta(i->spec, META_NODE) == NULL)
+    int key_len = (int)strcspn(pair, ":");
+    snprintf(key, sizeof(key), META_NODE_META "%.*s", key_len, pair);
+    const char *wanted = "";
+    if (pair[key_len] == ':')
+        wanted = pair + key_len + 1;
+    bool is_server = i == NULL || spec_meta(i->spec, META_NODE) == NULL;
+    if (is_server) /* A server has only this pair. */
         return strcmp(key, META_NODE_META "consul-network-segment") == 0 && wanted[0] == '\0';
     const char *value = spec_meta(i->spec, key);
     return value != NULL && strcmp(value, wanted) == 0;
@@ -111,16 +143,16 @@ bool consul_has_node_meta(const struct http_call *call, const struct instance *i
 
 bool consul_is_on_node(const struct http_server *s, const struct instance *i, const char *node)
 {
-    char id[CONSUL_NODE_ID_MAX];
-    const char *name = consul_node_name(s, i);
-    return strcasecmp(name, node) == 0 ||
-           (strlen(node) == sizeof(id) - 1 && strcmp(consul_node_id(name, id), node) == 0);
+    return consul_names_node(node, consul_node_name(s, i));
 }
 
 bool consul_filter(struct http_call *call, struct json *j, const struct http_mark *mark)
 {
     const char *text = http_param(call, "filter");
-    if (is_set(text))
-        call->filter_cost += (j->out->len - mark->len) * (strstr(text, "matches") != NULL ? REGEX_COST : PARSE_COST);
+    if (is_set(text)) {
+        bool may_have_regex = strstr(text, "matches") != NULL;
+        size_t cost_per_byte = may_have_regex ? REGEX_COST : PARSE_COST;
+        call->filter_cost += (j->out->len - mark->len) * cost_per_byte;
+    }
     return http_filter_apply(text, call->route->selectors, j, mark);
 }

@@ -9,6 +9,7 @@
  * store is unavailable. */
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
+#include "http/consul/handlers.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,11 +26,15 @@ struct consul_registration {
 
 /* ── responses ── */
 
-enum http_outcome consul_fail_event(struct http_call *call, const struct effect *x)
+enum http_outcome consul_fail_event(struct http_call *call, const struct effect *result)
 {
-    int code = x->u.reply.code;
-    bool is_invalid = code == ERR_BADARG || code == ERR_LIMIT;
-    return http_fail(call, is_invalid ? 400 : code == ERR_NOLEASE ? 404 : 500, "%s", x->u.reply.text);
+    int code = result->u.reply.code;
+    uint16_t status = 500;
+    if (code == ERR_BADARG || code == ERR_LIMIT)
+        status = 400;
+    else if (code == ERR_NOLEASE)
+        status = 404;
+    return http_fail(call, status, "%s", result->u.reply.text);
 }
 
 enum http_outcome consul_done(struct http_call *call, bool is_catalog)
@@ -48,8 +53,12 @@ json_t *consul_body(struct http_call *call)
 {
     json_error_t e;
     json_t *json = json_loadb(call->request->body, call->request->body_len, 0, &e);
-    if (json == NULL || !json_is_object(json)) {
-        (void)http_fail(call, 400, "Request decode failed: %s", json == NULL ? e.text : "expected an object");
+    if (json == NULL) {
+        (void)http_fail(call, 400, "Request decode failed: %s", e.text);
+        return NULL;
+    }
+    if (!json_is_object(json)) {
+        (void)http_fail(call, 400, "Request decode failed: expected an object");
         json_decref(json);
         return NULL;
     }
@@ -77,20 +86,27 @@ static enum http_outcome next_step(struct http_call *call, bool is_catalog)
 
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d)
 {
-    return http_fail(call, d->status != 0 ? d->status : d->error.code == ERR_NOMEM ? 500 : 400, "%s", d->error.text);
+    uint16_t status = d->status;
+    if (status == 0)
+        status = d->error.code == ERR_NOMEM ? 500 : 400;
+    return http_fail(call, status, "%s", d->error.text);
 }
 
+/* Builds the draft and prepares its EVENT_REGISTER. Notes the previous holder of the ServiceID for next_step, unless
+ * the registration updates that instance or a service file defines it. */
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
 {
     const struct registry *registry = call->server->deps->registry;
     struct instance_spec *spec;
     if (!http_is_allowed(call, RIGHT_WRITE, d->service))
-        return http_fail(call, 403, "Permission denied");
+        return consul_deny(call);
+    if (call->state == NULL) {
+        call->state = calloc(1, sizeof(struct consul_registration));
+        if (call->state == NULL)
+            return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        call->free_state = free;
+    }
     struct consul_registration *r = call->state;
-    if (r == NULL && (r = calloc(1, sizeof(*r))) == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
-    call->state = r;
-    call->free_state = free;
     d->has_id_conflict = r->has_id_conflict;
     if (consul_draft_build(d, call, &spec) != 0)
         return consul_fail_draft(call, d);
@@ -103,39 +119,53 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     snprintf(r->service, sizeof(r->service), "%s", d->service);
     call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = spec->id};
     call->event.u.reg.spec = spec;
-    call->event.u.reg.base = is_update ? spec_ref(d->old->spec) : NULL;
+    if (is_update)
+        call->event.u.reg.base = spec_ref(d->old->spec);
     call->event.u.reg.no_takeover = d->node == NULL && !r->has_id_conflict;
     return HTTP_EVENT;
 }
 
-/* Returns true if the registration has a result to continue with. The request restarts after ERR_NOLEASE (a concurrent
- * change), and after ERR_MOVED (another instance uses the instance ID) with this node's name added to the ID. */
-static bool has_result(struct http_call *call)
+/* Returns the request to step 0 if its registration failed with ERR_NOLEASE (a concurrent change) or with ERR_MOVED
+ * (another instance uses the instance ID). After ERR_MOVED, the next attempt adds this node's name to the ID. */
+static void restart_after_conflict(struct http_call *call)
 {
     struct consul_registration *r = call->state;
-    int code = call->step == 1 ? call->result->u.reply.code : 0;
-    if ((code == ERR_MOVED || code == ERR_NOLEASE) && r->n_retries++ < RETRIES_MAX) {
-        r->has_id_conflict |= code == ERR_MOVED;
-        call->step = 0;
-    }
-    return call->step > 0;
+    int code = call->result->u.reply.code;
+    bool is_conflict = code == ERR_MOVED || code == ERR_NOLEASE;
+    if (!is_conflict || r->n_retries >= RETRIES_MAX)
+        return;
+    r->n_retries++;
+    if (code == ERR_MOVED)
+        r->has_id_conflict = true;
+    call->step = 0;
 }
 
 enum http_outcome consul_write(struct http_call *call, enum consul_write_kind kind, consul_prepare_fn *prepare)
 {
-    struct consul_draft d;
+    bool is_catalog = kind == CONSUL_CATALOG;
+    if (call->step == 1)
+        restart_after_conflict(call);
+    if (call->step > 0)
+        return next_step(call, is_catalog);
+
     json_t *body = NULL;
-    if (has_result(call))
-        return next_step(call, kind == CONSUL_CATALOG);
-    if (kind != CONSUL_NO_BODY && (body = consul_body(call)) == NULL)
-        return HTTP_RESPONDED;
+    if (kind != CONSUL_NO_BODY) {
+        body = consul_body(call);
+        if (body == NULL)
+            return HTTP_RESPONDED;
+    }
+    struct consul_draft d;
     consul_draft_init(&d);
-    enum http_outcome out = prepare(call, body, &d) != 0 ? consul_fail_draft(call, &d)
-                            : d.service != NULL          ? submit(call, &d)
-                                                         : consul_done(call, kind == CONSUL_CATALOG);
+    enum http_outcome outcome;
+    if (prepare(call, body, &d) != 0)
+        outcome = consul_fail_draft(call, &d);
+    else if (d.service == NULL)
+        outcome = consul_done(call, is_catalog);
+    else
+        outcome = submit(call, &d);
     consul_draft_fini(&d);
     json_decref(body);
-    return out;
+    return outcome;
 }
 
 /* ── agent endpoints ── */
@@ -143,11 +173,15 @@ enum http_outcome consul_write(struct http_call *call, enum consul_write_kind ki
 /* A registration without an address gets the remote client's address, or this node's if the client is local. */
 static int prepare_service(struct http_call *call, json_t *body, struct consul_draft *d)
 {
-    const char *address = call->request->peer != NULL ? call->request->peer : call->server->node_address;
+    int rc = consul_draft_read(d, body, "name");
+    if (rc != 0)
+        return rc;
+    const char *address = call->request->peer;
+    if (address == NULL)
+        address = call->server->node_address;
     const char *replace = http_param(call, "replace-existing-checks");
     bool replaces_checks = replace != NULL && (replace[0] == '\0' || strcmp(replace, "true") == 0);
-    int rc = consul_draft_read(d, body, "name");
-    return rc == 0 ? consul_draft_merge(d, call, address, replaces_checks) : rc;
+    return consul_draft_merge(d, call, address, replaces_checks);
 }
 
 enum http_outcome consul_register(struct http_call *call)
@@ -170,9 +204,12 @@ static int prepare_check(struct http_call *call, json_t *body, struct consul_dra
         d->status = 500;
         return err_set(&d->error, ERR_BADARG, "ServiceID \"%.200s\" does not exist", c.service_id);
     }
-    c.id = c.id != NULL ? c.id : c.name;
+    if (c.id == NULL)
+        c.id = c.name;
     rc = consul_draft_copy(d, i, NULL);
-    return rc == 0 ? consul_draft_add_check(d, &c) : rc;
+    if (rc != 0)
+        return rc;
+    return consul_draft_add_check(d, &c);
 }
 
 enum http_outcome consul_check_register(struct http_call *call)

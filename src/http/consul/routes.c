@@ -1,6 +1,7 @@
 /* Routes of the Consul-compatible API. The table is searched in order, so the busiest routes come first. WRITE_OLD
  * routes also accept GET, for clients written before Consul 1.0. */
-#include "http/consul/consul.h"
+#include "http/consul/filter.h"
+#include "http/consul/handlers.h"
 #include "http/routes.h"
 
 #define READ(pattern, right, run) HTTP_GET, pattern, right, run

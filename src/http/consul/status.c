@@ -1,5 +1,6 @@
 /* Consul's agent and cluster status endpoints. Each server reports itself as the leader. */
 #include "http/consul/consul.h"
+#include "http/consul/handlers.h"
 
 #include <stdio.h>
 
@@ -8,17 +9,24 @@
 #define SERF_PORT      8301
 #define CONSUL_VERSION "1.10.12" /* the release whose API is emulated */
 
-static void address(const struct http_call *call, char out[ADDRESS_TEXT_MAX + 8])
+#define RAFT_ADDRESS_MAX (ADDRESS_TEXT_MAX + sizeof("[]:65535"))
+
+enum serf_status { SERF_ALIVE = 1, SERF_FAILED = 4 };
+
+static void format_raft_address(const struct http_call *call, char out[RAFT_ADDRESS_MAX])
 {
-    const char *at = call->server->node_address;
-    snprintf(out, ADDRESS_TEXT_MAX + 8, strchr(at, ':') != NULL ? "[%s]:%u" : "%s:%u", at, RAFT_PORT);
+    const char *address = call->server->node_address;
+    if (strchr(address, ':') != NULL)
+        snprintf(out, RAFT_ADDRESS_MAX, "[%s]:%u", address, RAFT_PORT);
+    else
+        snprintf(out, RAFT_ADDRESS_MAX, "%s:%u", address, RAFT_PORT);
 }
 
 enum http_outcome consul_leader(struct http_call *call)
 {
-    char text[ADDRESS_TEXT_MAX + 8];
+    char text[RAFT_ADDRESS_MAX];
     struct json j;
-    address(call, text);
+    format_raft_address(call, text);
     if (consul_begin(call, 0, &j))
         json_text(&j, NULL, text);
     return HTTP_RESPONDED;
@@ -26,9 +34,9 @@ enum http_outcome consul_leader(struct http_call *call)
 
 enum http_outcome consul_peers(struct http_call *call)
 {
-    char text[ADDRESS_TEXT_MAX + 8];
+    char text[RAFT_ADDRESS_MAX];
     struct json j;
-    address(call, text);
+    format_raft_address(call, text);
     if (consul_begin(call, 0, &j)) {
         json_open(&j, NULL, '[');
         json_text(&j, NULL, text);
@@ -37,7 +45,7 @@ enum http_outcome consul_peers(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
-static void member(struct http_call *call, struct json *j, const struct owner *node)
+static void write_member(struct http_call *call, struct json *j, const struct owner *node)
 {
     const struct http_server *s = call->server;
     json_open(j, NULL, '{');
@@ -49,7 +57,7 @@ static void member(struct http_call *call, struct json *j, const struct owner *n
     json_text(j, "dc", s->datacenter);
     json_text(j, "role", "consul");
     json_close(j, '}');
-    json_uint(j, "Status", node->is_down ? 4 : 1); /* Serf's codes for "failed" and "alive" */
+    json_uint(j, "Status", node->is_down ? SERF_FAILED : SERF_ALIVE);
     json_uint(j, "ProtocolMin", 1);
     json_uint(j, "ProtocolMax", 5);
     json_uint(j, "ProtocolCur", 2);
@@ -64,7 +72,7 @@ enum http_outcome consul_agent_members(struct http_call *call)
     struct json j;
     if (consul_begin(call, 0, &j)) {
         json_open(&j, NULL, '[');
-        consul_each_node(call, &j, member);
+        consul_each_node(call, &j, write_member);
         json_close(&j, ']');
     }
     return HTTP_RESPONDED;
@@ -90,7 +98,10 @@ enum http_outcome consul_agent_self(struct http_call *call)
     json_open(&j, "DebugConfig", '{');
     json_close(&j, '}');
     json_name(&j, "Member");
-    member(call, &j, s->nodes != NULL ? s->nodes->self : &(struct owner){.name = s->node});
+    if (s->nodes != NULL)
+        write_member(call, &j, s->nodes->self);
+    else
+        write_member(call, &j, &(struct owner){.name = s->node});
     json_open(&j, "Stats", '{');
     json_close(&j, '}');
     json_open(&j, "Meta", '{');

@@ -1,6 +1,7 @@
 /* The parts of Consul's API beyond service discovery. The key-value store appears empty, because proxies and
  * frameworks watch optional keys. Everything else fails with a message that names the feature. */
 #include "http/consul/consul.h"
+#include "http/consul/handlers.h"
 
 #define KV_INDEX         1    /* the index of an empty store in Consul */
 #define REFUSAL_DELAY_MS 1000 /* limits the request rate of clients that retry without a backoff */
@@ -40,6 +41,7 @@ static const struct feature *find_feature(const char *path)
     return NULL;
 }
 
+/* Waits for REFUSAL_DELAY_MS, and fails when it runs again after that wait. */
 static enum http_outcome refuse(struct http_call *call)
 {
     const struct feature *f = find_feature(call->request->target.path);
@@ -53,17 +55,23 @@ static enum http_outcome refuse(struct http_call *call)
 const struct http_route *consul_unsupported_route(const char *path)
 {
     static const struct http_route route = {.pattern = "", .right = RIGHT_ANY, .run = refuse};
-    return find_feature(path) != NULL ? &route : NULL;
+    if (find_feature(path) == NULL)
+        return NULL;
+    return &route;
 }
 
 enum http_outcome consul_kv(struct http_call *call)
 {
-    bool is_root = call->args[0] == NULL, lists_keys = http_param(call, "keys") != NULL;
+    bool is_root = call->args[0] == NULL;
+    bool lists_keys = http_param(call, "keys") != NULL;
     struct json j;
     if (is_root && !lists_keys && http_param(call, "recurse") == NULL)
         return http_fail(call, 400, "Missing key name");
-    if (http_client_index(call) >= KV_INDEX && http_prepare_wait(call, TOPIC_SERVICE, NO_SERVICE))
-        return HTTP_WAIT;
+    if (http_client_index(call) >= KV_INDEX) {
+        bool must_wait = http_prepare_wait(call, TOPIC_SERVICE, NO_SERVICE);
+        if (must_wait)
+            return HTTP_WAIT;
+    }
     if (!consul_begin(call, KV_INDEX, &j))
         return HTTP_RESPONDED;
     if (is_root && lists_keys) {

@@ -11,19 +11,24 @@
 
 /* ── response headers and indexes ── */
 
+static const char *effective_consistency(const struct http_call *call)
+{
+    if (call->is_synced)
+        return "consistent";
+    if (http_param(call, "stale") != NULL || http_param(call, "max_stale") != NULL)
+        return "stale";
+    return "leader";
+}
+
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
 {
     if (!http_response_begin(call, 200, "application/json"))
         return false;
     struct http_response *r = call->response;
     if (index != 0) {
-        bool is_stale = http_param(call, "stale") != NULL || http_param(call, "max_stale") != NULL;
         if (http_param(call, "cached") != NULL) /* the response is always current, which satisfies any Cache-Control */
             http_response_header(r, "X-Cache", "MISS");
-        http_response_header(r, "X-Consul-Effective-Consistency", "%s",
-                             call->is_synced ? "consistent"
-                             : is_stale      ? "stale"
-                                             : "leader");
+        http_response_header(r, "X-Consul-Effective-Consistency", "%s", effective_consistency(call));
         http_response_header(r, "X-Consul-Index", "%" PRIu64, index);
         http_response_header(r, "X-Consul-Knownleader", "true");
         http_response_header(r, "X-Consul-Lastcontact", "0");
@@ -33,10 +38,17 @@ bool consul_begin(struct http_call *call, uint64_t index, struct json *j)
     return true;
 }
 
+enum http_outcome consul_deny(struct http_call *call)
+{
+    return http_fail(call, 403, "Permission denied");
+}
+
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
 {
     struct json ignored;
-    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_RESPONDED;
+    if (!consul_begin(call, index, &ignored))
+        return HTTP_RESPONDED;
+    return http_list(call, kind);
 }
 
 /* Protection mode starts with a new revision but can end without one, so it lowers the index by one while it lasts. */
@@ -44,28 +56,39 @@ uint64_t consul_index(const struct http_server *s, const struct service *service
 {
     if (service == NULL || service->revision == 0)
         return http_index(s, s->removal_revision);
-    return http_index(s, service->revision) - service->is_protected;
+    uint64_t index = http_index(s, service->revision);
+    if (service->is_protected)
+        index--;
+    return index;
 }
 
-/* There are no network coordinates, so ?near distinguishes only the named node from all others. */
+/* There are no network coordinates, so ?near distinguishes only the named node, whose instances the first pass lists,
+ * from all others. */
 bool consul_is_in_pass(const struct http_call *call, const struct instance *i)
 {
     const char *near = http_param(call, "near");
-    return near == NULL ||
-           consul_is_on_node(call->server, i, strcmp(near, "_agent") == 0 ? call->server->node : near) ==
-               (call->list_pass == 0);
+    if (near == NULL)
+        return true;
+    if (strcmp(near, "_agent") == 0)
+        near = call->server->node;
+    bool is_near = consul_is_on_node(call->server, i, near);
+    if (call->list_pass == 0)
+        return is_near;
+    return !is_near;
 }
 
 struct service *consul_next_pass(struct http_call *call, struct json *j)
 {
-    bool has_next = call->list_pass == 0 && http_param(call, "near") != NULL;
-    return has_next ? registry_service(call->server->deps->registry, call->args[0]) : NULL;
+    if (call->list_pass > 0 || http_param(call, "near") == NULL)
+        return NULL;
+    return registry_service(call->server->deps->registry, call->args[0]);
 }
 
 enum http_outcome consul_instances(struct http_call *call, const struct http_list_kind *kind)
 {
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    uint64_t index = consul_index(call->server, s), version = http_cache_version(s, index);
+    uint64_t index = consul_index(call->server, s);
+    uint64_t version = http_cache_version(s, index);
     struct json ignored;
     if (http_must_wait(call, TOPIC_SERVICE, call->args[0], index))
         return HTTP_WAIT;
@@ -82,44 +105,66 @@ enum http_outcome consul_instances(struct http_call *call, const struct http_lis
 
 const char *consul_status(enum check_status status)
 {
-    return status == CHECK_PASSING ? "passing" : status == CHECK_WARNING ? "warning" : "critical";
+    if (status == CHECK_PASSING)
+        return "passing";
+    if (status == CHECK_WARNING)
+        return "warning";
+    return "critical";
 }
 
 enum check_status consul_instance_status(const struct instance *i)
 {
-    return i->state == STATE_PASSING ? CHECK_PASSING : i->state == STATE_WARNING ? CHECK_WARNING : CHECK_CRITICAL;
+    if (i->state == STATE_PASSING)
+        return CHECK_PASSING;
+    if (i->state == STATE_WARNING)
+        return CHECK_WARNING;
+    return CHECK_CRITICAL;
 }
 
 /* ── nodes ── */
 
-/* Returns true if catalog/register placed the instance on a node that has no agent. */
+/* Returns true if catalog/register put the instance on a node that has no agent. */
 static bool is_external(const struct instance *i)
 {
     return i != NULL && spec_meta(i->spec, META_NODE) != NULL;
 }
 
+bool consul_names_node(const char *wanted, const char *node_name)
+{
+    if (strcasecmp(node_name, wanted) == 0)
+        return true;
+    char id[CONSUL_NODE_ID_MAX];
+    return strlen(wanted) == sizeof(id) - 1 && strcmp(consul_node_id(node_name, id), wanted) == 0;
+}
+
 const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
 {
-    char id[CONSUL_NODE_ID_MAX];
-    for (const struct owner *n = s->nodes != NULL ? s->nodes->self : NULL; n != NULL; n = n->next)
-        if (n->is_listed && (strcasecmp(n->name, name) == 0 ||
-                             (strlen(name) == sizeof(id) - 1 && strcmp(consul_node_id(n->name, id), name) == 0)))
-            return n;
+    if (s->nodes == NULL)
+        return NULL;
+    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+        if (node->is_listed && consul_names_node(name, node->name))
+            return node;
     return NULL;
 }
 
 void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each)
 {
     const struct http_server *s = call->server;
-    const struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
-    for (const struct owner *n = s->nodes != NULL ? s->nodes->self : &standalone; n != NULL; n = n->next)
-        if (n->is_listed)
-            each(call, j, n);
+    if (s->nodes == NULL) {
+        const struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
+        each(call, j, &standalone);
+        return;
+    }
+    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+        if (node->is_listed)
+            each(call, j, node);
 }
 
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
 {
-    uint64_t a = hash_bytes(name, strlen(name), 1), b = hash_bytes(name, strlen(name), 2);
+    uint64_t a = hash_bytes(name, strlen(name), 1);
+    uint64_t b = hash_bytes(name, strlen(name), 2);
+    /* The constants are the version and the variant of a random UUID (RFC 9562, section 5.4). */
     snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
              (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
     return out;
@@ -139,50 +184,68 @@ static void node_tagged_addresses(struct json *j, const char *address)
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])
 {
     const char *address = spec_meta(i->spec, META_NODE_ADDRESS);
-    return address != NULL ? address : consul_address(i, buffer);
+    if (address != NULL)
+        return address;
+    return consul_address(i, buffer);
+}
+
+/* Returns the address of the node `name`: the one that it announces in the cluster, else the one that its instance `i`
+ * records, else that of this server. `i` may be NULL. */
+static const char *address_of_node(const struct http_server *s, const struct instance *i, const char *name,
+                                   char buffer[ADDRESS_TEXT_MAX])
+{
+    if (s->nodes != NULL && !is_external(i)) {
+        const struct owner *node = s->nodes->find(s->nodes, name);
+        if (node != NULL && node->host[0] != '\0')
+            return node->host;
+    }
+    bool is_this_server = name == s->node; /* consul_node_name returns this pointer for an instance without a node. */
+    if (i != NULL && !is_this_server)
+        return consul_node_address(i, buffer);
+    return s->node_address;
 }
 
 void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name)
 {
-    char id[CONSUL_NODE_ID_MAX], address[ADDRESS_TEXT_MAX];
-    name = i != NULL ? consul_node_name(s, i) : name;
-    const struct owner *node = s->nodes != NULL && !is_external(i) ? s->nodes->find(s->nodes, name) : NULL;
-    const char *at = s->node_address;
-    if (node != NULL && node->host[0] != '\0')
-        at = node->host;
-    else if (i != NULL && name != s->node)
-        at = consul_node_address(i, address);
-    consul_node_id(name, id);
-    json_text(j, "ID", id);
+    char id[CONSUL_NODE_ID_MAX], buffer[ADDRESS_TEXT_MAX];
+    if (i != NULL)
+        name = consul_node_name(s, i);
+    const char *address = address_of_node(s, i, name, buffer);
+    json_text(j, "ID", consul_node_id(name, id));
     json_text(j, "Node", name);
-    json_text(j, "Address", at);
+    json_text(j, "Address", address);
     json_text(j, "Datacenter", s->datacenter);
     if (is_external(i))
         json_text(j, "TaggedAddresses", NULL);
     else
-        node_tagged_addresses(j, at);
+        node_tagged_addresses(j, address);
+}
+
+static bool has_node_meta(const struct instance_spec *spec)
+{
+    for (uint16_t k = 0; k < spec->n_meta; k++)
+        if (consul_node_meta_name(spec->more->meta[k].key) != NULL)
+            return true;
+    return false;
 }
 
 void consul_node_meta(struct json *j, const char *key, const struct instance *i)
 {
-    bool is_open = !is_external(i);
-    if (is_open) {
-        json_open(j, key, '{');
-        json_text(j, "consul-network-segment", "");
+    bool has_agent = !is_external(i);
+    if (!has_agent && !has_node_meta(i->spec)) {
+        json_text(j, key, NULL);
+        return;
     }
+    json_open(j, key, '{');
+    if (has_agent)
+        json_text(j, "consul-network-segment", "");
     for (uint16_t k = 0; i != NULL && k < i->spec->n_meta; k++) {
         const struct meta *m = &i->spec->more->meta[k];
-        if (strncmp(m->key, META_NODE_META, strlen(META_NODE_META)) != 0)
-            continue;
-        if (!is_open)
-            json_open(j, key, '{');
-        is_open = true;
-        json_text_named(j, m->key + strlen(META_NODE_META), m->value);
+        const char *name = consul_node_meta_name(m->key);
+        if (name != NULL)
+            json_text_named(j, name, m->value);
     }
-    if (is_open)
-        json_close(j, '}');
-    else
-        json_text(j, key, NULL);
+    json_close(j, '}');
 }
 
 void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
@@ -220,44 +283,69 @@ static void tagged_address(struct json *j, const char *meta_key, const char *add
     json_close(j, '}');
 }
 
+/* Writes an IP address of the instance under the key of its family, unless the client supplied that key. */
+static void default_tagged_address(struct json *j, const struct instance_spec *spec, const char *address,
+                                   const char *ipv4_key, const char *ipv6_key)
+{
+    bool is_ipv6 = strchr(address, ':') != NULL;
+    const char *meta_key = is_ipv6 ? ipv6_key : ipv4_key;
+    if (spec_meta(spec, meta_key) == NULL)
+        tagged_address(j, meta_key, address, spec->port);
+}
+
+/* As Consul does, lists each of the one or two IP addresses of an instance as a LAN and as a WAN address. */
+static void default_tagged_addresses(struct json *j, const struct instance_spec *spec)
+{
+    char text[ADDRESS_TEXT_MAX];
+    const char *addresses[2] = {spec_address(spec, text)};
+    size_t n = 1;
+    char *comma = strchr(text, ',');
+    if (comma != NULL) {
+        *comma = '\0';
+        addresses[n++] = comma + 1;
+    }
+    for (size_t k = 0; k < n; k++)
+        default_tagged_address(j, spec, addresses[k], META_TAGGED "lan_ipv4", META_TAGGED "lan_ipv6");
+    for (size_t k = 0; k < n; k++)
+        default_tagged_address(j, spec, addresses[k], META_TAGGED "wan_ipv4", META_TAGGED "wan_ipv6");
+}
+
 void consul_tagged_addresses(struct json *j, const char *key, const struct instance *i)
 {
-    static const char *const names[2][2] = {{META_TAGGED "lan_ipv4", META_TAGGED "wan_ipv4"},
-                                            {META_TAGGED "lan_ipv6", META_TAGGED "wan_ipv6"}};
-    char text[ADDRESS_TEXT_MAX];
-    char *comma = strchr(spec_address(i->spec, text), ',');
-    if (comma != NULL)
-        *comma = '\0';
     json_open(j, key, '{');
-    for (int wan = 0; wan < 2 && !i->spec->has_host; wan++) {
-        for (const char *at = text; at != NULL; at = at == text && comma != NULL ? comma + 1 : NULL) {
-            const char *name = names[strchr(at, ':') != NULL][wan];
-            if (spec_meta(i->spec, name) == NULL)
-                tagged_address(j, name, at, i->spec->port);
-        }
-    }
+    if (!i->spec->has_host)
+        default_tagged_addresses(j, i->spec);
     for (uint16_t k = 0; k < i->spec->n_meta; k++) {
         const struct meta *m = &i->spec->more->meta[k];
-        if (strncmp(m->key, META_TAGGED, strlen(META_TAGGED)) == 0 && strchr(m->value, ' ') != NULL)
-            tagged_address(j, m->key, strchr(m->value, ' ') + 1, (uint16_t)strtoul(m->value, NULL, 10));
+        if (strncmp(m->key, META_TAGGED, strlen(META_TAGGED)) != 0)
+            continue;
+        const char *space = strchr(m->value, ' '); /* The value is "PORT ADDRESS". */
+        if (space != NULL)
+            tagged_address(j, m->key, space + 1, (uint16_t)strtoul(m->value, NULL, 10));
     }
     json_close(j, '}');
 }
 
+static bool has_user_meta(const struct instance_spec *spec)
+{
+    for (uint16_t k = 0; k < spec->n_meta; k++)
+        if (!http_meta_is_reserved(spec->more->meta[k].key))
+            return true;
+    return false;
+}
+
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
 {
-    const struct instance_spec *d = i->spec;
-    uint16_t n = 0;
-    for (uint16_t k = 0; k < d->n_meta; k++)
-        n += !http_meta_is_reserved(d->more->meta[k].key);
-    if (n == 0 && is_null_if_empty) {
+    if (is_null_if_empty && !has_user_meta(i->spec)) {
         json_text(j, key, NULL);
         return;
     }
     json_open(j, key, '{');
-    for (uint16_t k = 0; k < d->n_meta; k++)
-        if (!http_meta_is_reserved(d->more->meta[k].key))
-            json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
+    for (uint16_t k = 0; k < i->spec->n_meta; k++) {
+        const struct meta *m = &i->spec->more->meta[k];
+        if (!http_meta_is_reserved(m->key))
+            json_text_named(j, m->key, m->value);
+    }
     json_close(j, '}');
 }
 
@@ -266,14 +354,17 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
     json_open(j, key, '{');
     json_uint(j, "Passing", instance_weight(i));
     const char *warning = spec_meta(i->spec, META_WARNING_WEIGHT);
-    uint16_t weight = warning != NULL ? (uint16_t)strtoul(warning, NULL, 10) : 1;
+    uint16_t weight = 1;
+    if (warning != NULL)
+        weight = (uint16_t)strtoul(warning, NULL, 10);
     json_uint(j, "Warning", i->has_override ? instance_override(i, "weight", weight) : weight);
     json_close(j, '}');
 }
 
 void consul_locality(struct json *j, const struct instance *i)
 {
-    const char *region = attribute_text(i->spec, ATTRIBUTE_REGION), *zone = spec_meta(i->spec, META_ZONE);
+    const char *region = attribute_text(i->spec, ATTRIBUTE_REGION);
+    const char *zone = spec_meta(i->spec, META_ZONE);
     if (region == NULL && zone == NULL)
         return;
     json_open(j, "Locality", '{');
