@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
 
 #define SLICE    500  /* Maximum instances scanned per event loop iteration. */
@@ -63,6 +64,45 @@ static struct export_key *create_key(struct export *x, const struct import_sourc
 
 /* ── instances ── */
 
+/* Sets the desired value of a key, and queues the key if the value has changed. */
+static void set_value(struct export *x, struct export_key *k, const struct service *service, const char *id,
+                      struct instance_spec *spec)
+{
+    uint32_t ttl_s = 0;
+    if (k->source->form == IMPORT_SKYDNS)
+        ttl_s = service->policy.ttl_s;
+    uint16_t weight = k->weight;
+    uint16_t priority = k->priority;
+    const struct instance *i = registry_instance(service, id);
+    if (i != NULL) {
+        weight = instance_weight(i);
+        priority = instance_priority(i);
+    }
+    bool has_same_spec = k->spec != NULL && spec_equal_except_lease(k->spec, spec);
+    bool has_same_numbers = k->ttl_s == ttl_s && k->weight == weight && k->priority == priority;
+
+    struct instance_spec *old = k->spec;
+    k->spec = spec_ref(spec);
+    spec_unref(old);
+    k->ttl_s = ttl_s;
+    k->weight = weight;
+    k->priority = priority;
+    if (!has_same_spec || !has_same_numbers)
+        export_key_queue(x, k);
+}
+
+/* Queues the deletion of a key, or frees it if it was never sent to etcd. */
+static void clear_value(struct export *x, struct export_key *k)
+{
+    if (k->lease == 0) {
+        export_key_free(x, k);
+    } else if (k->spec != NULL) {
+        spec_unref(k->spec);
+        k->spec = NULL;
+        export_key_queue(x, k);
+    }
+}
+
 /* Sets the desired state of an instance's key in one export target. A NULL `spec` deletes the key. */
 static int update_key(struct export *x, const struct import_source *s, const struct service *service, const char *id,
                       struct instance_spec *spec)
@@ -73,39 +113,31 @@ static int update_key(struct export *x, const struct import_source *s, const str
         return 0;
     uint64_t hash = hash_bytes(key, len, x->options.seed);
     struct export_key *k = find_key(x, key, len, hash);
-    uint32_t ttl_s = s->form == IMPORT_SKYDNS ? service->policy.ttl_s : 0;
-    if (k != NULL ? k->source != s : spec == NULL)
-        return 0;
-    if (k == NULL)
+    if (k == NULL) {
+        if (spec == NULL)
+            return 0;
         k = create_key(x, s, key, len, hash);
-    if (k == NULL)
-        return ERR_NOMEM;
-    bool is_same =
-        k->spec != NULL && spec != NULL ? spec_equal_except_lease(k->spec, spec) && k->ttl_s == ttl_s : k->spec == spec;
-    const struct instance *i = registry_instance(service, id);
-    if (spec != NULL && i != NULL) {
-        is_same &= k->weight == instance_weight(i) && k->priority == instance_priority(i);
-        k->weight = instance_weight(i);
-        k->priority = instance_priority(i);
+        if (k == NULL)
+            return ERR_NOMEM;
     }
-    struct instance_spec *old = k->spec;
-    k->spec = spec != NULL ? spec_ref(spec) : NULL;
-    k->ttl_s = ttl_s;
-    spec_unref(old);
-    if (spec == NULL && k->lease == 0)
-        export_key_free(x, k);
-    else if (!is_same)
-        export_key_queue(x, k);
+    if (k->source != s) /* If two targets yield the same key, the first one keeps it. */
+        return 0;
+    if (spec != NULL)
+        set_value(x, k, service, id, spec);
+    else
+        clear_value(x, k);
     return 0;
 }
 
+/* Calls update_key for every export target. After running out of memory, a later scan makes up for it. */
 static void update_keys(struct export *x, const struct service *service, const char *id, struct instance_spec *spec)
 {
-    int rc = 0;
-    for (size_t i = 0; i < x->options.n_sources && rc == 0; i++)
-        rc = update_key(x, &x->sources[i], service, id, spec);
-    if (rc != 0)
-        x->walk_ms = x->now_ms + RETRY_MS;
+    for (size_t i = 0; i < x->options.n_sources; i++) {
+        if (update_key(x, &x->sources[i], service, id, spec) != 0) {
+            x->next_walk_ms = x->now_ms + RETRY_MS;
+            return;
+        }
+    }
 }
 
 static void sync_instance(struct export *x, const struct instance *i)
@@ -116,16 +148,18 @@ static void sync_instance(struct export *x, const struct instance *i)
 
 void export_change(struct export *x, const struct effect *change)
 {
-    const struct instance *i = change->u.change.instance;
-    const struct instance_spec *old = change->u.change.old_spec;
     if (!x->is_writer)
         return;
-    if (i == NULL)
-        x->walk_ms = 0;
-    else if (change->u.change.is_removed && old != NULL)
-        update_keys(x, change->u.change.service, old->id, NULL);
-    else if (!change->u.change.is_removed && i->spec != NULL)
+    const struct instance *i = change->u.change.instance;
+    const struct instance_spec *old = change->u.change.old_spec;
+    if (i == NULL) { /* A change of the whole service needs a scan. */
+        x->next_walk_ms = 0;
+    } else if (change->u.change.is_removed) {
+        if (old != NULL)
+            update_keys(x, change->u.change.service, old->id, NULL);
+    } else if (i->spec != NULL) {
         sync_instance(x, i);
+    }
 }
 
 /* ── full scan and lifecycle ── */
@@ -140,18 +174,22 @@ static void end_walk(struct export *x)
 static void begin_walk(struct export *x)
 {
     end_walk(x);
-    x->walk_ms = UINT64_MAX;
+    x->next_walk_ms = UINT64_MAX;
     x->is_walking = true;
     registry_walk(x->registry, NULL, &x->walk);
 }
 
-static void walk(struct export *x)
+/* Continues the scan of the registry, if one is in progress. */
+static void walk_slice(struct export *x)
 {
     for (unsigned n = 0; n < SLICE && x->is_walking; n++) {
         const struct instance *i = registry_walk_instance(&x->walk);
-        if (i != NULL)
+        if (i != NULL) {
             sync_instance(x, i);
-        else if (registry_walk_service(&x->walk) == NULL)
+            continue;
+        }
+        const struct service *next = registry_walk_service(&x->walk);
+        if (next == NULL)
             end_walk(x);
     }
 }
@@ -160,8 +198,9 @@ static void walk(struct export *x)
 static void reset_state(struct export *x)
 {
     end_walk(x);
-    x->walk_ms = UINT64_MAX;
-    x->lease = x->old_lease = 0;
+    x->next_walk_ms = UINT64_MAX;
+    x->lease = 0;
+    x->old_lease = 0;
     x->lease_ms = 0;
     x->has_taken_over = false;
     memset(x->batch, 0, sizeof(x->batch));
@@ -180,7 +219,7 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
     x->sink = *sink;
     x->registry = registry;
     x->etcd = etcd;
-    x->walk_ms = UINT64_MAX;
+    x->next_walk_ms = UINT64_MAX;
     list_init(&x->pending);
     list_init(&x->synced);
     buf_init(&x->values, 0);
@@ -206,13 +245,13 @@ void export_tick(struct export *x, bool is_writer, uint64_t now_ms)
 {
     x->now_ms = now_ms;
     if (is_writer && !x->is_writer)
-        x->walk_ms = 0;
+        x->next_walk_ms = 0;
     else if (!is_writer && x->is_writer)
         reset_state(x);
     x->is_writer = is_writer;
-    if (now_ms >= x->walk_ms)
+    if (now_ms >= x->next_walk_ms)
         begin_walk(x);
-    walk(x);
+    walk_slice(x);
     if (is_writer)
         export_write_due(x);
 }
@@ -221,8 +260,9 @@ uint64_t export_next_ms(const struct export *x)
 {
     if (!x->is_writer)
         return UINT64_MAX;
-    uint64_t next_ms = export_write_ms(x);
-    return x->is_walking ? 0 : x->walk_ms < next_ms ? x->walk_ms : next_ms;
+    if (x->is_walking)
+        return 0;
+    return clock_earlier(x->next_walk_ms, export_write_ms(x));
 }
 
 void export_counts(const struct export *x, struct export_counts *out)

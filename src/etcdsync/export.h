@@ -20,7 +20,7 @@
 size_t export_key(const struct import_source *s, const struct service *service, const char *id,
                   char out[EXPORT_KEY_MAX]);
 /* Appends an instance's etcd value to `out`. `ttl_s` is the DNS TTL, which only the SkyDNS format includes. */
-void export_value(const struct import_source *s, const struct instance_spec *d, uint16_t weight, unsigned priority,
+void export_value(const struct import_source *s, const struct instance_spec *spec, uint16_t weight, unsigned priority,
                   uint32_t ttl_s, struct buf *out);
 
 struct export_sink {

@@ -13,6 +13,7 @@
 
 #include "base/hash.h"
 #include "base/json.h"
+#include "base/minmax.h"
 #include "etcdsync/export.h"
 
 #define LABEL_MAX  63 /* DNS label limit (RFC 1035 section 2.3.4), since CoreDNS derives a name from the key. */
@@ -25,20 +26,19 @@
 
 /* ── keys ── */
 
+/* Writes the last component of a key, not NUL-terminated, and returns its length. */
 static size_t write_label(const char *id, char *out)
 {
-    char folded[INSTANCE_ID_MAX + 1];
-    size_t len = strlen(label_fold(id, folded)), marker_len = strlen(EXPORT_MARKER);
-    memcpy(out, EXPORT_MARKER, marker_len);
-    if (marker_len + len <= LABEL_MAX) {
-        memcpy(out + marker_len, folded, len);
-        return marker_len + len;
-    }
-    char suffix[18];
-    (void)snprintf(suffix, sizeof(suffix), "-%016" PRIx64, hash_bytes(folded, len, 0));
-    memcpy(out + marker_len, folded, ID_CUT_LEN);
-    memcpy(out + marker_len + ID_CUT_LEN, suffix, sizeof(suffix) - 1);
-    return marker_len + ID_CUT_LEN + sizeof(suffix) - 1;
+    char folded[INSTANCE_ID_MAX + 1], label[LABEL_MAX + 1];
+    size_t id_len = strlen(label_fold(id, folded));
+    int len;
+    if (strlen(EXPORT_MARKER) + id_len <= LABEL_MAX)
+        len = snprintf(label, sizeof(label), EXPORT_MARKER "%.*s", (int)(LABEL_MAX - strlen(EXPORT_MARKER)), folded);
+    else
+        len = snprintf(label, sizeof(label), EXPORT_MARKER "%.*s-%016" PRIx64, ID_CUT_LEN, folded,
+                       hash_bytes(folded, id_len, 0));
+    memcpy(out, label, (size_t)len);
+    return (size_t)len;
 }
 
 static bool covers_service(const struct import_source *s, const struct service *service)
@@ -56,48 +56,55 @@ size_t export_key(const struct import_source *s, const struct service *service, 
 {
     if (!covers_service(s, service))
         return 0;
-    size_t at = s->prefix_len;
-    memcpy(out, s->prefix, at);
-    for (const char *c = service->name; !s->is_name && *c != '\0'; c++)
-        out[at++] = s->form == IMPORT_SKYDNS ? (char)tolower((unsigned char)*c) : *c; /* CoreDNS needs lower case. */
-    out[at++] = '/';
-    return at + write_label(id, out + at);
+    size_t len = s->prefix_len;
+    memcpy(out, s->prefix, len);
+    if (!s->is_name) { /* Otherwise the prefix is the service name. */
+        for (const char *at = service->name; *at != '\0'; at++) {
+            char c = *at;
+            if (s->form == IMPORT_SKYDNS) /* CoreDNS needs lower case. */
+                c = (char)tolower((unsigned char)c);
+            out[len++] = c;
+        }
+    }
+    out[len++] = '/';
+    return len + write_label(id, out + len);
 }
 
 /* ── values ── */
 
 /* Appends "10.0.0.5:8080", "[2001:db8::5]:8080" or "db1.example.com:5432", or only the address if the port is 0. */
-static void add_host_port(const struct instance_spec *d, struct buf *out)
+static void add_host_port(const struct instance_spec *spec, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    spec_target(d, NULL, address);
-    if (d->port == 0)
+    spec_target(spec, NULL, address);
+    if (spec->port == 0)
         buf_puts(out, address);
+    else if (strchr(address, ':') != NULL)
+        buf_printf(out, "[%s]:%u", address, spec->port);
     else
-        buf_printf(out, strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, d->port);
+        buf_printf(out, "%s:%u", address, spec->port);
 }
 
 /* Metadata is always null, because Go decodes an object as a map, and gRPC clients panic when they compare maps. */
-static void add_endpoint(const struct instance_spec *d, struct buf *out)
+static void add_endpoint(const struct instance_spec *spec, struct buf *out)
 {
     buf_puts(out, "{\"Op\":0,\"Addr\":\"");
-    add_host_port(d, out);
+    add_host_port(spec, out);
     buf_puts(out, "\",\"Metadata\":null}");
 }
 
 /* "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
-static void add_skydns(const struct instance_spec *d, uint16_t weight, unsigned priority, uint32_t ttl_s,
+static void add_skydns(const struct instance_spec *spec, uint16_t weight, unsigned priority, uint32_t ttl_s,
                        struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *text = spec_meta(d, "text");
-    priority += SKYDNS_PRIORITY; /* Clamped below, because CoreDNS truncates it to 16 bits. */
+    const char *text = spec_meta(spec, "text");
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');
-    json_text(&j, "host", spec_target(d, NULL, address));
-    if (d->port != 0)
-        json_uint(&j, "port", d->port);
-    json_uint(&j, "priority", priority < UINT16_MAX ? priority : UINT16_MAX);
+    json_text(&j, "host", spec_target(spec, NULL, address));
+    if (spec->port != 0)
+        json_uint(&j, "port", spec->port);
+    json_uint(&j, "priority", MIN(priority + SKYDNS_PRIORITY, UINT16_MAX)); /* CoreDNS truncates it to 16 bits. */
     json_uint(&j, "weight", weight * SKYDNS_WEIGHT);
     json_uint(&j, "ttl", ttl_s);
     if (text != NULL)
@@ -105,13 +112,13 @@ static void add_skydns(const struct instance_spec *d, uint16_t weight, unsigned 
     json_close(&j, '}');
 }
 
-void export_value(const struct import_source *s, const struct instance_spec *d, uint16_t weight, unsigned priority,
+void export_value(const struct import_source *s, const struct instance_spec *spec, uint16_t weight, unsigned priority,
                   uint32_t ttl_s, struct buf *out)
 {
     if (s->form == IMPORT_SKYDNS)
-        add_skydns(d, weight, priority, ttl_s, out);
+        add_skydns(spec, weight, priority, ttl_s, out);
     else if (s->form == IMPORT_ENDPOINTS)
-        add_endpoint(d, out);
+        add_endpoint(spec, out);
     else
-        add_host_port(d, out);
+        add_host_port(spec, out);
 }

@@ -13,7 +13,7 @@ struct export_key {
     const struct import_source *source;
     struct instance_spec *spec; /* Reference to the spec to export, or NULL if the key should be deleted. */
     uint64_t verified_ms;       /* When the key was last written or verified. */
-    int64_t mod;                /* Last known etcd revision of the key, or 0 if it did not exist. */
+    int64_t mod_revision;       /* Last known etcd revision of the key, or 0 if it did not exist. */
     int64_t lease;              /* Lease of the latest put that was sent, or 0 if the key was never written. */
     uint32_t ttl_s;
     uint16_t len, weight, priority; /* The last two include overrides. */
@@ -36,7 +36,7 @@ struct export
 
     struct registry_cursor walk; /* Position of the registry scan; valid while is_walking. */
     bool is_walking;
-    uint64_t walk_ms; /* When to start the next registry scan, or UINT64_MAX if none is needed. */
+    uint64_t next_walk_ms; /* When to start the next registry scan, or UINT64_MAX if none is needed. */
 
     int64_t lease;               /* ID of this writer's etcd lease, or 0 if not granted yet. */
     int64_t old_lease;           /* Lease of a previous writer whose keys are being taken over, or 0. */
@@ -57,7 +57,7 @@ void export_key_queue(struct export *x, struct export_key *k);
 void export_key_synced(struct export *x, struct export_key *k);
 void export_key_free(struct export *x, struct export_key *k);
 
-/* export_write.c: export_write maintains the lease and sends a batch; export_write_ms returns when it is next due. */
+/* export_write.c: export_write_due maintains the lease and sends a batch; export_write_ms says when it is next due. */
 void export_write_due(struct export *x);
 uint64_t export_write_ms(const struct export *x);
 

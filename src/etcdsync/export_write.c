@@ -16,6 +16,8 @@
  *   writes it again when it disappears. */
 #include "etcdsync/export_private.h"
 
+#include "base/minmax.h"
+
 #define CALL_MS      5000
 #define RETRY_MS     1000 /* Delay after a failed etcd call. */
 #define VERIFY_MS    60000
@@ -24,7 +26,7 @@
 
 /* ── status reporting ── */
 
-static void fail(struct export *x, const char *reason)
+static void note_failure(struct export *x, const char *reason)
 {
     x->counts.failures++;
     x->write_ms = x->now_ms + RETRY_MS;
@@ -33,7 +35,7 @@ static void fail(struct export *x, const char *reason)
     x->is_failing = true;
 }
 
-static void succeed(struct export *x)
+static void note_success(struct export *x)
 {
     if (x->is_failing)
         x->sink.report(x->sink.arg, NULL);
@@ -42,19 +44,23 @@ static void succeed(struct export *x)
 
 /* ── the lease ── */
 
-/* Schedules the next grant or keepalive. */
+/* Ends a grant or keepalive call, and schedules the next one. */
 static void schedule_lease(struct export *x, int code, int64_t ttl_s)
 {
     x->is_leasing = false;
-    x->lease_ms = x->now_ms + (code == 0 ? (uint64_t)ttl_s * 1000 / RENEWALS : RETRY_MS);
+    if (code == 0)
+        x->lease_ms = x->now_ms + (uint64_t)ttl_s * 1000 / RENEWALS;
+    else
+        x->lease_ms = x->now_ms + RETRY_MS;
 }
 
+/* With a new lease, every key must be written again, because the keys of the previous lease expire with it. */
 static void on_granted(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
     schedule_lease(x, code, ttl_s);
     if (code != 0) {
-        fail(x, reason);
+        note_failure(x, reason);
     } else if (x->is_writer) { /* Otherwise the unused lease expires by itself. */
         x->lease = lease;
         while (!list_is_empty(&x->synced))
@@ -67,16 +73,20 @@ static void on_renewed(void *arg, int code, const char *reason, int64_t lease, i
 {
     struct export *x = arg;
     (void)lease;
-    if (code == 0 && ttl_s == 0)
+    bool has_expired = code == 0 && ttl_s == 0;
+    if (has_expired)
         x->lease = 0;
-    schedule_lease(x, code, x->lease != 0 ? ttl_s : 0); /* If there is no lease any more, request one immediately. */
+    if (x->lease == 0) /* Request a new lease without delay. */
+        ttl_s = 0;
+    schedule_lease(x, code, ttl_s);
     if (code != 0)
-        fail(x, reason);
+        note_failure(x, reason);
     else if (list_is_empty(&x->pending) && !x->is_writing) /* With writes pending, their result decides instead. */
-        succeed(x);
+        note_success(x);
     x->sink.wake(x->sink.arg);
 }
 
+/* Requests a lease or renews it, if that is due. */
 static void maintain_lease(struct export *x)
 {
     if (x->is_leasing || x->now_ms < x->lease_ms)
@@ -118,27 +128,39 @@ static void finish_delete(struct export *x, struct export_key *k)
 /* Handles the key that a verification or a failed comparison has read. `kv` is NULL if the key is absent. */
 static void handle_read(struct export *x, struct export_key *k, const struct etcd_kv *kv)
 {
+    bool should_exist = k->spec != NULL;
+    if (kv == NULL) {
+        if (should_exist) {
+            k->mod_revision = 0;
+            export_key_queue(x, k);
+        } else {
+            finish_delete(x, k);
+        }
+        return;
+    }
     /* A key without a lease is a copy, such as from `etcdctl make-mirror`. Treat it as ours, or it would stay
      * forever. */
-    bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0);
-    if (kv != NULL && !is_ours)
+    bool has_other_writer = kv->lease != x->lease && kv->lease != 0;
+    if (has_other_writer)
         x->old_lease = kv->lease;
-    if (k->is_written && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
+    bool is_unchanged = kv->mod_revision == k->mod_revision;
+    if (k->is_written && (is_unchanged || has_other_writer)) { /* The last writer keeps a shared key. */
         export_key_synced(x, k);
-    } else if (k->spec == NULL && !is_ours) {
+    } else if (!should_exist && has_other_writer) { /* The key is not ours to delete. */
         finish_delete(x, k);
     } else {
-        k->mod = kv != NULL ? kv->mod_revision : 0;
+        k->mod_revision = kv->mod_revision;
         export_key_queue(x, k);
     }
 }
 
+/* Handles a put or delete that etcd has committed at `revision`. */
 static void handle_written(struct export *x, struct export_key *k, bool is_put, int64_t revision)
 {
-    bool is_changed = !list_is_empty(&k->link);
-    k->mod = is_put ? revision : 0;
+    k->mod_revision = is_put ? revision : 0;
     x->counts.writes++;
-    if (is_changed)
+    bool is_queued_again = !list_is_empty(&k->link); /* The instance changed while the batch was in flight. */
+    if (is_queued_again)
         return;
     k->is_written = is_put;
     if (is_put)
@@ -147,30 +169,36 @@ static void handle_written(struct export *x, struct export_key *k, bool is_put, 
         finish_delete(x, k);
 }
 
+/* Handles the result of one key's operation, which is a get for a verification and otherwise a nested transaction. */
+static void handle_result(struct export *x, struct export_key *k, const struct etcd_op_result *op, int64_t revision)
+{
+    if (op->type != ETCD_TXN)
+        handle_read(x, k, op->kv);
+    else if (op->txn->succeeded)
+        handle_written(x, k, op->txn->ops[0].type == ETCD_PUT, revision);
+    else
+        handle_read(x, k, op->txn->ops[0].kv);
+}
+
 static void on_written(void *arg, int code, const char *reason, const struct etcd_txn_result *result)
 {
     struct export *x = arg;
     x->is_writing = false;
     if (code == 0) {
-        succeed(x);
+        note_success(x);
     } else {
-        fail(x, reason);
+        note_failure(x, reason);
         x->in_doubt_ms = x->now_ms + VERIFY_MS;
         x->lease_ms = x->now_ms; /* Check immediately whether the lease still exists. */
     }
     for (size_t i = 0; i < x->n_batch; i++) {
         struct export_key *k = x->batch[i];
-        const struct etcd_op_result *r = code == 0 ? &result->ops[i] : NULL;
         if (k == NULL)
             continue;
-        if (r == NULL)
-            export_key_queue(x, k);
-        else if (r->type != ETCD_TXN)
-            handle_read(x, k, r->kv);
-        else if (r->txn->succeeded)
-            handle_written(x, k, r->txn->ops[0].type == ETCD_PUT, result->header.revision);
+        if (code == 0)
+            handle_result(x, k, &result->ops[i], result->header.revision);
         else
-            handle_read(x, k, r->txn->ops[0].kv);
+            export_key_queue(x, k);
     }
     x->sink.wake(x->sink.arg);
 }
@@ -180,53 +208,72 @@ struct export_txn {
     struct etcd_compare compare;
     struct etcd_op change, get;
     struct etcd_txn txn;
-    size_t value; /* Offset of the key's value in export.values. */
+    size_t value_offset; /* Offset of the key's value in export.values. */
 };
 
-static void prepare(struct export *x, struct export_key *k, struct export_txn *p)
+/* Builds the put or delete of a key. The value is appended to x->values, which may still move, so the caller sets the
+ * pointer to it later. */
+static void prepare_txn(struct export *x, struct export_key *k, struct export_txn *out)
 {
-    p->value = x->values.len;
-    p->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
-    p->change = (struct etcd_op){.type = k->spec != NULL ? ETCD_PUT : ETCD_DELETE, .key = k->key, .key_len = k->len};
+    out->value_offset = x->values.len;
+    out->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
+    out->change = (struct etcd_op){.type = ETCD_DELETE, .key = k->key, .key_len = k->len};
     if (k->spec != NULL) {
         export_value(k->source, k->spec, k->weight, k->priority, k->ttl_s, &x->values);
-        p->change.value_len = x->values.len - p->value;
-        p->change.lease = k->lease = x->lease;
+        k->lease = x->lease;
+        out->change.type = ETCD_PUT;
+        out->change.value_len = x->values.len - out->value_offset;
+        out->change.lease = x->lease;
     }
-    p->compare = (struct etcd_compare){ETCD_MOD, k->key, k->len, k->mod};
-    p->txn = (struct etcd_txn){.compares = &p->compare,
-                               .n_compares = 1,
-                               .then = &p->change,
-                               .n_then = 1,
-                               .otherwise = &p->get,
-                               .n_otherwise = 1};
+    out->compare = (struct etcd_compare){ETCD_MOD, k->key, k->len, k->mod_revision};
+    out->txn = (struct etcd_txn){.compares = &out->compare,
+                                 .n_compares = 1,
+                                 .then = &out->change,
+                                 .n_then = 1,
+                                 .otherwise = &out->get,
+                                 .n_otherwise = 1};
+}
+
+/* Returns the first key of export.pending or export.synced, or NULL. */
+static struct export_key *first_key(const struct list *keys)
+{
+    if (list_is_empty(keys))
+        return NULL;
+    return CONTAINER_OF(keys->next, struct export_key, link);
 }
 
 /* Returns the next key to write or verify, or NULL. Keys at half of VERIFY_MS join a batch that is being sent anyway,
  * so that verifications are grouped. */
-static struct list *next_due(const struct export *x, bool is_first)
+static struct export_key *next_due(const struct export *x, bool is_first)
 {
-    struct list *oldest = x->synced.next;
     if (!list_is_empty(&x->pending))
-        return x->pending.next;
+        return first_key(&x->pending);
+    struct export_key *oldest = first_key(&x->synced);
     uint64_t age_ms = is_first ? VERIFY_MS : VERIFY_MS / 2;
-    return oldest != &x->synced && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->verified_ms + age_ms
-               ? oldest
-               : NULL;
+    if (oldest == NULL || x->now_ms < oldest->verified_ms + age_ms)
+        return NULL;
+    return oldest;
 }
 
+/* Sends one transaction for the keys that are due, if there are any. */
 static void send_batch(struct export *x)
 {
     struct export_txn txns[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
-    struct list *next;
     size_t n = 0;
     buf_reset(&x->values);
-    for (; n < EXPORT_BATCH && (next = next_due(x, n == 0)) != NULL; n++) {
-        struct export_key *k = x->batch[n] = CONTAINER_OF(next, struct export_key, link);
-        list_remove(next);
-        prepare(x, k, &txns[n]);
-        ops[n] = k->is_written ? txns[n].get : (struct etcd_op){.type = ETCD_TXN, .txn = &txns[n].txn};
+    while (n < EXPORT_BATCH) {
+        struct export_key *k = next_due(x, n == 0);
+        if (k == NULL)
+            break;
+        list_remove(&k->link);
+        x->batch[n] = k;
+        prepare_txn(x, k, &txns[n]);
+        if (k->is_written) /* It only needs to be verified. */
+            ops[n] = txns[n].get;
+        else
+            ops[n] = (struct etcd_op){.type = ETCD_TXN, .txn = &txns[n].txn};
+        n++;
     }
     x->n_batch = n;
     if (n == 0)
@@ -236,7 +283,8 @@ static void send_batch(struct export *x)
         return;
     }
     for (size_t i = 0; i < n; i++)
-        txns[i].change.value = txns[i].change.value_len > 0 ? (const char *)x->values.data + txns[i].value : NULL;
+        if (txns[i].change.value_len > 0)
+            txns[i].change.value = (const char *)x->values.data + txns[i].value_offset;
     x->is_writing = true;
     x->etcd->vtable->txn(x->etcd, &(struct etcd_txn){.then = ops, .n_then = n}, CALL_MS, on_written, x);
 }
@@ -249,16 +297,23 @@ void export_write_due(struct export *x)
         send_batch(x);
 }
 
+/* Returns when the next batch is due, or UINT64_MAX if there is no key or a batch must wait for etcd's response. */
+static uint64_t next_batch_ms(const struct export *x)
+{
+    if (x->lease == 0 || x->is_writing)
+        return UINT64_MAX;
+    if (!list_is_empty(&x->pending))
+        return x->write_ms;
+    const struct export_key *oldest = first_key(&x->synced);
+    if (oldest == NULL)
+        return UINT64_MAX;
+    return MAX(oldest->verified_ms + VERIFY_MS, x->write_ms);
+}
+
 uint64_t export_write_ms(const struct export *x)
 {
-    const struct list *oldest = x->synced.next;
-    uint64_t lease_ms = x->is_leasing ? UINT64_MAX : x->lease_ms, write_ms = UINT64_MAX;
-    if (!list_is_empty(&x->pending))
-        write_ms = x->write_ms;
-    else if (oldest != &x->synced)
-        write_ms = CONTAINER_OF((uintptr_t)oldest, struct export_key, link)->verified_ms + VERIFY_MS;
-    write_ms = write_ms > x->write_ms ? write_ms : x->write_ms;
-    if (x->lease == 0 || x->is_writing)
-        write_ms = UINT64_MAX;
-    return lease_ms < write_ms ? lease_ms : write_ms;
+    uint64_t batch_ms = next_batch_ms(x);
+    if (x->is_leasing)
+        return batch_ms;
+    return MIN(x->lease_ms, batch_ms);
 }

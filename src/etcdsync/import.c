@@ -14,13 +14,16 @@
 
 /* ── error reporting ── */
 
-/* Hashes an error message to suppress repeats. Omits the quoted value, which some programs change every second. */
+/* Hashes an error message to suppress repeats. Omits the quoted value, which some programs change every second. The
+ * result is never 0. */
 static uint64_t hash_reason(const char *reason)
 {
-    const char *value = strchr(reason, '"'), *rest = strrchr(reason, '"');
-    uint64_t hash = value != NULL ? hash_bytes(reason, (size_t)(value - reason), 1) : 1;
-    rest = rest != NULL ? rest : reason;
-    return hash_bytes(rest, strlen(rest), hash) | 1;
+    const char *first_quote = strchr(reason, '"');
+    if (first_quote == NULL)
+        return hash_bytes(reason, strlen(reason), 1) | 1;
+    const char *last_quote = strrchr(reason, '"');
+    uint64_t hash = hash_bytes(reason, (size_t)(first_quote - reason), 1);
+    return hash_bytes(last_quote, strlen(last_quote), hash) | 1;
 }
 
 static void report(struct import *m, const char *key, const char *reason)
@@ -40,7 +43,7 @@ static void report_once(struct import_key *k, const char *reason)
 
 /* ── instances ── */
 
-/* Service name and instance ID, normalised for comparison: lower case, with '_' as '-'. */
+/* Service name, NUL and instance ID, normalised for comparison: lower case, with '_' as '-'. */
 struct name {
     size_t len;
     char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
@@ -60,7 +63,7 @@ static bool has_name(const struct import_instance *i, const struct name *name)
     return own.len == name->len && memcmp(own.text, name->text, name->len) == 0;
 }
 
-static bool is_same(const struct import_instance *a, const struct import_instance *b)
+static bool has_same_name(const struct import_instance *a, const struct import_instance *b)
 {
     const struct name name = name_of(b->service, b->spec->id);
     return has_name(a, &name);
@@ -84,15 +87,20 @@ const struct import_instance *import_find(const struct import *m, const char *se
 {
     const struct name name = name_of(service, id);
     const struct import_key *k = find_owner(m, &name, hash_of(m, &name));
-    return k != NULL ? &k->instance : NULL;
+    if (k == NULL)
+        return NULL;
+    return &k->instance;
 }
 
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after)
 {
-    const struct map_node *last =
-        after != NULL ? &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->by_name : NULL;
-    struct map_node *n = map_each(&m->instances, last);
-    return n != NULL ? &CONTAINER_OF(n, struct import_key, by_name)->instance : NULL;
+    const struct map_node *previous = NULL;
+    if (after != NULL)
+        previous = &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->by_name;
+    struct map_node *next = map_each(&m->instances, previous);
+    if (next == NULL)
+        return NULL;
+    return &CONTAINER_OF(next, struct import_key, by_name)->instance;
 }
 
 static void retry_soon(struct import *m)
@@ -105,17 +113,20 @@ static void retry_soon(struct import *m)
 static int remove_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
-    int rc = k->is_added ? m->sink.withdraw(m->sink.arg, &k->instance) : 0;
-    if (rc != 0 || !k->is_added)
+    if (!k->is_added)
+        return 0;
+    int rc = m->sink.withdraw(m->sink.arg, &k->instance);
+    if (rc != 0)
         return rc;
     map_remove(&m->instances, &k->by_name);
     k->is_added = false;
     m->counts.instances--;
-    retry_soon(m);
+    retry_soon(m); /* A rejected instance may have needed the name or the room. */
     return 0;
 }
 
-/* Adds the key's instance to the sink, or updates it if it was already added. */
+/* Adds the key's instance to the sink, or updates it if it was already added. A rejected instance is reported and
+ * removed, which is not an error. Returns 0 or ERR_NOMEM. */
 static int add_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
@@ -123,10 +134,12 @@ static int add_instance(struct import_key *k)
     const struct name name = name_of(k->instance.service, k->instance.spec->id);
     uint64_t hash = hash_of(m, &name);
     const struct import_key *owner = find_owner(m, &name, hash);
-    int rc = owner == NULL || owner == k
-                 ? m->sink.add(m->sink.arg, &k->instance, k->key, &e)
-                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
-                           k->instance.spec->id, k->instance.service, owner->key);
+    int rc;
+    if (owner == NULL || owner == k)
+        rc = m->sink.add(m->sink.arg, &k->instance, k->key, &e);
+    else
+        rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
+                     k->instance.spec->id, k->instance.service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {
@@ -148,7 +161,8 @@ static int add_instance(struct import_key *k)
 bool import_owns(const struct registry *r, const struct instance *i)
 {
     const char *origin = registry_file(r, i);
-    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) || spec_is_imported(i->spec);
+    bool is_static_import = origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    return is_static_import || spec_is_imported(i->spec); /* The latter applies in a cluster. */
 }
 
 /* ── keys ── */
@@ -182,15 +196,59 @@ static void free_key(struct import_key *k)
     free(k);
 }
 
+/* Gives the key a new instance, and takes over the reference to its spec. Returns 0 or ERR_NOMEM. */
+static int replace_instance(struct import_key *k, const struct import_instance *parsed)
+{
+    if (k->is_added && !has_same_name(&k->instance, parsed)) {
+        int rc = remove_instance(k);
+        if (rc != 0) {
+            spec_unref(parsed->spec);
+            return rc;
+        }
+    }
+    spec_unref(k->instance.spec);
+    k->instance = *parsed;
+    return add_instance(k);
+}
+
+/* Leaves the key without an instance. Returns 0 or ERR_NOMEM. */
+static int clear_instance(struct import_key *k)
+{
+    int rc = remove_instance(k);
+    if (rc != 0)
+        return rc;
+    spec_unref(k->instance.spec);
+    k->instance = (struct import_instance){.spec = NULL};
+    return 0;
+}
+
+/* Applies the new value of a key. An invalid value removes the key's instance. Returns 0 or ERR_NOMEM. */
+static int apply_value(struct import_key *k, const struct etcd_kv *kv)
+{
+    struct import_instance parsed;
+    struct err e;
+    int rc = import_read(&k->range->source, &k->range->import->options.limits, kv, &parsed, &e);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc == 0) {
+        rc = replace_instance(k, &parsed);
+    } else {
+        rc = clear_instance(k);
+        if (e.code != ERR_NOTFOUND)
+            report_once(k, e.text);
+    }
+    k->mod_revision = rc == 0 ? kv->mod_revision : 0; /* After a failure, the resync applies the value again. */
+    return rc;
+}
+
 int import_put(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import *m = r->import;
-    struct import_instance parsed;
-    struct err e;
     if (kv->key_len > IMPORT_KEY_MAX) {
         char start[IMPORT_KEY_MAX / 4] = "";
+        memcpy(start, kv->key, sizeof(start) - 1);
         r->has_long_keys = true;
-        report(m, memcpy(start, kv->key, sizeof(start) - 1), "the key is too long");
+        report(m, start, "the key is too long");
         return 0;
     }
     uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
@@ -200,48 +258,39 @@ int import_put(struct import_range *r, const struct etcd_kv *kv)
     if (k == NULL)
         return ERR_NOMEM;
     k->generation = r->generation;
-    if (k->mod == kv->mod_revision)
+    if (k->mod_revision == kv->mod_revision)
         return 0;
-    int rc = import_read(&r->source, &m->options.limits, kv, &parsed, &e);
-    if (rc == ERR_NOMEM)
+    return apply_value(k, kv);
+}
+
+/* Removes the key and its instance. On ERR_NOMEM both stay. */
+static int delete_key(struct import_key *k)
+{
+    int rc = remove_instance(k);
+    if (rc != 0)
         return rc;
-    bool is_valid = rc == 0;
-    rc = is_valid && k->is_added && is_same(&k->instance, &parsed) ? 0 : remove_instance(k);
-    if (rc == 0) {
-        spec_unref(k->instance.spec);
-        k->instance = is_valid ? parsed : (struct import_instance){.spec = NULL};
-        rc = is_valid ? add_instance(k) : 0;
-    } else if (is_valid) {
-        spec_unref(parsed.spec);
-    }
-    if (!is_valid && e.code != ERR_NOTFOUND)
-        report_once(k, e.text);
-    k->mod = rc == 0 ? kv->mod_revision : 0;
-    return rc;
+    free_key(k);
+    return 0;
 }
 
 int import_delete(struct import_range *r, const struct etcd_kv *kv)
 {
     struct import_key *k = find_key(r, kv, hash_bytes(kv->key, kv->key_len, r->import->options.seed));
-    int rc = k != NULL ? remove_instance(k) : 0;
-    if (rc == 0 && k != NULL)
-        free_key(k);
-    return rc;
+    if (k == NULL)
+        return 0;
+    return delete_key(k);
 }
 
 int import_sweep(struct import_range *r)
 {
-    int rc = 0;
-    for (struct map_node *n = map_each(&r->import->keys, NULL), *next; n != NULL && rc == 0; n = next) {
-        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
-        next = map_each(&r->import->keys, n);
-        if (k->range == r && k->generation != r->generation) {
-            rc = remove_instance(k);
-            if (rc == 0)
-                free_key(k);
-        }
+    MAP_FOR_EACH_SAFE (struct import_key, k, &r->import->keys, node) {
+        if (k->range != r || k->generation == r->generation)
+            continue;
+        int rc = delete_key(k);
+        if (rc != 0)
+            return rc;
     }
-    return rc;
+    return 0;
 }
 
 /* ── lifecycle ── */
@@ -257,7 +306,10 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
     m->retry_ms = UINT64_MAX;
     for (size_t i = 0; i < o->n_sources; i++)
         m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
-    if (map_init(&m->keys) != 0 || map_init(&m->instances) != 0) {
+    int rc = map_init(&m->keys);
+    if (rc == 0)
+        rc = map_init(&m->instances);
+    if (rc != 0) {
         import_free(m);
         return ERR_NOMEM;
     }
@@ -278,19 +330,23 @@ void import_free(struct import *m)
     free(m);
 }
 
-static void retry(struct import *m)
+/* Tries again to add the valid instances that were rejected. */
+static void retry_rejected(struct import *m)
 {
     m->retry_ms = UINT64_MAX;
-    MAP_FOR_EACH (struct import_key, k, &m->keys, node)
-        if (k->instance.spec != NULL && !k->is_added && add_instance(k) == ERR_NOMEM)
+    MAP_FOR_EACH (struct import_key, k, &m->keys, node) {
+        if (k->instance.spec == NULL || k->is_added)
+            continue;
+        if (add_instance(k) == ERR_NOMEM)
             retry_soon(m);
+    }
 }
 
 void import_tick(struct import *m, uint64_t now_ms)
 {
     m->now_ms = now_ms;
     if (now_ms >= m->retry_ms)
-        retry(m);
+        retry_rejected(m);
     for (size_t i = 0; i < m->options.n_sources; i++)
         import_sync(&m->ranges[i]);
 }
@@ -312,5 +368,6 @@ void import_counts(const struct import *m, struct import_counts *out)
     out->keys = m->keys.len;
     out->is_complete = true;
     for (size_t i = 0; i < m->options.n_sources; i++)
-        out->is_complete = out->is_complete && m->ranges[i].was_synced;
+        if (!m->ranges[i].was_synced)
+            out->is_complete = false;
 }

@@ -11,13 +11,20 @@ struct import_key {
     struct map_node node;    /* In import.keys, by key. */
     struct map_node by_name; /* In import.instances, by service and ID, while is_added. */
     struct import_range *range;
-    int64_t mod;
-    uint64_t error_hash; /* Hash of the last error reported for this key, or 0 if none. */
-    uint32_t generation; /* Resync generation in which the key was last seen. */
-    bool is_added;
+    int64_t mod_revision;            /* etcd revision of the value that has been applied, or 0. */
+    uint64_t error_hash;             /* Hash of the last error reported for this key, or 0 if none. */
+    uint32_t generation;             /* Resync generation in which the key was last seen. */
+    bool is_added;                   /* The sink has accepted the instance. */
     struct import_instance instance; /* `spec` is NULL if the value does not describe a valid instance. */
     uint16_t len;
     char key[];
+};
+
+enum import_state {
+    IMPORT_FIRST_PAGE, /* A resync must begin. */
+    IMPORT_NEXT_PAGE,  /* The resync continues at the key `next`. */
+    IMPORT_RESYNCED,   /* The resync has just completed, so the watch can start without an audit. */
+    IMPORT_FOLLOWING,  /* The source is watched and audited. A lost watch starts again after an audit. */
 };
 
 /* Synchronisation state of one import source. */
@@ -26,13 +33,14 @@ struct import_range {
     struct import_source source;
     struct etcd_watcher *watcher;
     uint64_t cluster;     /* etcd cluster ID. */
-    int64_t revision;     /* etcd revision of the resync in progress, or 0 if there is none. */
+    int64_t revision;     /* etcd revision at which the latest resync reads. */
     int64_t received;     /* All changes up to this etcd revision have been applied. */
     uint64_t due_ms;      /* Time of the next retry or audit. */
     uint64_t n_keys;      /* Number of keys tracked for this source. */
     uint32_t generation;  /* Number of resyncs started. */
     uint8_t n_mismatches; /* Consecutive audits in which etcd's key count differed from n_keys. */
-    bool is_synced, is_pending;
+    enum import_state state;
+    bool is_pending;    /* An etcd call is in flight. */
     bool was_synced;    /* At least one resync has completed. */
     bool has_long_keys; /* The source has oversized keys, which n_keys does not include. */
     uint16_t next_len;  /* Length of `next`, the first key of the resync's next page. */

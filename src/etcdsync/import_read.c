@@ -7,21 +7,25 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "etcdsync/import.h"
 
-#define META_MAX 32 /* Maximum metadata entries imported per instance. */
-#define NUMBERS  4
+#define META_MAX        32 /* Maximum metadata entries imported per instance. */
+#define NUMBER_TEXT_MAX 24 /* Buffer size for a 64-bit integer. */
+#define QUOTED_MAX      60 /* Bytes of an invalid value that an error message shows. */
 
 /* An instance spec under construction. `in` points into the other members, which provide the storage. */
 struct import_fields {
     struct spec_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
-    char numbers[NUMBERS][24];
+    char host_text[NUMBER_TEXT_MAX], port_text[NUMBER_TEXT_MAX]; /* for SkyDNS members that are not strings */
+    char priority_text[NUMBER_TEXT_MAX], weight_text[NUMBER_TEXT_MAX];
     char subdomain[IMPORT_KEY_MAX + 1]; /* Each tag is a suffix of this name. */
     const char *warning;
     const char *tags[TAG_LABELS_MAX];
     struct meta meta[META_MAX];
-    char meta_values[META_MAX][24];
+    char meta_values[META_MAX][NUMBER_TEXT_MAX];
     char etcd_key[IMPORT_KEY_MAX + 1];
 };
 
@@ -31,7 +35,7 @@ static int parse_service(const char *name, size_t len, struct import_instance *o
 {
     if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
         return err_set(e, ERR_BADARG, "invalid service name (limited to %d bytes, without NUL): \"%.*s\"",
-                       SERVICE_NAME_MAX, len > SERVICE_NAME_MAX ? SERVICE_NAME_MAX : (int)len, name);
+                       SERVICE_NAME_MAX, (int)MIN(len, SERVICE_NAME_MAX), name);
     memcpy(out->service, name, len);
     out->service[len] = '\0';
     return service_name_check(out->service, e);
@@ -53,42 +57,72 @@ static void parse_id(const char *rest, size_t len, struct import_fields *p)
 {
     if (len == 0 || len > INSTANCE_ID_MAX)
         return;
-    for (size_t i = 0; i < len; i++) {
-        char c = rest[i];
-        bool is_alnum = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-        p->id[i] = is_alnum ? c : '-';
-    }
+    for (size_t i = 0; i < len; i++)
+        p->id[i] = ascii_is_alnum(rest[i]) ? rest[i] : '-';
     p->id[len] = '\0';
     if (instance_id_check(p->id, NULL) == 0)
         p->in.id = p->id;
+}
+
+/* Returns the number of bytes before the first slash, or `len` if there is none. */
+static size_t component_len(const char *text, size_t len)
+{
+    const char *slash = memchr(text, '/', len);
+    if (slash == NULL)
+        return len;
+    return (size_t)(slash - text);
+}
+
+/* Returns true if clients might query a name with this label, even though it cannot be served. The last component of a
+ * key is often just a unique string, such as 10.0.0.5:80, which they do not query. */
+static bool may_be_queried(const char *label, bool is_last)
+{
+    return !is_last || label[0] == '*' || label[0] == '_' || tag_is_label(label);
 }
 
 /* SkyDNS serves a key under its own name and every parent. "web/eu/r1/x" therefore gets the tags eu, r1.eu and x.r1.eu.
  * A single component needs no tag, because it is the instance ID. */
 static void parse_key_tags(const char *rest, size_t len, struct import_fields *p)
 {
-    char *name = p->subdomain + sizeof(p->subdomain);
+    char *name = p->subdomain + sizeof(p->subdomain); /* It grows to the left, by one label for each component. */
     p->in.tags = p->tags;
-    for (size_t at = 0, n; at < len; at += n + 1) {
-        const char *slash = memchr(rest + at, '/', len - at);
-        char label[DNS_LABEL_MAX + 1] = "";
-        n = slash != NULL ? (size_t)(slash - rest) - at : len - at;
-        memcpy(label, rest + at, n < sizeof(label) ? n : 0);
-        if (!tag_is_label(label) || p->in.n_tags == TAG_LABELS_MAX || at + n > TAG_NAME_MAX) {
-            /* The last component is often just a unique string, such as 10.0.0.5:80, which clients do not query. */
-            if (slash != NULL || label[0] == '*' || label[0] == '_' || tag_is_label(label))
+    size_t at = 0;
+    while (at < len) {
+        size_t label_len = component_len(rest + at, len - at);
+        bool is_first = at == 0;
+        bool is_last = at + label_len == len;
+        char label[DNS_LABEL_MAX + 1] = ""; /* An overlong label stays empty, which is invalid. */
+        if (label_len < sizeof(label))
+            memcpy(label, rest + at, label_len);
+        bool is_too_deep = p->in.n_tags == TAG_LABELS_MAX || at + label_len > TAG_NAME_MAX;
+        if (is_too_deep || !tag_is_label(label)) {
+            if (may_be_queried(label, is_last))
                 p->warning =
                     "only the key's parent names are served: it is too deep, or has a wildcard or an invalid label";
             return;
         }
-        *--name = at > 0 ? '.' : '\0';
-        name = memcpy(name - n, label, n);
-        if (n < len)
-            p->tags[p->in.n_tags++] = name;
+        if (is_first && is_last)
+            return;
+        name -= label_len + 1;
+        memcpy(name, label, label_len);
+        name[label_len] = is_first ? '\0' : '.';
+        p->tags[p->in.n_tags++] = name;
+        at += label_len + 1;
     }
 }
 
 /* ── values ── */
+
+/* Returns the colon that precedes the port, or NULL. The colons of an IPv6 address without brackets do not count. */
+static char *find_port_colon(char *text)
+{
+    char *last_colon = strrchr(text, ':');
+    const char *bracket = strchr(text, ']');
+    if (bracket != NULL)
+        return last_colon == bracket + 1 ? last_colon : NULL;
+    bool is_only_colon = last_colon == strchr(text, ':');
+    return is_only_colon ? last_colon : NULL;
+}
 
 /* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5". */
 static int parse_host_port(const char *text, size_t len, struct import_fields *p, struct err *e)
@@ -99,14 +133,14 @@ static int parse_host_port(const char *text, size_t len, struct import_fields *p
         return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
     memcpy(p->address, text, len);
     p->address[len] = '\0';
-    char *colon = strrchr(p->address, ':'), *bracket = strchr(p->address, ']');
-    bool has_port = colon != NULL && (bracket != NULL ? colon == bracket + 1 : colon == strchr(p->address, ':'));
     p->in.address = p->address;
     p->in.port = "0";
-    if (has_port) {
+    char *colon = find_port_colon(p->address);
+    if (colon != NULL) {
         *colon = '\0';
         p->in.port = colon + 1;
     }
+    char *bracket = strchr(p->address, ']');
     if (bracket != NULL && p->address[0] == '[') {
         *bracket = '\0';
         p->in.address++;
@@ -120,19 +154,22 @@ static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t 
     return parse_host_port(kv->value, kv->value_len, p, e);
 }
 
-/* Returns a JSON member of any type as a string, to be validated later. Returns NULL if it is absent, null or 0. */
-static const char *member(struct import_fields *p, unsigned i, const json_t *from, const char *key)
+/* Returns a JSON member of any type as a string, to be validated later. Returns NULL if it is absent, null or 0.
+ * `buffer` must be filled with zeros, and receives the text of a member that is not a string. */
+static const char *member_text(const json_t *object, const char *key, char buffer[NUMBER_TEXT_MAX])
 {
-    const json_t *value = json_object_get(from, key);
-    char *text = p->numbers[i]; /* Zero-initialised; the last byte is never overwritten. */
+    const json_t *value = json_object_get(object, key);
     if (value == NULL || json_is_null(value))
         return NULL;
     if (json_is_string(value))
         return json_string_value(value);
-    (void)json_dumpb(value, text, sizeof(p->numbers[i]) - 1, JSON_ENCODE_ANY);
-    return strcmp(text, "0") != 0 ? text : NULL;
+    (void)json_dumpb(value, buffer, NUMBER_TEXT_MAX - 1, JSON_ENCODE_ANY);
+    if (strcmp(buffer, "0") == 0)
+        return NULL;
+    return buffer;
 }
 
+/* Borrows both strings. Does nothing for a NULL or empty text, or if there is no room. */
 static void add_meta(struct import_fields *p, const char *key, const char *text)
 {
     if (text != NULL && text[0] != '\0' && p->in.n_meta < META_MAX)
@@ -145,39 +182,50 @@ static void add_meta(struct import_fields *p, const char *key, const char *text)
 static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
-    const char *host = member(p, 0, value, "host"), *port = member(p, 1, value, "port");
+    const char *host = member_text(value, "host", p->host_text);
+    const char *port = member_text(value, "port", p->port_text);
     if (host == NULL || host[0] == '\0')
         return err_set(e, ERR_BADARG, "the SkyDNS record has no \"host\"; use a zone file for text-only records");
     if (json_is_true(json_object_get(value, "mail")))
         p->warning = "the MX record of the key is not served; use a zone file";
     p->in.address = host;
     p->in.port = port != NULL ? port : "0";
-    p->in.priority = member(p, 3, value, "priority");
-    p->in.weight = member(p, 2, value, "weight");
+    p->in.priority = member_text(value, "priority", p->priority_text);
+    p->in.weight = member_text(value, "weight", p->weight_text);
     add_meta(p, "text", json_string_value(json_object_get(value, "text")));
     add_meta(p, "group", json_string_value(json_object_get(value, "group")));
     return 0;
+}
+
+/* Adds a string, an integer or a boolean to the metadata. Other types are skipped. */
+static void add_json_meta(struct import_fields *p, const char *key, const json_t *value)
+{
+    if (p->in.n_meta == META_MAX)
+        return;
+    if (json_is_integer(value)) {
+        char *text = p->meta_values[p->in.n_meta];
+        (void)snprintf(text, NUMBER_TEXT_MAX, "%lld", (long long)json_integer_value(value));
+        add_meta(p, key, text);
+    } else if (json_is_boolean(value)) {
+        add_meta(p, key, json_is_true(value) ? "true" : "false");
+    } else {
+        add_meta(p, key, json_string_value(value));
+    }
 }
 
 /* Parses {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}}. */
 static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
-    const char *addr = json_string_value(json_object_get(value, "Addr")), *key;
-    json_t *metadata = json_object_get(value, "Metadata"), *member;
+    const char *addr = json_string_value(json_object_get(value, "Addr"));
     if (addr == NULL)
         return err_set(e, ERR_BADARG, "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
-    json_object_foreach (metadata, key, member) {
-        char *text = p->meta_values[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
-        if (json_is_integer(member)) {
-            (void)snprintf(text, sizeof(p->meta_values[0]), "%lld", (long long)json_integer_value(member));
-            add_meta(p, key, text);
-        } else {
-            add_meta(p, key,
-                     json_is_boolean(member) ? (json_is_true(member) ? "true" : "false") : json_string_value(member));
-        }
-    }
-    add_meta(p, "metadata", json_string_value(metadata));
+    json_t *metadata = json_object_get(value, "Metadata");
+    const char *key;
+    json_t *member;
+    json_object_foreach (metadata, key, member)
+        add_json_meta(p, key, member);
+    add_meta(p, "metadata", json_string_value(metadata)); /* It may be a string instead of an object. */
     return parse_host_port(addr, strlen(addr), p, e);
 }
 
@@ -190,40 +238,76 @@ static const struct form {
     [IMPORT_PLAIN] = {false, false, read_plain},
 };
 
+/* Returns true for the SkyDNS key of the domain itself, which is the prefix without its final slash. */
+static bool is_domain_key(const struct import_source *s, const struct etcd_kv *kv)
+{
+    return s->form == IMPORT_SKYDNS && kv->key_len + 1 == s->prefix_len && memcmp(kv->key, s->prefix, kv->key_len) == 0;
+}
+
+/* The range of a service name also contains other names that start with it. Nor is etcd trusted to respect a range. */
+static bool is_in_source(const struct import_source *s, const struct etcd_kv *kv)
+{
+    if (kv->key_len < s->prefix_len || memcmp(kv->key, s->prefix, s->prefix_len) != 0)
+        return false;
+    if (!s->is_name)
+        return true;
+    return kv->key_len == s->prefix_len || kv->key[s->prefix_len] == '/';
+}
+
+/* Reads the service name into `out`, and the instance ID and the tags into `p`. */
+static int parse_key(const struct import_source *s, const struct etcd_kv *kv, struct import_fields *p,
+                     struct import_instance *out, struct err *e)
+{
+    if (is_domain_key(s, kv))
+        return err_set(e, ERR_BADARG, "the key names the domain itself, not a service; use a zone file");
+    if (!is_in_source(s, kv))
+        return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
+    const char *end = kv->key + kv->key_len;
+    const char *name = kv->key;
+    if (!s->is_name)
+        name += s->prefix_len;
+    size_t name_len = component_len(name, (size_t)(end - name));
+    const char *rest = name + name_len;
+    if (rest < end) /* Skip the slash. */
+        rest++;
+    if (is_exported(rest, end))
+        return err_set(e, ERR_NOTFOUND, "the key was written by a rollcall export");
+    int rc = parse_service(name, name_len, out, e);
+    if (rc != 0)
+        return rc;
+    parse_id(rest, (size_t)(end - rest), p);
+    if (!forms[s->form].has_key_tags)
+        return 0;
+    if (!service_name_is_in_dns(out->service))
+        return err_set(e, ERR_BADARG, "invalid service \"%s\": separate the labels of a SkyDNS key with '/'",
+                       out->service);
+    parse_key_tags(rest, (size_t)(end - rest), p);
+    return 0;
+}
+
 int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
                 struct import_instance *out, struct err *e)
 {
     const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.n_tags = 0}};
-    if (s->form == IMPORT_SKYDNS && kv->key_len + 1 == s->prefix_len && memcmp(kv->key, s->prefix, kv->key_len) == 0)
-        return err_set(e, ERR_BADARG, "the key names the domain itself, not a service; use a zone file");
-    /* Do not trust etcd to return only keys with the requested prefix. */
-    bool has_prefix = kv->key_len >= s->prefix_len && memcmp(kv->key, s->prefix, s->prefix_len) == 0;
-    if (!has_prefix || (s->is_name && kv->key_len > s->prefix_len && kv->key[s->prefix_len] != '/'))
-        return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
-    const char *name = kv->key + (s->is_name ? 0 : s->prefix_len), *end = kv->key + kv->key_len;
-    const char *slash = memchr(name, '/', (size_t)(end - name));
-    const char *rest = slash != NULL ? slash + 1 : end;
-    if (is_exported(rest, end))
-        return err_set(e, ERR_NOTFOUND, "the key was written by a rollcall export");
-    int rc = parse_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
+    p.in.meta = p.meta;
+    int rc = parse_key(s, kv, &p, out, e);
     if (rc != 0)
         return rc;
-    if (form->has_key_tags && !service_name_is_in_dns(out->service))
-        return err_set(e, ERR_BADARG, "invalid service \"%s\": separate the labels of a SkyDNS key with '/'",
-                       out->service);
-    parse_id(rest, (size_t)(end - rest), &p);
-    memcpy(p.etcd_key, kv->key, s->records_key ? kv->key_len : 0);
-    add_meta(&p, META_ETCD_KEY, p.etcd_key);
-    if (form->has_key_tags)
-        parse_key_tags(rest, (size_t)(end - rest), &p);
-    json_t *value = form->is_json ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
-    if (form->is_json && !json_is_object(value))
-        rc = err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
-                     kv->value_len < 60 ? (int)kv->value_len : 60, kv->value);
-    p.in.meta = p.meta;
-    if (rc == 0)
-        rc = form->read(kv, &p, value, e);
+    if (s->records_key) {
+        memcpy(p.etcd_key, kv->key, kv->key_len);
+        add_meta(&p, META_ETCD_KEY, p.etcd_key);
+    }
+    json_t *value = NULL;
+    if (form->is_json) {
+        value = json_loadb(kv->value, kv->value_len, 0, NULL);
+        if (!json_is_object(value)) {
+            json_decref(value);
+            return err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
+                           (int)MIN(kv->value_len, QUOTED_MAX), kv->value);
+        }
+    }
+    rc = form->read(kv, &p, value, e);
     if (rc == 0)
         rc = spec_new(&p.in, limits, &out->spec, e);
     out->warning = p.warning;
@@ -262,12 +346,14 @@ static void add_domain(struct import_source *s, const struct dns_name *domain)
 }
 
 /* Expands one configured element into sources and returns their number. Only counts them if `out` is NULL. */
-static size_t expand(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
-                     struct import_source *out)
+static size_t expand_element(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
+                             struct import_source *out)
 {
     size_t n = 0;
     if (c->form == IMPORT_SKYDNS) {
-        for (; n < n_domains && out != NULL; n++) {
+        if (out == NULL)
+            return n_domains;
+        for (; n < n_domains; n++) {
             out[n] = make_source(c, c->keys, strlen(c->keys), false);
             add_domain(&out[n], &domains[n]);
         }
@@ -282,7 +368,9 @@ static size_t expand(const struct config_import *c, const struct dns_name *domai
         size_t len = strcspn(name, "|");
         if (out != NULL)
             out[n] = make_source(c, name, len, true);
-        name += len + (name[len] == '|');
+        name += len;
+        if (*name == '|')
+            name++;
     }
     return n;
 }
@@ -292,12 +380,12 @@ int import_sources(const struct config_import *imports, size_t n, const struct d
 {
     size_t total = 0, at = 0;
     for (size_t i = 0; i < n; i++)
-        total += expand(&imports[i], domains, n_domains, NULL);
+        total += expand_element(&imports[i], domains, n_domains, NULL);
     *out = calloc(total + 1, sizeof(**out));
     if (*out == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < n; i++)
-        at += expand(&imports[i], domains, n_domains, *out + at);
+        at += expand_element(&imports[i], domains, n_domains, *out + at);
     *n_out = total;
     return 0;
 }

@@ -16,9 +16,12 @@
 /* A SkyDNS range starts before the final slash, so that it includes the key of the domain itself. */
 static size_t range_start_len(const struct import_range *r)
 {
-    return r->source.prefix_len - (r->source.form == IMPORT_SKYDNS ? 1U : 0U);
+    if (r->source.form == IMPORT_SKYDNS)
+        return r->source.prefix_len - 1U;
+    return r->source.prefix_len;
 }
 
+/* Writes the first key after the source's range, and returns its length. */
 static size_t range_end(const struct import_range *r, char *end)
 {
     const struct import_source *s = &r->source;
@@ -29,15 +32,14 @@ static size_t range_end(const struct import_range *r, char *end)
     return s->prefix_len + 1U;
 }
 
-/* Returns true if the etcd call succeeded. Reports the start and the end of an outage once each. */
-static bool check_result(struct import_range *r, int code, const char *reason)
+/* Notes the result of an etcd call, and reports the start and the end of an outage once each. */
+static void track_outage(struct import *m, int code, const char *reason)
 {
-    struct import *m = r->import;
-    if (m->is_failing != (code != 0 && code != ERR_NOTFOUND)) {
-        m->is_failing = !m->is_failing;
-        m->sink.report(m->sink.arg, NULL, m->is_failing ? reason : NULL);
-    }
-    return code == 0;
+    bool is_failing = code != 0 && code != ERR_NOTFOUND; /* ERR_NOTFOUND means that a revision was compacted. */
+    if (is_failing == m->is_failing)
+        return;
+    m->is_failing = is_failing;
+    m->sink.report(m->sink.arg, NULL, is_failing ? reason : NULL);
 }
 
 static void schedule_in(struct import_range *r, uint64_t ms)
@@ -48,11 +50,8 @@ static void schedule_in(struct import_range *r, uint64_t ms)
 
 static void request_resync(struct import_range *r)
 {
-    if (r->watcher != NULL)
-        r->import->etcd->vtable->cancel(r->watcher);
-    r->watcher = NULL;
-    r->is_synced = false;
-    r->revision = 0;
+    import_unwatch(r);
+    r->state = IMPORT_FIRST_PAGE;
     r->n_mismatches = 0;
     schedule_in(r, RETRY_MS);
 }
@@ -62,44 +61,58 @@ static void request_resync(struct import_range *r)
 /* Sets the start of the next page to the successor of the key `last`, by appending a zero byte. */
 static void next_after(struct import_range *r, const struct etcd_kv *last)
 {
-    bool is_long = last->key_len >= sizeof(r->next);
-    r->next_len = (uint16_t)(is_long ? sizeof(r->next) : last->key_len + 1);
-    memcpy(r->next, last->key, r->next_len - 1U);
-    r->next[r->next_len - 1] = is_long ? '\xff' : '\0';
+    if (last->key_len < sizeof(r->next)) {
+        memcpy(r->next, last->key, last->key_len);
+        r->next[last->key_len] = '\0';
+        r->next_len = (uint16_t)(last->key_len + 1);
+    } else { /* Skip the keys that start in the same way, which are also too long to be imported. */
+        memcpy(r->next, last->key, sizeof(r->next) - 1);
+        r->next[sizeof(r->next) - 1] = '\xff';
+        r->next_len = sizeof(r->next);
+    }
 }
 
+/* Applies the keys of a page. The last page completes the resync. Returns 0 or ERR_NOMEM. */
 static int apply_page(struct import_range *r, const struct etcd_range_result *page)
 {
-    int rc = 0;
-    for (size_t i = 0; i < page->n && rc == 0; i++)
-        rc = import_put(r, &page->kvs[i]);
-    if (rc != 0 || (page->more && page->n > 0)) {
-        if (rc == 0)
-            next_after(r, &page->kvs[page->n - 1]);
-        return rc;
+    for (size_t i = 0; i < page->n; i++) {
+        int rc = import_put(r, &page->kvs[i]);
+        if (rc != 0)
+            return rc;
     }
-    rc = import_sweep(r);
-    r->is_synced = rc == 0;
-    r->was_synced = r->was_synced || r->is_synced;
+    if (page->more && page->n > 0) {
+        next_after(r, &page->kvs[page->n - 1]);
+        r->state = IMPORT_NEXT_PAGE;
+        return 0;
+    }
+    int rc = import_sweep(r);
+    if (rc != 0)
+        return rc;
+    r->state = IMPORT_RESYNCED;
+    r->was_synced = true;
     r->received = r->revision;
-    r->import->counts.resyncs += rc == 0;
-    return rc;
+    r->import->counts.resyncs++;
+    return 0;
 }
 
 static void page_done(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
     struct import_range *r = arg;
     r->is_pending = false;
-    if (!check_result(r, code, reason)) {
+    track_outage(r->import, code, reason);
+    if (code != 0) {
         request_resync(r);
         return;
     }
-    if (r->revision == 0) {
+    if (r->state == IMPORT_FIRST_PAGE) {
         r->revision = page->header.revision;
         r->cluster = page->header.cluster;
         r->generation++;
+    } else if (page->header.cluster != r->cluster) {
+        request_resync(r);
+        return;
     }
-    if (page->header.cluster != r->cluster || apply_page(r, page) != 0)
+    if (apply_page(r, page) != 0)
         request_resync(r);
     else
         schedule_in(r, 0);
@@ -108,15 +121,15 @@ static void page_done(void *arg, int code, const char *reason, const struct etcd
 static void read_page(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
-    bool is_first = r->revision == 0;
-    const struct etcd_range page = {
-        .key = is_first ? r->source.prefix : r->next,
-        .key_len = is_first ? range_start_len(r) : r->next_len,
-        .end = end,
-        .end_len = range_end(r, end),
-        .revision = r->revision,
-        .limit = PAGE,
-    };
+    struct etcd_range page = {.end = end, .end_len = range_end(r, end), .limit = PAGE};
+    if (r->state == IMPORT_FIRST_PAGE) {
+        page.key = r->source.prefix;
+        page.key_len = range_start_len(r);
+    } else {
+        page.key = r->next;
+        page.key_len = r->next_len;
+        page.revision = r->revision;
+    }
     r->is_pending = true;
     r->import->etcd->vtable->range(r->import->etcd, &page, CALL_MS, page_done, r);
 }
@@ -126,16 +139,22 @@ static void read_page(struct import_range *r)
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
     struct import_range *r = arg;
-    int rc = 0;
     (void)header;
-    for (size_t i = 0; i < n && rc == 0; i++) {
+    for (size_t i = 0; i < n; i++) {
         const struct etcd_kv *kv = &events[i].kv;
-        if (kv->mod_revision > r->received) /* Skip repeated events. */
-            rc = events[i].is_delete ? import_delete(r, kv) : import_put(r, kv);
+        if (kv->mod_revision <= r->received) /* Skip repeated events. */
+            continue;
+        int rc;
+        if (events[i].is_delete)
+            rc = import_delete(r, kv);
+        else
+            rc = import_put(r, kv);
+        if (rc != 0) {
+            request_resync(r);
+            return;
+        }
     }
-    if (rc != 0)
-        request_resync(r);
-    else if (n > 0)
+    if (n > 0)
         r->received = events[n - 1].kv.mod_revision;
 }
 
@@ -143,7 +162,7 @@ static void on_ended(void *arg, int code, const char *reason)
 {
     struct import_range *r = arg;
     r->watcher = NULL;
-    (void)check_result(r, code, reason);
+    track_outage(r->import, code, reason);
     if (code == ERR_NOTFOUND)
         request_resync(r);
     else
@@ -160,7 +179,10 @@ static void start_watch(struct import_range *r)
                                  .from = r->received + 1};
     const struct etcd_watch_handler h = {.arg = r, .events = on_events, .ended = on_ended};
     r->watcher = r->import->etcd->vtable->watch(r->import->etcd, &w, &h);
-    r->due_ms = r->import->now_ms + (r->watcher != NULL ? AUDIT_MS : RETRY_MS);
+    if (r->watcher != NULL)
+        r->due_ms = r->import->now_ms + AUDIT_MS;
+    else
+        r->due_ms = r->import->now_ms + RETRY_MS;
 }
 
 /* Checks the cluster ID, revision and key count. Undelivered events can explain one wrong count, so two are
@@ -169,17 +191,24 @@ static void audit_done(void *arg, int code, const char *reason, const struct etc
 {
     struct import_range *r = arg;
     r->is_pending = false;
-    if (!check_result(r, code, reason)) {
+    track_outage(r->import, code, reason);
+    if (code != 0) {
         schedule_in(r, RETRY_MS);
         return;
     }
-    r->n_mismatches = (uint64_t)found->count != r->n_keys && !r->has_long_keys ? r->n_mismatches + 1 : 0;
-    if (found->header.cluster != r->cluster || found->header.revision < r->received || r->n_mismatches > 1)
+    if ((uint64_t)found->count != r->n_keys && !r->has_long_keys)
+        r->n_mismatches++;
+    else
+        r->n_mismatches = 0;
+    bool has_other_history = found->header.cluster != r->cluster || found->header.revision < r->received;
+    if (has_other_history || r->n_mismatches > 1)
         request_resync(r);
     else if (r->watcher == NULL)
         start_watch(r);
+    else if (r->n_mismatches > 0)
+        schedule_in(r, RETRY_MS);
     else
-        schedule_in(r, r->n_mismatches > 0 ? RETRY_MS : AUDIT_MS);
+        schedule_in(r, AUDIT_MS);
 }
 
 static void start_audit(struct import_range *r)
@@ -198,13 +227,18 @@ void import_sync(struct import_range *r)
 {
     if (r->is_pending || r->import->now_ms < r->due_ms)
         return;
-    if (!r->is_synced)
+    switch (r->state) {
+    case IMPORT_FIRST_PAGE:
+    case IMPORT_NEXT_PAGE:
         read_page(r);
-    else if (r->revision != 0) { /* A resync has just completed, so the watch can start without an audit. */
-        r->revision = 0;
+        break;
+    case IMPORT_RESYNCED:
+        r->state = IMPORT_FOLLOWING;
         start_watch(r);
-    } else {
+        break;
+    case IMPORT_FOLLOWING:
         start_audit(r);
+        break;
     }
 }
 

@@ -1,6 +1,7 @@
 /* Configures the exporter (etcdsync/export.h) and its lease TTL. etcd failures are logged and are never fatal. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include "base/minmax.h"
 #include "etcdsync/io/exports.h"
 
 #include <stdio.h>
@@ -38,15 +39,15 @@ static int make_export(struct exports *x, const struct config *c, struct etcd *e
 {
     const struct export_sink sink = {.arg = x, .report = on_report, .wake = on_wake};
     uint32_t ttl_s = 2 * etcd_config(c)->session_s; /* A new leader is elected only after the session expires. */
-    struct export_options o = {.ttl_s = ttl_s > TTL_MIN_S ? ttl_s : TTL_MIN_S, .seed = random_u64()};
+    struct export_options o = {.ttl_s = MAX(ttl_s, TTL_MIN_S), .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->export, etcd_config(c)->n_export, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
-    if (rc == 0) {
-        o.sources = sources;
-        rc = export_new(&o, &sink, x->deps.registry, etcd, &x->export);
-        free(sources);
-    }
+    if (rc != 0)
+        return rc;
+    o.sources = sources;
+    rc = export_new(&o, &sink, x->deps.registry, etcd, &x->export);
+    free(sources);
     return rc;
 }
 
@@ -94,7 +95,9 @@ void exports_tick(struct exports *x)
 
 uint64_t exports_next_ms(const struct exports *x)
 {
-    return x != NULL ? export_next_ms(x->export) : UINT64_MAX;
+    if (x == NULL)
+        return UINT64_MAX;
+    return export_next_ms(x->export);
 }
 
 const char *exports_error(const struct exports *x)

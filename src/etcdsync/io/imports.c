@@ -61,15 +61,16 @@ static void on_report(void *arg, const char *key, const char *reason)
         log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "reason", reason, NULL);
         return;
     }
-    snprintf(m->error, sizeof(m->error), "%s", reason != NULL ? reason : "");
-    if (reason != NULL) {
-        log_event(LOG_LEVEL_WARN, "import_stalled", "reason", reason, "impact",
-                  m->is_complete ? "previously imported instances are still served but are not updated"
-                                 : "the operation will be retried",
-                  NULL);
-    } else {
+    if (reason == NULL) {
+        m->error[0] = '\0';
         log_event(LOG_LEVEL_INFO, "import_resumed", NULL);
+        return;
     }
+    snprintf(m->error, sizeof(m->error), "%s", reason);
+    const char *impact = "the operation will be retried";
+    if (m->is_complete)
+        impact = "previously imported instances are still served but are not updated";
+    log_event(LOG_LEVEL_WARN, "import_stalled", "reason", reason, "impact", impact, NULL);
 }
 
 static void on_wake(void *arg)
@@ -79,23 +80,22 @@ static void on_wake(void *arg)
 
 static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
 {
-    bool is_shared = m->deps.is_cluster;
-    const struct import_sink sink = {.arg = m,
-                                     .add = is_shared ? imports_cluster_add : on_add,
-                                     .withdraw = is_shared ? imports_cluster_withdraw : on_withdraw,
-                                     .report = on_report,
-                                     .wake = on_wake};
+    struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
+    if (m->deps.is_cluster) {
+        sink.add = imports_cluster_add;
+        sink.withdraw = imports_cluster_withdraw;
+    }
     struct import_options o = {.limits = c->registry.options.limits, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
-    for (size_t i = 0; rc == 0 && i < o.n_sources; i++)
-        sources[i].records_key = is_shared;
-    if (rc == 0) {
-        o.sources = sources;
-        rc = import_new(&o, &sink, etcd, &m->import);
-        free(sources);
-    }
+    if (rc != 0)
+        return rc;
+    for (size_t i = 0; i < o.n_sources; i++)
+        sources[i].records_key = m->deps.is_cluster;
+    o.sources = sources;
+    rc = import_new(&o, &sink, etcd, &m->import);
+    free(sources);
     return rc;
 }
 
@@ -111,7 +111,8 @@ int imports_new(const struct etcdsync_module_deps *deps, const struct config *c,
     m->deps = *deps;
     m->time = deps->time;
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
-    m->startup_ms = !deps->is_cluster ? m->time->mono_ms + STARTUP_MS : 0;
+    if (!deps->is_cluster)
+        m->startup_ms = m->time->mono_ms + STARTUP_MS;
     m->rescan_ms = UINT64_MAX;
     list_init(&m->pending);
     effects_init(&m->effects);
@@ -129,7 +130,7 @@ void imports_free(struct imports *m)
 {
     if (m != NULL) {
         import_free(m->import);
-        imports_cluster_fini(m);
+        imports_cluster_clear(m);
         effects_fini(&m->effects);
         free(m);
     }
@@ -170,7 +171,10 @@ void imports_tick(struct imports *m)
     }
     if (m->deps.is_cluster) {
         imports_cluster_tick(m);
-    } else if (m->startup_ms != 0 && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
+        return;
+    }
+    bool is_starting = m->startup_ms != 0;
+    if (is_starting && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
         m->startup_ms = 0;
         finish_startup(&m->deps, counts.is_complete);
     }
@@ -181,8 +185,11 @@ uint64_t imports_next_ms(const struct imports *m)
     if (m == NULL)
         return UINT64_MAX;
     uint64_t next_ms = import_next_ms(m->import);
-    uint64_t own_ms = m->deps.is_cluster ? imports_cluster_next_ms(m) : m->startup_ms != 0 ? m->startup_ms : UINT64_MAX;
-    return own_ms < next_ms ? own_ms : next_ms;
+    if (m->deps.is_cluster)
+        return clock_earlier(next_ms, imports_cluster_next_ms(m));
+    if (m->startup_ms != 0)
+        return clock_earlier(next_ms, m->startup_ms);
+    return next_ms;
 }
 
 bool imports_is_ready(const struct imports *m)

@@ -24,12 +24,12 @@ struct pending_import {
 
 static int enqueue(struct imports *m, const char *service, const char *id)
 {
-    struct pending_import *d = malloc(sizeof(*d));
-    if (d == NULL)
+    struct pending_import *item = malloc(sizeof(*item));
+    if (item == NULL)
         return ERR_NOMEM;
-    strcpy(d->service, service); /* Both names have been validated, so they fit. */
-    strcpy(d->id, id);
-    list_push(&m->pending, &d->link);
+    strcpy(item->service, service); /* Both names have been validated, so they fit. */
+    strcpy(item->id, id);
+    list_push(&m->pending, &item->link);
     main_loop_wake(m->deps.main_loop);
     return 0;
 }
@@ -37,9 +37,12 @@ static int enqueue(struct imports *m, const char *service, const char *id)
 int imports_cluster_withdraw(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    return m->is_leader ? enqueue(m, i->service, i->spec->id) : 0;
+    if (!m->is_leader)
+        return 0;
+    return enqueue(m, i->service, i->spec->id);
 }
 
+/* Adding and withdrawing are the same: reconcile decides later what the instance needs. */
 int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     return imports_cluster_withdraw(arg, i);
@@ -47,19 +50,22 @@ int imports_cluster_add(void *arg, const struct import_instance *i, const char *
 
 /* ── reconciling one instance ── */
 
-static void reconcile(struct imports *m, const struct pending_import *d)
+/* Registers or deregisters an instance so that the registry agrees with the imported keys. */
+static void reconcile(struct imports *m, const struct pending_import *item)
 {
-    const struct import_instance *desired = import_find(m->import, d->service, d->id);
-    const struct instance *existing = registry_find(m->deps.registry, d->service, d->id);
-    struct event ev = {.request = m->request, .service = d->service, .id = d->id};
-    if (existing != NULL && !spec_is_imported(existing->spec))
+    const struct import_instance *desired = import_find(m->import, item->service, item->id);
+    const struct instance *existing = registry_find(m->deps.registry, item->service, item->id);
+    struct event ev = {.request = m->request, .service = item->service, .id = item->id};
+    if (existing != NULL && !spec_is_imported(existing->spec)) /* A direct registration takes precedence. */
         return;
-    if (desired != NULL && (existing == NULL || !spec_equal(existing->spec, desired->spec))) {
+    if (desired != NULL) {
+        if (existing != NULL && spec_equal(existing->spec, desired->spec))
+            return;
         ev.type = EVENT_REGISTER;
         ev.u.reg.spec = desired->spec;
         ev.u.reg.is_imported = true;
         core_event(m->deps.core, &ev, m->time);
-    } else if (desired == NULL && existing != NULL) {
+    } else if (existing != NULL) {
         ev.type = EVENT_DEREGISTER;
         core_event(m->deps.core, &ev, m->time);
     }
@@ -78,13 +84,18 @@ void imports_reply(void *arg, const struct effect *reply)
     m->rescan_ms = m->time->mono_ms + RETRY_MS;
 }
 
+/* Queues an imported instance that a client has replaced or removed, so that the leader can restore it. */
 void imports_change(struct imports *m, const struct effect *change)
 {
+    if (m == NULL || !m->is_leader)
+        return;
     const struct instance_spec *old = change->u.change.old_spec;
-    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_spec)
+    if (old == NULL || old == change->u.change.new_spec)
         return;
     const char *service = change->u.change.service->name;
-    if (import_find(m->import, service, old->id) != NULL && enqueue(m, service, old->id) != 0)
+    if (import_find(m->import, service, old->id) == NULL)
+        return;
+    if (enqueue(m, service, old->id) != 0)
         m->rescan_ms = m->time->mono_ms + RETRY_MS;
 }
 
@@ -93,53 +104,70 @@ void imports_change(struct imports *m, const struct effect *change)
 /* Queues the imported instances whose keys were deleted, for example while the cluster had no leader. */
 static int enqueue_orphans(struct imports *m)
 {
-    int rc = 0;
     for (struct service *s = registry_each(m->deps.registry, NULL); s != NULL; s = registry_each(m->deps.registry, s)) {
-        for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
-            const struct instance *i = CONTAINER_OF(at, struct instance, link);
-            if (spec_is_imported(i->spec) && import_find(m->import, s->name, i->spec->id) == NULL)
-                rc = enqueue(m, s->name, i->spec->id);
+        LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+            if (!spec_is_imported(i->spec) || import_find(m->import, s->name, i->spec->id) != NULL)
+                continue;
+            int rc = enqueue(m, s->name, i->spec->id);
+            if (rc != 0)
+                return rc;
         }
     }
-    return rc;
+    return 0;
 }
 
 static int enqueue_all(struct imports *m)
 {
     int rc = enqueue_orphans(m);
-    for (const struct import_instance *i = import_each(m->import, NULL); i != NULL && rc == 0;
-         i = import_each(m->import, i))
+    if (rc != 0)
+        return rc;
+    for (const struct import_instance *i = import_each(m->import, NULL); i != NULL; i = import_each(m->import, i)) {
         rc = enqueue(m, i->service, i->spec->id);
-    return rc;
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 void imports_cluster_tick(struct imports *m)
 {
     struct import_counts counts;
     import_counts(m->import, &counts);
-    bool is_leader = counts.is_complete && m->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && m->deps.role->is_leader;
-    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->rescan_ms))
-        m->rescan_ms = enqueue_all(m) == 0 ? UINT64_MAX : m->time->mono_ms + RETRY_MS;
-    m->is_leader = is_leader;
-    while (!list_is_empty(&m->pending) && !(is_leader && core_is_full(m->deps.core))) {
-        struct pending_import *d = CONTAINER_OF(m->pending.next, struct pending_import, link);
-        if (is_leader)
-            reconcile(m, d);
-        list_remove(&d->link);
-        free(d);
+    bool was_leader = m->is_leader;
+    bool has_registry = m->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER;
+    m->is_leader = counts.is_complete && has_registry && m->deps.role->is_leader;
+    if (!m->is_leader) {
+        imports_cluster_clear(m);
+        return;
+    }
+    if (!was_leader || m->time->mono_ms >= m->rescan_ms) {
+        if (enqueue_all(m) == 0)
+            m->rescan_ms = UINT64_MAX;
+        else
+            m->rescan_ms = m->time->mono_ms + RETRY_MS;
+    }
+    while (!list_is_empty(&m->pending) && !core_is_full(m->deps.core)) {
+        struct pending_import *item = CONTAINER_OF(m->pending.next, struct pending_import, link);
+        reconcile(m, item);
+        list_remove(&item->link);
+        free(item);
     }
 }
 
 uint64_t imports_cluster_next_ms(const struct imports *m)
 {
-    return !list_is_empty(&m->pending) ? 0 : m->is_leader ? m->rescan_ms : UINT64_MAX;
+    if (!list_is_empty(&m->pending))
+        return 0;
+    if (m->is_leader)
+        return m->rescan_ms;
+    return UINT64_MAX;
 }
 
-void imports_cluster_fini(struct imports *m)
+void imports_cluster_clear(struct imports *m)
 {
     while (!list_is_empty(&m->pending)) {
-        struct pending_import *d = CONTAINER_OF(m->pending.next, struct pending_import, link);
-        list_remove(&d->link);
-        free(d);
+        struct pending_import *item = CONTAINER_OF(m->pending.next, struct pending_import, link);
+        list_remove(&item->link);
+        free(item);
     }
 }

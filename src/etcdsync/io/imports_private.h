@@ -27,9 +27,9 @@ struct imports {
 /* imports_cluster.c. The import_sink callbacks of a cluster node queue the instance for reconciliation. */
 int imports_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e) MUST_CHECK;
 int imports_cluster_withdraw(void *arg, const struct import_instance *i) MUST_CHECK;
-/* Reconcile the queued instances if this node is the leader, return the time of the next run, and free the queue. */
+/* Reconcile the queued instances if this node is the leader, return the time of the next run, and empty the queue. */
 void imports_cluster_tick(struct imports *m);
 uint64_t imports_cluster_next_ms(const struct imports *m);
-void imports_cluster_fini(struct imports *m);
+void imports_cluster_clear(struct imports *m);
 
 #endif

@@ -23,7 +23,9 @@ static bool is_enabled(const struct config *c)
 
 static int load(struct config *c, void **files, struct err *e)
 {
-    return is_enabled(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
+    if (!is_enabled(c))
+        return 0;
+    return etcd_load_credentials(etcd_config(c), files, e);
 }
 
 int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps *deps,
@@ -33,9 +35,12 @@ int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps 
     s->deps = *deps;
     s->config = etcd_config(settings->config);
     int rc = etcd_open(deps->loop, s->config, password, &s->etcd, e);
-    if (rc == 0)
-        rc = imports_new(deps, settings->config, s->etcd, &s->imports);
-    return rc == 0 ? exports_new(deps, settings->config, s->etcd, &s->exports) : rc;
+    if (rc != 0)
+        return rc;
+    rc = imports_new(deps, settings->config, s->etcd, &s->imports);
+    if (rc != 0)
+        return rc;
+    return exports_new(deps, settings->config, s->etcd, &s->exports);
 }
 
 static void on_event(void *self, enum module_event event)
