@@ -158,7 +158,8 @@ int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
 {
     context_begin(&c->ctx, boot_ms, wall_us);
-    session_begin(c->membership);
+    if (cluster_store_knows_format(c->store))
+        session_begin(c->membership);
     cluster_store_begin(c->store);
     liveness_begin(c->membership, cluster_store_progress(c->store));
     if (cluster_store_is_current(c->store))

@@ -10,24 +10,26 @@
 
 static void write_number(uint64_t n, struct buf *out)
 {
-    char digits[DIGITS_MAX], *at = digits + DIGITS_MAX;
+    char digits[DIGITS_MAX];
+    size_t first = DIGITS_MAX;
     do {
-        *--at = (char)('0' + n % 10);
+        first--;
+        digits[first] = (char)('0' + n % 10);
         n /= 10;
     } while (n > 0);
-    buf_append(out, at, (size_t)(digits + DIGITS_MAX - at));
+    buf_append(out, digits + first, DIGITS_MAX - first);
 }
 
 void fields_format(const struct record_field *rows, size_t n, const void *from, struct buf *out)
 {
     for (size_t i = 0; i < n; i++) {
+        const char *member = (const char *)from + rows[i].offset;
         const char *text = NULL;
         uint64_t number = 0;
-        const char *at = (const char *)from + rows[i].offset;
         if (rows[i].is_number)
-            memcpy(&number, at, sizeof(number));
+            memcpy(&number, member, sizeof(number));
         else
-            memcpy(&text, at, sizeof(text));
+            memcpy(&text, member, sizeof(text));
         if (text == NULL && number == 0)
             continue;
         buf_puts(out, rows[i].name);
@@ -40,16 +42,20 @@ void fields_format(const struct record_field *rows, size_t n, const void *from, 
     }
 }
 
+/* Parses a decimal number. Returns false if `text` is anything else, or if the number does not fit. */
 static bool read_number(const char *text, uint64_t *out)
 {
     uint64_t n = 0;
-    size_t len = strnlen(text, DIGITS_MAX + 1);
-    if (len == 0 || len > DIGITS_MAX)
+    if (*text == '\0')
         return false;
-    for (size_t i = 0; i < len; i++)
-        if (text[i] < '0' || text[i] > '9' || __builtin_mul_overflow(n, (uint64_t)10, &n) ||
-            __builtin_add_overflow(n, (uint64_t)(text[i] - '0'), &n))
+    for (; *text != '\0'; text++) {
+        if (*text < '0' || *text > '9')
             return false;
+        uint64_t digit = (uint64_t)(*text - '0');
+        if (n > (UINT64_MAX - digit) / 10)
+            return false;
+        n = n * 10 + digit;
+    }
     *out = n;
     return true;
 }
@@ -67,30 +73,49 @@ static const struct record_field *find_row(const struct record_field *rows, size
     return NULL;
 }
 
+/* Terminates the line at `*text`, advances `*text` to the next one, and returns the line. */
+static char *cut_line(char **text)
+{
+    char *line = *text;
+    char *end = line + strcspn(line, "\n");
+    *text = end;
+    if (*end == '\n')
+        *text = end + 1;
+    *end = '\0';
+    return line;
+}
+
+/* Sets the row's member of the struct `to`. Returns 0 or ERR_FORMAT. */
+static int store_value(const struct record_field *row, const char *value, void *to, struct err *e)
+{
+    char *member = (char *)to + row->offset;
+    uint64_t number;
+    if (!row->is_number) {
+        memcpy(member, &value, sizeof(value));
+        return 0;
+    }
+    if (!read_number(value, &number))
+        return err_set(e, ERR_FORMAT, "invalid %s \"%.32s\": expected a number", row->name, value);
+    memcpy(member, &number, sizeof(number));
+    return 0;
+}
+
 int fields_parse(const struct record_field *rows, size_t n, char *text, void *to, char **rest, struct err *e)
 {
-    size_t next = 0;
-    while (*text != '\0' && *text != '\n') {
-        char *line = text, *end = strchr(text, '\n');
-        if (end != NULL)
-            *end = '\0';
-        text = end != NULL ? end + 1 : text + strlen(text);
-        char *value = strchr(line, ' ');
-        if (value == NULL)
+    size_t next_row = 0;
+    for (char *line = cut_line(&text); *line != '\0'; line = cut_line(&text)) {
+        char *space = strchr(line, ' ');
+        if (space == NULL)
             return err_set(e, ERR_FORMAT, "invalid field \"%.64s\": expected a name, a space and a value", line);
-        *value++ = '\0';
-        const struct record_field *row = find_row(rows, n, line, &next);
-        uint64_t number;
+        *space = '\0';
+        const struct record_field *row = find_row(rows, n, line, &next_row);
         if (row == NULL)
             continue;
-        if (!row->is_number)
-            memcpy((char *)to + row->offset, &value, sizeof(value));
-        else if (read_number(value, &number))
-            memcpy((char *)to + row->offset, &number, sizeof(number));
-        else
-            return err_set(e, ERR_FORMAT, "invalid %s \"%.32s\": expected a number", line, value);
+        int rc = store_value(row, space + 1, to, e);
+        if (rc != 0)
+            return rc;
     }
-    *rest = *text == '\n' ? text + 1 : text;
+    *rest = text;
     return 0;
 }
 
@@ -98,10 +123,12 @@ int fields_parse_short(const struct record_field *rows, size_t n, const char *va
                        char scratch[FIELDS_SHORT_MAX], void *to)
 {
     char *rest;
-    if (len >= FIELDS_SHORT_MAX || (len > 0 && memchr(value, '\0', len) != NULL))
+    if (len >= FIELDS_SHORT_MAX)
         return ERR_FORMAT;
-    if (len > 0)
+    if (len > 0) /* An empty value may be NULL. */
         memcpy(scratch, value, len);
     scratch[len] = '\0';
+    if (strlen(scratch) != len)
+        return ERR_FORMAT;
     return fields_parse(rows, n, scratch, to, &rest, NULL);
 }

@@ -4,7 +4,7 @@
  *     static const struct record_field rows[] = {{"owner", offsetof(struct thing, owner)},
  *                                                {"lease_ms", offsetof(struct thing, lease_ms), true}};
  *
- * Strings must not contain a newline. Unknown fields are skipped, because a later version may have added them. */
+ * Strings must not contain a newline. Unknown fields are skipped, so adding one needs no new ETCD_FORMAT. */
 #ifndef CLUSTER_FIELDS_H
 #define CLUSTER_FIELDS_H
 

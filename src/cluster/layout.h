@@ -2,6 +2,10 @@
 #ifndef CLUSTER_LAYOUT_H
 #define CLUSTER_LAYOUT_H
 
+/* The version of this layout and of all values, stored as the field `format` of the key `epoch`. Raise it for any change
+ * that a node with the previous version would misread. No version may move or rename that field. */
+#define ETCD_FORMAT 1
+
 #define KEY_MAX 384 /* Buffer size that fits any etcd key written by rollcall. */
 
 /* + SERVICE/ID, folded: the owner, registration and state of an instance (store/record.h). */
@@ -10,10 +14,10 @@
 #define KEY_LAST "last"
 /* A line "SERVICE/ID ACTOR" for each write in one transaction that a client requested. */
 #define KEY_ACTORS "actors"
-/* The offset of public revisions. */
+/* The version of the format, and the offset of public revisions. */
 #define KEY_EPOCH "epoch"
 /* + KEY: key-value state outside the registry (store_vtable.kv_put). */
-#define KEY_STATE "kept/"
+#define KEY_STATE "state/"
 /* + NODE: address, token and incarnation. Attached to the node's session, which is an etcd lease. */
 #define KEY_NODES "nodes/"
 /* The node that performs cluster-wide tasks. Attached to that node's session. */

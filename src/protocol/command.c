@@ -27,8 +27,8 @@
 static const struct command table[] = {
     {"RENEW", 3, 3, RIGHT_WRITE, COMMAND_URGENT, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"PASS", 5, 11, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT, "<number> [BY actor] RENEW|REPORT ...",
-     "runs a request proxied by another cluster node (internal)", command_pass},
+    {"PEER", 5, 11, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT, "<number> [BY actor] RENEW|REPORT ...",
+     "runs a request proxied by another cluster node (internal)", command_peer},
     {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
     {"DEREGISTER", 3, 5, RIGHT_WRITE, 0, "<service> <id> [HOLD duration]",
@@ -90,7 +90,7 @@ static const struct command table[] = {
      command_select},
     {"CONFIG", 2, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "GET pattern",
      "returns the settings that Redis tools query at startup", command_config},
-    {"NODE", 3, 3, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_READS, "<name> <token>",
+    {"NODE", 2, ANY_NUMBER, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_READS, "<version> <name> <token>",
      "authenticates another cluster node (internal)", command_node},
     {"COMMAND", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
      "describes the commands in the format that Redis clients expect", command_command},
@@ -226,7 +226,7 @@ static bool may_run(const struct command *cmd, struct command_call *call)
     const struct command_client *client = call->client;
 
     if (cmd->right != RIGHT_NONE && client->is_node)
-        (void)command_fail(call, ERR_NOAUTH, "only PASS is allowed on a connection between cluster nodes");
+        (void)command_fail(call, ERR_NOAUTH, "only PEER is allowed on a connection between cluster nodes");
     else if (!command_authorize(call, cmd->right, call->argc > 1 ? call->argv[1].text : NULL))
         return false;
     else if ((cmd->flags & COMMAND_NEEDS_SYNC) != 0 && call->server->is_starting)

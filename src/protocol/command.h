@@ -98,7 +98,7 @@ struct command_call {
     const struct resp_arg *argv; /* NUL-terminated arguments; argv[0] is the command name */
     size_t argc;
     struct resp_writer reply;
-    /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PASS, it initially holds the peer's
+    /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PEER, it initially holds the peer's
      * request number), and calls command_event_release after core_event. */
     struct event event;
 };
@@ -158,7 +158,7 @@ void event_cursor_write(const struct event_cursor *c, struct resp_writer *w); /*
 void command_event_release(struct event *ev);
 /* Encodes the registry's reply to an event of the given type as RESP. */
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w);
-/* Encodes the reply to a proxied request (PASS). It carries the request number, so replies may be sent in any order. */
+/* Encodes the reply to a proxied request (PEER). It carries the request number, so replies may be sent in any order. */
 void command_proxy_reply(uint32_t number, const struct effect *reply, struct resp_writer *w);
 
 #endif

@@ -1,7 +1,7 @@
-/* NODE and PASS, the commands between cluster nodes. protocol/peer_codec.h is the client side.
+/* NODE and PEER, the commands between cluster nodes. protocol/peer_codec.h is the client side.
  *
  * Each process stores a token in etcd. The connecting node presents this node's token, which proves that it can read
- * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PASS, but
+ * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PEER, but
  * hardly any other command, regardless of the client tokens.
  *
  * If another process has taken over the address or node name since etcd was read, the tokens differ. The connecting
@@ -16,19 +16,26 @@ enum command_outcome command_node(struct command_call *call)
 
     if (cluster == NULL)
         return command_fail(call, ERR_BADARG, "this server is not part of a cluster");
-    if (!cluster->knows_token(cluster->arg, call->argv[2].text)) {
+    if (strcmp(call->argv[1].text, PEER_PROTOCOL_VERSION) != 0)
+        return command_fail(call, ERR_BADARG,
+                            "unknown peer protocol version \"%.20s\": this node supports only version %s",
+                            call->argv[1].text, PEER_PROTOCOL_VERSION);
+    if (call->argc != 4)
+        return command_fail(call, ERR_BADARG, "expected NODE <version> <name> <token>");
+    const char *name = call->argv[2].text;
+    if (!cluster->knows_token(cluster->arg, call->argv[3].text)) {
         call->client->auth_failures++;
         return command_fail(call, ERR_NOAUTH, "invalid node authentication token");
     }
-    token = cluster->token_of(cluster->arg, call->argv[1].text);
+    token = cluster->token_of(cluster->arg, name);
     if (token == NULL)
-        return command_fail(call, ERR_UNAVAILABLE, "unknown cluster node \"%.60s\"", call->argv[1].text);
+        return command_fail(call, ERR_UNAVAILABLE, "unknown cluster node \"%.60s\"", name);
     call->client->is_node = true;
     resp_text(&call->reply, token);
     return COMMAND_REPLIED;
 }
 
-/* Returns the command wrapped in PASS, or NULL unless it is RENEW or REPORT with a valid argument count. */
+/* Returns the command wrapped in PEER, or NULL unless it is RENEW or REPORT with a valid argument count. */
 static const struct command *proxied_command(const struct command_call *call)
 {
     const struct command *cmd = command_find(&call->argv[0]);
@@ -52,16 +59,15 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     return COMMAND_REPLIED;
 }
 
-/* PASS <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
-enum command_outcome command_pass(struct command_call *call)
+/* PEER <number> [BY actor] RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
+enum command_outcome command_peer(struct command_call *call)
 {
     const char *actor = command_is(&call->argv[2], "BY") ? call->argv[3].text : NULL;
     size_t mark = call->reply.out->len;
     uint64_t number;
 
     if (!call->client->is_node)
-        return command_fail(call, ERR_NOAUTH,
-                            "PASS is reserved for cluster nodes authenticated with NODE <name> <token>");
+        return command_fail(call, ERR_NOAUTH, "PEER is reserved for cluster nodes authenticated with NODE");
     if (!command_number(&call->argv[1], &number) || number > PROXY_NUMBER_MAX)
         return command_bad_arg(call, 1, "a number of at most 24 bits");
     resp_array(&call->reply, 2);
@@ -73,7 +79,7 @@ enum command_outcome command_pass(struct command_call *call)
     call->argc -= actor != NULL ? 4 : 2;
     const struct command *cmd = proxied_command(call);
     if (cmd == NULL)
-        return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PASS");
+        return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PEER");
     if (cmd->run(call) != COMMAND_EVENT)
         return COMMAND_REPLIED;
     call->reply.out->len = mark;

@@ -23,7 +23,7 @@ command_handler command_events, command_queries, command_silence;
 command_handler command_ping, command_echo, command_auth, command_hello, command_client, command_select, command_reset,
     command_quit;
 /* command_node.c: commands between cluster nodes */
-command_handler command_node, command_pass;
+command_handler command_node, command_peer;
 /* command_notify.c */
 command_handler command_notify;
 /* command_help.c */

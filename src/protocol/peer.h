@@ -23,7 +23,7 @@ struct peer_address {
 enum peer_kind {
     PEER_LEASE,    /* RENEW or REPORT */
     PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
-    PEER_TAKE,     /* the same, and the receiver takes over the instance if the probe succeeds */
+    PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
     PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
     PEER_STATE,    /* the current `status` of an instance whose stored revision is `value` */
     PEER_BEHIND,   /* the sender's replica has stopped at revision `value` */

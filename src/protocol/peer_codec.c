@@ -12,15 +12,16 @@
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
 #define MS_PER_S       1000
 
-const char *const peer_kind_names[PEER_KINDS] = {"",       "PROBE", "TAKE",    "VERDICT", "STATE",
-                                                 "BEHIND", "AHEAD", "STANDIN", "PING",    "FAILED"};
+const char *const peer_kind_names[PEER_KINDS] = {"",       "PROBE", "TAKEOVER", "VERDICT", "STATE",
+                                                 "BEHIND", "AHEAD", "STANDIN",  "PING",    "FAILED"};
 
 void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {
     struct resp_writer w = {.out = out};
 
-    resp_array(&w, 3);
+    resp_array(&w, 4);
     resp_text(&w, "NODE");
+    resp_text(&w, PEER_PROTOCOL_VERSION);
     resp_text(&w, own_name);
     resp_text(&w, token);
 }
@@ -39,7 +40,7 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
 
     size_t n = is_health ? HEALTH_ARGC : !is_report ? 5 : 6U + (q->note != NULL) + 2U * (q->check != NULL);
     resp_array(&w, q->actor != NULL ? n + 2 : n);
-    resp_text(&w, "PASS");
+    resp_text(&w, "PEER");
     write_number(&w, number);
     if (q->actor != NULL) {
         resp_text(&w, "BY");

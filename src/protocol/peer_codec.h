@@ -1,11 +1,11 @@
-/* Encodes the NODE and PASS commands between cluster nodes and parses their replies. command_node.c is the server side.
+/* Encodes the NODE and PEER commands between cluster nodes and parses their replies. command_node.c is the server side.
  *
- *     NODE a TOKEN-OF-THE-RECEIVER          ► TOKEN-OF-A        mutual authentication with tokens stored in etcd
- *     PASS 7 RENEW web 10-0-0-5-80          ► [7, 30]           the lease duration in seconds
- *     PASS 8 REPORT web a PASSING "42 ms"   ► [8, -MOVED ...]
- *     PASS 9 STATE web a FROM SERIAL VALUE critical ► [9, 0]    a health message; older nodes reply [9, -BADARG ...]
+ *     NODE 1 a TOKEN-OF-THE-RECEIVER        ► TOKEN-OF-A        mutual authentication with tokens stored in etcd
+ *     PEER 7 RENEW web 10-0-0-5-80          ► [7, 30]           the lease duration in seconds
+ *     PEER 8 REPORT web a PASSING "42 ms"   ► [8, -MOVED ...]
+ *     PEER 9 STATE web a FROM SERIAL VALUE critical ► [9, 0]    a health message
  *
- * Replies to PASS carry the request number and may arrive in any order, so a request that waits for a store write does
+ * Replies to PEER carry the request number and may arrive in any order, so a request that waits for a store write does
  * not block the others. Performs no I/O. */
 #ifndef PROTOCOL_PEER_CODEC_H
 #define PROTOCOL_PEER_CODEC_H
@@ -16,18 +16,21 @@
 #include "base/err.h"
 #include "protocol/peer.h"
 
+/* The first argument of NODE. Raise it for any change that a node with the previous version would misread. */
+#define PEER_PROTOCOL_VERSION "1"
+
 #define PROXY_NUMBER_MAX 0xffffffU
-#define HEALTH_ARGC      9 /* Older nodes answer a longer PASS without its number. */
+#define HEALTH_ARGC      9 /* The number of words in a health message. */
 
 extern const char *const peer_kind_names[PEER_KINDS];
 
-/* These append a NODE or PASS command. `token` is the receiver's; `number` is at most PROXY_NUMBER_MAX. */
+/* These append a NODE or PEER command. `token` is the receiver's; `number` is at most PROXY_NUMBER_MAX. */
 void proxy_write_node(struct buf *out, const char *own_name, const char *token);
 void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_request *q);
 
 struct proxy_reply {
     bool is_token;     /* this is a reply to NODE, and `text` holds the token */
-    uint32_t number;   /* number of the PASS request being answered */
+    uint32_t number;   /* number of the PEER request being answered */
     uint32_t lease_ms; /* 0 for a permanent instance or a REPORT */
     /* The code is 0 on success, ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH, or ERR_UNAVAILABLE for other errors. */
     struct err error;

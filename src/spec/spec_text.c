@@ -19,17 +19,12 @@ static void write_escaped(struct buf *out, const char *s)
 
 void spec_text_write(const struct instance_spec *d, struct buf *out)
 {
-    spec_text_write_except(d, 0, out);
-}
-
-void spec_text_write_except(const struct instance_spec *d, uint32_t omitted, struct buf *out)
-{
     size_t start = out->len;
     if (d->more == NULL)
         return;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
-        for (size_t i = 0, n = a->member == 0 && (omitted & 1U << id) == 0 ? attribute_count(d, id) : 0; i < n; i++) {
+        for (size_t i = 0, n = a->member == 0 ? attribute_count(d, id) : 0; i < n; i++) {
             struct attribute_item item;
             attribute_get(d, id, i, &item);
             if (out->len > start)

@@ -18,8 +18,6 @@
 
 /* Appends one line for each optional attribute value of `d`, without a final newline. */
 void spec_text_write(const struct instance_spec *d, struct buf *out);
-/* The same, without the attributes in the bit mask `omitted`. */
-void spec_text_write_except(const struct instance_spec *d, uint32_t omitted, struct buf *out);
 
 /* Writes an attribute as a member of an open object. A number or string that is not set is null. */
 void attribute_json(struct json *j, const struct instance_spec *d, enum attribute_id id);

@@ -1,6 +1,6 @@
 /* Confirms that an instance is unreachable before its check becomes critical.
  *
- * The owner withholds the probe result and sends PEER_PROBE or PEER_TAKE to two peers. The first successful verdict
+ * The owner withholds the probe result and sends PEER_PROBE or PEER_TAKEOVER to two peers. The first successful verdict
  * replaces the result. Otherwise the failure applies once both have replied or the probe's timeout has passed. Any
  * other kind of result from the owner's own probes cancels the confirmation.
  *
@@ -274,7 +274,7 @@ static void start(struct confirmer *c, struct confirmation *x)
     struct proxy_request q = {
         .kind = PEER_PROBE, .service = x->service, .id = x->id, .serial = x->serial, .value = x->by_check.hash};
     if (x->may_move && !x->is_early)
-        q.kind = PEER_TAKE;
+        q.kind = PEER_TAKEOVER;
     x->n_awaited = message_send_to_witnesses(c->deps.membership, q);
     x->due_ms = c->ctx->now_ms;
     if (x->n_awaited > 0)
@@ -411,7 +411,7 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
 static bool should_take_over(const struct confirmer *c, const struct peer_probe *p, enum check_status status)
 {
     bool has_succeeded = status == CHECK_PASSING || status == CHECK_WARNING;
-    if (!has_succeeded || p->request.kind != PEER_TAKE || !cluster_store_can_write(c->deps.store))
+    if (!has_succeeded || p->request.kind != PEER_TAKEOVER || !cluster_store_can_write(c->deps.store))
         return false;
     const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
     return i != NULL && i->owner == &p->from->owner;

@@ -11,7 +11,7 @@ struct confirmer *confirmer_new(const struct shared_health_deps *deps);
 void confirmer_free(struct confirmer *c); /* Accepts NULL. */
 
 void confirm_begin(struct confirmer *c); /* Starts and ends the confirmations that are due. */
-/* Handles PEER_PROBE and PEER_TAKE. */
+/* Handles PEER_PROBE and PEER_TAKEOVER. */
 void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q);
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q); /* Handles PEER_VERDICT. */
 void confirm_status(const struct confirmer *c, struct cluster_status *out);

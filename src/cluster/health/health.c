@@ -48,7 +48,7 @@ void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed)
 
 void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q)
 {
-    if (q->kind == PEER_PROBE || q->kind == PEER_TAKE)
+    if (q->kind == PEER_PROBE || q->kind == PEER_TAKEOVER)
         confirm_probe(h->confirmer, from, q);
     else if (q->kind == PEER_VERDICT)
         confirm_verdict(h->confirmer, q);

@@ -19,6 +19,7 @@
 #define LOST_SESSIONS 2 /* Session durations in which the owners may rewrite the instances that etcd has lost. */
 
 static const struct record_field rows[] = {
+    {"format", offsetof(struct epoch, format), true},
     {"cluster", offsetof(struct epoch, cluster), true},
     {"offset", offsetof(struct epoch, offset), true},
 };
@@ -49,20 +50,13 @@ static uint64_t highest_issued(const struct cluster_store *s)
     return epoch_public(s, s->replica.received, TXN_POSITIONS - 1);
 }
 
-/* Returns false if the value of the key is invalid. */
-static bool parse_epoch(const struct etcd_kv *kv, struct epoch *out)
+struct epoch epoch_parse(const struct etcd_kv *kv)
 {
     char scratch[FIELDS_SHORT_MAX];
-    *out = (struct epoch){0};
-    return fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, out) == 0;
-}
-
-uint64_t epoch_offset(const struct etcd_kv *kv)
-{
-    struct epoch epoch;
-    if (!parse_epoch(kv, &epoch))
-        return 0;
-    return epoch.offset;
+    struct epoch epoch = {0};
+    /* After an error, the fields before it remain. `format` is the first, so it survives a change of the others. */
+    (void)!fields_parse_short(rows, N_ROWS, kv->value, kv->value_len, scratch, &epoch);
+    return epoch;
 }
 
 /* Returns the key `epoch` from a page, or NULL if it is absent. */
@@ -79,7 +73,7 @@ static const struct etcd_kv *find_epoch_key(const struct cluster_store *s, const
 /* Returns true if public revisions cannot go back under the stored epoch. `header` describes the etcd that holds it. */
 static bool is_usable(const struct cluster_store *s, const struct epoch *stored, const struct etcd_header *header)
 {
-    if (stored->cluster != header->cluster)
+    if (stored->offset == 0 || stored->cluster != header->cluster)
         return false;
     if (stored->offset != s->epoch.offset)
         return stored->offset > highest_issued(s);
@@ -116,7 +110,7 @@ static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t
     uint64_t first_unused = highest_issued(s) + 1;
     uint64_t lowest = MAX(s->ctx->wall_us, first_unused);
     uint64_t rounded_up = (lowest + TXN_POSITIONS - 1) / TXN_POSITIONS * TXN_POSITIONS;
-    const struct epoch epoch = {.cluster = etcd_cluster, .offset = rounded_up};
+    const struct epoch epoch = {.format = ETCD_FORMAT, .cluster = etcd_cluster, .offset = rounded_up};
     buf_reset(&s->value);
     fields_format(rows, N_ROWS, &epoch, &s->value);
     if (s->value.failed) {
@@ -139,13 +133,14 @@ bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_
 {
     const struct etcd_header *header = &first_page->header;
     const struct etcd_kv *kv = find_epoch_key(s, first_page);
-    struct epoch stored;
     if (kv == NULL) {
         raise_offset(s, header->cluster, 0);
         return false;
     }
-    bool is_valid = parse_epoch(kv, &stored);
-    if (!is_valid || !is_usable(s, &stored, header)) {
+    if (!format_verify(s, kv))
+        return false;
+    const struct epoch stored = epoch_parse(kv);
+    if (!is_usable(s, &stored, header)) {
         raise_offset(s, header->cluster, kv->mod_revision);
         return false;
     }

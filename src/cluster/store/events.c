@@ -20,8 +20,8 @@ struct transaction {
     int64_t revision;
     size_t position; /* Position of the next instance change. */
     struct last_writer last;
-    uint64_t epoch_offset; /* The offset that it writes or that its writer used, or 0 if it shows none. */
-    const char *actors;    /* Unread part of the key `actors`; not NUL-terminated. */
+    const struct etcd_kv *epoch_key; /* Its write of the key `epoch`, or NULL. */
+    const char *actors;              /* Unread part of the key `actors`; not NUL-terminated. */
     size_t actors_len;
     char actor[ACTOR_MAX]; /* Storage for the result of find_actor. */
 };
@@ -84,9 +84,9 @@ static int report_removed(struct cluster_store *s, const char *path, struct tran
 static int apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct store_record block = {.service = r->service, .id = r->id, .hold_ms = 1, .reason = (uint8_t)txn->last.reason};
-    if (r->held_until_ms > s->ctx->wall_ms)
-        block.hold_ms = r->held_until_ms - s->ctx->wall_ms;
-    track_key(s, k, NULL, r->held_until_ms, txn);
+    if (r->blocked_until_ms > s->ctx->wall_ms)
+        block.hold_ms = r->blocked_until_ms - s->ctx->wall_ms;
+    track_key(s, k, NULL, r->blocked_until_ms, txn);
     k->binding = KEY_MOVABLE;
     k->is_imported = false;
     return report(s, k->path, &block, txn);
@@ -354,14 +354,20 @@ static void describe_transaction(const struct cluster_store *s, const struct etc
         if (strcmp(name, KEY_LAST) == 0) {
             txn->last = last_writer_parse(s, kv);
         } else if (strcmp(name, KEY_EPOCH) == 0) {
-            txn->epoch_offset = epoch_offset(kv);
+            txn->epoch_key = kv;
         } else if (strcmp(name, KEY_ACTORS) == 0) {
             txn->actors = kv->value;
             txn->actors_len = kv->value_len;
         }
     }
-    if (txn->epoch_offset == 0)
-        txn->epoch_offset = txn->last.epoch;
+}
+
+/* Returns true if the transaction changes the offset of public revisions, or if its writer used another one. */
+static bool is_of_other_epoch(const struct cluster_store *s, const struct transaction *txn)
+{
+    if (txn->epoch_key != NULL)
+        return epoch_parse(txn->epoch_key).offset != s->epoch.offset;
+    return txn->last.epoch != 0 && txn->last.epoch != s->epoch.offset;
 }
 
 /* Applies the events of one revision, or triggers a resync. */
@@ -371,7 +377,9 @@ static void apply_transaction(struct cluster_store *s, const struct etcd_event *
     if (txn.revision <= s->replica.received)
         return;
     describe_transaction(s, events, n, &txn);
-    if (txn.epoch_offset != 0 && txn.epoch_offset != s->epoch.offset) {
+    if (txn.epoch_key != NULL && !format_verify(s, txn.epoch_key))
+        return;
+    if (is_of_other_epoch(s, &txn)) {
         replica_resync(s, "the revision epoch changed");
         return;
     }

@@ -132,7 +132,8 @@ void keys_mark_lost(struct cluster_store *s)
 
 /* ── host-bound instances ── */
 
-/* Earlier versions recorded no node. Their instances with a loopback check stay with the current owner. */
+/* An instance that was restored from the backup of a standalone server has no node. If it has a loopback check, it
+ * stays with its current owner. */
 static bool is_host_bound(const struct cluster_store *s, const struct instance_spec *spec)
 {
     if (attribute_count(spec, ATTRIBUTE_NODE) > 0)

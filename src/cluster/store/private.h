@@ -15,6 +15,7 @@
  *     adopt.c       adopts the instances of dead nodes, and takes some from overloaded ones
  *     cleanup.c     the leader's tasks
  *     epoch.c       public revisions
+ *     format.c      refuses data in an unknown format
  *     history.c     detects that etcd was restored from a backup
  *     audit.c       verifies the replica against etcd
  *     kv.c          key-value state outside the registry

@@ -1,6 +1,6 @@
-/* Formats and parses the etcd value of an instance. Different versions of rollcall share these values, and operators
- * may edit them by hand. The format is therefore text, unknown fields are skipped, and every field is validated. The
- * error message names the field that is invalid, too long or inconsistent with the key. */
+/* Formats and parses the etcd value of an instance. Operators may read and edit these values by hand, so the format is
+ * text and every field is validated. The error message names the field that is invalid, too long or inconsistent with
+ * the key. */
 #include "cluster/store/record.h"
 
 #include <stdio.h>
@@ -9,20 +9,19 @@
 #include "cluster/fields.h"
 #include "registry/registry.h"
 
-#define VALUE_MAX (1024 * 1024) /* Larger than any value that the highest configurable limits allow. */
+#define NUMBER_SIZE sizeof("65535")
+#define VALUE_MAX   (1024 * 1024) /* Larger than any value that the highest configurable limits allow. */
 
 /* The highest configurable limits. Local limits do not apply, because another node has already accepted the
  * instance. */
 static const struct spec_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024, .is_stored = true};
 
-/* These attributes are fields of the header, which earlier versions skip. They would reject an unknown attribute. */
-#define IN_HEADER (1U << ATTRIBUTE_AUTHOR | 1U << ATTRIBUTE_NODE | 1U << ATTRIBUTE_BOUND | 1U << ATTRIBUTE_CLIENT)
-
+/* The fields before the empty line. */
 struct record_header {
     const char *owner, *state, *reason, *service;
     struct spec_input in;
-    uint64_t lease_ms, is_draining, has_passed, held_until_ms;
+    uint64_t lease_ms, is_draining, has_passed, blocked_until_ms;
 };
 
 #define TEXT(member)   offsetof(struct record_header, member), false
@@ -30,14 +29,12 @@ struct record_header {
 
 static const struct record_field rows[] = {
     {"owner", TEXT(owner)},         {"state", TEXT(state)},
-    {"why", TEXT(reason)},          {"draining", NUMBER(is_draining)},
+    {"reason", TEXT(reason)},       {"draining", NUMBER(is_draining)},
     {"passed", NUMBER(has_passed)}, {"check_tags", TEXT(in.check_tags)},
     {"service", TEXT(service)},     {"id", TEXT(in.id)},
     {"address", TEXT(in.address)},  {"port", TEXT(in.port)},
     {"weight", TEXT(in.weight)},    {"priority", TEXT(in.priority)},
-    {"author", TEXT(in.author)},    {"node", TEXT(in.node)},
-    {"bound", TEXT(in.bound)},      {"client", TEXT(in.client)},
-    {"lease_ms", NUMBER(lease_ms)}, {"held_until_ms", NUMBER(held_until_ms)},
+    {"lease_ms", NUMBER(lease_ms)}, {"blocked_until_ms", NUMBER(blocked_until_ms)},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -63,76 +60,98 @@ bool record_path_is_valid(const char *path)
 
 /* ── writing ── */
 
-static const char *number_unless(uint16_t n, int omitted, char out[8])
+static const char *format_number(uint16_t n, char out[NUMBER_SIZE])
 {
-    (void)snprintf(out, 8, "%u", n);
-    return n != omitted ? out : NULL;
+    (void)snprintf(out, NUMBER_SIZE, "%u", n);
+    return out;
+}
+
+/* Appends an empty line and the attributes, if there are any. */
+static void write_attributes(const struct instance_spec *spec, struct buf *out)
+{
+    size_t header_len = out->len;
+    buf_putc(out, '\n');
+    spec_text_write(spec, out);
+    bool has_attributes = out->len > header_len + 1;
+    if (!has_attributes)
+        out->len = header_len;
+}
+
+static void write_instance(const struct store_op *op, const char *owner, struct buf *out)
+{
+    const struct instance_spec *spec = op->spec;
+    char address[ADDRESS_TEXT_MAX], reason[CHECKS_REASON_MAX], tags[CHECK_TAGS_SIZE];
+    char port[NUMBER_SIZE], weight[NUMBER_SIZE], priority[NUMBER_SIZE];
+    struct record_header h = {
+        .owner = owner,
+        .state = instance_state_name(op->state),
+        .is_draining = op->is_draining,
+        .has_passed = op->has_passed,
+        .service = op->service,
+        .in.id = op->id,
+        .in.address = spec_address(spec, address),
+        .in.port = format_number(spec->port, port),
+        .lease_ms = spec->lease_ms,
+    };
+    if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
+        h.reason = NODE_DOWN_REASON;
+    else if (op->checks != NULL)
+        h.reason = checks_reason(op->checks, reason);
+    if (spec->n_check_tags > 0)
+        h.in.check_tags = spec_check_tags(spec, tags);
+    if (spec->weight != 1)
+        h.in.weight = format_number(spec->weight, weight);
+    if (spec->priority != 0)
+        h.in.priority = format_number(spec->priority, priority);
+    fields_format(rows, N_ROWS, &h, out);
+    write_attributes(spec, out);
 }
 
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out)
 {
-    struct record_header h = {.service = op->service, .in.id = op->id};
-    if (op->kind == STORE_DELETE) {
-        h.held_until_ms = wall_ms + op->hold_ms;
-        fields_format(rows, N_ROWS, &h, out);
+    if (op->kind != STORE_DELETE) {
+        write_instance(op, owner, out);
         return;
     }
-    const struct instance_spec *d = op->spec;
-    char address[ADDRESS_TEXT_MAX], port[8], weight[8], priority[8], reason[CHECKS_REASON_MAX];
-    char tags[CHECK_TAGS_SIZE];
-    h.owner = owner;
-    h.state = instance_state_name(op->state);
-    h.reason = op->checks != NULL ? checks_reason(op->checks, reason) : NULL;
-    if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
-        h.reason = NODE_DOWN_REASON;
-    h.is_draining = op->is_draining;
-    h.has_passed = op->has_passed;
-    if (d->n_check_tags > 0)
-        h.in.check_tags = spec_check_tags(d, tags);
-    h.in.address = spec_address(d, address);
-    h.in.port = number_unless(d->port, -1, port); /* Always written, even 0, because the parser requires it. */
-    h.in.weight = number_unless(d->weight, 1, weight);
-    h.in.priority = number_unless(d->priority, 0, priority);
-    h.lease_ms = d->lease_ms;
-    ATTRIBUTE_FOREACH (id)
-        if ((IN_HEADER & 1U << id) != 0)
-            attribute_add(&h.in, NULL, id, NULL, attribute_text(d, id));
-    fields_format(rows, N_ROWS, &h, out);
-    if (spec_n_registered_tags(d) + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
-        buf_putc(out, '\n');
-        spec_text_write_except(d, IN_HEADER, out);
-    }
+    const struct record_header block = {
+        .service = op->service, .in.id = op->id, .blocked_until_ms = wall_ms + op->hold_ms};
+    fields_format(rows, N_ROWS, &block, out);
 }
 
 /* ── reading ── */
 
 static bool find_state(const char *name, uint8_t *out)
 {
-    for (uint8_t s = STATE_STARTING; name != NULL && s <= STATE_LOST; s++) {
-        if (strcmp(instance_state_name(s), name) == 0) {
-            *out = s;
+    for (uint8_t state = STATE_STARTING; state <= STATE_LOST; state++) {
+        if (strcmp(instance_state_name(state), name) == 0) {
+            *out = state;
             return true;
         }
     }
     return false;
 }
 
+/* Verifies that the header names the service and the instance of the key at `path`. */
 static int check_names(const struct record_header *h, const char *path, struct err *e)
 {
     char expected[RECORD_PATH_MAX];
-    if (h->service == NULL || h->in.id == NULL)
-        return err_set(e, ERR_FORMAT, "%s is missing", h->service == NULL ? "service" : "id");
+    if (h->service == NULL)
+        return err_set(e, ERR_FORMAT, "service is missing");
+    if (h->in.id == NULL)
+        return err_set(e, ERR_FORMAT, "id is missing");
     int rc = service_name_check(h->service, e);
-    if (rc == 0)
-        rc = instance_id_check(h->in.id, e);
+    if (rc != 0)
+        return rc;
+    rc = instance_id_check(h->in.id, e);
     if (rc != 0)
         return rc;
     (void)record_path(h->service, h->in.id, expected);
-    return strcmp(expected, path) == 0
-               ? 0
-               : err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", expected);
+    if (strcmp(expected, path) != 0)
+        return err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", expected);
+    return 0;
 }
 
+/* Builds the instance from its header and the text of its attributes. */
 static int read_instance(struct record_reader *r, const struct record_header *h, char *attributes, struct record *out,
                          struct err *e)
 {
@@ -143,43 +162,44 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     if (h->in.address == NULL || h->in.port == NULL || h->lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
-        return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state != NULL ? h->state : "");
+        return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
     out->is_draining = h->is_draining != 0;
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
     out->health_reason = h->reason;
-    int rc = 0;
-    if (*attributes != '\0')
-        rc = spec_text_read(&r->attributes, attributes, &in, e);
-    ATTRIBUTE_FOREACH (id)
-        if ((IN_HEADER & 1U << id) != 0)
-            attribute_add(&in, NULL, id, NULL, attribute_input(&h->in, id));
-    return rc == 0 ? spec_new(&in, &limits, &out->spec, e) : rc;
+    if (*attributes != '\0') {
+        int rc = spec_text_read(&r->attributes, attributes, &in, e);
+        if (rc != 0)
+            return rc;
+    }
+    return spec_new(&in, &limits, &out->spec, e);
 }
 
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,
                 struct err *e)
 {
-    struct record_header h = {0};
+    struct record_header h = {.state = ""};
     char *attributes;
     *out = (struct record){0};
     if (len > VALUE_MAX || memchr(value, '\0', len) != NULL)
         return err_set(e, ERR_FORMAT, "invalid record: expected text of at most %d bytes", VALUE_MAX);
     buf_reset(&r->text);
     buf_append(&r->text, value, len);
-    char *text = (char *)buf_reserve(&r->text, 1);
-    if (text == NULL)
+    buf_putc(&r->text, '\0');
+    if (r->text.failed)
         return err_set(e, ERR_NOMEM, "out of memory");
-    *text = '\0';
     int rc = fields_parse(rows, N_ROWS, (char *)r->text.data, &h, &attributes, e);
-    if (rc == 0)
-        rc = check_names(&h, path, e);
+    if (rc != 0)
+        return rc;
+    rc = check_names(&h, path, e);
     if (rc != 0)
         return rc;
     out->service = h.service;
     out->id = h.in.id;
-    out->held_until_ms = h.held_until_ms;
-    return h.held_until_ms != 0 ? 0 : read_instance(r, &h, attributes, out, e);
+    out->blocked_until_ms = h.blocked_until_ms;
+    if (h.blocked_until_ms != 0)
+        return 0;
+    return read_instance(r, &h, attributes, out, e);
 }
 
 void record_reader_fini(struct record_reader *r)

@@ -2,7 +2,7 @@
  *
  *     owner node-a            the node that tracks the lease and runs the checks
  *     state critical
- *     why http://:8080/healthz: connection refused     check output, while the checks exclude it from DNS
+ *     reason http://:8080/healthz: connection refused  check output, while the checks exclude it from DNS
  *     service user_service    original spelling; the key contains the folded names
  *     id 10-0-0-5-8080
  *     address 10.0.0.5
@@ -12,7 +12,7 @@
  *                             an empty line, then the attributes as in spec/spec_text.h
  *     tag blue
  *
- * A re-registration block (DEREGISTER ... HOLD) has no owner or address, but `held_until_ms` on the wall clock. */
+ * A re-registration block (DEREGISTER ... HOLD) has no owner or address, but `blocked_until_ms` on the wall clock. */
 #ifndef CLUSTER_STORE_RECORD_H
 #define CLUSTER_STORE_RECORD_H
 
@@ -34,7 +34,7 @@ struct record {
     uint8_t state;              /* enum instance_state */
     const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
     bool is_draining, has_passed;
-    uint64_t held_until_ms;
+    uint64_t blocked_until_ms;
 };
 
 /* Reusable buffers for record_read. Initialise to zero, and release with record_reader_fini. */

@@ -186,7 +186,7 @@ static void on_page(void *arg, int code, const char *reason, const struct etcd_r
     bool is_first = s->replica.resync_revision == 0;
     if (is_first) {
         if (!epoch_enter(s, page))
-            return; /* The resync restarts once etcd has a new epoch. */
+            return; /* The resync restarts once etcd has a usable epoch. */
         begin_resync(s, page->header.revision);
     }
     if (apply_page(s, page) != 0)
@@ -264,13 +264,15 @@ void replica_begin(struct cluster_store *s)
 {
     struct cluster_replica *replica = &s->replica;
     bool has_key_since_load = session_status(s->membership)->had_key && !replica->had_node_key;
-    if (replica_is_watching(s) && has_key_since_load)
+    if (has_key_since_load)
         replica_resync(s, "this process took over the node name and must load the node's instances");
     if (replica->watcher != NULL || replica->is_pending)
         return;
     if (!context_is_due(s->ctx, replica->retry.at_ms))
         return;
-    if (history_needs_check(s))
+    if (replica->format != FORMAT_ACCEPTED)
+        format_check(s);
+    else if (history_needs_check(s))
         history_check(s);
     else if (!replica->needs_resync)
         start_watch(s);

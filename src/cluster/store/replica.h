@@ -1,15 +1,22 @@
 /* Loading and following the keys in etcd (replica.c, events.c), and noticing that etcd was replaced or restored
- * (epoch.c, history.c). */
+ * (epoch.c, history.c) or has an unknown format (format.c). */
 #ifndef CLUSTER_STORE_REPLICA_H
 #define CLUSTER_STORE_REPLICA_H
 
 #include "cluster/store/store.h"
 
+enum format_state {
+    FORMAT_UNVERIFIED,
+    FORMAT_ACCEPTED, /* etcd has data in ETCD_FORMAT, or none. */
+    FORMAT_REFUSED,
+};
+
 struct cluster_replica {
+    enum format_state format;
     int64_t received;    /* All events up to this etcd revision are queued for the registry or delivered. */
     int64_t last_write;  /* etcd revision of the key `last`. */
     bool needs_resync;   /* The replica is not loaded yet or may differ from etcd. */
-    bool is_pending;     /* A page, a check of the history or a new epoch is in flight. */
+    bool is_pending;     /* A page, a new epoch, or a check of the format or the history is in flight. */
     uint32_t generation; /* Number of resyncs started. */
     struct retry retry;
 
@@ -26,6 +33,7 @@ struct cluster_replica {
 
 /* The value of the key `epoch`. */
 struct epoch {
+    uint64_t format;  /* ETCD_FORMAT of its writer. */
     uint64_t cluster; /* etcd's cluster ID. */
     uint64_t offset;  /* Of public revisions. */
 };
@@ -57,13 +65,19 @@ void events_received(void *arg, const struct etcd_header *header, const struct e
 
 /* ── epoch.c ── */
 #define TXN_POSITIONS 128 /* Number of public revisions per etcd revision. */
+/* Parses the key `epoch`. Members that are missing or invalid are 0. */
+struct epoch epoch_parse(const struct etcd_kv *kv);
 /* Convert between etcd revisions and the public revisions that clients see. */
 uint64_t epoch_public(const struct cluster_store *s, int64_t revision, size_t position);
 int64_t epoch_revision(const struct cluster_store *s, uint64_t public); /* Returns 0 for 0 or an earlier epoch. */
-uint64_t epoch_offset(const struct etcd_kv *kv); /* Parses the key `epoch`; returns 0 if it is invalid. */
 /* Accepts the epoch in the first page of a resync if etcd is unchanged, or if its offset exceeds all revisions issued
- * so far. Otherwise starts to write a higher offset, and returns false. */
+ * so far. Otherwise returns false, and starts to write a higher offset unless the format is unknown. */
 bool epoch_enter(struct cluster_store *s, const struct etcd_range_result *first_page);
+
+/* ── format.c ── */
+/* Verifies the format in the key `epoch`. If it is unknown, stops all use of etcd and returns false. */
+bool format_verify(struct cluster_store *s, const struct etcd_kv *epoch_key);
+void format_check(struct cluster_store *s); /* Reads the key and verifies it. Sets replica.is_pending meanwhile. */
 
 /* ── history.c ── */
 void history_record(struct cluster_store *s, const struct etcd_kv *last); /* Remembers a write of the key `last`. */

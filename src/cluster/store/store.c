@@ -59,6 +59,8 @@ void cluster_store_begin(struct cluster_store *s)
 
 void cluster_store_run_tasks(struct cluster_store *s)
 {
+    if (!cluster_store_knows_format(s))
+        return;
     adopt_begin(s);
     cleanup_begin(s);
     audit_begin(s);

@@ -30,6 +30,8 @@ void cluster_store_pause(struct cluster_store *s);           /* Acknowledges not
 
 /* ── the replica ── */
 
+/* Returns true if etcd is known to hold no data in another format. Until then, the node must write nothing. */
+bool cluster_store_knows_format(const struct cluster_store *s);
 bool cluster_store_is_ready(const struct cluster_store *s); /* The initial load is complete. */
 /* Returns true if the replica is fresh and watched, and the node holds its key, so that it may act on the replica. */
 bool cluster_store_is_current(const struct cluster_store *s);

@@ -43,7 +43,7 @@ struct conn {
     struct buf out; /* replies and watch frames; the first `sent` bytes have been sent */
     size_t sent;
     struct reply_fifo pending;
-    uint32_t n_proxied; /* outstanding PASS requests, which bypass `pending` and are answered in any order */
+    uint32_t n_proxied; /* outstanding PEER requests, which bypass `pending` and are answered in any order */
     struct command_client client;
     uint64_t linger_until_ms;
     uint32_t auth_failures; /* value of client.auth_failures when the metrics were last updated */

@@ -82,7 +82,7 @@ static bool needs_sync(const struct op *op)
     return !entry_is_registered(e) || is_repeated_drain;
 }
 
-/* Recognizes a host-bound Consul registration of an earlier version, which recorded no node. */
+/* Recognizes a host-bound Consul registration from the backup of a standalone server, which records no node. */
 static bool is_bound_by_address(const struct instance *i)
 {
     char address[ADDRESS_TEXT_MAX];

@@ -33,7 +33,7 @@ COMMANDS = [
     (ADMIN, ["NOTIFY", "LIST payroll SECRETS", "SILENCE * 0", "SILENCE payroll* 0", "HOST 10.9.9.9 DRAIN",
              "HOST 10.9.9.9 OFF", "LIST rollcall.overrides", "QUERIES *",
              "REGISTER Rollcall.Overrides 192.0.2.0 0 ID typo-08dc6a9494b3 TTL 0 META host typo"]),
-    (NODES, ["PASS 1 RENEW payroll a", "PASS 1 BY x RENEW payroll a", "NODE a admin-secret"]),
+    (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]
 
 SERVICE = {"Name": "payroll", "ID": "a", "Address": "10.9.9.9", "Port": 80,

@@ -178,13 +178,13 @@ def test_node_token_is_verified_and_rotated_by_an_upgrade(cluster, tmp_path):
     s = c.add("b", dns=dns, registry=registry, http=http, options={"server.state_dir": "{folder}"})
     token = re.search(r"^token (\w+)", c.etcd.ctl("get", "/rollcall/nodes/b"), re.M)[1]
     for wrong in ("x" + token[1:], token[:-1] + "x", token[:-1], token + "0", '""', secret("admin")):
-        assert run(s, "none", f"NODE n0 {wrong}").startswith("NOAUTH")
+        assert run(s, "none", f"NODE 1 n0 {wrong}").startswith("NOAUTH")
     assert run(s, "none", f"AUTH {token}").startswith("NOAUTH")
     wait_until(lambda: run(s, "writer", REGISTER)[0] == "a")
     with connect(s, "none") as peer:
-        assert len(peer.call("NODE", "n0", token)) == len(token)
+        assert len(peer.call("NODE", 1, "n0", token)) == len(token)
         assert peer.line("LIST").startswith("NOAUTH")
         s.replace()
         assert peer.is_closed()
-    assert run(s, "none", f"NODE n0 {token}").startswith("NOAUTH")
+    assert run(s, "none", f"NODE 1 n0 {token}").startswith("NOAUTH")
     wait_until(lambda: run(c[0], "writer", "RENEW payroll a") == LEASE_S)

@@ -58,9 +58,9 @@ def test_empty_values_are_replicated(cluster):
     """Under UBSan, this detects a NULL pointer in place of an empty value."""
     c = cluster(nodes=1)
     c[0].call("SILENCE", "web", "1h")
-    wait_until(lambda: c.etcd.keys("/rollcall/kept/all/"))
+    wait_until(lambda: c.etcd.keys("/rollcall/state/all/"))
     c[0].call("SILENCE", "web", "0")
-    wait_until(lambda: not c.etcd.keys("/rollcall/kept/all/"))
+    wait_until(lambda: not c.etcd.keys("/rollcall/state/all/"))
     for key in ("leader", "last", "nodes/x", "instances/web/x"):
         c.etcd.ctl("put", f"/rollcall/{key}", "")
     c[0].wait_log("event=invalid_etcd_value")
@@ -242,6 +242,22 @@ def test_without_a_usable_snapshot_only_static_names_are_served(cluster, tmp_pat
     for node in reasons:
         node.wait_ready()
     c.wait_answer("web", ["10.0.0.1"])
+
+
+def test_unknown_etcd_format_is_refused(cluster, tmp_path):
+    c = cluster(nodes=0)
+    c.etcd.ctl("put", "/rollcall/epoch", "format 2\n")
+    c.etcd.ctl("put", "/rollcall/instances/web/a", "a record in that format")
+    before = c.etcd.ctl("get", "--prefix", "/rollcall/", "-w", "json")
+    node = add_node(c, "a", tmp_path)
+    launch_until(node, "level=error event=unknown_etcd_format")
+    reason = "the data in etcd has format version 2, but this rollcalld supports only version 1"
+    assert reason in node.log()
+    assert reason in str(node.redis_unix().info("cluster")["etcd_failing"])
+    assert rcode(node, "web") == SERVFAIL
+    assert c.etcd.ctl("get", "--prefix", "/rollcall/", "-w", "json") == before
+    c.etcd.ctl("del", "--prefix", "/rollcall/")
+    node.wait_ready()
 
 
 def test_snapshot_expires_while_it_is_served(cluster, tmp_path):

@@ -98,7 +98,7 @@ def test_surviving_node_reports_an_etcd_outage(cluster):
     first = c.add("n0", config=CONFIG)
     register(first)
     report(first, "CRITICAL")
-    wait_until(lambda: c.etcd.keys("/rollcall/kept/history"), what="the history is in etcd")
+    wait_until(lambda: c.etcd.keys("/rollcall/state/history"), what="the history is in etcd")
     last = c.add("n1", config=CONFIG)
     assert [event(e)["event"] for e in last.call("EVENTS")] == ["critical", "service_down"]
     first.kill()

@@ -134,7 +134,7 @@ static unsigned request_id_of(unsigned i)
     snprintf(id, sizeof(id), "\r\ni%u\r\n", i);
     wait_received(id);
     const char *at = strstr(received, id), *command = NULL;
-    for (const char *next = received; (next = strstr(next, "PASS\r\n$")) != NULL && next < at; next++)
+    for (const char *next = received; (next = strstr(next, "PEER\r\n$")) != NULL && next < at; next++)
         command = next;
     assert_non_null(command);
     return (unsigned)atoi(strchr(strchr(command, '$'), '\n') + 1);
@@ -154,8 +154,9 @@ static void replies_may_arrive_out_of_order(void **state)
     for (unsigned i = 0; i < 500; i++)
         send_request(i, LONG_MS);
     wait_received("\r\ni499\r\n");
-    assert_ptr_equal(strstr(received, "*3\r\n$4\r\nNODE\r\n$1\r\na\r\n$32\r\n" PEER_TOKEN "\r\n*5\r\n$4\r\nPASS"),
-                     received);
+    assert_ptr_equal(
+        strstr(received, "*4\r\n$4\r\nNODE\r\n$1\r\n1\r\n$1\r\na\r\n$32\r\n" PEER_TOKEN "\r\n*5\r\n$4\r\nPEER"),
+        received);
     send_raw(HANDSHAKE_REPLY);
     for (unsigned i = 500; i-- > 0;)
         send_reply(request_id_of(i), i % 2 == 0 ? ":30" : "-MOVED away");
@@ -238,7 +239,7 @@ static void unauthenticated_peer_is_rejected(void **state)
                                              "*2\r\n:0\r\n:30\r\n"};
     for (unsigned i = 0; i < sizeof(handshakes) / sizeof(handshakes[0]); i++) {
         send_request(i, LONG_MS);
-        wait_received("PASS");
+        wait_received("PEER");
         send_raw(handshakes[i]);
         wait_done(i);
         assert_int_equal(results[i].code, ERR_UNAVAILABLE);

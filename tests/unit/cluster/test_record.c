@@ -115,7 +115,7 @@ static void check_output_is_stored_as_reason(void **state)
                               .state = STATE_CRITICAL,
                               .checks = checks},
            &value);
-    assert_non_null(strstr(buf_cstr(&value), "\nwhy ttl 15s: connection refused\n"));
+    assert_non_null(strstr(buf_cstr(&value), "\nreason ttl 15s: connection refused\n"));
     assert_int_equal(decode("user-service/api-1", buf_cstr(&value), &r, NULL), 0);
     assert_string_equal(r.health_reason, "ttl 15s: connection refused");
     spec_unref(r.spec);
@@ -153,10 +153,10 @@ static void blocked_id_round_trips(void **state)
     struct buf value;
     struct record r;
     encode(&(struct store_op){.kind = STORE_DELETE, .service = "web", .id = "x", .hold_ms = 5000}, &value);
-    assert_string_equal(buf_cstr(&value), "service web\nid x\nheld_until_ms 1700000005000\n");
+    assert_string_equal(buf_cstr(&value), "service web\nid x\nblocked_until_ms 1700000005000\n");
     assert_int_equal(decode("web/x", buf_cstr(&value), &r, NULL), 0);
     assert_null(r.spec);
-    assert_int_equal(r.held_until_ms, WALL_MS + 5000);
+    assert_int_equal(r.blocked_until_ms, WALL_MS + 5000);
     buf_fini(&value);
 }
 
@@ -184,9 +184,9 @@ static void invalid_values_are_rejected(void **state)
         {"service web\n", "id is missing"},
         {"service web\nid y\n", "the record does not match its etcd key; expected the key web/y"},
         {"service w b\nid x\n", "invalid service \"w b\": expected 1 to 62 letters"},
-        {"service web\nid x\nheld_until_ms soon\n", "invalid held_until_ms \"soon\": expected a number"},
-        {"service web\nid x\nheld_until_ms 99999999999999999999\n",
-         "invalid held_until_ms \"99999999999999999999\": expected a number"},
+        {"service web\nid x\nblocked_until_ms soon\n", "invalid blocked_until_ms \"soon\": expected a number"},
+        {"service web\nid x\nblocked_until_ms 99999999999999999999\n",
+         "invalid blocked_until_ms \"99999999999999999999\": expected a number"},
         {"service web\nid x\n", "invalid owner: expected a node name"},
         {"owner a/b\nservice web\nid x\n", "invalid owner: expected a node name"},
         {VALID_PREFIX, "address, port or lease_ms is missing or too large"},

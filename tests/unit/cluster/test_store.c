@@ -196,6 +196,70 @@ static void leader_key_without_lease_is_replaced(void **state)
     host_kill(&a);
 }
 
+/* ── Formats ── */
+
+#define REFUSAL(found)                                                                                                 \
+    "the data in etcd has " found ", but this rollcalld supports only version 1; use the rollcalld that wrote it, or " \
+    "another [etcd] prefix"
+
+static size_t count_etcd_changes(void)
+{
+    return etcd_model_store(fixture.etcd)->n;
+}
+
+static void unknown_format_is_refused_at_startup(void **state)
+{
+    static const char *const cases[][2] = {
+        {"format 2\ncluster a-new-kind-of-id\n", REFUSAL("format version 2")},
+        {"cluster 1\noffset 128\n", REFUSAL("no format version")},
+        {"{}", REFUSAL("no format version")},
+    };
+    put_directly("/t/instances/web/x", "a record in the other format");
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        put_directly("/t/epoch", cases[i][0]);
+        size_t n_changes = count_etcd_changes();
+        host_start(&a, &fixture, "a");
+        assert_int_equal(host_set_kv(&a, "all/1", "x"), 0);
+        cluster_fixture_run(&fixture, 60000);
+        assert_trace(&a, "paused");
+        assert_false(cluster_is_ready(a.cluster));
+        assert_string_equal(host_status(&a).error, cases[i][1]);
+        assert_int_equal(a.n_logged, 2); /* unknown_etcd_format and etcd_failing */
+        assert_int_equal(count_etcd_changes(), n_changes);
+        assert_in_range(etcd_model_call_count(a.etcd), 30, 80);
+        host_kill(&a);
+    }
+}
+
+static void running_node_stops_writing_while_the_format_is_unknown(void **state)
+{
+    char epoch[100];
+    host_join(&a, &fixture, "a");
+    host_put(&a, "web", "x", "10.0.0.1");
+    cluster_fixture_run(&fixture, 100);
+    const struct etcd_kv *kv = etcd_store_get(etcd_model_store(fixture.etcd), "/t/epoch", 8, INT64_MAX);
+    (void)snprintf(epoch, sizeof(epoch), "%.*s", (int)kv->value_len, kv->value);
+    assert_memory_equal(epoch, "format 1\n", 9);
+
+    put_directly("/t/epoch", "format 2\n");
+    size_t n_changes = count_etcd_changes();
+    host_put(&a, "web", "y", "10.0.0.1");
+    assert_int_equal(host_set_kv(&a, "all/1", "x"), 0);
+    cluster_fixture_run(&fixture, 60000);
+    assert_trace(&a, "done web/x, paused, failed web/y");
+    assert_string_equal(host_status(&a).error, REFUSAL("format version 2"));
+    assert_int_equal(count_etcd_changes(), n_changes + 2); /* The node key and the leader key have expired. */
+
+    put_directly("/t/epoch", epoch);
+    cluster_fixture_run(&fixture, 5000);
+    assert_trace(&a, "resumed");
+    assert_string_equal(host_status(&a).error, "");
+    assert_true(cluster_is_leader(a.cluster));
+    host_kill(&a);
+}
+
+/* ── Proxying and rebalancing ── */
+
 static void sync_and_proxy_report_their_outcome(void **state)
 {
     (void)state;
@@ -305,6 +369,8 @@ int main(void)
         TEST(new_node_syncs_existing_state),
         TEST(id_block_expires),
         TEST(invalid_values_count_as_deleted),
+        TEST(unknown_format_is_refused_at_startup),
+        TEST(running_node_stops_writing_while_the_format_is_unknown),
         TEST(sync_and_proxy_report_their_outcome),
         TEST(renewals_rebalance_ownership),
         TEST(dead_nodes_are_eventually_removed),

@@ -93,17 +93,26 @@ static void handshake_exchanges_tokens(void **state)
     assert_string_equal(a.text, PEER_TOKEN);
 }
 
+static void unknown_version_is_refused(void **state)
+{
+    static const char refusal[] = "-BADARG unknown peer protocol version \"2\": this node supports only version 1\r\n";
+    assert_string_equal(protocol_exchange(&f, "NODE 2 b " LOCAL_TOKEN "\n"), refusal);
+    assert_string_equal(protocol_exchange(&f, "NODE 2 other arguments than today\n"), refusal);
+    assert_string_equal(protocol_exchange(&f, "NODE 1 b\n"), "-BADARG expected NODE <version> <name> <token>\r\n");
+    assert_false(f.client.is_node);
+}
+
 static void only_nodes_proxy_and_nodes_only_proxy(void **state)
 {
-    assert_string_equal(protocol_exchange(&f, "PASS 7 RENEW web a\n"),
-                        "-NOAUTH PASS is reserved for cluster nodes authenticated with NODE <name> <token>\r\n");
+    assert_string_equal(protocol_exchange(&f, "PEER 7 RENEW web a\n"),
+                        "-NOAUTH PEER is reserved for cluster nodes authenticated with NODE\r\n");
     (void)handshake("b", LOCAL_TOKEN);
     assert_string_equal(protocol_exchange(&f, "REGISTER web 10.0.0.1 80\n"),
-                        "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
+                        "-NOAUTH only PEER is allowed on a connection between cluster nodes\r\n");
     assert_string_equal(protocol_exchange(&f, "LIST\n"),
-                        "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
+                        "-NOAUTH only PEER is allowed on a connection between cluster nodes\r\n");
     f.server.cluster = NULL;
-    assert_string_equal(protocol_exchange(&f, "NODE b " LOCAL_TOKEN "\n"),
+    assert_string_equal(protocol_exchange(&f, "NODE 1 b " LOCAL_TOKEN "\n"),
                         "-BADARG this server is not part of a cluster\r\n");
 }
 
@@ -127,11 +136,11 @@ static void replies_carry_request_number(void **state)
 static void errors_carry_request_number(void **state)
 {
     (void)handshake("b", LOCAL_TOKEN);
-    assert_string_equal(protocol_exchange(&f, "PASS 7 DEREGISTER web a\n"),
-                        "*2\r\n:7\r\n-BADARG only RENEW and REPORT can be proxied with PASS\r\n");
-    assert_string_equal(protocol_exchange(&f, "PASS 7 REPORT web a BAD\n"),
+    assert_string_equal(protocol_exchange(&f, "PEER 7 DEREGISTER web a\n"),
+                        "*2\r\n:7\r\n-BADARG only RENEW and REPORT can be proxied with PEER\r\n");
+    assert_string_equal(protocol_exchange(&f, "PEER 7 REPORT web a BAD\n"),
                         "*2\r\n:7\r\n-BADARG argument 3 (\"BAD\") must be PASSING, WARNING or CRITICAL\r\n");
-    assert_string_equal(protocol_exchange(&f, "PASS 16777216 RENEW web a\n"),
+    assert_string_equal(protocol_exchange(&f, "PEER 16777216 RENEW web a\n"),
                         "-BADARG argument 1 (\"16777216\") must be a number of at most 24 bits\r\n");
 }
 
@@ -200,6 +209,7 @@ int main(void)
 #define ROW(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
     const struct CMUnitTest tests[] = {
         ROW(handshake_exchanges_tokens),
+        ROW(unknown_version_is_refused),
         ROW(only_nodes_proxy_and_nodes_only_proxy),
         ROW(replies_carry_request_number),
         ROW(errors_carry_request_number),

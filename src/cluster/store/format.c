@@ -1,0 +1,70 @@
+/* Refuses data in etcd that has a format other than ETCD_FORMAT.
+ *
+ * A node checks the format before its first write, at the start of each resync, and whenever the key `epoch` changes.
+ * While the format is unknown, the node only repeats the check. It treats etcd as failing, so it reports the reason and
+ * serves DNS from the data that it already has. */
+#include "cluster/store/private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+bool cluster_store_knows_format(const struct cluster_store *s)
+{
+    return s->replica.format == FORMAT_ACCEPTED;
+}
+
+static void refuse(struct cluster_store *s, uint64_t format)
+{
+    char found[48] = "no format version";
+    char reason[ERR_TEXT_MAX];
+    if (format != 0)
+        (void)snprintf(found, sizeof(found), "format version %" PRIu64, format);
+    (void)snprintf(reason, sizeof(reason),
+                   "the data in etcd has %s, but this rollcalld supports only version %d; "
+                   "use the rollcalld that wrote it, or another [etcd] prefix",
+                   found, ETCD_FORMAT);
+    if (s->replica.format != FORMAT_REFUSED)
+        context_log(s->ctx, LOG_LEVEL_ERROR, "unknown_etcd_format", "etcd", reason);
+    s->replica.format = FORMAT_REFUSED;
+    context_record_outcome(s->ctx, ERR_FORMAT, reason);
+    replica_resync(s, "the format of the data in etcd changed");
+    retry_later(s->ctx, &s->replica.retry);
+}
+
+bool format_verify(struct cluster_store *s, const struct etcd_kv *epoch_key)
+{
+    uint64_t format = epoch_parse(epoch_key).format;
+    if (format == ETCD_FORMAT)
+        return true;
+    refuse(s, format);
+    return false;
+}
+
+static void on_checked(void *arg, int code, const char *reason, const struct etcd_range_result *result)
+{
+    struct cluster_store *s = arg;
+    s->replica.is_pending = false;
+    context_wake(s->ctx);
+    if (code != 0) {
+        context_record_outcome(s->ctx, code, reason);
+        retry_later(s->ctx, &s->replica.retry);
+        return;
+    }
+    bool has_data = result->n > 0;
+    if (has_data && !format_verify(s, &result->kvs[0]))
+        return;
+    context_record_outcome(s->ctx, 0, "");
+    s->replica.format = FORMAT_ACCEPTED;
+}
+
+void format_check(struct cluster_store *s)
+{
+    struct etcd *etcd = s->ctx->deps.etcd;
+    char key[KEY_MAX];
+    /* A node must be able to start without a quorum, but a lagging member must not lift a refusal. */
+    const struct etcd_range range = {.key = key,
+                                     .key_len = context_key(s->ctx, KEY_EPOCH, "", key),
+                                     .is_serializable = s->replica.format == FORMAT_UNVERIFIED};
+    s->replica.is_pending = true;
+    etcd->vtable->range(etcd, &range, CALL_MS, on_checked, s);
+}
