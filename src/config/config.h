@@ -74,7 +74,6 @@ struct config_script { /* a [script NAME] section; health checks can run only th
     char *command; /* absolute path and arguments, split at spaces and run without a shell */
     char *user;    /* user that runs the script, or NULL for the server's user */
     uint32_t timeout_ms;
-    uint32_t output_max;
 };
 
 struct ini_section;
@@ -110,7 +109,6 @@ struct config {
         struct service_policy policy;
         struct config_clusters failover;
         bool ra_always, chaos;
-        uint32_t tcp_idle_ms;
         uint32_t tcp_clients, tcp_clients_per_address; /* TCP connection limits per worker */
         uint32_t rate_limit;                           /* responses/s per worker and client network; 0 disables RRL */
         struct config_clients rate_limit_except;
@@ -134,10 +132,8 @@ struct config {
         char *services_address; /* default address of instances in service files; if NULL, the host's address */
         bool insecure;
         struct registry_options options;
-        uint32_t history;    /* number of changes retained for WATCH ... FROM */
-        uint32_t clients;    /* maximum number of client connections */
-        uint32_t line_max;   /* maximum length of an inline command or of one argument, in bytes */
-        uint32_t output_max; /* maximum number of output bytes buffered for a client */
+        uint32_t history; /* number of changes retained for WATCH ... FROM */
+        uint32_t clients; /* maximum number of client connections */
     } registry;
     const struct dns_name *clusters[CONFIG_SECTIONS_MAX]; /* the subdomains that are forwarded to other clusters */
     size_t n_clusters;

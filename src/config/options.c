@@ -210,26 +210,10 @@ static const struct option registry_options[] = {
     {"registry", "clients", &option_count, AT(registry.clients), .value = "10000", .min = 1, .max = 1000000,
      .help = "Maximum number of rollcall protocol connections, plus one eighth for new clients. At the limit, the "
              "server closes unauthenticated connections first, then those of the token that has the most."},
-    {"registry", "line_max", &option_size, AT(registry.line_max), .value = "256k", .min = KIB, .max = 16 * MIB,
-     .help = "Maximum size of a rollcall protocol request, in bytes. The default is enough to restore the largest "
-             "instance from a backup."},
-    {"registry", "output_max", &option_size, AT(registry.output_max), .value = "8m", .min = 64 * KIB, .max = 1024 * MIB,
-     .help = "Maximum size of a rollcall protocol reply, in bytes. A larger reply is replaced by an error. The server "
-             "stops reading requests from a client that does not read its replies."},
     {"registry", "max_services", &option_count, AT(registry.options.max_services), .value = "100000", .min = 1,
      .max = 10000000, .help = "Maximum number of services in the registry."},
     {"registry", "max_instances", &option_count, AT(registry.options.max_instances), .value = "10000", .min = 1,
      .max = 1000000, .help = "Maximum number of instances per service."},
-    {"registry", "max_tags", &option_count16, AT(registry.options.limits.tags), .value = "256", .max = 256,
-     .help = "Maximum number of tags per instance."},
-    {"registry", "max_meta", &option_count16, AT(registry.options.limits.meta), .value = "128", .max = 1024,
-     .help = "Maximum number of metadata key-value pairs per instance."},
-    {"registry", "max_meta_bytes", &option_size, AT(registry.options.limits.meta_bytes), .value = "60k",
-     .max = 60 * KIB, .help = "Maximum total size of an instance's metadata, in bytes."},
-    {"registry", "max_ports", &option_count16, AT(registry.options.limits.ports), .value = "16", .max = 256,
-     .help = "Maximum number of named ports per instance."},
-    {"registry", "max_checks", &option_count16, AT(registry.options.limits.checks), .value = "16", .max = 64,
-     .help = "Maximum number of health checks per instance."},
 };
 
 const struct config_section registry_section = {"registry", OPTIONS(registry_options), .finish = registry_finish,
@@ -274,9 +258,6 @@ static const struct option script_options[] = {
     {"script", "timeout", &option_duration, SCRIPT_AT(timeout_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
      .help = "Maximum run time of the script. An individual check can set a shorter timeout. On timeout, the script "
              "and its child processes are killed and the check fails."},
-    {"script", "output_max", &option_size, SCRIPT_AT(output_max), .value = "64k", .min = KIB, .max = MIB,
-     .help = "Maximum output of the script, in bytes. A script that writes more is killed and the check fails. The "
-             "first line is reported as the check's output."},
 };
 
 const struct config_section script_section = {
@@ -288,5 +269,6 @@ const struct config_section script_section = {
     .init = script_init,
     .finish = script_finish,
     .help = "Defines the command run by the health check script:NAME. Health checks can run only commands defined in "
-            "the configuration; clients cannot supply their own.",
+            "the configuration; clients cannot supply their own. The first line of a script's output is reported as "
+            "the check's output. A script that writes more than 1 MiB is killed, and the check fails.",
 };

@@ -152,11 +152,9 @@ static const struct option dns_options[] = {
     {"dns", "chaos", &option_yesno, AT(dns.chaos), .value = "yes",
      .help = "Whether the server answers the CHAOS class queries version.bind, hostname.bind and id.server, "
              "and returns the value of id.server to clients that send the NSID option (RFC 5001)."},
-    {"dns", "tcp_idle", &option_duration, AT(dns.tcp_idle_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
-     .help = "Idle timeout of DNS connections over TCP."},
     {"dns", "tcp_clients", &option_count, AT(dns.tcp_clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of DNS connections over TCP per worker thread. At the limit, a new connection replaces "
-             "the one that has been idle longest."},
+             "the one that has been idle longest. A connection is closed after 10 seconds without a complete query."},
     {"dns", "tcp_clients_per_address", &option_count, AT(dns.tcp_clients_per_address), .value = "200", .min = 1,
      .max = 1000000,
      .help = "Maximum number of DNS connections over TCP per worker thread from one IPv4 address or IPv6 /64 network."},

@@ -15,7 +15,6 @@
 #include "config/io/file.h"
 #include "daemon/server.h"
 #include "health/options.h"
-#include "http/options.h"
 #include "net/tls.h"
 #include "notify/options.h"
 #include "sys/exec_table.h"
@@ -26,8 +25,7 @@
 
 static int load_tokens(const struct config *c, struct access_tokens **out, struct err *e)
 {
-    struct access_sources from = {.path = c->access.tokens != NULL ? c->access.tokens : http_config(c)->tokens,
-                                  .anonymous = c->access.anonymous};
+    struct access_sources from = {.path = c->access.tokens, .anonymous = c->access.anonymous};
     char *text = NULL, *password = NULL;
     int rc = password_load(c->registry.password_file, "password_file", &password, e);
     if (rc == 0 && from.path != NULL)

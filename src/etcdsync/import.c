@@ -227,7 +227,7 @@ static int apply_value(struct import_key *k, const struct etcd_kv *kv)
 {
     struct import_instance parsed;
     struct err e;
-    int rc = import_read(&k->range->source, &k->range->import->options.limits, kv, &parsed, &e);
+    int rc = import_read(&k->range->source, kv, &parsed, &e);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc == 0) {

@@ -44,8 +44,8 @@ struct import_instance {
 
 /* Parses a key and its value into an instance. Returns 0, ERR_NOMEM, ERR_BADARG or ERR_LIMIT if the instance is
  * invalid, or ERR_NOTFOUND if the key is outside the source or was written by an export. */
-int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
-                struct import_instance *out, struct err *e) MUST_CHECK;
+int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out,
+                struct err *e) MUST_CHECK;
 
 /* Returns true if the instance was imported from an etcd key. */
 bool import_owns(const struct registry *r, const struct instance *i);
@@ -64,7 +64,6 @@ struct import_sink {
 struct import_options {
     const struct import_source *sources; /* The array is copied. */
     size_t n_sources;
-    struct spec_limits limits;
     uint64_t seed; /* Hash table seed. */
 };
 

@@ -285,8 +285,7 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
     return 0;
 }
 
-int import_read(const struct import_source *s, const struct spec_limits *limits, const struct etcd_kv *kv,
-                struct import_instance *out, struct err *e)
+int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out, struct err *e)
 {
     const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.n_tags = 0}};
@@ -309,7 +308,7 @@ int import_read(const struct import_source *s, const struct spec_limits *limits,
     }
     rc = form->read(kv, &p, value, e);
     if (rc == 0)
-        rc = spec_new(&p.in, limits, &out->spec, e);
+        rc = spec_new(&p.in, &spec_default_limits, &out->spec, e);
     out->warning = p.warning;
     json_decref(value);
     return rc;

@@ -1,6 +1,5 @@
 #include "health/options.h"
 
-#include "base/duration.h"
 #include "config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_health, field)
@@ -12,12 +11,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     c->registry.options.flap_changes = o->flap_changes;
     c->registry.options.flap_window_ms = o->flap_window_ms;
     c->registry.options.flap_hold_ms = o->flap_hold_ms;
-    c->registry.options.flap_hold_max_ms = o->flap_hold_max_ms;
-    char first[DURATION_TEXT_MAX], longest[DURATION_TEXT_MAX];
-    if (o->flap_hold_ms <= o->flap_hold_max_ms)
-        return 0;
-    return ini_error(s, "flap_hold", e, "%s is more than flap_hold_max, which is %s",
-                     duration_format(o->flap_hold_ms, first), duration_format(o->flap_hold_max_ms, longest));
+    return 0;
 }
 
 static const struct option options[] = {
@@ -37,11 +31,9 @@ static const struct option options[] = {
      .help =
          "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "
          "by flap_changes per period. A period without suppression also halves the duration of the next suppression."},
-    {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = DAY,
+    {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = FLAP_HOLD_MAX_MS,
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
-             "suppression, up to flap_hold_max. Afterwards, the health checks determine the instance's state again."},
-    {"health", "flap_hold_max", &option_duration, AT(flap_hold_max_ms), .value = "10m", .min = SECOND, .max = DAY,
-     .help = "Maximum time for which a flapping instance is excluded from DNS responses."},
+             "suppression, up to 10 minutes. Afterwards, the health checks determine the instance's state again."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .sample = "/etc/rollcall/ca.pem",
      .help = "PEM file with the CA certificates used to verify the targets of https and grpcs health checks. If no "

@@ -10,9 +10,7 @@
 static int finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     const struct config_http *http = s->values;
-    if (http->tokens != NULL && c->access.tokens != NULL)
-        return ini_error(s, "tokens", e, "[access] tokens is also set: merge the files and remove [http] tokens");
-    bool is_open = http->tokens == NULL && !config_has_credentials(c) && !http->insecure;
+    bool is_open = !config_has_credentials(c) && !http->insecure;
     for (size_t i = 0; is_open && i < http->n_listen; i++) {
         if (!config_listen_is_local(&http->listen[i]))
             return ini_error(s, "listen", e,
@@ -60,8 +58,6 @@ static const struct option options[] = {
      .sample = "/etc/rollcall/clients.pem",
      .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
              "present a certificate signed by one of these CAs."},
-    {"http", "tokens", &option_path, AT(tokens), .value = "", .max = PATH_BYTES,
-     .help = "Former name of [access] tokens. The file applies to the rollcall protocol too."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
              "connect can then register and deregister any instance."},
@@ -79,11 +75,6 @@ static const struct option options[] = {
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections without a token from one client address, counted separately for "
              "new, reading and writing connections. Lower it if untrusted clients have read access."},
-    {"http", "body_max", &option_size, AT(body_max), .value = "512k", .min = KIB, .max = 64 * MIB,
-     .help = "Maximum size of an HTTP request body, in bytes. Larger requests receive status 413."},
-    {"http", "idle", &option_duration, AT(idle_ms), .value = "60s", .min = SECOND, .max = HOUR,
-     .help = "Time within which an HTTP client must send its next complete request before the connection is closed. "
-             "The timeout does not apply while a request is waiting for a registry change."},
 };
 
 const struct config_section http_section = {

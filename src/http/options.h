@@ -8,14 +8,11 @@ struct config_http {
     struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
     size_t n_listen, n_tls_listen;
     char *tls_cert, *tls_key, *tls_client_ca; /* paths of PEM files, or NULL if unset */
-    char *tokens;                             /* former name of [access] tokens */
     char *datacenter;
     bool insecure;
     struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */
     size_t n_names;
     uint32_t clients, clients_per_address;
-    uint32_t body_max;
-    uint32_t idle_ms; /* timeout for receiving a complete request */
 };
 
 extern const struct config_section http_section;

@@ -38,7 +38,6 @@ static void fill_options(const struct nameserver *n, struct worker_options *out)
     forwarding_clients(&c->dns.rate_limit_except, &out->rrl_exempt);
     out->rrl_exempt.allows_all = out->rate == 0;
     out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
-    out->tcp.idle_ms = c->dns.tcp_idle_ms;
     out->tcp.clients = n->tcp_clients;
     out->tcp.clients_per_address = c->dns.tcp_clients_per_address;
 }

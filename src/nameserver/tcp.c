@@ -21,9 +21,8 @@
 #include "base/must.h"
 #include "nameserver/tcp_private.h"
 
-#define ACCEPT_BATCH  64 /* Maximum accepts per listener and event loop iteration. */
-#define PAUSE_S       0.1
-#define DRAIN_IDLE_MS 1000 /* Idle timeout during shutdown; lets a newly connected client send its query. */
+#define ACCEPT_BATCH 64 /* Maximum accepts per listener and event loop iteration. */
+#define PAUSE_S      0.1
 /* Socket buffer sizes, which the kernel doubles. Autotuning would give megabytes to a client that does not read. */
 #define RECEIVE_BUFFER (64 * 1024)
 #define SEND_BUFFER    (128 * 1024)
@@ -76,7 +75,7 @@ static void arm_idle_timer(struct tcp *t)
         return;
     }
     const struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
-    uint64_t now = clock_mono_ms(), end = oldest->active_ms + t->o.idle_ms;
+    uint64_t now = clock_mono_ms(), end = oldest->active_ms + t->idle_ms;
     ev_timer_stop(t->deps.loop, &t->idle_timer);
     ev_timer_set(&t->idle_timer, end > now ? (double)(end - now) / 1e3 : 0, 0);
     ev_timer_start(t->deps.loop, &t->idle_timer);
@@ -88,7 +87,7 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
     uint64_t now = clock_mono_ms();
     while (!list_is_empty(&t->idle)) {
         struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
-        if (oldest->active_ms + t->o.idle_ms > now)
+        if (oldest->active_ms + t->idle_ms > now)
             break;
         if (tcp_conn_has_pending(oldest)) {
             tcp_conn_touch(oldest); /* Not idle: the client is waiting for a response. */
@@ -219,6 +218,7 @@ int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t k
     t->deps = *deps;
     t->o = *o;
     t->key = key;
+    t->idle_ms = TCP_IDLE_MS;
     list_init(&t->listeners);
     list_init(&t->idle);
     ev_timer_init(&t->idle_timer, on_idle, 0, 0);
@@ -245,14 +245,13 @@ int tcp_listen(struct tcp *t, int fd)
 void tcp_configure(struct tcp *t, const struct tcp_options *o)
 {
     t->o = *o;
-    arm_idle_timer(t);
 }
 
 void tcp_drain(struct tcp *t)
 {
     stop_accepting(t);
     t->is_draining = true;
-    t->o.idle_ms = DRAIN_IDLE_MS;
+    t->idle_ms = TCP_DRAIN_IDLE_MS;
     arm_idle_timer(t);
 }
 

@@ -74,11 +74,10 @@ static enum conn_state send_responses(struct tcp_conn *c, const uint8_t *data, s
  * `item` then shows whether the query was forwarded. */
 static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len, uint8_t *out, struct answer_item *item)
 {
-    uint32_t keepalive = c->tcp->o.idle_ms / KEEPALIVE_UNIT_MS;
     struct answer_request rq = {
         .now_ms = clock_mono_ms(),
         .is_tcp = true,
-        .tcp_keepalive = (uint16_t)(keepalive < UINT16_MAX ? keepalive : UINT16_MAX),
+        .tcp_keepalive = (uint16_t)(c->tcp->idle_ms / KEEPALIVE_UNIT_MS),
     };
     const struct config_network *remote = &c->remote;
     *item = (struct answer_item){.packet = out + 2,

@@ -14,6 +14,9 @@
 #define TCP_INPUT_MAX  (TCP_FRAME + TCP_CHUNK) /* Maximum unprocessed input per connection, in bytes. */
 #define TCP_OUTPUT_MAX (2 * TCP_FRAME)         /* Maximum unsent output per connection, in bytes. */
 
+#define TCP_IDLE_MS       10000
+#define TCP_DRAIN_IDLE_MS 1000 /* Idle timeout during shutdown; lets a newly connected client send its query. */
+
 /* Counts the connections of one client for the per-address limit. */
 struct tcp_client {
     struct map_node node;          /* Entry in tcp->clients. */
@@ -50,6 +53,7 @@ struct tcp {
     struct list listeners, idle;
     uint32_t n_conns;
     bool is_draining;
+    uint32_t idle_ms; /* TCP_IDLE_MS, or TCP_DRAIN_IDLE_MS once draining. */
     struct map clients;
     struct ev_timer idle_timer;  /* Fires when the first connection in `idle` times out. */
     struct ev_timer pause_timer; /* Resumes accepting after the process ran out of file descriptors. */

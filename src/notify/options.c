@@ -59,7 +59,7 @@ static int hours_set(const struct option *row, const char *value, void *base, st
 
 /* ── URLs, servers and mail addresses ── */
 
-/* Credentials in the URL are rejected, because messages show its host part. Use the user and password options. */
+/* Credentials in the URL are rejected, because messages show its host part. Use user and password_file. */
 static int url_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     char host[CONFIG_HOST_MAX + sizeof(":65535")];
@@ -75,7 +75,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
         return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
     if (len >= sizeof(host) || option_host(host, &len, &port) != 0)
         return err_set(e, ERR_BADARG,
-                       "expected host or host:port after the scheme; put credentials in the user and password options");
+                       "expected host or host:port after the scheme; put credentials in user and password_file");
     return option_text.set(row, value, base, e);
 }
 
@@ -148,7 +148,6 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
     } uses[] = {
         {"url", HOOK, "webhook"},
         {"format", HOOK, "webhook"},
-        {"secret", HOOK, "webhook"},
         {"secret_file", HOOK, "webhook"},
         {"to", MAIL, "mail"},
         {"from", MAIL, "mail"},
@@ -156,7 +155,6 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
         {"server", MAIL | LOG, "mail or syslog"},
         {"command", MAIL | EXEC, "exec or mail"},
         {"user", MAIL | HOOK, "mail or webhook"},
-        {"password", MAIL | HOOK, "mail or webhook"},
         {"password_file", MAIL | HOOK, "mail or webhook"},
         {"ca_file", MAIL | HOOK, "mail or webhook"},
     };
@@ -183,12 +181,8 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
             "expected a host for type = mail (smtp.example.com:587) or a socket for type = syslog (/dev/log)");
     if (n->type == CONFIG_NOTIFY_MAIL && n->server != NULL && n->command != NULL)
         return ini_error(s, "command", e, "cannot be combined with the server option; remove one of them");
-    if (n->user != NULL && n->password == NULL && n->password_file == NULL)
-        return ini_error(s, "user", e, "requires password or password_file");
-    if (n->password != NULL && n->password_file != NULL)
-        return ini_error(s, "password_file", e, "cannot be combined with the password option");
-    if (n->secret != NULL && n->secret_file != NULL)
-        return ini_error(s, "secret_file", e, "cannot be combined with the secret option");
+    if (n->user != NULL && n->password_file == NULL)
+        return ini_error(s, "user", e, "requires password_file");
     return verify_keys(s, n->type, e);
 }
 
@@ -231,17 +225,13 @@ static const struct option options[] = {
     {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall",
      .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
              "the password is sent as a bearer token."},
-    {"notify", "password", &option_text, AT(password), .value = "", .max = 1000,
-     .help = "Password for the mail server or webhook. Prefer password_file, "
-             "which keeps the password out of the configuration file."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/mail-password",
      .help = "File whose first line is the password for the mail server or webhook."},
-    {"notify", "secret", &option_text, AT(secret), .value = "", .max = 1000,
-     .help = "Key used to sign webhook requests with HMAC-SHA256, so that the receiver can verify the sender. Prefer "
-             "secret_file, which keeps the key out of the configuration file."},
     {"notify", "secret_file", &option_path, AT(secret_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/hook-secret", .help = "File whose first line is the key used to sign webhook requests."},
+     .sample = "/etc/rollcall/hook-secret",
+     .help = "File whose first line is the key used to sign webhook requests with HMAC-SHA256, so that the receiver "
+             "can verify the sender."},
     {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
      .help = "PEM file with the CA certificates used to verify the mail server or webhook. If no file is set, the "
              "system trust store is used."},

@@ -20,9 +20,9 @@ struct config_notify { /* one [notify NAME] section; unset strings are NULL */
     char *to[CONFIG_LIST_MAX];
     size_t n_to;
     char *from;
-    /* Credentials for mail and webhooks. If password_file is set, `password` holds its first line. */
+    /* Credentials for mail and webhooks. The module reads `password` and `secret` from their files, and owns them. */
     char *user, *password, *password_file;
-    char *secret, *secret_file; /* webhook signing key, and the file from which it is optionally read */
+    char *secret, *secret_file; /* webhook signing key, and the file from which it is read */
     char *ca_file;              /* PEM file, or NULL for the system's trust store */
     char *command;              /* absolute path and arguments, split at spaces; run without a shell */
     char *services[CONFIG_LIST_MAX], *tags[CONFIG_LIST_MAX]; /* filters: names, or patterns with '*' */

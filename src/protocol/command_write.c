@@ -110,8 +110,7 @@ enum command_outcome command_register(struct command_call *call)
     bool names_origin = (w.in.node != NULL && w.in.node[0] != '\0') || w.in.client != NULL;
     if (names_origin && !command_authorize(call, RIGHT_ADMIN, NULL))
         return COMMAND_REPLIED;
-    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &spec,
-                         &e) != 0)
+    if (publish_spec_new(call->server->publisher, call->argv[1].text, &w.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = call->client->access.actor;

@@ -54,7 +54,7 @@ static int read_header(const char *data, size_t len, size_t *at, long *out)
 
 static int too_long(size_t max, struct err *e)
 {
-    return err_set(e, ERR_LIMIT, "the request is longer than %zu bytes (line_max)", max);
+    return err_set(e, ERR_LIMIT, "the request is longer than %zu bytes", max);
 }
 
 /* Parses the bulk string ("$L\r\n...\r\n") at data[*at], and advances *at past it. */

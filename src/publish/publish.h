@@ -103,8 +103,8 @@ int publish_nodes(struct publisher *p, const struct node_list *nodes, const stru
 /* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
  * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE and BOUND are inferred
  * unless `in` names a node, or "" for none. May modify `in`. */
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in,
-                     const struct spec_limits *limits, struct instance_spec **out, struct err *e) MUST_CHECK;
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
+                     struct err *e) MUST_CHECK;
 
 /* Arguments of publish_pick. */
 struct pick_request {

@@ -39,19 +39,19 @@ static const char *default_region(const struct publisher *p, const char *service
     return before != NULL ? before : p->regions->list[p->regions->local - 1].name;
 }
 
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in,
-                     const struct spec_limits *limits, struct instance_spec **out, struct err *e)
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
+                     struct err *e)
 {
     bool must_place = p->nodes != NULL && in->node == NULL;
     in->node = in->node != NULL && in->node[0] != '\0' ? in->node : NULL;
-    int rc = spec_new(in, limits, out, e);
+    int rc = spec_new(in, &spec_default_limits, out, e);
     bool is_placed = rc == 0 && must_place && pub_place(p, service, *out, in);
     const char *region = rc == 0 ? default_region(p, service, *out) : NULL;
     if (region == NULL && !is_placed)
         return rc;
     spec_unref(*out);
     in->region = region != NULL ? region : in->region;
-    return spec_new(in, limits, out, e);
+    return spec_new(in, &spec_default_limits, out, e);
 }
 
 const char *publish_region_of(const struct publisher *p, const struct instance *i)

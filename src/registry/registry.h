@@ -43,18 +43,19 @@
 #include "registry/effects.h"
 #include "registry/instance.h"
 
+#define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
+
 struct registry_options {
     uint32_t lease_default_ms, lease_min_ms, lease_max_ms, session_grace_ms;
     bool allow_permanent;
     uint32_t max_services, max_instances; /* max_instances applies per service. */
-    struct spec_limits limits;
-    uint32_t expiry_slice;          /* Maximum number of timers processed per step. */
-    const struct dns_name *domains; /* Local domains (borrowed). Instance host names must be outside them. */
+    uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
+    const struct dns_name *domains;       /* Local domains (borrowed). Instance host names must be outside them. */
     size_t n_domains;
     bool is_shared;          /* The store is shared by a cluster. Cannot change on reload. */
     uint32_t lease_slack_ms; /* In a cluster, extra time before the owning node expires a lease. */
     uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
-    uint32_t flap_window_ms, flap_hold_ms, flap_hold_max_ms;
+    uint32_t flap_window_ms, flap_hold_ms;
 };
 
 struct registry;

@@ -385,6 +385,14 @@ static int fill_extra(struct spec_builder *f, struct err *e)
 
 /* ── allocation ── */
 
+const struct spec_limits spec_default_limits = {
+    .tags = 256,
+    .meta = 128,
+    .ports = 64,
+    .checks = 64,
+    .meta_bytes = 60 * 1024,
+};
+
 static int check_limits(const struct spec_input *in, const struct spec_limits *l, struct err *e)
 {
     const struct {

@@ -131,12 +131,15 @@ struct spec_input {
     size_t n_region_addresses; /* at most REGION_ADDRESSES_MAX */
 };
 
-/* Configured size limits for an instance spec. A limit of 0 allows no items; it does not mean unlimited. */
+/* Size limits for an instance spec. A limit of 0 allows no items; it does not mean unlimited. */
 struct spec_limits {
     uint16_t tags, meta, ports, checks; /* Maximum number of items of each kind. */
     uint32_t meta_bytes;                /* Maximum total size of all metadata pairs. */
     bool is_stored;                     /* The instance was accepted earlier, so check_verify_target does not apply. */
 };
+
+/* The limits for new instances, whatever interface they arrive on. rollcall-protocol(7) documents them. */
+extern const struct spec_limits spec_default_limits;
 
 /* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG, ERR_LIMIT or
  * ERR_NOMEM. */

@@ -5,7 +5,7 @@
  * Failure handling:
  * - On timeout the group is killed and the result is reported without waiting to reap the child, which may be stuck in
  *   the kernel. While DYING_MAX children are unreaped, no program is started.
- * - A program that writes more than output_max bytes is killed.
+ * - A program that writes more than OUTPUT_MAX bytes is killed.
  * - A job completes when the program exits, not at end of file, because its descendants may hold the pipe open.
  * - If exec fails, the child writes the reason to the pipe and exits with status 127.
  * - If the server runs out of processes or descriptors, program_start returns ERR_IO. */
@@ -35,6 +35,7 @@
 #endif
 
 #define DYING_MAX   64
+#define OUTPUT_MAX  (1024 * 1024)
 #define CAPTURE_MAX 2048 /* bytes of output that are saved */
 #define SHOWN_MAX   256  /* bytes of the first output line that program_describe shows */
 #define READ_SIZE   4096
@@ -50,7 +51,7 @@ struct child_process {
     ev_io on_output, on_exit;
     ev_timer on_timeout;
     uint32_t timeout_ms;
-    size_t read_len, read_max;
+    size_t read_len;
     bool is_dying; /* killed and reported, but not reaped yet */
     size_t captured_len;
     char captured[CAPTURE_MAX];
@@ -142,7 +143,7 @@ static bool read_output(struct child_process *j)
         memcpy(j->captured + j->captured_len, scratch, take);
         j->captured_len += take;
         j->read_len += (size_t)n;
-        if (j->read_len > j->read_max)
+        if (j->read_len > OUTPUT_MAX)
             return false;
     }
     if (n == 0 || (errno != EAGAIN && errno != EINTR))
@@ -155,7 +156,7 @@ static void on_output(struct ev_loop *loop, ev_io *io, int revents)
     struct child_process *j = io->data;
     if (!read_output(j)) {
         char summary[64];
-        snprintf(summary, sizeof(summary), "killed after %zu bytes of output", j->read_max);
+        snprintf(summary, sizeof(summary), "killed after %d bytes of output", OUTPUT_MAX);
         kill_and_report(j, summary);
     }
 }
@@ -270,7 +271,6 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
         .pipe = -1,
         .pidfd = -1,
         .timeout_ms = job->timeout_ms,
-        .read_max = job->program->output_max,
     };
     list_init(&j->link);
     int rc = spawn(j, job);

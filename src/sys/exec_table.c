@@ -93,7 +93,7 @@ static int lookup_user(struct program *p, const char *user, struct err *e)
 
 int program_init(struct program *p, const struct config_script *from, struct err *e)
 {
-    *p = (struct program){.timeout_ms = from->timeout_ms, .output_max = from->output_max, .argv = split(from->command)};
+    *p = (struct program){.timeout_ms = from->timeout_ms, .argv = split(from->command)};
     memcpy(p->name, from->name, sizeof(p->name));
     if (p->argv == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));

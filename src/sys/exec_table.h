@@ -20,7 +20,6 @@ struct program {
     gid_t *groups; /* supplementary groups; owned */
     int n_groups;
     uint32_t timeout_ms; /* maximum run time; a health check may set a shorter one */
-    uint32_t output_max; /* The program is killed if it writes more bytes than this. */
 };
 
 /* Splits the command and looks up the user, which may block on NSS. Returns 0, ERR_NOMEM, or ERR_BADARG if the user

@@ -210,7 +210,6 @@ int main(int argc, char **argv)
                                                     .lease_max_ms = 86400000,
                                                     .max_services = 10000000,
                                                     .max_instances = 10000000,
-                                                    .limits = {.tags = 4},
                                                     .expiry_slice = 1000};
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_BALANCED};
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 100000;

@@ -197,7 +197,7 @@ static void register_backend(unsigned k, const char *check)
     snprintf(address, sizeof(address), "10.0.0.%u", k % BACKENDS_MAX + 1);
     const struct spec_input in = {.id = b->id, .address = address, .port = "80", .checks = &check, .n_checks = 1};
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = b->id};
-    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.spec, NULL), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
     feed(&ev);
     spec_unref(ev.u.reg.spec);
 }
@@ -206,8 +206,7 @@ static void register_backend(unsigned k, const char *check)
 static void begin_with(unsigned seed, unsigned n, const char *check, const struct service_policy *policy)
 {
     teardown(NULL);
-    f.options = (struct registry_options){
-        .allow_permanent = true, .max_services = 1, .max_instances = BACKENDS_MAX, .limits.checks = 1};
+    f.options = (struct registry_options){.allow_permanent = true, .max_services = 1, .max_instances = BACKENDS_MAX};
     f.now_ms = SECOND;
     f.rng.state = seed;
     f.n = n;

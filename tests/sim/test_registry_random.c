@@ -12,7 +12,7 @@
  * - Protection mode is active only while the healthy share of instances is below the threshold, and starts with the
  *   failure of a served instance. It lasts at most protect_time in total until the service has been healthy for that
  *   long. An instance that is draining or has never passed its checks is not served.
- * - Flap suppression lasts at most flap_hold_max.
+ * - Flap suppression lasts at most flap_hold, doubled for each earlier suppression, up to FLAP_HOLD_MAX_MS.
  * - Static instances are in the registry but not in the store. For all others, the store matches the registry once it
  *   accepts writes again.
  *
@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/rng.h"
 #include "registry/registry.h"
@@ -45,8 +46,9 @@ struct model_instance {
     bool is_rejected;       /* The store rejected the latest operation for this instance. */
     bool has_passed;
     uint64_t held_since_ms;
-    bool has_file;  /* A service file defines this instance. */
-    bool is_static; /* After the last step, the registry listed this instance as file-defined. */
+    uint64_t hold_max_ms; /* Upper bound of the current suppression; 0 if the instance was never suppressed. */
+    bool has_file;        /* A service file defines this instance. */
+    bool is_static;       /* After the last step, the registry listed this instance as file-defined. */
 };
 
 /* Model of a service's protection mode. */
@@ -182,6 +184,7 @@ static void on_change(const struct effect *x, bool is_completion)
     m->may_protect |= instance_state_is_served(c->state) && !instance_state_is_served(x->u.change.new_state);
     if (x->u.change.new_state == STATE_HELD && c->state != STATE_HELD) {
         c->held_since_ms = m->now_ms;
+        c->hold_max_ms = c->hold_max_ms == 0 ? m->options.flap_hold_ms : MIN(2 * c->hold_max_ms, FLAP_HOLD_MAX_MS);
         m->n_suppressions++;
     }
     if (x->u.change.is_service_removed)
@@ -252,8 +255,7 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
            c->n_pending > 0);
     expect(i->state != STATE_LOST || instance_end_ms(i) + WHEEL_TICK_MS > m->now_ms || c->n_pending > 0 ||
            c->is_rejected);
-    expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + m->options.flap_hold_max_ms + WHEEL_TICK_MS ||
-           c->n_pending > 0);
+    expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + c->hold_max_ms + WHEEL_TICK_MS || c->n_pending > 0);
     expect(i->is_failed == counts_as_failed(i));
     expect(!instance_is_served(i) || c->has_passed);
     counted[2] += counts_as_failed(i);
@@ -462,8 +464,7 @@ static void setup(uint64_t seed)
                                               .max_instances = 10,
                                               .expiry_slice = 3,
                                               .flap_window_ms = 60000,
-                                              .flap_hold_ms = 500,
-                                              .flap_hold_max_ms = 2000};
+                                              .flap_hold_ms = 500};
     m = calloc(1, sizeof(*m));
     must(m != NULL);
     m->seed = m->rng.state = seed;

@@ -362,5 +362,5 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     in.author = access_author(&call->access, in.author, author_buffer);
     set_origin(d, server, client, &in);
     in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
-    return publish_spec_new(server->deps->publisher, d->service, &in, &server->options->limits, out, &d->error);
+    return publish_spec_new(server->deps->publisher, d->service, &in, out, &d->error);
 }

@@ -15,8 +15,9 @@
 #include "http/io/server_private.h"
 
 #define CHECK_PATH        "/v1/agent/check/"
-#define STREAM_BLOCK      2048  /* libmicrohttpd's buffer size per stream */
-#define STREAM_BUDGET     16384 /* bytes that a stream generates per pump call */
+#define STREAM_BLOCK      2048          /* libmicrohttpd's buffer size per stream */
+#define STREAM_BUDGET     16384         /* bytes that a stream generates per pump call */
+#define BODY_MAX          (512U * 1024) /* a larger request body gets status 413 */
 #define BODY_SMALL        16384 /* request bodies up to this size are exempt from BODIES_MAX; most registrations fit */
 #define BODIES_MAX        (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
 #define RESPONSE_SMALL    65536               /* responses up to this size are exempt from RESPONSES_MAX */
@@ -268,13 +269,13 @@ static void read_headers(struct exchange *x, const char *method)
     struct header_counts n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
     x->is_ambiguous = n.length > 1 || n.host > 1;
-    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > x->httpd->config->body_max;
+    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
 }
 
 static void append_body(struct exchange *x, const char *data, size_t len)
 {
     struct httpd *h = x->httpd;
-    x->is_too_large |= x->body.len + len > h->config->body_max;
+    x->is_too_large |= x->body.len + len > BODY_MAX;
     x->is_over_capacity |= x->body.len + len > BODY_SMALL && h->request_bytes + len > BODIES_MAX;
     if (x->is_too_large || x->is_over_capacity)
         return;
@@ -353,7 +354,7 @@ static bool reject_early(struct exchange *x)
     if (x->is_ambiguous)
         (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
-        (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", x->httpd->config->body_max);
+        (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", BODY_MAX);
     else if (x->is_over_capacity)
         (void)http_fail(&x->call, 503, "too many concurrent requests with large bodies; try again later");
     return x->is_ambiguous || x->is_too_large || x->is_over_capacity;

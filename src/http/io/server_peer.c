@@ -21,6 +21,7 @@
 #include "net/sockopt.h"
 
 #define HANGUP_BATCH  256
+#define IDLE_MS       60000 /* time within which a client must send its next complete request */
 #define HUNG_UP_MS    1000  /* time allowed for reading the data that a client sent before disconnecting */
 #define UNSENT_MAX_MS 60000 /* TCP_USER_TIMEOUT: drop a client that accepts no data for this long */
 
@@ -79,7 +80,7 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
 void peer_arm_timeout(struct http_connection *p)
 {
     struct httpd *h = p->httpd;
-    wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->config->idle_ms));
+    wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : IDLE_MS));
 }
 
 static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
@@ -128,7 +129,7 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
 void peers_expire(struct httpd *h)
 {
     /* During shutdown, look far enough ahead to expire every deadline. */
-    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->config->idle_ms + HUNG_UP_MS : 0);
+    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? IDLE_MS + HUNG_UP_MS : 0);
     struct wheel_entry *e;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);

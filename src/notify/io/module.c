@@ -174,10 +174,11 @@ static void run_self_checks(struct alerting *n)
 
 /* ── module ── */
 
-/* A secret that is read from a file takes the place of the inline option. */
+/* Reads the passwords and secrets into the configuration, which `unload` receives as the module's files. */
 static int load(struct config *c, void **files, struct err *e)
 {
     struct config_notify *to = config_values(c, &notify_section)->items;
+    *files = c;
     for (size_t i = 0; i < notify_config_count(c); i++) {
         struct err reason;
         int rc = password_load(to[i].password_file, "password_file", &to[i].password, &reason);
@@ -187,6 +188,15 @@ static int load(struct config *c, void **files, struct err *e)
             return err_set(e, rc, "[notify %.63s] %s", to[i].name, reason.text);
     }
     return 0;
+}
+
+static void unload(void *config)
+{
+    const struct config *c = config;
+    for (size_t i = 0; c != NULL && i < notify_config_count(c); i++) {
+        secret_free(notify_config(c)[i].password);
+        secret_free(notify_config(c)[i].secret);
+    }
 }
 
 int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
@@ -288,6 +298,7 @@ static void fini(void *self)
 const struct module notify_module = {
     .size = sizeof(struct alerting),
     .load = load,
+    .unload = unload,
     .configure = configure,
     .on_event = on_event,
     .on_change = on_change,

@@ -27,7 +27,6 @@
 #include "sys/exec_env.h"
 
 #define PROGRAM_TIMEOUT_MS 30000
-#define PROGRAM_OUTPUT_MAX 65536
 #define SYSLOG_SOCKET      "/dev/log"
 
 static bool is_sendmail(const struct config_notify *c)
@@ -150,7 +149,7 @@ static void run_program(struct delivery *d, const struct notify_message *m)
 static int make_program(struct notifier *n, struct err *e)
 {
     const struct config_notify *c = n->config;
-    struct config_script s = {.timeout_ms = PROGRAM_TIMEOUT_MS, .output_max = PROGRAM_OUTPUT_MAX};
+    struct config_script s = {.timeout_ms = PROGRAM_TIMEOUT_MS};
     struct buf command;
     buf_init(&command, 0);
     buf_puts(&command, c->command);

@@ -53,7 +53,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         return "set ca_file to the CA that signed the server's certificate, "
                "and check that the certificate matches the host name";
     case CURLE_LOGIN_DENIED:
-        return "the login was rejected; check user and password, or password_file";
+        return "the login was rejected; check user and password_file";
     case CURLE_COULDNT_RESOLVE_HOST:
         return "check the host name";
     case CURLE_COULDNT_CONNECT:
@@ -66,9 +66,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
                : is_mail && t->last_command[0] == '\0' ? "if the server uses implicit TLS, use smtps://"
                                                        : "";
     default:
-        return strncmp(t->error_reply, "530", 3) == 0
-                   ? "the server requires a login; set user and password, or password_file"
-                   : "";
+        return strncmp(t->error_reply, "530", 3) == 0 ? "the server requires a login; set user and password_file" : "";
     }
 }
 
@@ -124,7 +122,7 @@ static void end_webhook(struct transfer *t)
                      host, status, colon, t->error_reply);
     else
         delivery_end(d, ERR_IO,
-                     status == 401 || status == 403  ? "check the webhook's user, password or secret"
+                     status == 401 || status == 403  ? "check the webhook's user, password_file or secret_file"
                      : status == 404                 ? "check the path in the url option"
                      : status >= 300 && status < 400 ? "redirects are not followed; set url to the redirect target"
                                                      : "",

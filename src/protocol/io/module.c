@@ -99,10 +99,7 @@ static void reloaded(void *self, const struct module_settings *settings)
 {
     struct protocol_state *p = self;
     const struct config *c = settings->config;
-    const struct protocol_limits limits = {.clients = settings->limits.registry_clients,
-                                           .line_max = c->registry.line_max,
-                                           .output_max = c->registry.output_max};
-    protocol_server_configure(p->server, &limits, &c->registry.options, settings->tokens);
+    protocol_server_configure(p->server, settings->limits.registry_clients, &c->registry.options, settings->tokens);
     p->tls = (struct tls *)(uintptr_t)settings->files;
     p->node_tls = c->registry.tls_mode != CONFIG_TLS_ALLOW ? p->tls : NULL;
     protocol_server_set_tls(p->server, p->tls, p->tls != NULL && c->registry.tls_mode == CONFIG_TLS_REQUIRE);

@@ -22,6 +22,7 @@
 
 #include "net/sockopt.h"
 #include "notify/io/module.h"
+#include "base/minmax.h"
 #include "protocol/io/server_private.h"
 
 #define SLOTS_MIN       16
@@ -36,7 +37,7 @@ void protocol_server_counts(const struct protocol_server *c, struct protocol_cou
 {
     *out = c->counts;
     out->open = c->n_conns;
-    out->max_open = c->limits.clients;
+    out->max_open = c->admission.limit;
     out->watching = c->n_watching;
 }
 
@@ -287,11 +288,10 @@ void protocol_server_free(struct protocol_server *c)
     free(c);
 }
 
-void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
-                               const struct registry_options *registry, const struct access_tokens *tokens)
+void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry,
+                               const struct access_tokens *tokens)
 {
-    c->limits = *limits;
-    c->admission.limit = c->limits.clients = limits->clients < CLIENTS_MAX ? limits->clients : CLIENTS_MAX;
+    c->admission.limit = MIN(max_clients, CLIENTS_MAX);
     c->shared.options = registry;
     c->shared.tokens = tokens;
     for (uint32_t i = 0; i < c->n_slots; i++)

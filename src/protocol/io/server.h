@@ -3,7 +3,8 @@
  *     readable ──► requests ──► core_event ──► replies, changes ──► protocol_server_flush (one send per client)
  *
  * At the end of each event loop iteration, the caller runs core_tick and then protocol_server_flush. If work remains,
- * the server schedules another iteration itself. Memory is bounded by clients x (line_max + output_max). */
+ * the server schedules another iteration itself. Memory is bounded by clients x (PROTOCOL_REQUEST_MAX +
+ * PROTOCOL_REPLY_MAX). */
 #ifndef PROTOCOL_IO_SERVER_H
 #define PROTOCOL_IO_SERVER_H
 
@@ -21,11 +22,8 @@
 
 struct protocol_server;
 
-struct protocol_limits {
-    uint32_t clients;  /* maximum connections; see net/admission.h */
-    size_t line_max;   /* maximum request size, in bytes */
-    size_t output_max; /* maximum unsent bytes per connection; a larger reply is replaced by -LIMIT */
-};
+#define PROTOCOL_REQUEST_MAX (256 * 1024)      /* bytes; enough to restore the largest instance from a backup */
+#define PROTOCOL_REPLY_MAX   (8 * 1024 * 1024) /* bytes; a larger reply that is not streamed is replaced by -LIMIT */
 
 /* Borrows `notifiers` and the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
 int protocol_server_new(const struct protocol_module_deps *deps, const struct command_notifiers *notifiers,
@@ -35,8 +33,8 @@ void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;
 /* Applies new settings from the next request on. Borrows `registry` and `tokens`; the old tokens must still exist. */
-void protocol_server_configure(struct protocol_server *c, const struct protocol_limits *limits,
-                               const struct registry_options *registry, const struct access_tokens *tokens);
+void protocol_server_configure(struct protocol_server *c, uint32_t max_clients, const struct registry_options *registry,
+                               const struct access_tokens *tokens);
 
 /* Borrows `tls`, which may be NULL, for new connections. If TLS is required, cleartext TCP connections close. */
 void protocol_server_set_tls(struct protocol_server *c, struct tls *tls, bool is_required);

@@ -26,11 +26,10 @@
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 
-#define AUTH_LOG_MS     1000 /* minimum interval between log lines about failed authentication */
-#define PRE_AUTH_MAX    4096 /* request size limit before authentication; enough for AUTH or HELLO */
-#define SLICE_REQUESTS  32   /* requests per slice; a read command ends the slice */
-#define ERROR_ROOM      1024 /* extra output bytes for the error that replaces an oversized reply */
-#define WRITE_REPLY_MAX 320  /* maximum size of the reply to a write command, in bytes */
+#define AUTH_LOG_MS    1000 /* minimum interval between log lines about failed authentication */
+#define PRE_AUTH_MAX   4096 /* request size limit before authentication; enough for AUTH or HELLO */
+#define SLICE_REQUESTS 32   /* requests per slice; a read command ends the slice */
+#define ERROR_ROOM     1024 /* extra output bytes for the error that replaces an oversized reply */
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events);
 static void on_resume(struct slice *slice);
@@ -61,7 +60,7 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     list_init(&c->watching);
     list_init(&c->closing);
     buf_init(&c->in, 0);
-    buf_init(&c->out, server->limits.output_max + CONN_OUTPUT_SOFT);
+    buf_init(&c->out, PROTOCOL_REPLY_MAX + CONN_OUTPUT_SOFT);
     reply_fifo_init(&c->pending);
     command_client_init(&c->client, ++server->last_client);
     record_address(&c->client, fd);
@@ -147,7 +146,7 @@ static void check_reply_size(struct conn *c, struct buf *out, size_t mark)
     out->len = mark;
     out->failed = false;
     out->limit += ERROR_ROOM;
-    resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit (output_max)");
+    resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit of 8 MiB");
     out->limit -= ERROR_ROOM;
 }
 
@@ -158,7 +157,7 @@ static struct buf *reply_begin(struct conn *c, size_t *mark)
 
     if (out == &c->server->scratch) {
         buf_reset(out);
-        out->limit = c->server->limits.output_max;
+        out->limit = PROTOCOL_REPLY_MAX;
     }
     *mark = out->len;
     return out;
@@ -316,8 +315,7 @@ static bool must_wait(const struct conn *c)
     uint32_t n = reply_fifo_len(&c->pending) + c->n_proxied;
 
     return c->server->is_paused || n >= REPLY_FIFO_MAX || c->client.listing != NULL ||
-           conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT ||
-           (size_t)n * WRITE_REPLY_MAX > c->server->limits.output_max;
+           conn_unsent(c) + c->pending.buffered > CONN_OUTPUT_SOFT;
 }
 
 /* After a framing error the start of the next request is unknown, so the connection must close. */
@@ -355,9 +353,8 @@ static bool has_synced(struct conn *c)
 /* Returns the request size limit, which is lower before authentication to bound memory use. */
 static size_t request_max(const struct conn *c)
 {
-    size_t max = c->server->limits.line_max;
-
-    return c->client.access.token != NULL || c->client.is_node || max < PRE_AUTH_MAX ? max : PRE_AUTH_MAX;
+    bool is_authenticated = c->client.access.token != NULL || c->client.is_node;
+    return is_authenticated ? PROTOCOL_REQUEST_MAX : PRE_AUTH_MAX;
 }
 
 /* Counts request number `n` of this run against the `*credit` of the current slice, or of a new one. Returns false if
@@ -532,7 +529,7 @@ void conn_reply_with(struct conn *c, uint32_t seq, void (*write)(struct resp_wri
     struct buf text;
     struct resp_writer w = conn_writer(c, &text), out = conn_writer(c, &c->out);
 
-    buf_init(&text, c->server->limits.output_max);
+    buf_init(&text, PROTOCOL_REPLY_MAX);
     write(&w, arg);
     if (text.failed || reply_fifo_fill_ready(&c->pending, seq, text.data, text.len, &out) != 0 || c->out.failed)
         conn_abort(c);

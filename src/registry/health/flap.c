@@ -3,7 +3,7 @@
  * Each transition between served and critical adds one to a leaky bucket, which drains by flap_changes per flap_window.
  * A transition that takes the bucket above flap_changes starts a suppression instead. Checks keep running during it,
  * but transitions are not counted; afterwards the checks determine the state again. The first suppression lasts
- * flap_hold, and each further one twice as long, up to flap_hold_max. Each flap_window without a suppression undoes one
+ * flap_hold, and each further one twice as long, up to 10 minutes. Each flap_window without a suppression undoes one
  * doubling.
  *
  * The bucket is stored with the check state, as the time at which it will be empty, so an instance without checks
@@ -42,7 +42,7 @@ static void suppress(struct instance_checks *c, const struct registry_options *o
     uint64_t quiet_windows = (now_ms - c->suppressed_until_ms) / o->flap_window_ms;
     c->n_suppressions -= (uint8_t)MIN(quiet_windows, c->n_suppressions);
     uint64_t ms = (uint64_t)o->flap_hold_ms << c->n_suppressions;
-    c->suppressed_until_ms = now_ms + MIN(ms, o->flap_hold_max_ms);
+    c->suppressed_until_ms = now_ms + MIN(ms, FLAP_HOLD_MAX_MS);
     if (c->n_suppressions < DOUBLINGS_MAX)
         c->n_suppressions++;
 }

@@ -39,7 +39,6 @@ struct services {
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
     enum scan_stage stage;
     char *dir, address[ADDRESS_TEXT_MAX]; /* `address` is empty for the host's address */
-    struct spec_limits limits;
     bool is_forced, is_large;
     int rc;
     pthread_t thread; /* While has_thread is set, it owns `set`, `rc`, `has_dir` and `n_errors`. */
@@ -97,7 +96,7 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
     char host[ADDRESS_TEXT_MAX];
     const struct service_file_options o = {
         .label = name,
-        .limits = &v->limits,
+        .limits = &spec_default_limits,
         .address = v->address[0] != '\0' ? v->address : netconf_host_address(host),
     };
     return service_file_parse(text, len, &o, out, warnings, e);
@@ -321,7 +320,6 @@ static void begin_scan(struct services *v, bool is_forced, bool may_wait)
     }
     snprintf(v->address, sizeof(v->address), "%s",
              c->registry.services_address != NULL ? c->registry.services_address : "");
-    v->limits = c->registry.options.limits;
     v->is_forced = is_forced;
     v->is_large =
         may_wait && (v->counts.instances > STATIC_STEP_MAX || (v->dir != NULL && !services_dir_is_small(v->dir)));

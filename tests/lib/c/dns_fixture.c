@@ -27,7 +27,6 @@ static const struct registry_options registry_defaults = {
     .allow_permanent = true,
     .max_services = 1000000,
     .max_instances = 2000000,
-    .limits = {.tags = 64, .meta = 64, .ports = 32, .checks = 8, .meta_bytes = 16384},
     .expiry_slice = 100000,
 };
 
@@ -122,7 +121,7 @@ void dns_fixture_add(struct dns_fixture *s, const char *service, const struct te
         in.n_ports++;
     struct err e;
     struct instance_spec *d = NULL;
-    if (spec_new(&in, &registry_defaults.limits, &d, &e) != 0)
+    if (spec_new(&in, &spec_default_limits, &d, &e) != 0)
         dns_fixture_fail(e.text, __LINE__);
     struct event ev = {.type = EVENT_REGISTER, .service = service, .id = i->id, .u.reg.spec = d};
     dns_fixture_event(s, &ev);

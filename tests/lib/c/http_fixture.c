@@ -71,16 +71,14 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     struct core_callbacks callbacks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
     struct err e;
     memset(w, 0, sizeof(*w));
-    w->options =
-        (struct registry_options){.lease_default_ms = 30000,
-                                  .lease_min_ms = 1000,
-                                  .lease_max_ms = 86400000,
-                                  .session_grace_ms = 5000,
-                                  .allow_permanent = true,
-                                  .max_services = 100,
-                                  .max_instances = 20000,
-                                  .expiry_slice = 1000,
-                                  .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
+    w->options = (struct registry_options){.lease_default_ms = 30000,
+                                           .lease_min_ms = 1000,
+                                           .lease_max_ms = 86400000,
+                                           .session_grace_ms = 5000,
+                                           .allow_permanent = true,
+                                           .max_services = 100,
+                                           .max_instances = 20000,
+                                           .expiry_slice = 1000};
     w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);

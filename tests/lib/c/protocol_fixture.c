@@ -28,10 +28,10 @@ uint64_t publish_next_ms(const struct publisher *p)
     return UINT64_MAX;
 }
 
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in,
-                     const struct spec_limits *limits, struct instance_spec **out, struct err *e)
+int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
+                     struct err *e)
 {
-    return spec_new(in, limits, out, e);
+    return spec_new(in, &spec_default_limits, out, e);
 }
 
 /* The stub publisher has no domains. */
@@ -169,7 +169,6 @@ static const struct registry_options defaults = {
     .allow_permanent = true,
     .max_services = 100,
     .max_instances = 100,
-    .limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 4, .meta_bytes = 1024},
     .expiry_slice = 1000,
 };
 

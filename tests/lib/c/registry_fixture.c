@@ -300,7 +300,7 @@ struct instance_spec *script_spec(struct registry_fixture *w, const struct words
     struct err e;
     struct spec_input in = parse_spec_input(a, &lists, &w->options);
     in.check_tags = script_option(a, "check_tags", 0);
-    if (spec_new(&in, &w->options.limits, &d, &e) == 0)
+    if (spec_new(&in, &spec_default_limits, &d, &e) == 0)
         return d;
     buf_printf(&w->out, "             -%s %s\n", err_prefix(e.code), e.text);
     return NULL;
@@ -493,8 +493,6 @@ static void do_options(struct registry_fixture *w, const struct words *a)
             o->flap_window_ms = (uint32_t)script_ms(value);
         else if (strcmp(a->at[i], "hold") == 0)
             o->flap_hold_ms = (uint32_t)script_ms(value);
-        else if (strcmp(a->at[i], "longest") == 0)
-            o->flap_hold_max_ms = (uint32_t)script_ms(value);
         else
             must(!"an option");
     }
@@ -631,7 +629,6 @@ void registry_fixture_init(struct registry_fixture *w)
                     .allow_permanent = true,
                     .max_services = 1000,
                     .max_instances = 100000,
-                    .limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 4, .meta_bytes = 1024},
                     .expiry_slice = 1000},
         .policy = {.ttl_s = 5, .max_answers = 8},
     };

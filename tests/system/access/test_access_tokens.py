@@ -26,7 +26,7 @@ def reload(s, event="event=reloaded"):
     s.wait_log(event, count + 1)
 
 
-@pytest.mark.parametrize("option", ["registry.password_file", "http.tokens", "access.tokens"])
+@pytest.mark.parametrize("option", ["registry.password_file", "access.tokens"])
 def test_any_credential_protects_every_interface(server, tmp_path, option):
     s = server(options={option: token_file(tmp_path) if "tokens" in option else
                         private_file(tmp_path / "password", secret("admin"))})
@@ -47,7 +47,7 @@ def test_anonymous_rights(server, tmp_path):
 
 
 def test_anonymous_line_does_not_bypass_the_password(server, tmp_path):
-    s = server(options={"http.tokens": private_file(tmp_path / "tokens", "all - write=*"),
+    s = server(options={"access.tokens": private_file(tmp_path / "tokens", "all - write=*"),
                         "registry.password_file": private_file(tmp_path / "password", "sesame")})
     assert register(s, "web") == 200 and run(s, "none", REGISTER).startswith("NOAUTH")
 

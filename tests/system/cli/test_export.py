@@ -284,11 +284,12 @@ def test_password_is_required(server, tmp_path):
     assert done.returncode == REFUSED and "NOAUTH" in done.stderr
 
 
-def test_export_may_exceed_output_max(server):
-    s = server(options={"registry.output_max": "64k"})
+def test_export_may_exceed_the_reply_limit(server):
+    s = server()
     with RespClient((s.registry_host, s.registry_port)) as c:
         for i in range(2000):
-            c.send("REGISTER", "web", f"10.0.{i >> 8}.{i & 255}", 80, "TTL", 0, "META", "k", "v" * 200)
+            c.send("REGISTER", "web", f"10.0.{i >> 8}.{i & 255}", 80, "TTL", 0, "META", "k", "v" * 4000,
+                   "META", "l", "v" * 400)
             c.read()
     assert len(json.loads(export(s))["services"]) == 2000
 
@@ -309,16 +310,17 @@ def test_import_with_dry_run_json_and_ttl(server):
 
 
 def test_import_reports_rejected_lines_and_continues(server):
-    s = server(options={"registry.lease_max": "1h", "registry.max_tags": 1})
+    s = server(options={"registry.lease_max": "1h"})
     s.write("x.json", '{"services": [\n'
                       '  {"name": "web", "address": "10.0.0.1", "port": 80},\n'
                       '  {"name": "web", "address": "10.0.0.2", "port": 80, "lease": "2h"},\n'
-                      '  {"name": "web", "address": "10.0.0.3", "port": 80, "tags": ["a", "b"]}\n]}\n')
+                      '  {"name": "web", "address": "10.0.0.3", "port": 80, "tags": '
+                      + json.dumps([f"t{i}" for i in range(257)]) + '}\n]}\n')
     done = s.cli("import", s.path("x.json"), check=False)
     assert done.returncode == REFUSED and done.stdout == "registered 1 instance\n"
     first, second = done.stderr.splitlines()
     assert first.startswith(f'rollcall: {s.path("x.json")}:3: web 10-0-0-2-80: BADARG TTL "2h" must be ')
-    assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 2 tags exceed the limit')
+    assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 257 tags exceed the limit')
 
 
 @pytest.mark.parametrize("text, message", [
@@ -354,8 +356,7 @@ def test_import_reports_invalid_input(idle):
 @pytest.mark.extended
 def test_large_registry_round_trip(server):
     n = 20000
-    one, other = server(options={"registry.output_max": "64k", "server.log_level": "warn"}), \
-        server(options={"server.log_level": "warn"})
+    one, other = server(options={"server.log_level": "warn"}), server(options={"server.log_level": "warn"})
     lines = [json.dumps({"name": f"svc-{i % 500}", "id": f"i-{i}", "address": f"10.{i >> 16}.{i >> 8 & 255}.{i & 255}",
                          "port": 8080, "tags": ["v1"], "meta": {"rack": f"r{i}"}}) for i in range(n)]
     one.write("big.json", '{"services": [\n' + ",\n".join(lines) + "\n]}\n")

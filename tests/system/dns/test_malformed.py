@@ -151,13 +151,6 @@ def test_tcp_byte_by_byte_and_all_at_once(daemon):
             assert dns.message.from_wire(t.receive()).answer
 
 
-def test_incomplete_tcp_message_times_out(server):
-    s = server(options={"dns.tcp_idle": "500ms"})
-    with s.dns.tcp() as t:
-        t.send_raw(struct.pack("!H", len(GOOD)) + GOOD[:10])
-        assert t.is_closed()
-
-
 def test_client_that_never_reads_does_not_block_others(daemon):
     """The server stops reading from a client whose responses pile up."""
     with daemon.dns.tcp(timeout=1) as t:

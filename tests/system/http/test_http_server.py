@@ -15,6 +15,8 @@ import pytest
 from http_client import TOKENS, ask, count, register
 from waiting import TIMEOUT_S, wait_until
 
+BODY_MAX = 512 * 1024
+
 
 def connect(s):
     host, port = s.http.rsplit(":", 1)
@@ -28,7 +30,7 @@ def test_token_permissions_are_enforced(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"http.tokens": path})
+    s = server(options={"access.tokens": path})
     assert register(s, "web") == 403
     assert register(s, "web", "no-such-token") == 403
     assert [register(s, name, "deploy-12345") for name in ("web", "api-v2", "db")] == [200, 200, 403]
@@ -49,7 +51,7 @@ def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"http.tokens": path})
+    s = server(options={"access.tokens": path})
     assert register(s, "db", "operator-1234") == 200
     index = ask(s, "GET", "/v1/health/service/db", token="deploy-12345")[1]["x-consul-index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -125,9 +127,9 @@ def test_keepalive_pipelining_and_head(server):
 
 
 def test_oversized_and_malformed_requests(server):
-    s = server(options={"http.body_max": "1k"})
-    assert ask(s, "PUT", "/v1/agent/service/register", "x" * 2000)[0] == 413
-    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * 600] * 4),
+    s = server()
+    assert ask(s, "PUT", "/v1/agent/service/register", "x" * (BODY_MAX + 1))[0] == 413
+    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * (BODY_MAX // 3)] * 4),
                headers={"Transfer-Encoding": "chunked"})[0] == 413
     assert ask(s, "GET", "/v1/health/service/" + "a" * 20000)[0] in (414, 431)
     assert ask(s, "GET", "/v1/health/service/%zz")[0] == 400
@@ -190,7 +192,7 @@ def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"http.tokens": path})
+    s = server(options={"access.tokens": path})
     register(s, "web", "operator-1234")
     assert ask(s, "PUT", drain, token="operator-1234",
                headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
@@ -220,7 +222,7 @@ def test_untrusted_host_header_is_rejected(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    s = server(options={"http.tokens": path})
+    s = server(options={"access.tokens": path})
     # Anonymous read access does not extend to untrusted host names.
     assert read("evil.example", "/v1/health/service/web") == 421
     assert read("evil.example", "/v1/health/service/web", token="no-such-token") == 403
@@ -228,26 +230,6 @@ def test_untrusted_host_header_is_rejected(server, tmp_path):
 
 
 # ── connections ──
-
-def test_incomplete_request_times_out(server):
-    s = server(options={"http.idle": "1s"})
-    with connect(s) as slow:
-        slow.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n")
-        begin = time.monotonic()
-        try:
-            while time.monotonic() - begin < TIMEOUT_S:  # trickling bytes does not reset the timeout
-                slow.sendall(b"X")
-                slow.settimeout(0.1)
-                try:
-                    if slow.recv(100) == b"":
-                        break
-                except TimeoutError:
-                    pass
-        except (ConnectionError, BrokenPipeError):
-            pass
-        assert time.monotonic() - begin < TIMEOUT_S
-    wait_until(lambda: count(s, "http_connections") == 0)
-
 
 def test_connection_limit_per_address(server):
     s = server(options={"http.clients_per_address": 5})
@@ -261,9 +243,9 @@ def test_connection_limit_per_address(server):
 
 
 def test_request_body_memory_is_bounded(server):
-    s = server(options={"http.body_max": "4m"})
-    large = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 3000001\r\n\r\n" + 3000000 * b" "
-    held = [connect(s) for _ in range(12)]
+    s = server()
+    large = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 500001\r\n\r\n" + 500000 * b" "
+    held = [connect(s) for _ in range(70)]  # more than 32 MiB together
     for c in held:
         c.sendall(large)
     with connect(s) as one_more:
@@ -273,7 +255,7 @@ def test_request_body_memory_is_bounded(server):
     for c in held:
         c.close()
     wait_until(lambda: count(s, "http_connections") == 0)
-    assert ask(s, "PUT", "/v1/agent/service/register", 3000000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
+    assert ask(s, "PUT", "/v1/agent/service/register", 500000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
 
 
 def test_disconnect_during_a_request_frees_the_connection(server):

@@ -214,7 +214,7 @@ def test_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_path
     tokens = tmp_path / "tokens"
     tokens.write_text("everybody - read=*\noperators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
-    s = server(options={"http.tokens": tokens})
+    s = server(options={"access.tokens": tokens})
     s.call("AUTH", "3f0e7a6c-51f3-4a0e")
     b = chromium
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1")
@@ -235,7 +235,7 @@ def test_canceled_token_prompt_stays_closed(server, chromium, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
-    s = server(options={"http.tokens": tokens})
+    s = server(options={"access.tokens": tokens})
     b = chromium
     b.open("about:blank")
     b.open(f"http://{s.http}/")

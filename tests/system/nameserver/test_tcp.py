@@ -4,7 +4,6 @@ import contextlib
 import resource
 import socket
 import struct
-import time
 
 import dns.edns
 import dns.message
@@ -59,41 +58,14 @@ def test_queries_before_fin_are_answered(server):
         assert tcp.receive() is None
 
 
-def test_idle_connection_is_closed_after_tcp_idle(server):
-    s = server(options={"dns.tcp_idle": "400ms"})
-    with s.dns.tcp() as tcp:
-        begin = time.monotonic()
-        assert tcp.is_closed()
-        assert time.monotonic() - begin > 0.3
-    assert counter(s, "tcp_closed_idle") == 1
-
-
-def test_only_complete_queries_reset_the_idle_timeout(server):
-    s = server(options={"dns.tcp_idle": "4s"})
-    with s.dns.tcp() as asking, s.dns.tcp() as trickling:
-        trickle = iter(struct.pack("!H", 4000) + bytes(4000))
-
-        def is_closed():
-            asking.query(NAME)
-            try:
-                trickling.send_raw(bytes([next(trickle)]))
-            except (BrokenPipeError, ConnectionResetError):
-                return True
-            time.sleep(0.05)
-            return False
-
-        wait_until(is_closed, what="the trickling connection is closed")
-        asking.query(NAME)
-
-
 def test_keepalive_option_reports_the_idle_timeout(server):
-    s = server(options={"dns.tcp_idle": "20s"})
+    s = server()
     q = dns.message.make_query(NAME, "A", use_edns=0, options=[dns.edns.GenericOption(11, b"")])
     with s.dns.tcp() as tcp:
         tcp.send(q.to_wire())
         answer = dns.message.from_wire(tcp.receive())
     keepalives = [o for o in answer.options if int(o.otype) == 11]
-    assert [o.to_wire() for o in keepalives] == [struct.pack("!H", 200)]
+    assert [o.to_wire() for o in keepalives] == [struct.pack("!H", 100)]
 
 
 def test_connection_limit_per_address(server):
@@ -120,7 +92,7 @@ def test_ipv6_64_prefix_counts_as_one_client(server):
         host.run("ip", "link", "set", "lo", "up")
         for address in ("2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8:0:1::1"):
             host.run("ip", "address", "add", f"{address}/128", "dev", "lo", "nodad")
-        s = server(options={"dns.tcp_clients_per_address": 2, "dns.tcp_idle": "5m", "server.workers": 1},
+        s = server(options={"dns.tcp_clients_per_address": 2, "server.workers": 1},
                    dns="[2001:db8::1]:0")
 
         def connect(address):
@@ -169,12 +141,13 @@ def open_idle(host, port, n, addresses=50):
 @pytest.mark.seconds(300)
 def test_ten_thousand_idle_connections(server, files):
     n = min(10000, files - 200)
-    s = server(options={"server.workers": 2, "dns.tcp_idle": "5m", "dns.tcp_clients": 1000,
+    s = server(options={"server.workers": 2, "dns.tcp_clients": 1000,
                         "dns.tcp_clients_per_address": 1000})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     sockets = open_idle(s.dns.host, s.dns.port, n)
     wait_until(lambda: counter(s, "tcp_accepted") == n, 60, "all connections are accepted")
     assert counter(s, "tcp_open") <= 2000
+    assert n <= 2000 or counter(s, "tcp_evicted") > 0
     for _ in range(20):
         assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
         assert s.ask(NAME) == ["10.0.0.1"]

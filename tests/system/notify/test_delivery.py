@@ -95,7 +95,7 @@ server = smtp://mail.localhost:{safe}
 to = ops@example.com
 from = registry@example.org
 user = rollcall
-password = open-sesame
+password_file = {folder}/open.txt
 ca_file = {folder}/cert.pem
 [notify stranger]
 type = mail
@@ -106,7 +106,7 @@ type = mail
 server = mail.localhost:{safe}
 to = ops@example.com
 user = rollcall
-password = wrong-sesame
+password_file = {folder}/wrong.txt
 ca_file = {folder}/cert.pem
 [notify anonymous]
 type = mail
@@ -124,14 +124,14 @@ to = nobody@example.com
 [notify hook]
 type = webhook
 url = http://127.0.0.1:{hook}{place}
-secret = open-sesame
+secret_file = {folder}/open.txt
 user = rollcall
-password = open-sesame
+password_file = {folder}/open.txt
 [notify room]
 type = webhook
 format = matrix
 url = http://127.0.0.1:{hook}/rooms/!r:example.com/send/m.room.message
-password = open-sesame
+password_file = {folder}/open.txt
 [notify closed]
 type = webhook
 url = http://127.0.0.1:1/
@@ -141,8 +141,16 @@ server = {folder}/log
 """
 
 
+def write_secret(path, text):
+    path.write_text(text + "\n")
+    path.chmod(0o600)
+    return path
+
+
 class Environment:
     def __init__(self, folder, module_server):
+        write_secret(folder / "open.txt", "open-sesame")
+        write_secret(folder / "wrong.txt", "wrong-sesame")
         context = make_certificate(folder)
         self.plain, self.silent, self.hook = Mailbox(), SilentMailbox(), Hook()
         self.safe = Mailbox(tls_context=context, auth_required=True,
@@ -224,7 +232,7 @@ def test_mail_with_a_certificate_and_a_login(site):
     assert site.safe.mails.pop()[0] == "registry@example.org"
     assert_fails(site.server, "stranger", "STARTTLS", "set ca_file to the CA that signed")
     assert_fails(site.server, "intruder", "> AUTH (hidden)\n",
-                 "the login was rejected; check user and password, or password_file")
+                 "the login was rejected; check user and password_file")
     assert_fails(site.server, "anonymous", "< 530 ", "the server requires a login")
     assert site.safe.mails == []
 
@@ -268,7 +276,7 @@ def test_webhook_is_signed(site):
 
 def test_webhook_failure_is_reported(site):
     site.hook.statuses = [500, 403, 302]
-    for status, error in ((500, "HTTP 500: you sent Basic ****"), (403, "check the webhook's user, password or secret"),
+    for status, error in ((500, "HTTP 500: you sent Basic ****"), (403, "user, password_file or secret_file"),
                           (302, "redirects are not followed; set url to the redirect target")):
         status_, out, err = notify_test(site.server, "hook")
         assert status_ == 1 and f"< HTTP/1.0 {status} " in out and error in err
@@ -358,10 +366,11 @@ def test_programs(server):
 
 
 @pytest.mark.invariant
-def test_alerts_omit_check_secrets_and_response_bodies(server):
+def test_alerts_omit_check_secrets_and_response_bodies(server, tmp_path):
+    password = write_secret(tmp_path / "password", "x")
     formats = "json", "slack", "matrix", "alertmanager"
     with closing(Mailbox()) as mailbox, closing(Hook()) as hook, closing(Hook()) as target:
-        sections = [f"type = webhook\nformat = {f}\nurl = http://127.0.0.1:{hook.port}/{f}\npassword = x"
+        sections = [f"type = webhook\nformat = {f}\nurl = http://127.0.0.1:{hook.port}/{f}\npassword_file = {password}"
                     for f in formats] + [f"type = mail\nserver = 127.0.0.1:{mailbox.port}\nto = ops@example.com"]
         s = server(config="".join(f"[notify n{n}]\n{text}\ngroup_wait = 0\n" for n, text in enumerate(sections)))
         s.call("REGISTER", "web", "127.0.0.1", target.port, "CHECK", "http://u:hunter1@127.0.0.1/?key=hunter2 "

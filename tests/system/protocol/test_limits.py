@@ -97,7 +97,7 @@ def test_inline_request_of_a_mebibyte(server):
     with connect(s) as c:
         c.send_raw(b"REGISTER " + b"x" * (1 << 20) + b"\nPING\n")
         error = c.read()
-        assert error.startswith("LIMIT the request is longer than 262144 bytes (line_max)")
+        assert error.startswith("LIMIT the request is longer than 262144 bytes")
         with pytest.raises(Closed):
             c.read()
     assert is_responsive(s)
@@ -112,10 +112,26 @@ def test_argument_of_a_mebibyte_is_rejected(server):
     assert is_responsive(s)
 
 
-def test_line_max_is_an_option(server):
-    s = server(options={"registry.line_max": "2m"})
+@pytest.mark.parametrize("limit, item", [
+    (256, lambda i: ("TAG", f"t{i}")),
+    (128, lambda i: ("META", f"k{i}", "v")),
+    (15, lambda i: ("META", f"k{i}", "v" * 4090)),
+    (64, lambda i: ("PORT", f"p{i}", 1 + i)),
+    (64, lambda i: ("CHECK", f"ttl {1 + i}m")),
+], ids=["tags", "metadata", "metadata_bytes", "ports", "checks"])
+def test_limits_of_an_instance(server, limit, item):
+    def register(n):
+        return c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", *(word for i in range(n) for word in item(i)))
+
+    with connect(server()) as c:
+        assert register(limit)[0] == "a"
+        assert register(limit + 1).startswith("LIMIT ")
+
+
+def test_request_just_below_the_size_limit(server):
+    s = server()
     with connect(s) as c:
-        assert c.call("PING", "x" * (1 << 20)) == "x" * (1 << 20)
+        assert c.call("PING", "x" * 262000) == "x" * 262000
         assert c.call("RENEW", "x" * 1000, "a").startswith("BADARG ")
 
 
@@ -173,7 +189,7 @@ def test_backpressure_on_a_client_that_does_not_read(server):
 
 def test_expensive_requests_do_not_starve_other_clients(server):
     """Each LIST takes milliseconds, and each connection pipelines ten thousand of them."""
-    s = server(options={"registry.output_max": "64k"})
+    s = server()
     p = s.redis().pipeline(transaction=False)
     for i in range(2000):
         p.execute_command("REGISTER", f"web{i}", "10.0.0.1", 80, "TTL", "2s" if i == 0 else "1h")
@@ -219,17 +235,10 @@ def test_closing_a_large_session_does_not_stall_the_server(server):
     assert worst < 1
 
 
-def test_reply_over_output_max_is_an_error(server):
-    s = server(options={"registry.output_max": "64k", "registry.line_max": "1m"})
-    with connect(s) as c:
-        assert c.call("PING", "x" * 300000).startswith("LIMIT the reply exceeds")
-        assert c.call("PING") == "PONG"
-
-
 @pytest.mark.extended
-def test_list_over_output_max_is_streamed(server):
+def test_list_over_the_reply_limit_is_streamed(server):
     """A slow reader uses bounded memory, does not block other clients, and gets its replies in order."""
-    s = server(options={"registry.output_max": "64k", "registry.max_instances": 100000}, env=MEASURED)
+    s = server(options={"registry.max_instances": 100000}, env=MEASURED)
     n = 50000
     p = s.redis().pipeline(transaction=False)
     for i in range(n):
@@ -404,12 +413,12 @@ def test_limits_change_on_reload(server):
     assert all(c.call("PING") == "PONG" for c in clients)
     with connect(s) as c, connect(s):  # the reserve holds one connection
         assert c.read().startswith("LIMIT too many clients")
-    s.write("rollcalld.conf", "[registry]\nclients = 50\nline_max = 1k\n")
+    s.write("rollcalld.conf", "[registry]\nclients = 50\nlease_max = 1h\n")
     s.signal(signal.SIGHUP)
     s.wait_log("event=reloaded")
     clients += [connect(s) for _ in range(10)]
     assert all(c.call("PING") == "PONG" for c in reversed(clients))
-    assert clients[0].call("PING", "x" * 2000).startswith("LIMIT the request is longer than 1024 bytes")
+    assert clients[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "2h").startswith("BADARG TTL")
     for c in clients:
         c.close()
 

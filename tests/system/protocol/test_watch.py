@@ -115,18 +115,19 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
 
 
 def test_large_snapshot_while_the_registry_changes(server):
-    """The snapshot of 5,000 instances exceeds output_max. The watcher's final state must match the registry."""
-    s = server(options={"registry.output_max": "64k", "registry.history": 100000})
+    """The snapshot exceeds the reply limit of 8 MiB. The watcher's final state must match the registry."""
+    s = server(options={"registry.history": 100000})
+    n = 32000
     p = s.redis().pipeline(transaction=False)
-    for i in range(5000):
-        p.execute_command("REGISTER", f"svc{i % 50}", "10.0.0.1", 1000 + i, "ID", f"i{i}", "TTL", "1h")
+    for i in range(n):
+        p.execute_command("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1000 + i, "ID", f"i{i:062}", "TTL", "1h")
     p.execute()
     state = {}
     with connect(s, receive_buffer=4096) as c:
         c.send("WATCH")
         p = s.redis().pipeline(transaction=False)
-        for i in range(0, 5000, 7):
-            p.execute_command("DEREGISTER", f"svc{i % 50}", f"i{i}")
+        for i in range(0, n, 7):
+            p.execute_command("DEREGISTER", f"svc{i % 50:059}", f"i{i:062}")
         p.execute_command("REGISTER", "late", "10.0.0.1", 80, "ID", "x")
         p.execute()
         assert c.read() == "OK"
@@ -137,7 +138,8 @@ def test_large_snapshot_while_the_registry_changes(server):
             f = frame(c.read())
             live = f["revision"]
             apply(state, f)
-    expected = {(f"svc{i % 50}", f"i{i}"): "passing" for i in range(5000) if i % 7} | {("late", "x"): "passing"}
+    expected = {(f"svc{i % 50:059}", f"i{i:062}"): "passing" for i in range(n) if i % 7}
+    expected["late", "x"] = "passing"
     assert state == expected
 
 

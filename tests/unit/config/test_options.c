@@ -60,7 +60,6 @@ static void dns_options_match_the_specification(void **state)
         {"ra", "auto", NULL, "auto", "always", "", "never", "always", RELOADS},
         {"allow", "", NULL, "0.0.0.0/0", "::1/128", NULL, "10.0.0.0/33", "10.0.0.0/8", RELOADS},
         {"chaos", "yes", NULL, "on", "no", "", "perhaps", "no", RELOADS},
-        {"tcp_idle", "10s", NULL, "100ms", "1h", "99ms", "61m", "1s", RELOADS},
         {"tcp_clients", "2000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"tcp_clients_per_address", "200", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"rate_limit", "1000", NULL, "0", "1000000", "-1", "1000001", "5", RELOADS},
@@ -95,15 +94,8 @@ static void registry_options_match_the_specification(void **state)
         {"session_grace", "5s", NULL, "0", "1h", "-5s", "61m", "1s", RELOADS},
         {"history", "10000", NULL, "16", "1000000", "15", "1000001", "100", FIXED},
         {"clients", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
-        {"line_max", "256k", NULL, "1024", "16m", "1023", "17m", "4096", RELOADS},
-        {"output_max", "8m", NULL, "64K", "1024M", "63k", "1025m", "1m", RELOADS},
         {"max_services", "100000", NULL, "1", "10000000", "0", "10000001", "5", RELOADS},
         {"max_instances", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
-        {"max_tags", "256", NULL, "0", "256", "-1", "257", "5", RELOADS},
-        {"max_meta", "128", NULL, "0", "1024", "-1", "1025", "5", RELOADS},
-        {"max_meta_bytes", "60k", NULL, "0", "60k", "-1", "61k", "512", RELOADS},
-        {"max_ports", "16", NULL, "0", "256", "-1", "257", "5", RELOADS},
-        {"max_checks", "16", NULL, "0", "64", "-1", "65", "5", RELOADS},
     };
     config_check_section(&registry_section, OPTIONS(specs), NULL);
 }
@@ -148,7 +140,6 @@ static void script_options_match_the_specification(void **state)
         {"command", NULL, NULL, "/c", "/c a b", "", "c", NULL, RELOADS},
         {"user", "", NULL, "nobody", NULL, NULL, "a234567890123456789012345678901x", NULL, RELOADS},
         {"timeout", "10s", NULL, "100ms", "1h", "99ms", "61m", NULL, RELOADS},
-        {"output_max", "64k", NULL, "1k", "1m", "1023", "2m", NULL, RELOADS},
     };
     config_check_section(&script_section, OPTIONS(specs), required_keys);
 }
@@ -191,7 +182,6 @@ static void empty_file_yields_defaults(void **state)
     assert_null(c->dns.policy.check);
     assert_false(c->dns.ra_always);
     assert_true(c->dns.chaos);
-    assert_int_equal(c->dns.tcp_idle_ms, 10000);
     assert_int_equal(c->registry.n_listen, 2);
     assert_string_equal(c->registry.listen[1].path, "/run/rollcall/rollcall.sock");
     assert_false(c->registry.insecure);
@@ -199,9 +189,6 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->registry.options.lease_max_ms, 86400000);
     assert_true(c->registry.options.allow_permanent);
     assert_true(c->registry.options.expiry_slice > 0);
-    assert_int_equal(c->registry.line_max, 262144);
-    assert_int_equal(c->registry.output_max, 8 << 20);
-    assert_int_equal(c->registry.options.limits.meta_bytes, 60 * 1024);
     assert_string_equal(store_config(c)->type, "sqlite");
     assert_int_equal(c->n_services + c->n_scripts, 0);
     config_free(c);

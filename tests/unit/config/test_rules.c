@@ -218,7 +218,6 @@ static void script_check_requires_script_section(void **state)
     assert_int_equal(c->n_scripts, 1);
     assert_string_equal(c->scripts[0].command, "/bin/df /srv");
     assert_int_equal(c->scripts[0].timeout_ms, 3000);
-    assert_int_equal(c->scripts[0].output_max, 65536);
     assert_null(c->scripts[0].user);
     config_free(c);
 }

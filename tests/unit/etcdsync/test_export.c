@@ -275,7 +275,6 @@ static void test_long_id_is_shortened(void **state)
 static void test_exported_keys_are_not_imported(void **state)
 {
     (void)state;
-    const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1000};
     static const struct {
         const char *form, *where, *key;
         int rc;
@@ -293,7 +292,7 @@ static void test_exported_keys_are_not_imported(void **state)
         const struct etcd_kv kv = {
             .key = rows[i].key, .key_len = strlen(rows[i].key), .value = "10.0.0.5:80", .value_len = 11};
         add_sources(rows[i].form, rows[i].where);
-        assert_int_equal(import_read(&fixture.sources[0], &limits, &kv, &out, &e), rows[i].rc);
+        assert_int_equal(import_read(&fixture.sources[0], &kv, &out, &e), rows[i].rc);
         spec_unref(out.spec);
     }
     free(fixture.sources);

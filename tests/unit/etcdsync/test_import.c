@@ -12,8 +12,6 @@
 #include "etcdsync/import.h"
 #include "tests/lib/fakes/etcd_model.h"
 
-static const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1000};
-
 /* ── key and value parsing ── */
 
 static struct dns_name domain_of(const char *text)
@@ -47,7 +45,7 @@ static const char *parse_key(const char *form, const char *where, const char *ke
     size_t n;
     assert_int_equal(import_sources(&c, 1, &domain, 1, &sources, &n), 0);
     assert_true(n > 0);
-    int rc = import_read(&sources[0], &limits, &kv, &i, &e);
+    int rc = import_read(&sources[0], &kv, &i, &e);
     free(sources);
     if (rc != 0) {
         (void)snprintf(out, sizeof(out), "%s%s", rc == ERR_NOTFOUND ? "no instance: " : "", e.text);
@@ -250,7 +248,7 @@ static void start(const char *form, const char *where)
     const struct config_import c = import_of(form, where);
     const struct dns_name domain = domain_of("service.local");
     struct import_source *sources;
-    struct import_options o = {.limits = limits, .seed = 1};
+    struct import_options o = {.seed = 1};
     assert_int_equal(import_sources(&c, 1, &domain, 1, &sources, &o.n_sources), 0);
     o.sources = sources;
     assert_int_equal(import_new(&o, &sink, fixture.reader, &fixture.import), 0);

@@ -16,28 +16,18 @@ static void health_options_match_the_specification(void **state)
         {"allow", "", NULL, "10.0.0.0/8", "::/0", "10.0.0.1/8", "host", "10.0.0.0/8", RELOADS},
         {"flap_changes", "0", NULL, "0", "100", "-1", "101", "5", RELOADS},
         {"flap_window", "5m", NULL, "10s", "1d", "9s", "25h", "1m", RELOADS},
-        {"flap_hold", "30s", NULL, "1s", "10m", "999ms", "25h", "1m", RELOADS},
-        {"flap_hold_max", "10m", NULL, "30s", "1d", "999ms", "25h", "1h", RELOADS},
+        {"flap_hold", "30s", NULL, "1s", "10m", "999ms", "11m", "1m", RELOADS},
         {"ca_file", "", NULL, "/c", NULL, NULL, NULL, "/c", FIXED},
     };
     config_check_section(&health_section, OPTIONS(specs), NULL);
 }
 
-static void flap_hold_must_not_exceed_maximum(void **state)
-{
-    config_reject("[health]\nflap_hold = 20m\n",
-                  "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
-    config_free(config_accept("[health]\nflap_hold = 10m\n"));
-}
-
 static void the_registry_receives_the_flap_options(void **state)
 {
-    struct config *c =
-        config_accept("[health]\nflap_changes = 3\nflap_window = 20s\nflap_hold = 4s\nflap_hold_max = 5s\n");
+    struct config *c = config_accept("[health]\nflap_changes = 3\nflap_window = 20s\nflap_hold = 4s\n");
     assert_int_equal(c->registry.options.flap_changes, 3);
     assert_int_equal(c->registry.options.flap_window_ms, 20000);
     assert_int_equal(c->registry.options.flap_hold_ms, 4000);
-    assert_int_equal(c->registry.options.flap_hold_max_ms, 5000);
     config_free(c);
 }
 
@@ -45,7 +35,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(health_options_match_the_specification),
-        cmocka_unit_test(flap_hold_must_not_exceed_maximum),
         cmocka_unit_test(the_registry_receives_the_flap_options),
     };
     return cmocka_run_group_tests_name("health options", tests, NULL, NULL);

@@ -71,7 +71,6 @@ static struct config_script *add_script(struct fixture *f, const char *name, con
     assert_int_equal(chmod(path, 0755), 0);
     snprintf(s->name, sizeof(s->name), "%s", name);
     s->command = path;
-    s->output_max = 65536;
     s->timeout_ms = 20000;
     f->n++;
     struct err e;
@@ -212,12 +211,12 @@ static void background_processes_are_killed(void **state)
 static void output_is_capped(void **state)
 {
     struct fixture *f = *state;
-    expect(f, "head -c 60000 /dev/zero | tr '\\0' x; exit 0", CHECK_PASSING,
+    expect(f, "head -c 1048576 /dev/zero | tr '\\0' x; exit 0", CHECK_PASSING,
            /* Only the first 256 bytes of output are reported. */
            "exit 0: xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
-    expect(f, "yes", CHECK_CRITICAL, "killed after 65536 bytes of output: y");
+    expect(f, "yes", CHECK_CRITICAL, "killed after 1048576 bytes of output: y");
     ev_run(f->probes.loop, EVRUN_ONCE);
 }
 

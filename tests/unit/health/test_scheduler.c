@@ -36,7 +36,6 @@ static void start(uint32_t max_probes)
         .allow_permanent = true,
         .max_services = 100,
         .max_instances = 20000,
-        .limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1024},
         .expiry_slice = 1000,
     };
     assert_int_equal(registry_new(&f.options, &policy, 1, 7, f.now_ms, &f.registry), 0);
@@ -86,7 +85,7 @@ static void put_at(const char *id, const char *address, const char *const *check
     struct spec_input in = {.id = id, .address = address, .port = "80", .checks = checks, .n_checks = n_checks};
     struct instance_spec *d;
     struct err e;
-    if (spec_new(&in, &f.options.limits, &d, &e) != 0)
+    if (spec_new(&in, &spec_default_limits, &d, &e) != 0)
         fail_msg("%s", e.text);
     feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = id, .u.reg = {.spec = d}});
     spec_unref(d);
@@ -356,7 +355,7 @@ static void same_checks_keep_their_schedule(void **state)
     in.checks = (const char *const[]){"tcp:// interval=10s"};
     in.n_checks = 1;
     struct instance_spec *d;
-    assert_int_equal(spec_new(&in, &f.options.limits, &d, NULL), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &d, NULL), 0);
     feed(&(struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .id = "a", .u.reg = {.spec = d}});
     spec_unref(d);
     assert_null(due());

@@ -2,6 +2,7 @@ unit_tests += \
 	tests/unit/http/test_calls \
 	tests/unit/http/test_definitions \
 	tests/unit/http/test_options \
+	tests/unit/http/test_server \
 	tests/unit/http/test_components
 
 tests_unit_http_test_calls_SOURCES = tests/unit/http/test_calls.c $(http_fixture) $(heap)
@@ -9,3 +10,5 @@ tests_unit_http_test_calls_LDFLAGS = $(WRAP_HEAP)
 tests_unit_http_test_definitions_SOURCES = tests/unit/http/test_definitions.c $(http_fixture)
 tests_unit_http_test_components_SOURCES = tests/unit/http/test_components.c $(source_file)
 tests_unit_http_test_options_SOURCES = tests/unit/http/test_options.c $(config_fixture)
+tests_unit_http_test_server_SOURCES = tests/unit/http/test_server.c $(http_fixture) $(config_fixture)
+tests_unit_http_test_server_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

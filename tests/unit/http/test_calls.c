@@ -217,7 +217,7 @@ static void metadata_for_missing_checks_is_ignored(void **state)
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
     struct err e;
     http_fixture_init(&f, NULL);
-    assert_int_equal(spec_new(&in, &f.options.limits, &ev.u.reg.spec, &e), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, &e), 0);
     ev.id = ev.u.reg.spec->id;
     core_event(f.core, &ev, &f.time);
     http_event_release(&ev);
@@ -348,7 +348,7 @@ static void register_at(struct http_fixture *f, unsigned port, unsigned priority
     snprintf(texts[1], sizeof(texts[1]), "%u", priority);
     struct spec_input in = {.address = "10.0.0.5", .port = texts[0], .lease_ms = 9000, .priority = texts[1]};
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
-    assert_int_equal(spec_new(&in, &f->options.limits, &ev.u.reg.spec, NULL), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
     core_event(f->core, &ev, &f->time);
     if (core_is_full(f->core))
         http_advance(f, 1);

@@ -17,14 +17,11 @@ static void http_options_match_the_specification(void **state)
         {"tls_cert", "", NULL, "/c", NULL, NULL, "c", "/c", RELOADS},
         {"tls_key", "", NULL, "/k", NULL, NULL, "k", "/k", RELOADS},
         {"tls_client_ca", "", NULL, "/a", NULL, NULL, "a", "/a", RELOADS},
-        {"tokens", "", NULL, "/t", NULL, NULL, "t", "/t", RELOADS},
         {"insecure", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"allowed_hosts", "", NULL, "a", "b.c.d.", NULL, ".", "rollcall.example.com", RELOADS},
         {"datacenter", "dc1", NULL, "a", "eu-west_1", "", "a b", "dc2", RELOADS},
         {"clients", "2000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"clients_per_address", "1000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
-        {"body_max", "512k", NULL, "1k", "64m", "1023", "65m", "1m", RELOADS},
-        {"idle", "60s", NULL, "1s", "1h", "999ms", "61m", "10s", RELOADS},
     };
     config_check_section(&http_section, OPTIONS(specs), NULL);
 }

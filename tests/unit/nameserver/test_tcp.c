@@ -30,7 +30,7 @@ struct fixture {
     uint8_t response[DNS_TCP_MAX];
 };
 
-static const struct tcp_options options = {.idle_ms = 3600000, .clients = 10, .clients_per_address = 10};
+static const struct tcp_options options = {.clients = 10, .clients_per_address = 10};
 
 static int setup(void **state)
 {
@@ -169,12 +169,60 @@ static void slow_reader_uses_bounded_memory(void **state)
         assert_true(receive(f) > 0);
 }
 
+/* Lets `ms` pass for the connection, and runs the idle timer. */
+static void age(struct fixture *f, struct tcp_conn *c, uint64_t ms)
+{
+    c->active_ms -= ms;
+    ev_invoke(f->loop, &f->tcp->idle_timer, EV_TIMER);
+}
+
+static void idle_connection_is_closed_after_ten_seconds(void **state)
+{
+    struct fixture *f = *state;
+    struct tcp_conn *c = wait_connected(f);
+    assert_true(ev_is_active(&f->tcp->idle_timer));
+    age(f, c, 7000);
+    assert_int_equal(counter_get(&f->counters.tcp_open), 1);
+    assert_true(ev_timer_remaining(f->loop, &f->tcp->idle_timer) < 3.1);
+    age(f, c, 3000);
+    assert_int_equal(counter_get(&f->counters.tcp_closed_idle), 1);
+    assert_int_equal(receive(f), 0);
+}
+
+static void complete_query_restarts_the_idle_timeout(void **state)
+{
+    struct fixture *f = *state;
+    struct tcp_conn *c = wait_connected(f);
+    for (int i = 0; i < 3; i++) {
+        age(f, c, 7000);
+        send_query(f, "a.web.service.local");
+        assert_found(f);
+    }
+}
+
+static void incomplete_message_does_not_restart_the_idle_timeout(void **state)
+{
+    static const uint8_t start_of_message[] = {0, 40, 1, 2, 3};
+    struct fixture *f = *state;
+    struct tcp_conn *c = wait_connected(f);
+    age(f, c, 7000);
+    assert_int_equal(send(f->client, start_of_message, sizeof(start_of_message), 0), sizeof(start_of_message));
+    while (c->in_len < sizeof(start_of_message))
+        ev_run(f->loop, EVRUN_ONCE);
+    age(f, c, 3000);
+    assert_int_equal(counter_get(&f->counters.tcp_closed_idle), 1);
+    assert_int_equal(receive(f), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(query_follows_backlog_of_forwarded_responses, setup, teardown),
         cmocka_unit_test_setup_teardown(draining_connection_closes_after_its_queries, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_reader_uses_bounded_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(idle_connection_is_closed_after_ten_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(complete_query_restarts_the_idle_timeout, setup, teardown),
+        cmocka_unit_test_setup_teardown(incomplete_message_does_not_restart_the_idle_timeout, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,8 +21,8 @@ static const char *required_keys(const char *key)
         {"to ", "type = mail\n"},
         {"from tls ", "type = mail\nto = a\n"},
         {"command ", "type = exec\n"},
-        {"user ", "type = webhook\nurl = http://a\npassword = p\n"},
-        {"format password password_file secret secret_file ca_file ", "type = webhook\nurl = http://a\n"},
+        {"user ", "type = webhook\nurl = http://a\npassword_file = /p\n"},
+        {"format password_file secret_file ca_file ", "type = webhook\nurl = http://a\n"},
     };
     char word[32];
     snprintf(word, sizeof(word), "%s ", key);
@@ -45,9 +45,7 @@ static void notify_options_match_the_specification(void **state)
         {"to", "", NULL, "root", "a@b.example, c@d.example", NULL, "a b", NULL, RELOADS},
         {"from", "", NULL, "a@b.example", NULL, NULL, "-f", NULL, RELOADS},
         {"user", "", NULL, "a", NULL, NULL, NULL, NULL, RELOADS},
-        {"password", "", NULL, "a b", NULL, NULL, NULL, NULL, RELOADS},
         {"password_file", "", NULL, "/p", NULL, NULL, "p", NULL, RELOADS},
-        {"secret", "", NULL, "a b", NULL, NULL, NULL, NULL, RELOADS},
         {"secret_file", "", NULL, "/s", NULL, NULL, "s", NULL, RELOADS},
         {"ca_file", "", NULL, "/c", NULL, NULL, "c", NULL, RELOADS},
         {"command", "", NULL, "/c a", NULL, NULL, "c", NULL, RELOADS},
@@ -78,12 +76,10 @@ static void options_are_validated_per_notifier_type(void **state)
          "(/dev/log)"},
         {5, "type = mail\nto = root\nserver = a\ncommand = /c",
          "[notify x] command: cannot be combined with the server option; remove one of them"},
-        {4, "type = webhook\nurl = http://a\nuser = a", "[notify x] user: requires password or password_file"},
+        {4, "type = webhook\nurl = http://a\nuser = a", "[notify x] user: requires password_file"},
         {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: only valid with type = mail"},
-        {3, "type = syslog\npassword_file = /p\npassword = p",
-         "[notify x] password_file: cannot be combined with the password option"},
-        {3, "type = syslog\nsecret_file = /p\nsecret = p",
-         "[notify x] secret_file: cannot be combined with the secret option"},
+        {3, "type = syslog\npassword_file = /p", "[notify x] password_file: only valid with type = mail or webhook"},
+        {3, "type = syslog\nsecret_file = /p", "[notify x] secret_file: only valid with type = webhook"},
     };
     char text[200], message[200];
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {

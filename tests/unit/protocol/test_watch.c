@@ -259,7 +259,7 @@ static void changelog_keeps_newest_changes(void **state)
     struct service s = {.name = "web"};
     struct changelog *c;
 
-    assert_int_equal(spec_new(&in, &f.options.limits, &i.spec, NULL), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &i.spec, NULL), 0);
     assert_int_equal(changelog_new(4, 100, &c), 0);
     assert_null(changelog_after(c, 0));
     assert_true(changelog_covers(c, 100));

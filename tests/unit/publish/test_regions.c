@@ -516,10 +516,9 @@ static void test_pick_follows_regions(void **state)
 
 static void expect_region(const char *id, const char *address, const char *declared, const char *region)
 {
-    const struct spec_limits limits = {0};
     struct spec_input in = {.id = id, .address = address, .port = "80", .region = declared};
     struct instance_spec *d;
-    assert_int_equal(publish_spec_new(f.publisher, "web", &in, &limits, &d, NULL), 0);
+    assert_int_equal(publish_spec_new(f.publisher, "web", &in, &d, NULL), 0);
     const char *name = attribute_text(d, ATTRIBUTE_REGION);
     assert_string_equal(name != NULL ? name : "none", region);
     spec_unref(d);

@@ -150,7 +150,7 @@ static void test_restore(void **state)
     long live = heap_live();
     struct registry_fixture *f = setup();
     struct spec_input in = {.address = "::1", .port = "1", .checks = checks, .n_checks = 1, .tags = tags, .n_tags = 2};
-    assert_int_equal(spec_new(&in, &f->options.limits, &stored, NULL), 0);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &stored, NULL), 0);
     assert_true(sweep(f, restore) >= 3); /* the service, the entry and its checks */
     const struct service *s = registry_service(f->registry, "stored");
     assert_int_equal(s->by_state[STATE_STARTING], 1);
