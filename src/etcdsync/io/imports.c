@@ -80,22 +80,12 @@ static void on_wake(void *arg)
 
 static int make_import(struct imports *m, const struct config *c, struct etcd *etcd)
 {
-<<<<<<< HEAD
     struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
     if (m->deps.is_cluster) {
         sink.add = imports_cluster_add;
         sink.withdraw = imports_cluster_withdraw;
     }
-    struct import_options o = {.limits = c->registry.options.limits, .seed = random_u64()};
-=======
-    bool is_shared = m->deps.is_cluster;
-    const struct import_sink sink = {.arg = m,
-                                     .add = is_shared ? imports_cluster_add : on_add,
-                                     .withdraw = is_shared ? imports_cluster_withdraw : on_withdraw,
-                                     .report = on_report,
-                                     .wake = on_wake};
     struct import_options o = {.seed = random_u64()};
->>>>>>> 3789cbd0 (config: turn tuning options into constants)
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
