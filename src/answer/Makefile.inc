@@ -40,16 +40,23 @@ libanswer_a_SOURCES = \
 	src/answer/match.h \
 	src/answer/metrics.c \
 	src/answer/node.c \
+	src/answer/policy.c \
+	src/answer/policy.h \
 	src/answer/prefetch.c \
 	src/answer/prefetch.h \
 	src/answer/records.c \
 	src/answer/records.h \
+	src/answer/region.c \
+	src/answer/region.h \
 	src/answer/response.h \
 	src/answer/response_balanced.c \
 	src/answer/response_set.c \
 	src/answer/rrl.c \
 	src/answer/rrl.h \
+	src/answer/rrset.c \
+	src/answer/rrset.h \
 	src/answer/source.c \
 	src/answer/source.h \
 	src/answer/tally.h \
-	src/answer/window.c
+	src/answer/window.c \
+	src/answer/window.h

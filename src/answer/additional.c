@@ -12,11 +12,15 @@
 /* Returns the target in resp->q, with `node` NULL if the server has no data for it. */
 static struct selection find_target(const struct response *resp, bool accepts_glue)
 {
-    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
-    struct name_match m = d != NULL ? match_name(resp, d) : (struct name_match){.kind = MATCH_MISSING};
+    const struct snapshot_domain *d = response_domain(resp);
+    if (d == NULL)
+        return (struct selection){.node = NULL};
+    struct name_match m = match_name(resp, d);
     if (m.kind == MATCH_NODE)
         return (struct selection){.node = m.node, .member = m.member};
-    return (struct selection){.node = m.kind == MATCH_CUT && accepts_glue ? match_suffix(resp, 0) : NULL};
+    if (m.kind == MATCH_CUT && accepts_glue)
+        return (struct selection){.node = match_suffix(resp, 0)};
+    return (struct selection){.node = NULL};
 }
 
 /* Writes one address RRset of a target. Returns false if it does not fit. */
@@ -24,8 +28,9 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
 {
     /* A service starts at a random instance. Advancing its own rotation would make clients that alternate MX and A
      * queries skip instances. */
-    struct template_entry start = {.position =
-                                       sel->node->n_loose != 0 ? (uint32_t)rng_u64(&resp->reader->rng) >> 1 : 0};
+    struct template_entry start = {.position = 0};
+    if (!node_is_static(sel->node))
+        start.position = (uint32_t)rng_u64(&resp->reader->rng) >> 1;
     if (sel->tmpl == &template_registered) {
         source_set_key(sel, type);
         (void)source_find_entry(resp->reader, sel);
@@ -33,8 +38,10 @@ static bool put_family(struct response *resp, struct selection *sel, uint16_t ty
     }
     sel->entry = &start;
     response_select(resp->reader, sel, type);
-    return sel->set == NULL || sel->set->type != type || sel->tmpl->is_failing_over ||
-           response_put_set(resp, sel, (uint16_t)(0xc000 | name_at));
+    bool has_addresses = sel->set != NULL && sel->set->type == type; /* Otherwise it may be a CNAME. */
+    if (!has_addresses || sel->tmpl->is_failing_over)
+        return true;
+    return response_put_set(resp, sel, compression_pointer(name_at));
 }
 
 /* Adds the addresses of the target in resp->q, whose name is at `name_at`. Returns false if they do not fit. */
@@ -45,10 +52,14 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
         return true;
     source_begin(resp, &v4);
     struct selection v6 = v4;
+    /* put_family writes answer records, so its effects on the header are undone afterwards. */
     uint8_t *at = resp->at;
-    uint16_t flags = resp->flags, n_answers = resp->n_answers;
+    uint16_t flags = resp->flags;
+    uint16_t n_answers = resp->n_answers;
     uint8_t extras = resp->q->extras;
-    bool fits = put_family(resp, &v4, DNS_A, name_at) && put_family(resp, &v6, DNS_AAAA, name_at);
+    bool fits = put_family(resp, &v4, DNS_A, name_at);
+    if (fits)
+        fits = put_family(resp, &v6, DNS_AAAA, name_at);
     int n = resp->n_answers - n_answers;
     resp->q->extras = extras; /* QUERY_NARROWED describes the answer section. */
     resp->n_answers = n_answers;
@@ -60,26 +71,36 @@ static bool put_target(struct response *resp, uint16_t type, size_t name_at)
     return fits;
 }
 
+/* Returns true for the NS RRset of a zone cut, as opposed to that of an apex. */
+static bool is_delegation(const struct response *resp, const struct template_set *set, const struct dns_name *owner)
+{
+    if (set->type != DNS_NS)
+        return false;
+    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, owner->wire, owner->len);
+    return d->apex.len != owner->len;
+}
+
 void response_put_targets(struct response *resp, const struct template_set *set, size_t at)
 {
-    struct parsed_query *q = resp->q;
-    struct dns_name owner, target;
-    uint64_t seen[TARGETS_MAX];
+    struct dns_name owner;
     compress_expand(resp->packet, at, &owner);
     dns_name_fold_exact(&owner);
-    bool is_referral =
-        set->type == DNS_NS && snapshot_domain_of(resp->snapshot, owner.wire, owner.len)->apex.len != owner.len;
-    for (size_t i = 0; i < set->n && i < TARGETS_MAX && at + set->target_at <= DNS_POINTER_MAX; i++) {
+    /* A resolver cannot follow a referral without its in-domain glue (RFC 9471 section 3.1). */
+    bool needs_glue = !resp->rq->is_tcp && is_delegation(resp, set, &owner);
+    uint64_t seen[TARGETS_MAX];
+    size_t n = MIN(set->n, TARGETS_MAX);
+    for (size_t i = 0; i < n && at + set->target_at <= DNS_POINTER_MAX; i++) {
         size_t name_at = compress_skip(resp->packet, at + set->target_at, 0);
         at += RR_FIXED + wire_get16(resp->packet + at + RR_LEN_AT);
+        struct dns_name target;
         compress_expand(resp->packet, name_at, &target);
         dns_name_fold_exact(&target);
-        query_fold(q, target.wire, target.len, target.len);
-        if (response_is_repeated(resp, seen, i) || put_target(resp, set->type, name_at))
+        query_fold(resp->q, target.wire, target.len, target.len);
+        if (response_is_repeated(resp, seen, i))
             continue;
-        /* A resolver cannot follow a referral without its in-domain glue (RFC 9471 section 3.1). */
-        if (is_referral && !resp->rq->is_tcp && dns_name_is_under(&target, &owner))
+        bool fits = put_target(resp, set->type, name_at);
+        if (!fits && needs_glue && dns_name_is_under(&target, &owner))
             resp->flags |= DNS_TC;
     }
-    query_fold(q, owner.wire, owner.len, owner.len);
+    query_fold(resp->q, owner.wire, owner.len, owner.len);
 }

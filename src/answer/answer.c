@@ -19,6 +19,7 @@
 
 #include "answer/match.h"
 #include "answer/prefetch.h"
+#include "answer/region.h"
 #include "answer/source.h"
 #include "answer/tally.h"
 #include "base/counter.h"
@@ -26,6 +27,9 @@
 #include "base/must.h"
 #include "dns/wire.h"
 
+#define OPTION_FIXED   4 /* Size of an EDNS option's code and length. */
+#define OPT_RCODE_AT   5 /* Offsets in the OPT record. */
+#define OPT_FLAGS_AT   7
 #define KEEPALIVE_LEN  6 /* Size of the TCP keepalive option: code, length and timeout. */
 #define PREFETCH_AHEAD 4 /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
 
@@ -40,7 +44,13 @@ static const uint8_t ede_not_auth[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHO
 static size_t response_limit(const struct parsed_query *q, bool is_tcp, size_t cap)
 {
     size_t limit = is_tcp ? DNS_TCP_MAX : query_udp_limit(q);
-    return limit < cap ? limit : cap;
+    return MIN(limit, cap);
+}
+
+/* Returns the number of bytes still available in the whole response, including those reserved for OPT. */
+static size_t total_room(const struct response *resp)
+{
+    return (size_t)(resp->limit - resp->at);
 }
 
 static bool has_keepalive(const struct response *resp)
@@ -53,25 +63,38 @@ static bool has_cookie(const struct response *resp)
     return (resp->q->extras & QUERY_COOKIE) != 0;
 }
 
-static size_t subnet_option_len(const struct parsed_query *q)
+static bool has_subnet(const struct response *resp)
 {
-    return (q->extras & QUERY_SUBNET) != 0 ? 4U + q->subnet_len : 0;
+    return (resp->q->extras & QUERY_SUBNET) != 0;
 }
 
 /* Returns the total size of the EDNS options that must not be omitted from the response. */
 __attribute__((noinline)) static size_t options_len(const struct response *resp)
 {
-    return (has_cookie(resp) ? COOKIE_OPTION_LEN : 0) + (has_keepalive(resp) ? KEEPALIVE_LEN : 0) +
-           subnet_option_len(resp->q);
+    size_t len = 0;
+    if (has_cookie(resp))
+        len += COOKIE_OPTION_LEN;
+    if (has_keepalive(resp))
+        len += KEEPALIVE_LEN;
+    if (has_subnet(resp))
+        len += OPTION_FIXED + (size_t)resp->q->subnet_len;
+    return len;
 }
 
 /* Resets the write position, size limits, record counts and flags for a new response. */
 static inline void response_begin(struct response *resp, size_t cap)
 {
     const struct parsed_query *q = resp->q;
-    resp->at = resp->packet + (q->end != 0 ? q->end : DNS_HEADER_LEN);
+    bool has_question = q->end != 0;
+    resp->at = resp->packet + (has_question ? q->end : DNS_HEADER_LEN);
     resp->limit = resp->packet + response_limit(q, resp->rq->is_tcp, cap);
-    resp->end = resp->limit - (q->has_opt ? DNS_OPT_LEN + (q->extras != 0 ? options_len(resp) : 0) : 0);
+    size_t reserved = 0;
+    if (q->has_opt) {
+        reserved = DNS_OPT_LEN;
+        if (q->extras != 0)
+            reserved += options_len(resp);
+    }
+    resp->end = resp->limit - reserved;
     if (resp->end < resp->at) /* The caller's buffer is smaller than the documented minimum. */
         resp->end = resp->at;
     resp->is_forwarded = false;
@@ -84,7 +107,7 @@ static inline void response_begin(struct response *resp, size_t cap)
 
 static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
 {
-    if ((size_t)(resp->limit - resp->at) < len)
+    if (total_room(resp) < len)
         return;
     memcpy(resp->at, ede, len);
     resp->at += len;
@@ -93,14 +116,14 @@ static void put_ede(struct response *resp, const uint8_t *ede, size_t len)
 static void put_subnet(struct response *resp)
 {
     const struct parsed_query *q = resp->q;
-    size_t len = subnet_option_len(q);
-    if (len == 0 || (size_t)(resp->limit - resp->at) < len)
+    size_t len = OPTION_FIXED + (size_t)q->subnet_len;
+    if (total_room(resp) < len)
         return;
     if ((q->extras & QUERY_UNTRUSTED) != 0 && q->subnet[SUBNET_SCOPE_AT] == 0)
         return; /* The option had no effect. */
     wire_put16(resp->at, DNS_OPTION_SUBNET);
     wire_put16(resp->at + 2, q->subnet_len);
-    memcpy(resp->at + 4, q->subnet, q->subnet_len);
+    memcpy(resp->at + OPTION_FIXED, q->subnet, q->subnet_len);
     resp->at += len;
 }
 
@@ -108,17 +131,18 @@ static void put_subnet(struct response *resp)
 __attribute__((noinline)) static void put_options(struct response *resp)
 {
     uint8_t *options = resp->at;
-    if (has_cookie(resp) && (size_t)(resp->limit - resp->at) >= COOKIE_OPTION_LEN) {
+    if (has_cookie(resp) && total_room(resp) >= COOKIE_OPTION_LEN) {
         cookie_write_option(&resp->item->client, resp->q->cookie, resp->at);
         resp->at += COOKIE_OPTION_LEN;
     }
-    if (has_keepalive(resp) && (size_t)(resp->limit - resp->at) >= KEEPALIVE_LEN) {
+    if (has_keepalive(resp) && total_room(resp) >= KEEPALIVE_LEN) {
         wire_put16(resp->at, DNS_OPTION_KEEPALIVE);
         wire_put16(resp->at + 2, 2);
         wire_put16(resp->at + 4, resp->rq->tcp_keepalive);
         resp->at += KEEPALIVE_LEN;
     }
-    put_subnet(resp);
+    if (has_subnet(resp))
+        put_subnet(resp);
     if (resp->ede != NULL)
         put_ede(resp, resp->ede, resp->ede_len);
     if ((resp->q->extras & QUERY_STALE) != 0 && (resp->flags & DNS_AA) != 0)
@@ -126,9 +150,9 @@ __attribute__((noinline)) static void put_options(struct response *resp)
     if ((resp->q->extras & QUERY_WILDCARD) != 0)
         put_ede(resp, ede_wildcard, sizeof(ede_wildcard));
     if ((resp->q->extras & QUERY_NSID) != 0 && !resp->item->is_refused)
-        resp->at += answer_nsid(resp->reader, resp->at, (size_t)(resp->limit - resp->at));
+        resp->at += answer_nsid(resp->reader, resp->at, total_room(resp));
     if ((resp->q->extras & QUERY_NARROWED) != 0)
-        put_ede(resp, resp->narrowed_ede, 4U + wire_get16(resp->narrowed_ede + 2));
+        put_ede(resp, resp->narrowed_ede, OPTION_FIXED + (size_t)wire_get16(resp->narrowed_ede + 2));
     wire_put16(options - 2, (uint16_t)(resp->at - options));
 }
 
@@ -136,17 +160,18 @@ static inline void put_opt(struct response *resp)
 {
     static const uint8_t plain[DNS_OPT_LEN] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff};
     uint8_t *opt = resp->at;
-    if ((size_t)(resp->limit - opt) < DNS_OPT_LEN)
+    if (total_room(resp) < DNS_OPT_LEN)
         return;
     memcpy(opt, plain, sizeof(plain));
-    opt[5] = (uint8_t)(resp->rcode >> 4);
-    opt[7] = (uint8_t)(resp->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
+    opt[OPT_RCODE_AT] = (uint8_t)(resp->rcode >> 4);    /* The header has the lower four bits. */
+    opt[OPT_FLAGS_AT] = (uint8_t)(resp->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
     resp->at += DNS_OPT_LEN;
     resp->n_extra++;
     if (resp->ede != NULL || resp->q->extras != 0)
         put_options(resp);
 }
 
+/* Appends OPT if the query had it, and writes the header. Returns the length of the response. */
 static inline size_t response_finish(struct response *resp)
 {
     const struct parsed_query *q = resp->q;
@@ -178,8 +203,8 @@ static size_t answer_tsig(struct response *resp)
     resp->rcode = DNS_NOTAUTH;
     if (resp->q->has_opt)
         put_opt(resp);
-    resp->q->has_opt = false;
-    if ((size_t)(resp->limit - resp->at) >= len) {
+    resp->q->has_opt = false; /* Keeps response_finish from writing it again. */
+    if (total_room(resp) >= len) {
         memcpy(resp->at, record, len);
         resp->at += len;
         resp->n_extra++;
@@ -223,10 +248,10 @@ __attribute__((noinline, cold)) static void answer_after_reload(struct response 
     const struct snapshot *of_batch = resp->snapshot;
     struct parsed_query *q = resp->q;
     while (!resp->is_forwarded && resp->snapshot != current_snapshot(resp->reader)) {
-        size_t name_len = q->end - DNS_HEADER_LEN - 4U;
+        size_t name_len = response_qname_len(resp);
         resp->snapshot = current_snapshot(resp->reader);
         query_fold(q, resp->packet + DNS_HEADER_LEN, name_len, name_len);
-        const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
+        const struct snapshot_domain *d = response_domain(resp);
         if (d == NULL)
             break;
         q->extras &= (uint8_t) ~(QUERY_WILDCARD | QUERY_NARROWED);
@@ -242,7 +267,9 @@ static inline size_t finish_local(struct response *resp, struct answer_item *ite
 {
     if (resp->snapshot != current_snapshot(resp->reader))
         answer_after_reload(resp);
-    return resp->is_forwarded ? forward_local(resp, item) : response_finish(resp);
+    if (resp->is_forwarded)
+        return forward_local(resp, item);
+    return response_finish(resp);
 }
 
 /* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
@@ -262,19 +289,30 @@ __attribute__((noinline)) static size_t answer_out_of_zone(struct response *resp
 static size_t answer_missing(struct response *resp, struct selection *sel, struct answer_item *item)
 {
     const struct parsed_query *q = resp->q;
-    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
-    if (d != NULL && (d->has_cuts || d->has_wildcards || sel->node != NULL)) {
-        answer_search(resp, d);
-    } else if ((d != NULL || reverse_is_arpa(q->exact, q->name_len)) &&
-               (sel->node = match_member(resp, d, 0, &sel->member)) != NULL) {
-        source_select(resp, sel);
-        answer_node(resp, sel);
-    } else if (d == NULL) {
+    const struct snapshot_domain *d = response_domain(resp);
+    if (d != NULL) {
+        bool is_empty_non_terminal = sel->node != NULL;
+        if (d->has_cuts || d->has_wildcards || is_empty_non_terminal) {
+            answer_search(resp, d);
+            return finish_local(resp, item);
+        }
+    }
+    /* The remaining cases are shortcuts for the commonest outcomes of that search, and reverse names out of zone. */
+    if (d != NULL || reverse_is_arpa(q->exact, q->name_len)) {
+        sel->node = match_member(resp, d, 0, &sel->member);
+        if (sel->node != NULL) {
+            source_select(resp, sel);
+            answer_node(resp, sel);
+            return finish_local(resp, item);
+        }
+    }
+    if (d == NULL) {
         resp->flags = 0;
         return answer_out_of_zone(resp, item);
-    } else if (resp->snapshot->has_failover && response_failover_missing(resp, d)) {
-        resp->is_forwarded = true;
-    } else {
+    }
+    if (resp->snapshot->has_failover)
+        resp->is_forwarded = response_failover_missing(resp, d);
+    if (!resp->is_forwarded) {
         resp->rcode = DNS_NXDOMAIN;
         response_put_negative(resp, d, DNS_HEADER_LEN + (size_t)q->name_len - d->apex.len);
     }
@@ -293,8 +331,11 @@ static size_t answer_name(struct response *resp, struct selection *sel, struct a
 /* Returns true for a well-formed, ordinary class IN query from a permitted client. */
 static bool is_name_lookup(const struct parsed_query *q, bool is_refused)
 {
+    /* All of these are zero in an ordinary query. The bitwise OR tests them with one branch. */
     bool is_special = ((q->flags & DNS_OPCODE_MASK) | q->is_malformed | q->edns_version | is_refused | q->tsig_at) != 0;
-    return !is_special && q->class == DNS_IN && q->type != DNS_AXFR && q->type != DNS_IXFR;
+    if (is_special || q->class != DNS_IN)
+        return false;
+    return q->type != DNS_AXFR && q->type != DNS_IXFR;
 }
 
 /* ── client verification and error responses ── */
@@ -315,6 +356,15 @@ __attribute__((cold, noinline)) static size_t answer_limited(struct response *re
     return response_finish(resp);
 }
 
+/* Returns the RCODE for a query without a question, which requests a cookie (RFC 7873 section 5.4). */
+static uint16_t cookie_query_rcode(const struct response *resp)
+{
+    bool has_server_cookie = resp->q->cookie_len != COOKIE_CLIENT_LEN;
+    if (has_server_cookie && !has_valid_cookie(resp->item, resp->q))
+        return DNS_BADCOOKIE;
+    return DNS_NOERROR;
+}
+
 /* Handles everything but ordinary name lookups: errors, TSIG, cookie-only queries and class CH. */
 __attribute__((cold, noinline)) static size_t answer_special(struct response *resp)
 {
@@ -330,8 +380,7 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
     else if (q->tsig_at != 0)
         return answer_tsig(resp);
     else if (q->end == 0)
-        resp->rcode =
-            q->cookie_len == COOKIE_CLIENT_LEN || has_valid_cookie(resp->item, q) ? DNS_NOERROR : DNS_BADCOOKIE;
+        resp->rcode = cookie_query_rcode(resp);
     else if (q->class == DNS_CH)
         answer_chaos(resp);
     else
@@ -342,10 +391,15 @@ __attribute__((cold, noinline)) static size_t answer_special(struct response *re
 /* Responds while the registry is still loading. An unknown name gets SERVFAIL, because a denial could be wrong. */
 __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *resp, enum answer_db_view view)
 {
-    if (resp->snapshot != NULL && answer_search_early(resp, view))
-        return resp->is_forwarded ? forward_local(resp, resp->item) : response_finish(resp);
-    response_begin(resp, resp->item->cap);
-    set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
+    bool is_answered = false;
+    if (resp->snapshot != NULL)
+        is_answered = answer_search_early(resp, view);
+    if (!is_answered) {
+        response_begin(resp, resp->item->cap);
+        set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
+    }
+    if (resp->is_forwarded)
+        return forward_local(resp, resp->item);
     return response_finish(resp);
 }
 
@@ -370,9 +424,10 @@ struct answer_batch {
     struct pending pending[ANSWER_BATCH];
 };
 
-/* Returns true if the client has no valid cookie and its network exceeds the response rate limit. */
-__attribute__((noinline)) static bool is_limited(const struct answer_batch *b, const struct answer_item *item,
-                                                 struct pending *p)
+/* Charges the query to the client's network, unless it has a valid cookie. Returns true if that exceeds the response
+ * rate limit, and marks the query for a minimal response. */
+__attribute__((noinline)) static bool apply_rate_limit(const struct answer_batch *b, const struct answer_item *item,
+                                                       struct pending *p)
 {
     if (has_valid_cookie(item, &p->q))
         return false;
@@ -391,13 +446,16 @@ __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, 
 {
     bool is_trusted = snap != NULL && snap->regions != NULL &&
                       regions_is_trusted(snap->regions, item->client.address, item->client.len);
-    q->extras |= is_trusted ? 0 : QUERY_UNTRUSTED;
+    if (!is_trusted)
+        q->extras |= QUERY_UNTRUSTED;
     if (query_subnet_is_valid(q))
         return;
-    q->is_malformed |= is_trusted;
+    if (is_trusted)
+        q->is_malformed = true;
     q->extras &= (uint8_t)~QUERY_SUBNET;
 }
 
+/* Parses a query and sets p->kind to the way in which it is answered. For PENDING_NAME, also hashes its name. */
 static void parse_item(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
 {
     p->kind = PENDING_DROP;
@@ -410,35 +468,45 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
         p->q.extras &= (uint8_t)~QUERY_COOKIE;
     if ((p->q.extras & QUERY_SUBNET) != 0)
         check_subnet(b->resp.snapshot, item, &p->q);
-    if (item->is_unverified && is_limited(b, item, p))
-        return;
+    if (item->is_unverified) {
+        bool is_limited = apply_rate_limit(b, item, p);
+        if (is_limited)
+            return;
+    }
     if (!is_name_lookup(&p->q, item->is_refused))
         return;
-    p->kind = b->resp.snapshot != NULL ? PENDING_NAME : PENDING_NOT_READY;
-    if (b->resp.snapshot == NULL)
+    if (b->resp.snapshot == NULL) {
+        p->kind = PENDING_NOT_READY;
         return;
+    }
+    p->kind = PENDING_NAME;
     p->hash = hash_padded(p->q.loose, p->q.name_len, key);
 }
 
 /* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
 static bool is_local_name(const struct snapshot *snap, const struct answer_item *item, const struct parsed_query *q)
 {
-    return snapshot_domain_of(snap, q->exact, q->name_len) != NULL ||
-           (reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q));
+    if (snapshot_domain_of(snap, q->exact, q->name_len) != NULL)
+        return true;
+    return reverse_is_arpa(q->exact, q->name_len) && !response_may_recurse(item, q);
 }
 
 /* Marks the batch's responses as stale, and diverts queries for local names while the registry is loading. */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b)
 {
+    bool is_loading = b->view == VIEW_SAVED || b->view == VIEW_NONE;
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
-        if (p->kind == PENDING_NAME && b->view != VIEW_NONE)
+        if (p->kind != PENDING_NAME)
+            continue;
+        if (b->view != VIEW_NONE)
             p->q.extras |= QUERY_STALE;
-        if (p->kind == PENDING_NAME && b->view != VIEW_STALE && is_local_name(b->resp.snapshot, &b->items[i], &p->q))
+        if (is_loading && is_local_name(b->resp.snapshot, &b->items[i], &p->q))
             p->kind = PENDING_NOT_READY;
     }
 }
 
+/* Verifies the node that table_guess returned, or looks up the right one, and starts the selection with it. */
 static void match_node(const struct answer_batch *b, struct pending *p)
 {
     const struct parsed_query *q = &p->q;
@@ -469,7 +537,7 @@ __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
             continue;
         b->resp.q = &p->q;
         b->resp.item = &b->items[i];
-        source_use_region(&b->resp, &p->sel);
+        region_select(&b->resp, &p->sel);
         source_set_key(&p->sel, p->q.type);
         __builtin_prefetch(cache_bucket(&b->resp.reader->cache, p->sel.key));
     }
@@ -480,7 +548,8 @@ static void enter_cache(struct answer_batch *b)
 {
     const struct member_name *uncached[ANSWER_BATCH];
     const struct parsed_query *missing[ANSWER_BATCH];
-    size_t n_uncached = 0, n_missing = 0;
+    size_t n_uncached = 0;
+    size_t n_missing = 0;
     for (struct pending *p = b->pending; p < b->pending + b->n; p++) {
         if (p->sel.tmpl == &template_registered) {
             if (!source_find_entry(b->resp.reader, &p->sel))
@@ -496,6 +565,7 @@ static void enter_cache(struct answer_batch *b)
         prefetch_instances(&b->resp, missing, n_missing);
 }
 
+/* Loads the template of query i and selects its RRset. Does nothing beyond the end of the batch, or without a node. */
 static inline void select_rrset(struct answer_batch *b, size_t i)
 {
     if (i >= b->n || b->pending[i].sel.tmpl == NULL)
@@ -523,53 +593,76 @@ static void write_response(struct answer_batch *b, struct tally *t, size_t i)
     resp->packet = item->packet;
     resp->ra = b->ra | (item->out_of_zone & DNS_RA);
     response_begin(resp, item->cap);
-    item->len = p->kind == PENDING_NAME        ? answer_name(resp, &p->sel, item)
-                : p->kind == PENDING_SPECIAL   ? answer_special(resp)
-                : p->kind == PENDING_NOT_READY ? answer_not_ready(resp, b->view)
-                                               : answer_limited(resp);
-    if (item->len != 0) {
-        tally_response(t, resp);
-        counter_add(&b->by_type[p->q.type < ANSWER_TYPES ? p->q.type : 0], 1);
-    } else {
+    if (p->kind == PENDING_NAME)
+        item->len = answer_name(resp, &p->sel, item);
+    else if (p->kind == PENDING_SPECIAL)
+        item->len = answer_special(resp);
+    else if (p->kind == PENDING_NOT_READY)
+        item->len = answer_not_ready(resp, b->view);
+    else
+        item->len = answer_limited(resp);
+    if (item->len == 0) {
         t->forwarded++;
+        return;
     }
+    tally_response(t, resp);
+    size_t counted_type = p->q.type < ANSWER_TYPES ? p->q.type : 0;
+    counter_add(&b->by_type[counted_type], 1);
+}
+
+/* Reads the shared state that all queries of the batch use. */
+static inline void batch_begin(struct answer_batch *b, struct answer_reader *r, const struct answer_request *rq)
+{
+    b->resp.reader = r;
+    b->resp.rq = rq;
+    uint64_t lag_ms = atomic_load_explicit(&r->db->lease_lag_ms, memory_order_relaxed);
+    b->resp.lease_ms = 0;
+    if (rq->now_ms > lag_ms)
+        b->resp.lease_ms = rq->now_ms - lag_ms;
+    b->view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
+    const struct snapshot *snap = current_snapshot(r);
+    b->resp.snapshot = snap;
+    b->ra = 0;
+    if (snap != NULL && atomic_load_explicit(&snap->is_ra_always, memory_order_relaxed))
+        b->ra = DNS_RA;
+    b->by_type = r->counters.by_type[rq->is_tcp];
+}
+
+/* Looks up the names of the batch in the name table. Only tight loops overlap the cache misses of each step. */
+static inline void find_nodes(struct answer_batch *b, size_t n)
+{
+    const struct snapshot *snap = b->resp.snapshot;
+    for (size_t i = 0; i < n; i++)
+        if (b->pending[i].kind == PENDING_NAME)
+            table_prefetch_slots(&snap->table, b->pending[i].hash);
+    for (size_t i = 0; i < n; i++)
+        if (b->pending[i].kind == PENDING_NAME)
+            b->pending[i].sel.node = table_guess(&snap->table, b->pending[i].hash);
+    for (size_t i = 0; i < n; i++)
+        if (b->pending[i].kind == PENDING_NAME)
+            match_node(b, &b->pending[i]);
+    if (snap->has_cuts)
+        drop_occluded(b);
+    if (snap->regions != NULL)
+        enter_regions(b);
 }
 
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n)
 {
     must(n <= ANSWER_BATCH);
     const uint64_t key = r->db->key; /* A local copy lets the compiler hoist the hash setup out of the loop. */
-    uint64_t lag_ms = atomic_load_explicit(&r->db->lease_lag_ms, memory_order_relaxed);
     struct answer_batch b;
-    b.resp.reader = r;
-    b.resp.rq = rq;
-    b.view = atomic_load_explicit(&r->db->view, memory_order_relaxed);
-    b.resp.snapshot = current_snapshot(r);
-    b.resp.lease_ms = rq->now_ms > lag_ms ? rq->now_ms - lag_ms : 0;
-    b.ra = b.resp.snapshot != NULL && atomic_load_explicit(&b.resp.snapshot->is_ra_always, memory_order_relaxed)
-               ? DNS_RA
-               : 0;
-    b.by_type = r->counters.by_type[rq->is_tcp];
+    batch_begin(&b, r, rq);
     b.items = items;
     b.n = n;
     for (size_t i = 0; i < n; i++)
         parse_item(&b, &items[i], &b.pending[i], key);
     if (b.view != VIEW_CURRENT)
         apply_view(&b);
-    for (size_t i = 0; i < n; i++) /* This reads the header of a shard, and only a tight loop overlaps those misses. */
-        if (b.pending[i].kind == PENDING_NAME)
-            table_prefetch_slots(&b.resp.snapshot->table, b.pending[i].hash);
-    for (size_t i = 0; i < n; i++)
-        if (b.pending[i].kind == PENDING_NAME)
-            b.pending[i].sel.node = table_guess(&b.resp.snapshot->table, b.pending[i].hash);
-    for (size_t i = 0; i < n; i++)
-        if (b.pending[i].kind == PENDING_NAME)
-            match_node(&b, &b.pending[i]);
-    if (b.resp.snapshot != NULL && b.resp.snapshot->has_cuts)
-        drop_occluded(&b);
-    if (b.resp.snapshot != NULL && b.resp.snapshot->regions != NULL)
-        enter_regions(&b);
+    if (b.resp.snapshot != NULL)
+        find_nodes(&b, n);
     enter_cache(&b);
+
     for (size_t i = 0; i < PREFETCH_AHEAD; i++)
         select_rrset(&b, i);
     struct tally t = {0};

@@ -39,7 +39,9 @@ size_t answer_nsid(const struct answer_reader *r, uint8_t *out, size_t cap)
     wire_write_u16(&w, DNS_OPTION_NSID);
     wire_write_u16(&w, (uint16_t)len);
     wire_write(&w, snap->server_id, len);
-    return w.failed ? 0 : (size_t)(w.at - out);
+    if (w.failed)
+        return 0;
+    return (size_t)(w.at - out);
 }
 
 void answer_chaos(struct response *resp)

@@ -15,14 +15,19 @@
 /* A, AAAA and SRV queries with RD fail over. So does any type that would get NXDOMAIN, which denies all types. */
 static bool may_fail_over(const struct parsed_query *q, bool is_nxdomain)
 {
-    return (q->flags & DNS_RD) != 0 && (is_nxdomain || q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV);
+    if ((q->flags & DNS_RD) == 0)
+        return false;
+    if (is_nxdomain)
+        return true;
+    return q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV;
 }
 
-/* Marks the query for failover to `targets`. After a CNAME the original QNAME is sent, since
- * similarly configured clusters have the alias too. Returns false unless its domain is as long as the target's. */
+/* Marks the query for failover to `targets`. After a CNAME the original QNAME is sent, since similarly configured
+ * clusters have the alias too. Returns false if there are no targets, or the QNAME's domain differs in length from that
+ * of the name that fails over. */
 static bool mark_failover(struct response *resp, const struct failover_list *targets)
 {
-    struct dns_name name = {.len = (uint8_t)(resp->q->end - DNS_HEADER_LEN - 4)};
+    struct dns_name name = {.len = (uint8_t)response_qname_len(resp)};
     memcpy(name.wire, resp->packet + DNS_HEADER_LEN, name.len);
     dns_name_fold_exact(&name);
     const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, name.wire, name.len);
@@ -33,27 +38,37 @@ static bool mark_failover(struct response *resp, const struct failover_list *tar
     return true;
 }
 
-/* Instance names identify one specific instance and never fail over. */
+/* Like mark_failover, with the clusters of a registered name. Instance names identify one specific instance and never
+ * fail over. */
 static bool mark_name_failover(struct response *resp, const struct answer_node *node)
 {
     const struct member_list *list = name_list(node_members(node));
+    if (list->owner != NULL)
+        return false;
     struct failover_list targets = {.ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose};
     memcpy(targets.clusters, list->failover, sizeof(targets.clusters));
-    return list->owner == NULL && mark_failover(resp, &targets);
+    return mark_failover(resp, &targets);
 }
 
 bool response_try_failover(struct response *resp, const struct selection *sel)
 {
-    return may_fail_over(resp->q, sel->tmpl->is_nxdomain) && mark_name_failover(resp, sel->node);
+    if (!may_fail_over(resp->q, sel->tmpl->is_nxdomain))
+        return false;
+    return mark_name_failover(resp, sel->node);
 }
 
 /* Resolver search lists produce names such as www.example.com.service.local. For an unknown service, therefore, only
  * names that have the form of a service name, or of all.NAME, fail over. */
 static bool is_service_name(const struct parsed_query *q, const struct snapshot_domain *d)
 {
-    size_t len = q->name_len - d->apex.len;
-    return q->exact[1] == '_' || len == 1U + q->exact[0] ||
-           (memcmp(q->exact, "\3all", 4) == 0 && len == 5U + q->exact[4]);
+    static const uint8_t all[] = "\3" LABEL_ALL;
+    size_t all_len = sizeof(all) - 1;
+    if (q->exact[1] == '_') /* As in _web._tcp. */
+        return true;
+    size_t apex_at = q->name_len - d->apex.len;
+    if (apex_at == 1U + q->exact[0])
+        return true;
+    return memcmp(q->exact, all, all_len) == 0 && apex_at == all_len + 1 + q->exact[all_len];
 }
 
 /* Returns true for peers.NAME, peers.TAG.NAME and _PORT._tcp.peers.NAME. */
@@ -73,12 +88,22 @@ bool response_failover_missing(struct response *resp, const struct snapshot_doma
     const struct parsed_query *q = resp->q;
     if (!may_fail_over(q, true) || is_peers_name(q, d))
         return false;
-    size_t at = 1U + q->exact[0];
-    for (int i = 0; i < LABELS_MAX && q->name_len > at + d->apex.len; i++, at += 1U + q->exact[at]) {
+    /* The closest ancestor below the apex that has data decides. */
+    size_t at = 0;
+    for (int i = 0; i < LABELS_MAX; i++) {
+        at += 1U + q->exact[at];
+        if (at + d->apex.len >= q->name_len)
+            break;
         const struct answer_node *node = match_suffix(resp, at);
-        const struct response_template *tmpl = node != NULL ? node_template(node) : NULL;
+        if (node == NULL)
+            continue;
+        const struct response_template *tmpl = node_template(node);
+        if (tmpl == &template_registered)
+            return mark_name_failover(resp, node);
         if (tmpl != NULL)
-            return tmpl == &template_registered && mark_name_failover(resp, node);
+            return false;
     }
-    return is_service_name(q, d) && mark_failover(resp, &d->failover);
+    if (!is_service_name(q, d))
+        return false;
+    return mark_failover(resp, &d->failover);
 }

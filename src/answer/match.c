@@ -25,7 +25,8 @@ const struct answer_node *match_suffix(const struct response *resp, size_t at)
     return find(resp, resp->q->loose + at, resp->q->exact + at, resp->q->name_len - at);
 }
 
-/* A static name also hides the registered names that differ from it only in '_' and '-'. */
+/* Returns true if a static name hides the registered name at offset `at` of the name in resp->q. It also hides those
+ * that differ from it only in '_' and '-'. */
 static bool is_shadowed(const struct response *resp, size_t at)
 {
     const struct answer_db *db = resp->reader->db;
@@ -37,41 +38,66 @@ static bool is_shadowed(const struct response *resp, size_t at)
     return snapshot_has_static(db, resp->snapshot, &name, false);
 }
 
+/* Returns true if a name in the domain has exactly two labels before the apex, as ID.SERVICE does. */
+static bool has_instance_form(const uint8_t *name, size_t len, const struct snapshot_domain *d)
+{
+    size_t second_at = 1U + name[0];
+    if (len <= second_at + d->apex.len)
+        return false;
+    size_t third_at = second_at + 1 + name[second_at];
+    return len == third_at + d->apex.len;
+}
+
 const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
                                        const struct member **member)
 {
     const struct parsed_query *q = resp->q;
     const struct answer_db *db = resp->reader->db;
-    size_t len = q->name_len - at, first_len = 1U + q->exact[at];
-    if (d != NULL && len > first_len + d->apex.len && len == first_len + 1 + q->exact[at + first_len] + d->apex.len &&
-        (*member = lookup_instance(db, q->loose + at)) != NULL)
-        return is_shadowed(resp, at) ? NULL : &instance_node;
+    size_t len = q->name_len - at;
+    if (d != NULL && has_instance_form(q->exact + at, len, d)) {
+        *member = lookup_instance(db, q->loose + at);
+        if (*member != NULL && is_shadowed(resp, at))
+            return NULL;
+        if (*member != NULL)
+            return &instance_node;
+    }
+    if (d != NULL && !d->is_reverse)
+        return NULL;
     const struct member *first;
-    bool is_pointer = (d == NULL || d->is_reverse) && lookup_address(db, q->exact + at, len, &first, 1) > 0;
-    return is_pointer && lookup_target_domain(resp->snapshot) != NULL ? &pointer_node : NULL;
+    size_t n_found = lookup_address(db, q->exact + at, len, &first, 1);
+    if (n_found == 0 || lookup_target_domain(resp->snapshot) == NULL)
+        return NULL;
+    return &pointer_node;
 }
 
 static bool has_static_set(const struct answer_node *node, uint16_t type)
 {
-    const struct response_template *tmpl = node->n_loose == 0 ? node_template(node) : NULL;
+    if (!node_is_static(node))
+        return false;
+    const struct response_template *tmpl = node_template(node);
     return tmpl != NULL && template_find(tmpl, type) != NULL;
 }
 
-/* With MATCH_MISSING, `at` locates the next closer name: the missing child of the closest encloser. */
+/* Walks from the apex down to the name in resp->q, and stops at a zone cut, a DNAME or a missing name. With
+ * MATCH_MISSING, `at` locates the next closer name: the missing child of the closest encloser. */
 static struct name_match descend(const struct response *resp, const struct snapshot_domain *d)
 {
     const struct parsed_query *q = resp->q;
-    uint8_t labels[DNS_NAME_MAX / 2];
-    size_t n = 0, apex_at = (size_t)q->name_len - d->apex.len;
+    size_t apex_at = (size_t)q->name_len - d->apex.len;
+    uint8_t labels[DNS_NAME_MAX / 2]; /* A stack of the offsets of the labels before the apex. */
+    size_t n_labels = 0;
     for (size_t at = 0; at < apex_at; at += 1U + q->exact[at])
-        labels[n++] = (uint8_t)at;
-    for (size_t at = apex_at;; at = labels[--n]) {
+        labels[n_labels++] = (uint8_t)at;
+    for (size_t at = apex_at;; at = labels[--n_labels]) {
         const struct answer_node *node = match_suffix(resp, at);
         if (node == NULL)
             return (struct name_match){.kind = MATCH_MISSING, .at = at};
-        if (at != apex_at && has_static_set(node, DNS_NS) && (at != 0 || q->type != DNS_DS))
+        bool is_whole_name = at == 0;
+        bool is_cut = at != apex_at && has_static_set(node, DNS_NS);
+        bool is_answered_by_parent = is_whole_name && q->type == DNS_DS;
+        if (is_cut && !is_answered_by_parent)
             return (struct name_match){.kind = MATCH_CUT, .node = node, .at = at};
-        if (n == 0)
+        if (is_whole_name)
             return (struct name_match){.kind = MATCH_NODE, .node = node};
         if (has_static_set(node, DNS_DNAME))
             return (struct name_match){.kind = MATCH_DNAME, .node = node, .at = at};
@@ -82,7 +108,8 @@ static struct name_match descend(const struct response *resp, const struct snaps
 static const struct answer_node *find_child(const struct response *resp, const void *label, size_t len,
                                             size_t parent_at)
 {
-    uint8_t loose[DNS_NAME_MAX] = {(uint8_t)len}, exact[DNS_NAME_MAX] = {(uint8_t)len};
+    uint8_t loose[DNS_NAME_MAX] = {(uint8_t)len};
+    uint8_t exact[DNS_NAME_MAX] = {(uint8_t)len};
     size_t parent_len = resp->q->name_len - parent_at;
     memcpy(loose + 1, label, len);
     memcpy(exact + 1, label, len);
@@ -95,30 +122,45 @@ static const struct answer_node *find_child(const struct response *resp, const v
  * _NAME._tcp and _NAME._TAG. Returns false if there is none. */
 static bool service_label(const struct parsed_query *q, size_t apex_at, size_t at, const uint8_t **label, size_t *len)
 {
-    size_t second = 1U + q->exact[0];
-    bool is_alias = q->exact[1] == '_' && q->exact[second + 1] == '_' && second + 1 + q->exact[second] == apex_at;
-    *label = q->loose + (is_alias ? 2 : at + 1);
-    *len = is_alias ? q->exact[0] - 1U : q->exact[at];
-    return is_alias || at + 1 + *len == apex_at;
+    size_t second_at = 1U + q->exact[0];
+    bool has_underscores = q->exact[1] == '_' && q->exact[second_at + 1] == '_';
+    if (has_underscores && second_at + 1 + q->exact[second_at] == apex_at) {
+        *label = q->loose + 2; /* After the length octet and the underscore. */
+        *len = q->exact[0] - 1U;
+        return true;
+    }
+    *label = q->loose + at + 1;
+    *len = q->exact[at];
+    return at + 1 + *len == apex_at;
 }
 
+/* Returns true if the service is registered, or if its last instance failed and was removed recently. */
 static bool is_known_service(const struct response *resp, size_t apex_at, const uint8_t *label, size_t len)
 {
     const struct answer_node *node = find_child(resp, label, len, apex_at);
+    if (node != NULL && !node_is_static(node))
+        return true;
     const struct id_filter *failed = resp->reader->db->failed_services;
-    return (node != NULL && node->n_loose != 0) ||
-           (failed != NULL && id_filter_has(failed, id_filter_hash(label, len, resp->reader->db->key)));
+    return failed != NULL && id_filter_has(failed, id_filter_hash(label, len, resp->reader->db->key));
 }
 
-/* Applies the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). */
+/* Sets m->node to the wildcard beside the missing name at m->at, if any (RFC 4592 section 3.3.1). No wildcard covers
+ * the names of a known service. */
 static void match_wildcard(const struct response *resp, const struct snapshot_domain *d, struct name_match *m)
 {
-    const uint8_t *label;
-    size_t len, apex_at = (size_t)resp->q->name_len - d->apex.len;
-    if (m->at != 0 && match_member(resp, d, m->at, &m->member) != NULL) /* That name is the closest encloser. */
+    if (m->at != 0) {
+        const struct answer_node *encloser = match_member(resp, d, m->at, &m->member);
+        if (encloser != NULL) /* The name exists outside the table, and has no wildcard below it. */
+            return;
+    }
+    size_t parent_at = m->at + 1 + resp->q->exact[m->at];
+    m->node = find_child(resp, "*", 1, parent_at);
+    if (m->node == NULL)
         return;
-    m->node = find_child(resp, "*", 1, m->at + 1 + resp->q->exact[m->at]);
-    if (m->node == NULL || !service_label(resp->q, apex_at, m->at, &label, &len))
+    size_t apex_at = (size_t)resp->q->name_len - d->apex.len;
+    const uint8_t *label;
+    size_t len;
+    if (!service_label(resp->q, apex_at, m->at, &label, &len))
         return;
     if (is_known_service(resp, apex_at, label, len))
         m->node = NULL;
@@ -128,15 +170,17 @@ static void match_wildcard(const struct response *resp, const struct snapshot_do
 
 struct name_match match_name(const struct response *resp, const struct snapshot_domain *d)
 {
-    struct name_match m =
-        d->has_cuts || d->has_wildcards ? descend(resp, d) : (struct name_match){.kind = MATCH_MISSING};
+    struct name_match m = {.kind = MATCH_MISSING};
+    if (d->has_cuts || d->has_wildcards)
+        m = descend(resp, d);
+    else
+        m.node = match_suffix(resp, 0);
     if (m.kind == MATCH_CUT || m.kind == MATCH_DNAME)
         return m;
-    if (!d->has_cuts && !d->has_wildcards)
-        m.node = match_suffix(resp, 0);
     if (m.node == NULL || node_template(m.node) == NULL) { /* An instance name may also be an empty non-terminal. */
         const struct answer_node *node = match_member(resp, d, 0, &m.member);
-        m.node = node != NULL ? node : m.node;
+        if (node != NULL)
+            m.node = node;
     }
     if (m.node == NULL && d->has_wildcards)
         match_wildcard(resp, d, &m);
@@ -146,7 +190,9 @@ struct name_match match_name(const struct response *resp, const struct snapshot_
 
 bool match_is_occluded(const struct response *resp)
 {
-    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
-    enum match_kind kind = d != NULL && d->has_cuts ? descend(resp, d).kind : MATCH_NODE;
+    const struct snapshot_domain *d = response_domain(resp);
+    if (d == NULL || !d->has_cuts)
+        return false;
+    enum match_kind kind = descend(resp, d).kind;
     return kind == MATCH_CUT || kind == MATCH_DNAME;
 }

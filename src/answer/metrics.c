@@ -25,8 +25,10 @@ static void emit_queries(const void *values, struct metric_sink *sink)
                 continue;
             char generic[16];
             (void)snprintf(generic, sizeof(generic), "TYPE%u", type);
-            metric_sample(sink, n, "transport", is_tcp ? "tcp" : "udp", "type",
-                          names[type] != NULL ? names[type] : generic, NULL);
+            const char *name = names[type];
+            if (name == NULL)
+                name = generic;
+            metric_sample(sink, n, "transport", is_tcp ? "tcp" : "udp", "type", name, NULL);
         }
     }
 }

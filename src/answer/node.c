@@ -16,29 +16,25 @@
 #define CHAIN_LINKS 16
 #define ANY_TTL_S   3600 /* RFC 8482 section 4.2 allows any TTL. It is long because the HINFO never changes. */
 
-struct denial {
-    const struct response_template *tmpl; /* NULL for a nonexistent name or an empty non-terminal. */
-    bool is_missing;
-    size_t name_at;
-};
-
 /* Adds the template's EDE to the response. Returns true if the query fails over to remote clusters instead. */
 __attribute__((noinline)) static bool apply_ede(struct response *resp, const struct selection *sel)
 {
     const struct response_template *tmpl = sel->tmpl;
     resp->ede = template_at(tmpl, tmpl->ede);
     resp->ede_len = tmpl->ede_len;
-    resp->is_forwarded = tmpl->is_failing_over && response_try_failover(resp, sel);
+    if (tmpl->is_failing_over)
+        resp->is_forwarded = response_try_failover(resp, sel);
     return resp->is_forwarded;
 }
 
-/* Writes NXDOMAIN or NODATA for the name being looked up, which is at offset `name_at` in the packet. */
-static void put_denial(struct response *resp, const struct snapshot_domain *d, const struct denial *denial)
+/* Writes the SOA of a negative response for the name in resp->q, which is at offset `name_at` in the packet. */
+static inline void put_denial(struct response *resp, const struct snapshot_domain *d, size_t name_at)
 {
-    if (denial->is_missing || (denial->tmpl != NULL && denial->tmpl->is_nxdomain))
-        resp->rcode = DNS_NXDOMAIN;
-    size_t skip = (size_t)resp->q->name_len - d->apex.len, at = denial->name_at;
-    response_put_negative(resp, d, at == DNS_HEADER_LEN ? at + skip : compress_skip(resp->packet, at, skip));
+    size_t labels_len = (size_t)resp->q->name_len - d->apex.len;
+    size_t apex_at = name_at + labels_len;
+    if (name_at != DNS_HEADER_LEN) /* Unlike the QNAME, the name may be compressed. */
+        apex_at = compress_skip(resp->packet, name_at, labels_len);
+    response_put_negative(resp, d, apex_at);
 }
 
 /* Answers an ANY query with a synthesised HINFO record (RFC 8482 section 4.2). */
@@ -48,43 +44,52 @@ static void put_any(struct response *resp, uint16_t owner)
     response_put_record(resp, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
-/* Handles a node that has neither the queried type nor a CNAME. */
+/* Handles a node that has neither the queried type nor a CNAME. `tmpl` is NULL for an empty non-terminal. */
 __attribute__((noinline)) static void put_no_match(struct response *resp, const struct response_template *tmpl,
                                                    size_t name_at)
 {
-    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
+    const struct snapshot_domain *d = response_domain(resp);
     if (tmpl == &template_registered) { /* There was no memory to build the template. */
         resp->rcode = DNS_SERVFAIL;
         resp->flags &= (uint16_t)~DNS_AA;
         counter_add(&resp->reader->counters.servfail, 1);
         return;
     }
-    if (d == NULL)
+    if (d == NULL) /* A reverse name out of zone, for which an upstream may have other records. */
         response_continue(resp);
     if (resp->q->type == DNS_ANY && tmpl != NULL && tmpl->has_records) {
-        put_any(resp, (uint16_t)(0xc000 | name_at));
+        put_any(resp, compression_pointer(name_at));
         return;
     }
-    if (d != NULL)
-        put_denial(resp, d, &(struct denial){.tmpl = tmpl, .name_at = name_at});
-    else
+    if (d == NULL) {
         response_put_negative(resp, &resp->snapshot->reverse, name_at);
+        return;
+    }
+    if (tmpl != NULL && tmpl->is_nxdomain)
+        resp->rcode = DNS_NXDOMAIN;
+    put_denial(resp, d, name_at);
+}
+
+/* A CNAME record alone is a complete answer to a query for CNAME, and to one for ANY (RFC 8482 section 4). */
+static bool follows_cname(const struct parsed_query *q)
+{
+    return q->type != DNS_CNAME && q->type != DNS_ANY;
 }
 
 /* Writes the node's records for the query. Returns true if it wrote a CNAME that must be followed. */
 static inline bool put_node(struct response *resp, const struct selection *sel, size_t name_at)
 {
-    if (sel->tmpl != NULL && sel->tmpl->ede_len > 0 && apply_ede(resp, sel))
-        return false;
+    if (sel->tmpl != NULL && sel->tmpl->ede_len > 0) {
+        bool is_failing_over = apply_ede(resp, sel);
+        if (is_failing_over)
+            return false;
+    }
     if (sel->set == NULL) {
         put_no_match(resp, sel->tmpl, name_at);
         return false;
     }
-    response_put_set(resp, sel, (uint16_t)(0xc000 | name_at));
-    if (sel->set->type != DNS_CNAME)
-        return false;
-    /* A CNAME record alone is a complete answer to ANY (RFC 8482 section 4). */
-    return resp->q->type != DNS_CNAME && resp->q->type != DNS_ANY;
+    response_put_set(resp, sel, compression_pointer(name_at));
+    return sel->set->type == DNS_CNAME && follows_cname(resp->q);
 }
 
 /* ── CNAME chains, DNAME and referrals ── */
@@ -112,9 +117,11 @@ static void put_ancestor(struct response *resp, const struct name_match *m, size
 {
     struct selection sel = {.node = m->node, .tmpl = node_template(m->node)};
     response_select(resp->reader, &sel, type);
-    response_put_set(resp, &sel, (uint16_t)(0xc000 | compress_skip(resp->packet, name_at, m->at)));
+    size_t owner_at = compress_skip(resp->packet, name_at, m->at);
+    response_put_set(resp, &sel, compression_pointer(owner_at));
 }
 
+/* Writes the NS RRset of a zone cut as the authority section. put_ancestor counts its records as answers. */
 static void put_referral(struct response *resp, const struct name_match *m, size_t name_at)
 {
     uint16_t n_answers = resp->n_answers;
@@ -140,8 +147,9 @@ static void put_dname(struct response *resp, const struct name_match *m, struct 
 static bool put_substitution(struct response *resp, const struct name_match *m, size_t name_at)
 {
     const struct response_template *tmpl = node_template(m->node);
-    const uint8_t *dname = template_at(tmpl, template_groups(tmpl, template_find(tmpl, DNS_DNAME))->ring);
-    size_t len = m->at + wire_get16(dname + RR_LEN_AT);
+    const struct template_set *set = template_find(tmpl, DNS_DNAME);
+    const uint8_t *dname = template_at(tmpl, template_groups(tmpl, set)->ring);
+    size_t len = m->at + wire_get16(dname + RR_LEN_AT); /* The labels below the DNAME's owner, then its target. */
     if (len > DNS_NAME_MAX) {
         resp->rcode = DNS_YXDOMAIN;
         counter_add(&resp->reader->counters.yxdomain, 1);
@@ -151,8 +159,8 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
     uint8_t cname[RR_FIXED + DNS_NAME_MAX];
     compress_expand(resp->packet, name_at, &name);
     memcpy(cname, dname, RR_FIXED);
-    wire_put16(cname, (uint16_t)(0xc000 | name_at));
-    wire_put16(cname + 2, DNS_CNAME);
+    wire_put16(cname, compression_pointer(name_at));
+    wire_put16(cname + RR_TYPE_AT, DNS_CNAME);
     wire_put16(cname + RR_LEN_AT, (uint16_t)len);
     memcpy(cname + RR_FIXED, name.wire, m->at);
     memcpy(cname + RR_FIXED + m->at, dname + RR_FIXED, len - m->at);
@@ -160,7 +168,7 @@ static bool put_substitution(struct response *resp, const struct name_match *m, 
         resp->n_answers++;
     else
         resp->flags |= DNS_TC;
-    return resp->q->type != DNS_CNAME && resp->q->type != DNS_ANY;
+    return follows_cname(resp->q);
 }
 
 /* Returns true if the name can be answered before the registry is loaded. A name with records also gets NODATA for the
@@ -173,14 +181,52 @@ static bool is_known_early(const struct name_match *m, const struct selection *s
         return false;
     if (node_template(m->node) == &template_registered)
         return view == VIEW_SAVED;
-    return m->node->name[0] != 1 || m->node->name[1] != '*'; /* A registered name would override a wildcard. */
+    bool is_wildcard = m->node->name[0] == 1 && m->node->name[1] == '*';
+    return !is_wildcard; /* A registered name would override it. */
+}
+
+/* Writes the records of a name that exists. Returns the CNAME record to follow, or NULL. */
+static const uint8_t *put_node_link(struct response *resp, const struct name_match *m, const struct selection *sel,
+                                    const struct chain *c)
+{
+    if (m->is_unknown_service && (resp->q->flags & DNS_RD) == 0) /* The client may be a cluster that fails over. */
+        resp->q->extras |= QUERY_WILDCARD;
+    bool is_cname = sel->set != NULL && sel->set->type == DNS_CNAME;
+    if (is_cname && c->n == CHAIN_LINKS)
+        return NULL;
+    const uint8_t *link = resp->at;
+    if (!put_node(resp, sel, c->name_at))
+        return NULL;
+    return link;
+}
+
+/* Writes a DNAME and the CNAME that it implies. Returns that CNAME record if it must be followed, or NULL. */
+static const uint8_t *put_dname_link(struct response *resp, const struct name_match *m, struct chain *c)
+{
+    if (c->n == CHAIN_LINKS)
+        return NULL;
+    put_dname(resp, m, c);
+    const uint8_t *link = resp->at;
+    if (!put_substitution(resp, m, c->name_at))
+        return NULL;
+    return link;
+}
+
+/* Writes NXDOMAIN for a name that does not exist, unless the query fails over. */
+static void put_missing(struct response *resp, const struct snapshot_domain *d, size_t name_at)
+{
+    if (resp->snapshot->has_failover)
+        resp->is_forwarded = response_failover_missing(resp, d);
+    if (resp->is_forwarded)
+        return;
+    resp->rcode = DNS_NXDOMAIN;
+    put_denial(resp, d, name_at);
 }
 
 /* Writes the records for the chain's current name. Returns the CNAME record to follow, or NULL. */
 static const uint8_t *put_link(struct response *resp, const struct snapshot_domain *d, struct chain *c)
 {
     const struct name_match m = match_name(resp, d);
-    const uint8_t *link = resp->at;
     struct selection sel = {.node = m.node, .member = m.member};
     if (m.kind == MATCH_NODE)
         source_select(resp, &sel);
@@ -189,26 +235,17 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
         return NULL;
     switch (m.kind) {
     case MATCH_NODE:
-        if (m.is_unknown_service && (resp->q->flags & DNS_RD) == 0) /* The client may be a cluster that fails over. */
-            resp->q->extras |= QUERY_WILDCARD;
-        if (c->n == CHAIN_LINKS && sel.set != NULL && sel.set->type == DNS_CNAME)
-            return NULL;
-        return put_node(resp, &sel, c->name_at) ? link : NULL;
+        return put_node_link(resp, &m, &sel, c);
     case MATCH_DNAME:
-        if (c->n == CHAIN_LINKS)
-            return NULL;
-        put_dname(resp, &m, c);
-        link = resp->at;
-        return put_substitution(resp, &m, c->name_at) ? link : NULL;
+        return put_dname_link(resp, &m, c);
     case MATCH_CUT:
         put_referral(resp, &m, c->name_at);
-        return NULL;
-    default:
-        resp->is_forwarded = resp->snapshot->has_failover && response_failover_missing(resp, d);
-        if (!resp->is_forwarded)
-            put_denial(resp, d, &(struct denial){.is_missing = true, .name_at = c->name_at});
-        return NULL;
+        break;
+    case MATCH_MISSING:
+        put_missing(resp, d, c->name_at);
+        break;
     }
+    return NULL;
 }
 
 /* Follows the CNAME record that was written at `link`, if any. */
@@ -216,17 +253,23 @@ static void follow_chain(struct response *resp, struct chain *c, const uint8_t *
 {
     struct parsed_query *q = resp->q;
     (void)response_is_repeated(resp, c->names, 0);
-    while (link != NULL && resp->at > link && (resp->flags & DNS_TC) == 0) {
+    while (link != NULL) {
+        bool did_fit = resp->at > link && (resp->flags & DNS_TC) == 0; /* Over TCP, TC is not set. */
+        if (!did_fit)
+            return;
         struct dns_name target;
         c->name_at = compress_skip(resp->packet, (size_t)(link - resp->packet) + RR_FIXED, 0);
         compress_expand(resp->packet, c->name_at, &target);
         query_fold(q, target.wire, target.len, target.len);
-        const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, q->exact, q->name_len);
+        const struct snapshot_domain *d = response_domain(resp);
         if (d == NULL) {
             response_continue(resp);
             return;
         }
-        link = response_is_repeated(resp, c->names, ++c->n) ? NULL : put_link(resp, d, c);
+        c->n++;
+        if (response_is_repeated(resp, c->names, c->n))
+            return;
+        link = put_link(resp, d, c);
     }
 }
 
@@ -243,12 +286,13 @@ void answer_search(struct response *resp, const struct snapshot_domain *d)
 
 bool answer_search_early(struct response *resp, enum answer_db_view view)
 {
-    const struct snapshot_domain *d = snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
+    const struct snapshot_domain *d = response_domain(resp);
+    if (d == NULL)
+        return false;
     struct chain c = {.name_at = DNS_HEADER_LEN, .view = view};
     resp->flags = DNS_AA;
-    if (d != NULL)
-        follow_chain(resp, &c, put_link(resp, d, &c));
-    return d != NULL && !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
+    follow_chain(resp, &c, put_link(resp, d, &c));
+    return !c.needs_registry && resp->rcode != DNS_NXDOMAIN;
 }
 
 void answer_node(struct response *resp, const struct selection *sel)
@@ -256,6 +300,6 @@ void answer_node(struct response *resp, const struct selection *sel)
     const uint8_t *link = resp->at;
     if (put_node(resp, sel, DNS_HEADER_LEN))
         answer_chain(resp, link);
-    else if (resp->q->type == DNS_PTR && snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len) == NULL)
+    else if (resp->q->type == DNS_PTR && response_domain(resp) == NULL)
         response_continue(resp); /* Registering an instance must not rename its host. */
 }

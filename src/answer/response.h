@@ -2,8 +2,11 @@
 #ifndef ANSWER_RESPONSE_H
 #define ANSWER_RESPONSE_H
 
+#include <string.h>
+
 #include "answer/answer.h"
 #include "answer/db/snapshot.h"
+#include "base/minmax.h"
 #include "dns/query.h"
 #include "dns/reverse.h"
 
@@ -45,7 +48,33 @@ static inline size_t response_room(const struct response *resp)
 /* Returns the TTL of a registered name's records, before leases shorten it. */
 static inline uint32_t response_ttl_s(const struct response *resp, const struct member_list *list)
 {
-    return list->ttl_s > resp->snapshot->ttl_floor_s ? list->ttl_s : resp->snapshot->ttl_floor_s;
+    return MAX(list->ttl_s, resp->snapshot->ttl_floor_s);
+}
+
+/* Returns the local domain of the name in resp->q, or NULL if it is out of zone. */
+static inline const struct snapshot_domain *response_domain(const struct response *resp)
+{
+    return snapshot_domain_of(resp->snapshot, resp->q->exact, resp->q->name_len);
+}
+
+/* Returns the length of the QNAME in the packet. The name in resp->q differs from it after a CNAME. */
+static inline size_t response_qname_len(const struct response *resp)
+{
+    return (size_t)resp->q->end - DNS_HEADER_LEN - 2 * sizeof(uint16_t); /* QTYPE and QCLASS follow. */
+}
+
+/* Returns the compression pointer to the name at a packet offset (RFC 1035 section 4.1.4). */
+static inline uint16_t compression_pointer(size_t at)
+{
+    return (uint16_t)(0xc000 | at);
+}
+
+/* Copies the address of a valid Client Subnet into zeroed `address`. Returns the address length of its family. */
+static inline uint8_t subnet_copy_address(const struct parsed_query *q, uint8_t address[16])
+{
+    memcpy(address, q->subnet + SUBNET_ADDRESS_AT, q->subnet_len - SUBNET_ADDRESS_AT);
+    bool is_v4 = wire_get16(q->subnet) == 1; /* The IANA address family number. */
+    return is_v4 ? 4 : 16;
 }
 
 static inline bool response_may_recurse(const struct answer_item *item, const struct parsed_query *q)
@@ -56,8 +85,10 @@ static inline bool response_may_recurse(const struct answer_item *item, const st
 /* Declares the response partial (see answer_item.is_partial). If the client may recurse, the forwarder takes over. */
 static inline void response_continue(struct response *resp)
 {
-    if (!resp->is_forwarded && response_may_recurse(resp->item, resp->q))
-        resp->is_forwarded = resp->item->is_partial = true;
+    if (resp->is_forwarded || !response_may_recurse(resp->item, resp->q))
+        return;
+    resp->is_forwarded = true;
+    resp->item->is_partial = true;
 }
 
 /* The result of a lookup: the node's RRset of the queried type (or its CNAME) and the record to put first. */
@@ -78,6 +109,15 @@ struct selection {
     uint32_t rotation_index; /* This and `first` are not set for TEMPLATE_BALANCED. */
     uint32_t first;          /* Index in the first priority group of the record that starts the answer. */
 };
+
+/* Returns the single instance that a registered name stands for, or NULL for a service, tag or named port. An instance
+ * whose ID equals a tag takes over the tag's name. `list` is the member list of sel->name. */
+static inline const struct member *selection_instance(const struct selection *sel, const struct member_list *list)
+{
+    if (sel->member != NULL)
+        return sel->member;
+    return list->owner;
+}
 
 /* The nodes that stand for all instance names and all PTR names, which are not in the name table. */
 extern const struct answer_node instance_node, pointer_node;

@@ -16,8 +16,9 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define RECORD_LINES 4 /* Cache lines of records to prefetch; the hardware prefetcher continues from there. */
-#define EXTRA_ONE    (RR_FIXED + 16) /* Size of an AAAA record. This many bytes cannot hold two additional records. */
+#define ATTEMPTS_PER_RECORD 4 /* See `choose`. */
+#define RECORD_LINES        4 /* Cache lines of records to prefetch; the hardware prefetcher continues from there. */
+#define EXTRA_ONE           (RR_FIXED + 16) /* Size of an AAAA record, which is less than two A records. */
 
 /* ── RRset selection and rotation ── */
 
@@ -30,6 +31,7 @@ __attribute__((noinline)) static struct template_entry *static_entry(struct answ
     return entry != NULL ? entry : cache_add(&r->cache, key, &r->rng);
 }
 
+/* Returns the rotation index for this response: 0, a random number, or the RRset's counter, which it advances. */
 static uint32_t next_rotation(struct answer_reader *r, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
@@ -37,7 +39,9 @@ static uint32_t next_rotation(struct answer_reader *r, const struct selection *s
         return 0;
     if (set->order == ORDER_RANDOM)
         return (uint32_t)(rng_u64(&r->rng) >> 32);
-    struct template_entry *entry = sel->entry != NULL ? sel->entry : static_entry(r, sel);
+    struct template_entry *entry = sel->entry;
+    if (entry == NULL)
+        entry = static_entry(r, sel);
     return rotation_advance(&entry->position, set->wrap);
 }
 
@@ -50,13 +54,16 @@ static size_t rr_at(const struct selection *sel, const struct template_group *g,
     return at[i];
 }
 
+/* Returns the RRset's TTL, shortened to what remains of its earliest lease, but not below the TTL floor. */
 static uint32_t effective_ttl(const struct response *resp, const struct selection *sel)
 {
     uint64_t expiry_ms = sel->tmpl->expiry_ms;
     if (expiry_ms >= resp->lease_ms + (uint64_t)sel->set->ttl_s * 1000)
         return sel->set->ttl_s;
-    uint64_t left_s = expiry_ms > resp->lease_ms ? (expiry_ms - resp->lease_ms) / 1000 : 0;
-    return left_s > resp->snapshot->ttl_floor_s ? (uint32_t)left_s : resp->snapshot->ttl_floor_s;
+    uint32_t left_s = 0;
+    if (expiry_ms > resp->lease_ms)
+        left_s = (uint32_t)((expiry_ms - resp->lease_ms) / 1000);
+    return MAX(left_s, resp->snapshot->ttl_floor_s);
 }
 
 void response_select(struct answer_reader *r, struct selection *sel, uint16_t type)
@@ -81,33 +88,41 @@ void response_select(struct answer_reader *r, struct selection *sel, uint16_t ty
 
 /* ── answer section ── */
 
+/* Returns how many consecutive records, starting at `first`, fit in `room` bytes, which is too little for all. */
+static inline uint32_t count_fitting(const struct selection *sel, const struct template_group *g, uint32_t first,
+                                     size_t room)
+{
+    if (sel->set->rr_len != 0)
+        return (uint32_t)(room / sel->set->rr_len);
+    size_t begin = rr_at(sel, g, first);
+    uint32_t n = 0;
+    while (rr_at(sel, g, first + n + 1) - begin <= room)
+        n++;
+    return n;
+}
+
 /* Copies up to `n` consecutive records, starting at `first`. Returns the number that fit. */
 static inline uint32_t put_run(struct response *resp, const struct selection *sel, const struct template_group *g,
                                uint32_t first, uint32_t n)
 {
-    size_t begin = rr_at(sel, g, first), room = response_room(resp);
-    if (rr_at(sel, g, first + n) - begin > room) {
-        uint32_t fits = 0;
-        if (sel->set->rr_len != 0)
-            fits = (uint32_t)(room / sel->set->rr_len);
-        else
-            while (rr_at(sel, g, first + fits + 1) - begin <= room)
-                fits++;
-        n = fits;
-    }
+    size_t begin = rr_at(sel, g, first);
+    if (rr_at(sel, g, first + n) - begin > response_room(resp))
+        n = count_fitting(sel, g, first, response_room(resp));
     size_t len = rr_at(sel, g, first + n) - begin;
     memcpy(resp->at, (const uint8_t *)template_at(sel->tmpl, g->ring) + begin, len);
     resp->at += len;
     return n;
 }
 
+/* Copies the priority groups in order, each rotated, until n_answers records are written or one does not fit. Returns
+ * the number written. */
 static uint32_t put_groups(struct response *resp, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
     const struct template_group *g = template_groups(sel->tmpl, set);
     uint32_t written = 0;
     for (uint32_t i = 0; i < set->n_groups; i++, g++) {
-        uint32_t count = set->n_answers - written < g->n ? set->n_answers - written : g->n;
+        uint32_t count = MIN(set->n_answers - written, g->n);
         uint32_t n = put_run(resp, sel, g, template_group_first(sel->tmpl, g, sel->rotation_index), count);
         written += n;
         if (n < count || written == set->n_answers)
@@ -130,10 +145,14 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
 {
     const struct template_set *set = sel->set;
     const struct template_group *g = template_groups(sel->tmpl, set);
-    uint32_t n = 1, rotation = sel->rotation_index;
+    uint32_t rotation = sel->rotation_index;
     chosen[0] = (uint16_t)template_group_first(sel->tmpl, g, rotation);
-    for (uint32_t step = 0; step < 4 * set->n_answers && n < set->n_answers; step++) {
-        rotation = set->order == ORDER_RANDOM ? (uint32_t)(rng_u64(&resp->reader->rng) >> 32) : rotation + 1;
+    uint32_t n = 1;
+    for (uint32_t attempt = 0; attempt < ATTEMPTS_PER_RECORD * set->n_answers && n < set->n_answers; attempt++) {
+        if (set->order == ORDER_RANDOM)
+            rotation = (uint32_t)(rng_u64(&resp->reader->rng) >> 32);
+        else
+            rotation++;
         uint16_t i = (uint16_t)template_group_first(sel->tmpl, g, rotation);
         if (!is_chosen(chosen, n, i))
             chosen[n++] = i;
@@ -147,10 +166,12 @@ static uint32_t choose(const struct response *resp, const struct selection *sel,
 __attribute__((noinline)) static uint32_t put_chosen(struct response *resp, const struct selection *sel)
 {
     uint16_t chosen[TEMPLATE_PICKED_MAX];
-    uint32_t n = choose(resp, sel, chosen), written = 0;
-    while (written < n && put_run(resp, sel, template_groups(sel->tmpl, sel->set), chosen[written], 1) == 1)
-        written++;
-    return written;
+    uint32_t n = choose(resp, sel, chosen);
+    const struct template_group *g = template_groups(sel->tmpl, sel->set);
+    for (uint32_t i = 0; i < n; i++)
+        if (put_run(resp, sel, g, chosen[i], 1) == 0)
+            return i;
+    return n;
 }
 
 /* Sets the current serial in the SOA record that was just written. */
@@ -159,13 +180,15 @@ static inline void patch_serial(struct response *resp)
     wire_put32(resp->at - SOA_NUMBERS_LEN, atomic_load_explicit(&resp->reader->db->serial, memory_order_relaxed));
 }
 
+/* Writes the records one by one, with compressed names, until one does not fit. Returns the number written. */
 static uint32_t put_compressed(struct response *resp, const struct selection *sel)
 {
     const struct template_group *g = template_groups(sel->tmpl, sel->set);
     const uint8_t *ring = template_at(sel->tmpl, g->ring);
     uint32_t written = 0;
-    while (written < g->n && compress_put_record(resp, ring + rr_at(sel, g, sel->first + written)))
-        written++;
+    for (; written < g->n; written++)
+        if (!compress_put_record(resp, ring + rr_at(sel, g, sel->first + written)))
+            break;
     if (sel->set->type == DNS_SOA && written > 0) {
         _Atomic bool *is_used = &resp->reader->db->is_serial_used;
         if (!atomic_load_explicit(is_used, memory_order_relaxed)) /* Avoid needless writes to shared memory. */
@@ -180,13 +203,16 @@ __attribute__((noinline)) static uint32_t put_answers_slow(struct response *resp
 {
     if (sel->set->shape == TEMPLATE_COMPRESSED)
         return put_compressed(resp, sel);
-    return sel->set->shape == TEMPLATE_PICKED ? put_chosen(resp, sel) : put_groups(resp, sel);
+    if (sel->set->shape == TEMPLATE_PICKED)
+        return put_chosen(resp, sel);
+    return put_groups(resp, sel);
 }
 
 static inline uint32_t put_answers(struct response *resp, const struct selection *sel)
 {
     const struct template_set *set = sel->set;
-    size_t rr_len = set->rr_len, len = rr_len * set->n_answers;
+    size_t rr_len = set->rr_len;
+    size_t len = rr_len * set->n_answers;
     if (set->shape != TEMPLATE_RUN || len > response_room(resp))
         return put_answers_slow(resp, sel);
     const uint8_t *ring = template_at(sel->tmpl, template_groups(sel->tmpl, set)->ring);
@@ -251,6 +277,8 @@ __attribute__((noinline)) static bool put_extra_uncompressed(struct response *re
     return true;
 }
 
+/* Copies the additional records from `src` to `end`, which belong to the target name at packet offset `target_at`.
+ * Returns false, and writes nothing, if they do not all fit. */
 static bool put_extra(struct response *resp, const uint8_t *src, const uint8_t *end, size_t target_at,
                       const struct extras *x)
 {
@@ -260,8 +288,8 @@ static bool put_extra(struct response *resp, const uint8_t *src, const uint8_t *
     if (len > response_room(resp))
         return false;
     memcpy(resp->at, src, len);
-    resp->n_extra =
-        (uint16_t)(resp->n_extra + patch_extra(resp->at, resp->at + len, (uint16_t)(0xc000 | target_at), x));
+    uint16_t n = patch_extra(resp->at, resp->at + len, compression_pointer(target_at), x);
+    resp->n_extra = (uint16_t)(resp->n_extra + n);
     resp->at += len;
     return true;
 }
@@ -279,19 +307,26 @@ static size_t extra_at(const struct selection *sel, const struct template_group 
 static bool put_equal_extras(struct response *resp, const struct template_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
-    size_t step = g->extra_len, len = step * g->n, rr_len = x->sel->set->rr_len;
-    if (step == 0 || rr_len == 0 || len > response_room(resp) || answers_at + rr_len * g->n > DNS_POINTER_MAX)
+    size_t step = g->extra_len;
+    size_t rr_len = x->sel->set->rr_len;
+    if (step == 0 || rr_len == 0) /* The lengths vary. */
+        return false;
+    size_t len = step * g->n;
+    if (len > response_room(resp) || answers_at + rr_len * g->n > DNS_POINTER_MAX)
         return false;
     memcpy(resp->at, (const uint8_t *)template_at(x->sel->tmpl, g->extra) + step * first, len);
-    size_t pointer = 0xc000 | (answers_at + x->sel->set->target_at);
+    size_t pointer = compression_pointer(answers_at + x->sel->set->target_at);
     uint16_t n = 0;
-    uint8_t *at = resp->at, *end = at + len;
-    if (step <= EXTRA_ONE && !x->is_ttl_patched)
-        for (n = (uint16_t)g->n; at < end; at += step, pointer += rr_len)
+    uint8_t *end = resp->at + len;
+    bool has_one_per_target = step <= EXTRA_ONE;
+    if (has_one_per_target && !x->is_ttl_patched) {
+        for (uint8_t *at = resp->at; at < end; at += step, pointer += rr_len)
             wire_put16(at, (uint16_t)pointer);
-    else
-        for (; at < end; at += step, pointer += rr_len)
+        n = (uint16_t)g->n;
+    } else {
+        for (uint8_t *at = resp->at; at < end; at += step, pointer += rr_len)
             n = (uint16_t)(n + patch_extra(at, at + step, (uint16_t)pointer, x));
+    }
     resp->n_extra = (uint16_t)(resp->n_extra + n);
     resp->at = end;
     return true;
@@ -302,25 +337,33 @@ static bool put_equal_extras(struct response *resp, const struct template_group 
 static bool put_group_extras(struct response *resp, const struct template_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
-    if (g->extra == 0 || put_equal_extras(resp, g, answers_at, first, x))
+    if (g->extra == 0)
+        return true;
+    if (put_equal_extras(resp, g, answers_at, first, x))
         return true;
     const struct selection *sel = x->sel;
     const uint8_t *extra = template_at(sel->tmpl, g->extra);
     size_t begin = rr_at(sel, g, first);
     for (uint32_t i = first; i < first + g->n; i++) {
         size_t target_at = answers_at + rr_at(sel, g, i) - begin + sel->set->target_at;
-        size_t at = extra_at(sel, g, i), end = extra_at(sel, g, i + 1);
-        if (at != end && !put_extra(resp, extra + at, extra + end, target_at, x))
+        size_t at = extra_at(sel, g, i);
+        size_t end = extra_at(sel, g, i + 1);
+        if (at == end)
+            continue;
+        if (!put_extra(resp, extra + at, extra + end, target_at, x))
             return false;
     }
     return true;
 }
 
+/* Writes the additional records of a complete RRset at packet offset `answers_at`, until the packet is full. */
 __attribute__((noinline)) static void put_extras(struct response *resp, size_t answers_at, const struct extras *x)
 {
     const struct template_group *g = template_groups(x->sel->tmpl, x->sel->set);
     for (uint32_t k = 0; k < x->sel->set->n_groups; k++, g++) {
-        uint32_t first = k == 0 ? x->sel->first : template_group_first(x->sel->tmpl, g, x->sel->rotation_index);
+        uint32_t first = x->sel->first;
+        if (k > 0)
+            first = template_group_first(x->sel->tmpl, g, x->sel->rotation_index);
         if (!put_group_extras(resp, g, answers_at, first, x))
             return;
         answers_at += rr_at(x->sel, g, g->n);
@@ -343,7 +386,11 @@ bool response_put_set(struct response *resp, const struct selection *sel, uint16
     uint32_t ttl_s = effective_ttl(resp, sel);
     uint8_t *start = resp->at;
     uint32_t n = set->n_answers;
-    uint32_t written = set->shape == TEMPLATE_BALANCED ? response_put_balanced(resp, sel, &n) : put_answers(resp, sel);
+    uint32_t written;
+    if (set->shape == TEMPLATE_BALANCED)
+        written = response_put_balanced(resp, sel, &n);
+    else
+        written = put_answers(resp, sel);
     resp->n_answers = (uint16_t)(resp->n_answers + written);
     if (owner != TEMPLATE_OWNER || ttl_s != set->ttl_s)
         patch_records(start, resp->at, owner, ttl_s);
@@ -354,11 +401,13 @@ bool response_put_set(struct response *resp, const struct selection *sel, uint16
     }
     if (set->target_at == 0)
         return true;
-    if (sel->node->n_loose == 0)
-        response_put_targets(resp, set, (size_t)(start - resp->packet));
-    else
-        put_extras(resp, (size_t)(start - resp->packet),
-                   &(struct extras){.sel = sel, .ttl_s = ttl_s, .is_ttl_patched = ttl_s != set->ttl_s});
+    size_t answers_at = (size_t)(start - resp->packet);
+    if (node_is_static(sel->node)) {
+        response_put_targets(resp, set, answers_at);
+    } else {
+        const struct extras x = {.sel = sel, .ttl_s = ttl_s, .is_ttl_patched = ttl_s != set->ttl_s};
+        put_extras(resp, answers_at, &x);
+    }
     return true;
 }
 
@@ -370,8 +419,8 @@ void response_put_record(struct response *resp, uint16_t owner, uint16_t type, u
         return;
     }
     wire_put16(resp->at, owner);
-    wire_put16(resp->at + 2, type);
-    wire_put16(resp->at + 4, class);
+    wire_put16(resp->at + RR_TYPE_AT, type);
+    wire_put16(resp->at + RR_CLASS_AT, class);
     wire_put32(resp->at + RR_TTL_AT, ttl_s);
     wire_put16(resp->at + RR_LEN_AT, len);
     memcpy(resp->at + RR_FIXED, rdata, len);
@@ -387,7 +436,7 @@ void response_put_negative(struct response *resp, const struct snapshot_domain *
         return;
     }
     memcpy(resp->at, soa->bytes, soa->len);
-    uint16_t apex = (uint16_t)(0xc000 | apex_at);
+    uint16_t apex = compression_pointer(apex_at);
     for (unsigned i = 0; i < soa->n_pointers; i++)
         wire_put16(resp->at + soa->pointers_at[i], apex);
     resp->at += soa->len;

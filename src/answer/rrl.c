@@ -9,14 +9,15 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 
 #define ROWS      4096 /* 256 KB in total; pages are touched only when used. */
 #define WAYS      4
 #define SECOND    UINT64_C(1000000000) /* In nanoseconds. */
 #define MS        UINT64_C(1000000)
-#define UPDATE_MS 1000
-#define QUIET_MS  60000
-#define V4_BYTES  3 /* Leading address bytes that identify a network. */
+#define UPDATE_MS 1000  /* Least interval between writes to an entry that all workers share. */
+#define QUIET_MS  60000 /* Time without limited responses after which the end of limiting is reported. */
+#define V4_BYTES  3     /* Leading address bytes that identify a network. */
 #define V6_BYTES  7
 
 struct rrl_bucket {
@@ -65,7 +66,8 @@ static uint64_t network_of(const uint8_t *address, size_t len)
 
 char *rrl_network_text(uint64_t network, char out[RRL_TEXT_MAX])
 {
-    unsigned high = (unsigned)(network >> 32), low = (unsigned)network;
+    unsigned high = (unsigned)(network >> 32);
+    unsigned low = (unsigned)network;
     if ((network & 0xff) == V4_BYTES)
         snprintf(out, RRL_TEXT_MAX, "%u.%u.%u.0/24", high >> 24, high >> 16 & 0xff, high >> 8 & 0xff);
     else
@@ -101,19 +103,26 @@ void rrl_report(struct rrl_networks *l, uint64_t now_ms, void (*report)(uint64_t
     for (size_t i = 0; i < RRL_NETWORKS_MAX; i++) {
         uint64_t network = atomic_load_explicit(&l->entries[i].network, memory_order_acquire);
         uint64_t last_ms = atomic_load_explicit(&l->entries[i].last_ms, memory_order_relaxed);
-        bool has_ended = l->entries[i].is_reported && now_ms >= last_ms + QUIET_MS;
-        if (network == 0 || (l->entries[i].is_reported && !has_ended))
+        if (network == 0)
             continue;
-        l->entries[i].is_reported = !has_ended;
-        report(network, !has_ended);
-        if (has_ended)
+        if (!l->entries[i].is_reported) {
+            l->entries[i].is_reported = true;
+            report(network, true);
+        } else if (now_ms >= last_ms + QUIET_MS) {
+            l->entries[i].is_reported = false;
+            report(network, false);
             atomic_store_explicit(&l->entries[i].network, 0, memory_order_release);
+        }
     }
 }
 
-static struct rrl_bucket *find(struct rrl *l, uint64_t network)
+/* ── token buckets ── */
+
+/* Returns the network's bucket. If it has none, a full one replaces the bucket with the most tokens in its row. */
+static struct rrl_bucket *bucket_of(struct rrl *l, uint64_t network)
 {
-    struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *victim = row;
+    struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS];
+    struct rrl_bucket *victim = row;
     for (size_t i = 0; i < WAYS; i++) {
         if (row[i].network == network)
             return &row[i];
@@ -126,11 +135,12 @@ static struct rrl_bucket *find(struct rrl *l, uint64_t network)
 
 bool rrl_permits(struct rrl *l, const uint8_t *address, size_t len, uint64_t now_ms)
 {
-    uint64_t network = network_of(address, len), now = now_ms * MS;
-    struct rrl_bucket *p = find(l, network);
-    uint64_t full_ns = (p->full_ns > now ? p->full_ns : now) + l->cost_ns;
-    if (full_ns <= now + SECOND) {
-        p->full_ns = full_ns;
+    uint64_t network = network_of(address, len);
+    uint64_t now_ns = now_ms * MS;
+    struct rrl_bucket *bucket = bucket_of(l, network);
+    uint64_t full_ns = MAX(bucket->full_ns, now_ns) + l->cost_ns;
+    if (full_ns <= now_ns + SECOND) {
+        bucket->full_ns = full_ns;
         return true;
     }
     record_limited(l->limited, network, now_ms);

@@ -5,76 +5,48 @@
  * renewed, and the bound moves a lease ahead. */
 #include "answer/source.h"
 
-#include <string.h>
-
-#include "answer/db/spillover.h"
 #include "answer/records.h"
+#include "answer/region.h"
+#include "answer/window.h"
 #include "base/counter.h"
 
 #define REBUILD_MS     100 /* Least interval between rebuilds that only update the TTL, unless they are trivial. */
 #define MEMBERS_PER_MS 16  /* A larger template waits longer, which limits these rebuilds to 1% of the time. */
 #define TRIVIAL_MAX    64  /* A template of one member is trivial to rebuild if the list has at most this length. */
 
-/* ── regions ── */
-
-/* Returns the client's region, by Client Subnet or source address. Defaults to this server's region. */
-static uint8_t client_region(const struct response *resp, const struct regions *r)
-{
-    struct parsed_query *q = resp->q;
-    uint8_t region;
-    if ((q->extras & (QUERY_SUBNET | QUERY_UNTRUSTED)) == QUERY_SUBNET && q->subnet[SUBNET_SOURCE_AT] != 0) {
-        uint8_t address[16] = {0};
-        memcpy(address, q->subnet + SUBNET_ADDRESS_AT, q->subnet_len - SUBNET_ADDRESS_AT);
-        region = regions_at_scope(r, address, q->subnet[1] == 1 ? 4 : 16, &q->subnet[SUBNET_SCOPE_AT]);
-    } else {
-        region = regions_at(r, resp->item->client.address, resp->item->client.len);
-    }
-    return region != 0 ? region : r->local;
-}
-
-void source_use_region(struct response *resp, struct selection *sel)
-{
-    sel->version = atomic_load_explicit(&sel->name->version, memory_order_acquire);
-    const struct member_list *list = sel->list = name_list(sel->name);
-    const struct member *only = sel->member != NULL ? sel->member : list->owner;
-    if (only != NULL ? spec_extra(only->spec)->n_addresses == 0 : list->n_regional == 0)
-        return;
-    sel->client = client_region(resp, resp->snapshot->regions);
-    const struct member_plan *plan = list->plan;
-    if (only != NULL || plan == NULL || node_has_role(sel->node, NODE_PEERS))
-        return;
-    uint8_t client = plan->regions == resp->snapshot->regions ? sel->client : client_region(resp, plan->regions);
-    if (client != 0)
-        sel->target = spillover_pick(plan->shares, plan->regions->n, client, &resp->reader->rng);
-}
-
-/* ── templates ── */
-
-static uint64_t stale_ms_of(const struct response *resp, const struct records *b, const struct response_template *t)
+/* Returns when to rebuild a template only to update its TTL: once its earliest lease would shorten the TTL, but not
+ * sooner than the cost of the rebuild allows. */
+static uint64_t stale_ms_of(const struct response_template *t, const struct records_extent *extent, uint64_t now_ms)
 {
     if (t->n_sets == 0 || t->expiry_ms == UINT64_MAX)
         return UINT64_MAX;
-    bool is_trivial = b->n == 1 && (b->list == NULL || b->sel->member != NULL || b->list->n <= TRIVIAL_MAX);
+    bool is_trivial = extent->n_members == 1 && extent->n_scanned <= TRIVIAL_MAX;
+    uint64_t earliest_ms = now_ms;
+    if (!is_trivial)
+        earliest_ms += REBUILD_MS + extent->n_members / MEMBERS_PER_MS;
     uint64_t ttl_ms = (uint64_t)t->sets[0].ttl_s * 1000;
-    uint64_t earliest_ms = resp->lease_ms + (is_trivial ? 0 : REBUILD_MS + b->n / MEMBERS_PER_MS);
-    return t->expiry_ms > earliest_ms + ttl_ms ? t->expiry_ms - ttl_ms : earliest_ms;
+    if (t->expiry_ms > earliest_ms + ttl_ms)
+        return t->expiry_ms - ttl_ms;
+    return earliest_ms;
 }
 
+/* Builds the selection's template, continuing from the state in `window`. Returns NULL if out of memory. */
 static struct cached_template *build(struct response *resp, const struct selection *sel, uint16_t type,
                                      const struct member_window *window)
 {
-    struct records b = {.resp = resp, .sel = sel, .type = type, .window = *window};
+    counter_add(&resp->reader->counters.cache_misses, 1);
+    struct records_extent extent = {.window = *window};
+    records_fill(resp, sel, type, &extent);
     void *block;
     size_t size;
-    counter_add(&resp->reader->counters.cache_misses, 1);
-    records_fill(&b);
-    if (template_new_in(&resp->reader->scratch.source, offsetof(struct cached_template, tmpl), &block, &size) != 0)
+    int rc = template_new_in(&resp->reader->scratch.source, offsetof(struct cached_template, tmpl), &block, &size);
+    if (rc != 0)
         return NULL;
     struct cached_template *c = block;
     c->size = size;
-    c->window = b.window;
-    c->is_partial = b.is_partial;
-    c->stale_ms = stale_ms_of(resp, &b, &c->tmpl);
+    c->window = extent.window;
+    c->is_partial = extent.is_partial;
+    c->stale_ms = stale_ms_of(&c->tmpl, &extent, resp->lease_ms);
     return c;
 }
 
@@ -93,43 +65,58 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
 {
     struct answer_reader *r = resp->reader;
     sel->entry = cache_find(&r->cache, sel->key); /* Earlier queries of the batch may have added or evicted it. */
-    bool is_first = sel->entry == NULL;
-    if (is_first)
+    bool is_first_query = sel->entry == NULL;
+    if (is_first_query)
         sel->entry = cache_add(&r->cache, sel->key, &r->rng);
+
     struct cached_template *c = sel->entry->cached;
     struct member_window window = {.unit = 0};
-    bool is_current = c != NULL && c->stamp == stamp && c->stale_ms > resp->lease_ms;
+    bool is_usable = source_is_current(resp, c, stamp);
     if (c != NULL && c->is_partial) {
-        is_current &= window_spend(&c->window) && !(c->window.is_udp_only && resp->rq->is_tcp);
+        bool has_moved = !window_spend(&c->window);
+        bool is_too_short = c->window.is_udp_only && resp->rq->is_tcp;
+        if (has_moved || is_too_short)
+            is_usable = false;
         window = c->window;
     }
-    if (!is_current) {
+    if (!is_usable) {
         c = build(resp, sel, type, &window);
         if (c == NULL)
             return;
         c->stamp = stamp;
         enter_window(r, sel->entry, c);
-        cache_store(&r->cache, is_first && !c->is_partial ? NULL : sel->entry, c, resp->rq->now_ms);
+        /* A template is kept from the second query on, but a window at once, because it holds the position. */
+        if (is_first_query && !c->is_partial)
+            cache_store(&r->cache, NULL, c, resp->rq->now_ms);
+        else
+            cache_store(&r->cache, sel->entry, c, resp->rq->now_ms);
     }
     c->is_used = true;
     sel->tmpl = &c->tmpl;
 }
 
+/* Like source_use_node, for instance_node and pointer_node. They stand for many names, so the hash is the query's. */
+static void use_indexed_name(const struct response *resp, struct selection *sel)
+{
+    const struct member *instance = sel->member;
+    /* The exact form keeps domains apart that differ only in '_' and '-'. */
+    uint64_t hash = hash_padded(resp->q->exact, resp->q->name_len, resp->reader->db->key);
+    *sel = (struct selection){.node = sel->node, .tmpl = &template_registered, .hash = hash};
+    if (sel->node == &instance_node) {
+        sel->member = instance;
+        sel->name = instance->service;
+    }
+}
+
 void source_begin(struct response *resp, struct selection *sel)
 {
-    if (sel->node == &instance_node || sel->node == &pointer_node) {
-        const struct member *m = sel->node == &instance_node ? sel->member : NULL;
-        *sel = (struct selection){.node = sel->node,
-                                  .tmpl = &template_registered,
-                                  .name = m != NULL ? m->service : NULL,
-                                  .member = m,
-                                  /* The exact form keeps domains apart that differ only in '_' and '-'. */
-                                  .hash = hash_padded(resp->q->exact, resp->q->name_len, resp->reader->db->key)};
-    } else {
+    if (sel->node == &instance_node || sel->node == &pointer_node)
+        use_indexed_name(resp, sel);
+    else
         source_use_node(resp->reader, sel, resp->q->type);
-    }
-    if (sel->tmpl == &template_registered && sel->name != NULL && resp->snapshot->regions != NULL)
-        source_use_region(resp, sel);
+    bool has_members = sel->tmpl == &template_registered && sel->name != NULL;
+    if (has_members && resp->snapshot->regions != NULL)
+        region_select(resp, sel);
 }
 
 void source_select(struct response *resp, struct selection *sel)

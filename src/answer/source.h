@@ -1,7 +1,9 @@
 /* Finds the template for a name that exists. A static name has its template in its node. For a registered name, the
  * worker looks in its cache and builds the template if it is missing or outdated. Internal to answer/.
  *
- * The steps are separate so that a batch can prefetch between them; source_select takes all of them at once. */
+ * The steps are separate so that a batch can prefetch between them; source_select takes all of them at once:
+ *
+ *     source_use_node ──► region_select ──► source_set_key ──► source_find_entry ──► source_load */
 #ifndef ANSWER_SOURCE_H
 #define ANSWER_SOURCE_H
 
@@ -11,7 +13,9 @@
 /* Sets the cache key of a registered name for a query type and the selected regions. Rare types share one key. */
 static inline void source_set_key(struct selection *sel, uint16_t type)
 {
-    uint64_t variant = (type <= DNS_SRV ? type : 0U) | (uint32_t)sel->client << 8 | (uint32_t)sel->target << 16;
+    if (type > DNS_SRV)
+        type = 0;
+    uint64_t variant = type | (uint32_t)sel->client << 8 | (uint32_t)sel->target << 16;
     sel->key = sel->hash + variant * HASH_C1;
 }
 
@@ -26,16 +30,13 @@ static inline void source_use_node(const struct answer_reader *r, struct selecti
     }
     sel->name = node_members(sel->node);
     sel->member = NULL;
-    sel->client = sel->target = 0;
+    sel->client = 0;
+    sel->target = 0;
     sel->hash = sel->node->hash;
     source_set_key(sel, type);
     __builtin_prefetch(sel->name);
     __builtin_prefetch(cache_bucket(&r->cache, sel->key));
 }
-
-/* If the response for a registered name depends on the client, sets sel->client and sel->target. During spillover, the
- * target is chosen at random. The snapshot must have regions. */
-void source_use_region(struct response *resp, struct selection *sel);
 
 /* Looks up sel->key and prefetches the cached template. Returns false if there is none. */
 static inline bool source_find_entry(const struct answer_reader *r, struct selection *sel)
@@ -47,6 +48,30 @@ static inline bool source_find_entry(const struct answer_reader *r, struct selec
     return true;
 }
 
+/* Returns the version of the published data from which the selection's template is to be built. */
+static inline uint64_t source_version(const struct response *resp, const struct selection *sel)
+{
+    if (sel->target != 0) /* The list was read when the region was chosen. */
+        return sel->version;
+    if (sel->name == NULL) /* A PTR name may have instances of any service. */
+        return atomic_load_explicit(&resp->reader->db->version, memory_order_acquire);
+    return atomic_load_explicit(&sel->name->version, memory_order_acquire);
+}
+
+/* Returns the value that a cached template must have in `stamp` to be valid for the selection. */
+static inline uint64_t source_stamp(const struct response *resp, const struct selection *sel)
+{
+    uint64_t of_data = source_version(resp, sel) * HASH_C2 + resp->snapshot->stamp;
+    /* A member is found before the version is read, so a newer version does not imply that the member is current. */
+    return of_data + sel->key + (uintptr_t)sel->node + (uintptr_t)sel->member;
+}
+
+/* Returns true if the template, which may be NULL, matches the published data and its TTL needs no update. */
+static inline bool source_is_current(const struct response *resp, const struct cached_template *c, uint64_t stamp)
+{
+    return c != NULL && c->stamp == stamp && c->stale_ms > resp->lease_ms;
+}
+
 /* The part of source_load that handles cache misses and the windows of long lists. */
 void source_refresh(struct response *resp, struct selection *sel, uint16_t type, uint64_t stamp);
 
@@ -54,13 +79,11 @@ void source_refresh(struct response *resp, struct selection *sel, uint16_t type,
  * memory runs out, sel->tmpl remains &template_registered. */
 static inline void source_load(struct response *resp, struct selection *sel, uint16_t type)
 {
-    const _Atomic uint64_t *latest = sel->name != NULL ? &sel->name->version : &resp->reader->db->version;
-    uint64_t version = sel->target != 0 ? sel->version : atomic_load_explicit(latest, memory_order_acquire);
-    /* A member is found before the version is read, so a newer version does not imply that the member is current. */
-    uint64_t stamp =
-        version * HASH_C2 + resp->snapshot->stamp + sel->key + (uintptr_t)sel->node + (uintptr_t)sel->member;
-    struct cached_template *c = sel->entry != NULL ? sel->entry->cached : NULL;
-    if (c == NULL || c->stamp != stamp || c->stale_ms <= resp->lease_ms || c->is_partial) {
+    uint64_t stamp = source_stamp(resp, sel);
+    struct cached_template *c = NULL;
+    if (sel->entry != NULL)
+        c = sel->entry->cached;
+    if (!source_is_current(resp, c, stamp) || c->is_partial) {
         source_refresh(resp, sel, type, stamp);
         return;
     }
@@ -68,7 +91,7 @@ static inline void source_load(struct response *resp, struct selection *sel, uin
     sel->tmpl = &c->tmpl;
 }
 
-/* Like source_use_node followed by source_use_region, for any node. instance_node requires sel->member. */
+/* Like source_use_node followed by region_select, for any node. instance_node requires sel->member. */
 void source_begin(struct response *resp, struct selection *sel);
 /* Selects the RRset of the queried type for sel->node, starting with source_begin. */
 void source_select(struct response *resp, struct selection *sel);

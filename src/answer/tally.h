@@ -14,11 +14,12 @@ struct tally {
 static inline void tally_response(struct tally *t, const struct response *resp)
 {
     t->rcode[resp->rcode]++;
-    t->nodata += resp->rcode == DNS_NOERROR && resp->n_answers == 0 && (resp->flags & (DNS_AA | DNS_TC)) == DNS_AA;
+    bool is_empty = resp->rcode == DNS_NOERROR && resp->n_answers == 0;
+    t->nodata += is_empty && (resp->flags & (DNS_AA | DNS_TC)) == DNS_AA; /* Neither a referral nor truncated. */
     t->truncated += (resp->flags & DNS_TC) != 0;
 }
 
-/* `n` is the number of queries in the batch. */
+/* Adds the tally of a batch of `n` queries to the counters. The forwarder counts the queries that it takes over. */
 static inline void tally_commit(struct answer_counters *c, const struct tally *t, uint32_t n)
 {
     n -= t->forwarded;

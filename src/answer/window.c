@@ -5,90 +5,117 @@
  *     window     1 2 0 | 0 1 2 | 2 0 1 | 1 2 0        the whole service. The offsets vary to break regular patterns.
  *
  * A window serves as many queries as its members' weights entitle it to, and then the next one follows. */
-#include "answer/records.h"
+#include "answer/window.h"
 
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 
-/* Returns the index of the first of the n members whose priority value is at least `priority`. */
-static size_t priority_start(const struct member *const *members, size_t n, uint32_t priority)
+/* Returns the index of the first member whose priority value is at least `priority`, by binary search. */
+static size_t priority_start(const struct member_sample *s, uint32_t priority)
 {
-    size_t at = 0;
-    while (at < n) {
-        size_t middle = (at + n) / 2;
-        if (members[middle]->priority < priority)
-            at = middle + 1;
+    size_t low = 0;
+    size_t high = s->n;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (s->members[middle]->priority < priority)
+            low = middle + 1;
         else
-            n = middle;
+            high = middle;
     }
-    return at;
+    return low;
 }
 
-/* Reduces the members to about `limit`. The lower priority values stay, and the one that does not fit is sampled. */
-static void sample(struct records *b, size_t limit, bool by_priority)
+/* Reduces the sample to the members of window number w->index. With by_priority, the priorities that fit within the
+ * limit are in every window, the first that does not fit is divided among the windows, and the others are dropped. */
+static void keep_window(struct member_sample *s, const struct sample_request *rq, struct member_window *w)
 {
-    struct member_window *w = &b->window;
-    uint32_t priority = b->members[limit]->priority;
-    size_t first = by_priority ? priority_start(b->members, b->n, priority) : 0;
-    size_t end = by_priority ? priority_start(b->members, b->n, priority + 1) : b->n;
-    size_t n_windows = first < limit ? (end - first) / (limit - first) : 1;
-    if (w->unit == 0) /* Workers must not move in step. */
-        w->index = (uint32_t)rng_u64(&b->resp->reader->rng);
-    w->index %= (uint32_t)n_windows;
-    w->n_members = (uint32_t)b->n;
+    size_t first = 0; /* The members from `first` to `end` are divided. */
+    size_t end = s->n;
+    if (rq->by_priority) {
+        uint32_t priority = s->members[rq->limit]->priority;
+        first = priority_start(s, priority);
+        end = priority_start(s, priority + 1);
+    }
+    w->n_members = (uint32_t)s->n;
     w->has_fixed_part = first > 0;
-    b->n = first;
-    for (size_t block = first; first < limit && block < end; block += n_windows) {
-        size_t at = block + (w->index + hash_mix(block + 1, HASH_C1) % n_windows) % n_windows;
+    s->n = first;
+    size_t n_blocks = rq->limit - first;
+    if (n_blocks == 0) { /* The fixed part fills the only window. */
+        w->index = 0;
+        return;
+    }
+    size_t n_windows = (end - first) / n_blocks;
+    w->index %= (uint32_t)n_windows;
+    for (size_t block = first; block < end; block += n_windows) {
+        size_t offset = hash_mix(block + 1, HASH_C1) % n_windows;
+        size_t at = block + (w->index + offset) % n_windows;
         if (at < end)
-            b->members[b->n++] = b->members[at];
+            s->members[s->n++] = s->members[at];
     }
 }
 
-static int by_order(const void *a, const void *b)
+/* Sets the window's total weight. The weight that a query spends is the mean weight of a member, which is first taken
+ * from this window, and later from each complete cycle. */
+static void weigh_window(const struct member_sample *s, struct member_window *w)
 {
-    return (*(const struct member *const *)a)->order < (*(const struct member *const *)b)->order ? -1 : 1;
-}
-
-/* The unit is the mean weight. It is first taken from this window, and later from each complete cycle. */
-static void weigh(struct records *b)
-{
-    struct member_window *w = &b->window;
-    w->n = (uint32_t)b->n;
+    w->n = (uint32_t)s->n;
     w->weight = 0;
-    for (size_t i = 0; i < b->n; i++)
-        w->weight += member_weight(b->members[i]);
-    if (w->unit == 0 || w->weight / w->unit > 2 * (uint64_t)w->n_members) { /* Or else the weights have been raised. */
-        w->spent = w->unit = (uint32_t)(w->weight / b->n);
+    for (size_t i = 0; i < s->n; i++)
+        w->weight += member_weight(s->members[i]);
+    /* If one window would last for more than two cycles, the weights have been raised since the unit was set. */
+    bool needs_unit = w->unit == 0 || w->weight / w->unit > 2 * (uint64_t)w->n_members;
+    if (needs_unit) {
+        w->unit = (uint32_t)(w->weight / s->n);
+        w->spent = w->unit; /* By the current query. */
         w->is_new = true;
     }
 }
 
-int window_gather(struct records *b, size_t limit, bool by_priority)
+static int by_registration(const void *a, const void *b)
 {
-    struct member_cursor at = {.list = b->list};
-    struct buf *memory = &b->resp->reader->scratch.members;
+    const struct member *x = *(const struct member *const *)a;
+    const struct member *y = *(const struct member *const *)b;
+    return x->order < y->order ? -1 : 1;
+}
+
+/* A list is sorted by priority first, so members of a single priority are in registration order already. */
+static void sort_by_registration(struct member_sample *s)
+{
+    if (s->n > 1 && s->members[0]->priority != s->members[s->n - 1]->priority)
+        qsort(s->members, s->n, sizeof(const struct member *), by_registration);
+}
+
+int window_gather(struct answer_reader *r, const struct sample_request *rq, struct member_window *window,
+                  struct member_sample *out)
+{
+    struct buf *memory = &r->scratch.members;
     buf_reset(memory);
-    b->n = 0;
-    b->members = (void *)buf_reserve(memory, b->list->n * sizeof(const struct member *));
-    if (b->members == NULL)
+    *out = (struct member_sample){.members = (void *)buf_reserve(memory, rq->list->n * sizeof(const struct member *))};
+    if (out->members == NULL)
         return ERR_NOMEM;
-    b->n = member_collect(&at, b->filter, b->members, b->list->n);
-    b->is_partial = b->n / 2 >= limit;
-    bool does_move = b->is_partial && b->list->order != ORDER_FIXED;
-    if (does_move)
-        sample(b, limit, by_priority);
-    else if (b->is_partial)
-        b->n = limit;
-    for (size_t i = 0; i < b->n; i++) /* The loads of the members are independent, so they overlap too. */
-        __builtin_prefetch(b->members[i]->spec);
-    if (!by_priority && b->n > 1 && b->members[0]->priority != b->members[b->n - 1]->priority)
-        qsort(b->members, b->n, sizeof(const struct member *), by_order);
-    if (does_move)
-        weigh(b);
+    struct member_cursor at = {.list = rq->list};
+    out->n = member_collect(&at, rq->filter, out->members, rq->list->n);
+    out->is_partial = out->n / 2 >= rq->limit;
+
+    bool is_moving = out->is_partial && rq->list->order != ORDER_FIXED;
+    if (is_moving) {
+        if (window->unit == 0) /* The first window is random, because workers must not move in step. */
+            window->index = (uint32_t)rng_u64(&r->rng);
+        keep_window(out, rq, window);
+    } else if (out->is_partial) {
+        out->n = rq->limit;
+    }
+
+    for (size_t i = 0; i < out->n; i++) /* The loads of the members are independent, so they overlap too. */
+        __builtin_prefetch(out->members[i]->spec);
+    if (!rq->by_priority)
+        sort_by_registration(out);
+    if (is_moving)
+        weigh_window(out, window);
     else
-        b->window = (struct member_window){.unit = 0};
+        *window = (struct member_window){.unit = 0};
     return 0;
 }
 
@@ -97,15 +124,17 @@ bool window_spend(struct member_window *w)
     w->spent += w->unit;
     if (w->spent <= w->weight)
         return true;
-    /* Even a light window serves one query, so that a query never builds more than one. */
-    w->spent = w->spent - w->weight < w->unit ? w->spent - w->weight : w->unit;
+    /* The next window takes over the excess, but at most one query's worth. Even a light window thus serves one query,
+     * so that a query never builds more than one. */
+    w->spent = MIN(w->spent - w->weight, w->unit);
     w->index++;
     w->is_new = true;
     w->cycle_weight += w->weight;
     w->cycle_n += w->n;
     if (w->cycle_n >= w->n_members) {
         w->unit = (uint32_t)(w->cycle_weight / w->cycle_n);
-        w->cycle_weight = w->cycle_n = 0;
+        w->cycle_weight = 0;
+        w->cycle_n = 0;
     }
     return false;
 }

@@ -10,21 +10,28 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
+
 #define ADDRESS_BITS    128
 #define SUBNET_BITS_MIN 8 /* An IPv4 subnet of unknown size is assumed to be no larger than 10.0.0.0/8. */
 
 enum { KIND_GLOBAL, KIND_LOOPBACK, KIND_LINK_LOCAL };
 
+/* Returns the length of the common prefix of two addresses. */
 static inline int common_bits(struct balance_address a, struct balance_address b)
 {
     if (a.high != b.high)
         return __builtin_clzll(a.high ^ b.high);
-    return a.low != b.low ? 64 + __builtin_clzll(a.low ^ b.low) : ADDRESS_BITS;
+    if (a.low != b.low)
+        return 64 + __builtin_clzll(a.low ^ b.low);
+    return ADDRESS_BITS;
 }
 
 static inline bool is_below(struct balance_address a, struct balance_address b)
 {
-    return a.high != b.high ? a.high < b.high : a.low < b.low;
+    if (a.high != b.high)
+        return a.high < b.high;
+    return a.low < b.low;
 }
 
 /* Distinguishes the scopes (RFC 6724 section 3.1) and the rows of the default policy table (section 2.1). */
@@ -54,7 +61,11 @@ static inline uint8_t kind_of(struct balance_address a, size_t len)
 {
     if (len == 16)
         return kind_of_v6(a);
-    return a.high >> 56 == 127 ? KIND_LOOPBACK : a.high >> 48 == (169 << 8 | 254) ? KIND_LINK_LOCAL : KIND_GLOBAL;
+    if (a.high >> 56 == 127) /* 127.0.0.0/8 */
+        return KIND_LOOPBACK;
+    if (a.high >> 48 == (169 << 8 | 254)) /* 169.254.0.0/16 */
+        return KIND_LINK_LOCAL;
+    return KIND_GLOBAL;
 }
 
 /* ── preparation ── */
@@ -67,10 +78,12 @@ static int compare_sources(const void *a, const void *b)
     return is_below(y->address, x->address) - is_below(x->address, y->address);
 }
 
+/* Gives a source the subnet of its neighbour, if that is wider and contains it. */
 static void widen_subnet(struct balance_source *s, const struct balance_source *neighbour)
 {
-    if (s->is_v6 == neighbour->is_v6 && neighbour->subnet_bits < s->subnet_bits &&
-        common_bits(s->address, neighbour->address) >= neighbour->subnet_bits)
+    if (s->is_v6 != neighbour->is_v6 || neighbour->subnet_bits >= s->subnet_bits)
+        return;
+    if (common_bits(s->address, neighbour->address) >= neighbour->subnet_bits)
         s->subnet_bits = neighbour->subnet_bits;
 }
 
@@ -79,7 +92,7 @@ static void widen_subnet(struct balance_source *s, const struct balance_source *
 void balance_host_init(struct balance_host *host, struct balance_source *sources, uint32_t n)
 {
     qsort(sources, n, sizeof(*sources), compare_sources);
-    for (uint32_t i = 1; i < n; i++) {
+    for (uint32_t i = 1; i < n; i++) { /* One pass upwards and one downwards. */
         widen_subnet(&sources[i], &sources[i - 1]);
         widen_subnet(&sources[n - 1 - i], &sources[n - i]);
     }
@@ -89,10 +102,15 @@ void balance_host_init(struct balance_host *host, struct balance_source *sources
     *host = (struct balance_host){{sources, sources + n_v4}, {n_v4, n - n_v4}};
 }
 
+/* Orders by group, then by address. The addresses are distinct. */
 static int compare_inputs(const void *a, const void *b)
 {
     const struct balance_input *x = a, *y = b;
-    return (x->group != y->group ? x->group < y->group : is_below(x->address, y->address)) ? -1 : x != y;
+    if (x->group != y->group)
+        return x->group < y->group ? -1 : 1;
+    if (is_below(x->address, y->address))
+        return -1;
+    return x != y;
 }
 
 /* Workers sort on the first query for a name. Most sets are small, and qsort would then take a fifth of the time. */
@@ -113,15 +131,22 @@ static void sort_inputs(struct balance_input *inputs, uint32_t n)
 
 void balance_set_init(struct balance_set *set, struct balance_input *inputs)
 {
-    for (struct balance_input *in = inputs; in < inputs + set->n; in++)
-        in->group = (set->n > BALANCE_MIXED_MAX ? (uint64_t)in->weight << 8 : 0) | kind_of(in->address, set->len);
+    /* Only members of one group appear together: those of one kind and, in a large set, of one weight. */
+    bool mixes_weights = set->n <= BALANCE_MIXED_MAX;
+    for (struct balance_input *in = inputs; in < inputs + set->n; in++) {
+        in->group = kind_of(in->address, set->len);
+        if (!mixes_weights)
+            in->group |= (uint64_t)in->weight << 8;
+    }
     sort_inputs(inputs, set->n);
     set->min_weight = UINT32_MAX;
     set->common_bits = INT8_MAX;
     for (uint32_t i = 0; i < set->n; i++) {
         const struct balance_input *in = &inputs[i];
         bool has_next = i + 1 < set->n;
-        int8_t bits = (int8_t)(has_next && in[1].group == in->group ? common_bits(in->address, in[1].address) : -1);
+        int8_t bits = -1;
+        if (has_next && in[1].group == in->group)
+            bits = (int8_t)common_bits(in->address, in[1].address);
         set->members[i] = (struct balance_member){.weight = in->weight, .kind = (uint8_t)in->group, .next_bits = bits};
         if (has_next && bits < set->common_bits)
             set->common_bits = bits;
@@ -137,6 +162,7 @@ struct proximity {   /* The relation of an address to the nearest source address
     int subnet_bits; /* The address is in the source's subnet if `bits` is at least this. */
 };
 
+/* Finds the address of this host that shares the longest prefix with `a`, by binary search. */
 static inline struct proximity match_host(const struct balance_host *host, struct balance_address a, size_t len)
 {
     const struct balance_source *s = host->sources[len == 16];
@@ -145,17 +171,21 @@ static inline struct proximity match_host(const struct balance_host *host, struc
         return (struct proximity){-1, 0};
     while (n > 2) { /* The nearest source is one of the two that enclose the address. */
         uint32_t half = (n - 1) / 2;
-        s += is_below(a, s[half].address) ? 0 : half;
+        if (!is_below(a, s[half].address))
+            s += half;
         n -= half;
     }
-    int lower = common_bits(a, s->address), upper = common_bits(a, s[n - 1].address);
-    return lower > upper ? (struct proximity){lower, s->subnet_bits} : (struct proximity){upper, s[n - 1].subnet_bits};
+    int lower_bits = common_bits(a, s[0].address);
+    int upper_bits = common_bits(a, s[n - 1].address);
+    if (lower_bits > upper_bits)
+        return (struct proximity){lower_bits, s[0].subnet_bits};
+    return (struct proximity){upper_bits, s[n - 1].subnet_bits};
 }
 
-struct location {
-    bool is_local; /* The client runs on this host and may connect from any of its addresses. */
-    uint8_t kind;
-    int subnet_bits;
+struct location {    /* What is known about a client's place in the network. */
+    bool is_local;   /* The client runs on this host and may connect from any of its addresses. */
+    uint8_t kind;    /* That of its address. */
+    int subnet_bits; /* Prefix length of its subnet, or a lower bound. Unused if is_local. */
 };
 
 /* A client in a directly connected subnet is assumed to have the same netmask as this host. */
@@ -166,7 +196,8 @@ static inline struct location locate(const struct balance_host *host, const stru
         return at;
     struct proximity m = match_host(host, c->address, c->len);
     at.is_local = m.bits == ADDRESS_BITS && c->known_bits == 8 * c->len;
-    at.subnet_bits = m.bits >= m.subnet_bits && c->known_bits >= m.subnet_bits ? m.subnet_bits : SUBNET_BITS_MIN;
+    bool is_in_host_subnet = m.bits >= m.subnet_bits && c->known_bits >= m.subnet_bits;
+    at.subnet_bits = is_in_host_subnet ? m.subnet_bits : SUBNET_BITS_MIN;
     return at;
 }
 
@@ -175,7 +206,8 @@ static inline struct balance_address address_of(const struct balance_query *q, u
     return balance_address(q->addresses + i * q->stride, q->set->len);
 }
 
-/* If the client's source address for this member is unknown, assumes the worst case, in which no other member ties. */
+/* Returns the relation of member i to the source address from which the client would connect to it. If that is unknown,
+ * assumes the worst case, in which no other member ties. */
 __attribute__((always_inline)) static inline struct proximity match_member(const struct balance_query *q,
                                                                            struct location at, uint32_t i)
 {
@@ -183,8 +215,10 @@ __attribute__((always_inline)) static inline struct proximity match_member(const
     if (at.is_local)
         return match_host(q->host, a, q->set->len);
     int bits = common_bits(a, q->client.address);
-    bool is_known = q->client.len == q->set->len && at.kind == q->set->members[i].kind && bits < q->client.known_bits;
-    return (struct proximity){is_known ? bits : ADDRESS_BITS, at.subnet_bits};
+    bool is_source = q->client.len == q->set->len && at.kind == q->set->members[i].kind; /* Same family and scope. */
+    if (!is_source || bits >= q->client.known_bits)
+        bits = ADDRESS_BITS;
+    return (struct proximity){bits, at.subnet_bits};
 }
 
 /* Returns the first of the members that share more than `bits` bits with member i. */
@@ -198,23 +232,29 @@ static inline uint32_t class_start(const struct balance_set *set, uint32_t i, in
     return (uint32_t)(m - set->members);
 }
 
-/* Selects a window of the members that share more than `bits` bits with the first one. */
+/* Selects a cyclic window of the class of members that share more than `bits` bits with the first one. Returns the
+ * number of runs, which is 2 if the window wraps around. */
 static inline uint32_t select_window(const struct balance_query *q, int bits, struct balance_run *out)
 {
     const struct balance_member *m = q->set->members + q->first;
-    size_t n = bits < q->set->common_bits ? q->max : 1;
+    size_t n = 1;
+    if (bits < q->set->common_bits) /* The class is the whole set, in which a run may pass the end. */
+        n = q->max;
     while (n < q->max && m[n - 1].next_bits > bits)
         n++;
     out[0] = (struct balance_run){(uint16_t)q->first, (uint16_t)n};
     if (n == q->max)
         return 1;
-    uint32_t start = class_start(q->set, q->first, bits), before = q->first - start;
-    out[1] = (struct balance_run){(uint16_t)start, (uint16_t)(before < q->max - n ? before : q->max - n)};
-    return 1U + (before > 0);
+    uint32_t start = class_start(q->set, q->first, bits);
+    uint32_t n_before = q->first - start;
+    if (n_before == 0)
+        return 1;
+    out[1] = (struct balance_run){(uint16_t)start, (uint16_t)MIN(n_before, q->max - n)};
+    return 2;
 }
 
 /* Like select_window, but skips the members that are too light. If `is_routed`, the class consists of all IPv4
- * addresses outside the client's subnets, which tie whatever their prefix. */
+ * addresses outside the client's subnets, which tie whatever their prefix. `m` is the proximity of the first member. */
 static inline uint32_t select_filtered(const struct balance_query *q, struct location at, struct proximity m,
                                        bool is_routed, struct balance_run *out)
 {
@@ -222,20 +262,30 @@ static inline uint32_t select_filtered(const struct balance_query *q, struct loc
     const int bits = is_routed ? -1 : m.bits;
     struct balance_run *run = out;
     *run = (struct balance_run){(uint16_t)q->first, 1};
-    for (uint32_t i = q->first, end = i + 1, left = q->max - 1; left > 0;) {
-        int shared = members[i].next_bits;
-        i = shared > bits ? i + 1 : class_start(q->set, i, bits);
+    uint32_t i = q->first;
+    uint32_t run_end = i + 1;
+    uint32_t n_left = q->max - 1;
+    while (n_left > 0) {
+        int shared_bits = members[i].next_bits;
+        if (shared_bits > bits)
+            i++;
+        else
+            i = class_start(q->set, i, bits); /* Wrap around at the end of the class. */
         if (i == q->first)
             break;
-        if (is_routed && shared <= m.bits)
+        if (is_routed && shared_bits <= m.bits) /* Otherwise the proximity is that of the previous member. */
             m = match_member(q, at, i);
-        if (members[i].weight <= q->level || (is_routed && m.bits >= m.subnet_bits))
+        if (members[i].weight <= q->level)
             continue;
-        if (i != end)
-            *++run = (struct balance_run){(uint16_t)i, 0};
+        if (is_routed && m.bits >= m.subnet_bits) /* The member is in the client's subnet. */
+            continue;
+        if (i != run_end) {
+            run++;
+            *run = (struct balance_run){(uint16_t)i, 0};
+        }
         run->n++;
-        end = i + 1;
-        left--;
+        run_end = i + 1;
+        n_left--;
     }
     return (uint32_t)(run - out) + 1;
 }
@@ -245,14 +295,22 @@ uint32_t balance_select(const struct balance_query *q, struct balance_run *out)
     const struct balance_set *set = q->set;
     struct location at = locate(q->host, &q->client);
     struct proximity m = match_member(q, at, q->first);
-    if (m.bits >= set->common_bits && m.bits < m.subnet_bits && set->is_v4_only)
-        return select_filtered(q, at, m, true, out);
-    return q->level < set->min_weight ? select_window(q, m.bits, out) : select_filtered(q, at, m, false, out);
+    if (m.bits >= set->common_bits) { /* Not all members tie by their prefix. */
+        bool is_routed = m.bits < m.subnet_bits && set->is_v4_only;
+        if (is_routed)
+            return select_filtered(q, at, m, true, out);
+    }
+    if (q->level < set->min_weight) /* No member is too light. */
+        return select_window(q, m.bits, out);
+    return select_filtered(q, at, m, false, out);
 }
 
 uint8_t balance_scope(const struct balance_query *q)
 {
     struct location at = locate(q->host, &q->client);
     int bits = match_member(q, at, 0).bits;
-    return !at.is_local && bits < q->set->common_bits ? (uint8_t)(bits + 1) : q->client.known_bits;
+    /* If the client leaves the members' common prefix at some bit, the later bits do not matter. */
+    if (!at.is_local && bits < q->set->common_bits)
+        return (uint8_t)(bits + 1);
+    return q->client.known_bits;
 }

@@ -26,11 +26,12 @@ static struct template_entry *free_way(struct template_entry *bucket)
 static bool resize(struct template_cache *c, uint32_t n)
 {
     const struct template_cache old = {.entries = c->entries, .mask = c->mask, .memory = c->memory};
-    struct retired *memory = malloc((n + 2) * BUCKET_SIZE);
+    struct retired *memory = malloc((n + 2) * BUCKET_SIZE); /* With room for the header and for alignment. */
     if (memory == NULL)
         return false;
     c->memory = memory;
-    c->entries = (void *)(((uintptr_t)(memory + 1) + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
+    uintptr_t after_header = (uintptr_t)(memory + 1);
+    c->entries = (void *)((after_header + BUCKET_SIZE - 1) / BUCKET_SIZE * BUCKET_SIZE);
     c->mask = n - 1;
     memset(c->entries, 0, n * BUCKET_SIZE);
     if (old.memory == NULL)
@@ -52,7 +53,9 @@ int cache_init(struct template_cache *c, size_t budget)
     *c = (struct template_cache){.budget = budget};
     list_init(&c->templates);
     list_init(&c->unused);
-    return resize(c, BUCKETS_MIN) ? 0 : ERR_NOMEM;
+    if (!resize(c, BUCKETS_MIN))
+        return ERR_NOMEM;
+    return 0;
 }
 
 void cache_fini(struct template_cache *c)
@@ -62,6 +65,7 @@ void cache_fini(struct template_cache *c)
     free(c->memory);
 }
 
+/* Detaches a template, which may be NULL, from its entry. It is freed by the next cache_collect. */
 static void evict(struct template_cache *c, struct cached_template *t)
 {
     if (t == NULL)
@@ -75,10 +79,12 @@ static void evict(struct template_cache *c, struct cached_template *t)
 
 struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct rng *rng)
 {
-    struct template_entry *e;
-    while ((e = free_way(cache_bucket(c, key))) == NULL && c->mask + 1 < CACHE_BUCKETS_MAX)
+    struct template_entry *e = free_way(cache_bucket(c, key));
+    while (e == NULL && c->mask + 1 < CACHE_BUCKETS_MAX) {
         if (!resize(c, 2 * (c->mask + 1)))
             break;
+        e = free_way(cache_bucket(c, key));
+    }
     uint64_t random = rng_u64(rng);
     if (e == NULL)
         e = cache_bucket(c, key) + random % CACHE_WAYS;
@@ -87,14 +93,18 @@ struct template_entry *cache_add(struct template_cache *c, uint64_t key, struct 
     return e;
 }
 
+/* Evicts templates, oldest first, until `size` more bytes fit in the budget. Within the budget, examines at most
+ * `n_checks` templates and evicts those that have been idle. */
 static void make_room(struct template_cache *c, size_t size, unsigned n_checks, uint64_t now_ms)
 {
     for (unsigned i = 0; !list_is_empty(&c->templates); i++) {
         struct cached_template *t = CONTAINER_OF(c->templates.next, struct cached_template, link);
         bool is_full = counter_get(&c->bytes) + size > c->budget;
-        if (!is_full && (i >= n_checks || t->checked_ms + CACHE_IDLE_MS > now_ms))
+        bool is_check_due = i < n_checks && t->checked_ms + CACHE_IDLE_MS <= now_ms;
+        if (!is_full && !is_check_due)
             return;
-        if (!t->is_used || (is_full && i >= CHANCES_MAX)) {
+        bool is_out_of_chances = is_full && i >= CHANCES_MAX;
+        if (!t->is_used || is_out_of_chances) {
             evict(c, t);
             continue;
         }

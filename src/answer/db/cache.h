@@ -63,11 +63,13 @@ struct template_cache {
 int cache_init(struct template_cache *c, size_t budget) MUST_CHECK;
 void cache_fini(struct template_cache *c);
 
+/* Returns the tag of a key, which is never 0. */
 static inline uint32_t cache_tag(uint64_t key)
 {
     return (uint32_t)(key >> 32) | 1;
 }
 
+/* Returns the first entry of the key's bucket. Only bits of the tag select it, so a resize needs no keys. */
 static inline struct template_entry *cache_bucket(const struct template_cache *c, uint64_t key)
 {
     return &c->entries[(key >> 33 & c->mask) * CACHE_WAYS];

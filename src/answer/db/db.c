@@ -4,18 +4,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 
 #define CACHES_BYTES    ((size_t)256 << 20) /* Limit on the cached templates of all readers together. */
 #define CACHE_BYTES_MIN ((size_t)16 << 20)  /* The least that a reader may use, however many there are. */
 
+/* Appends a reader to db->readers. After ERR_NOMEM, answer_db_free releases whatever was allocated. */
 static int reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
 {
-    size_t size = (sizeof(struct answer_reader) + 63) & ~(size_t)63;
     struct answer_reader *r = NULL;
-    if (posix_memalign((void **)&r, 64, size) != 0)
+    if (posix_memalign((void **)&r, _Alignof(struct answer_reader), sizeof(*r)) != 0)
         return ERR_NOMEM;
-    memset(r, 0, size);
+    memset(r, 0, sizeof(*r));
     r->db = db;
     rcu_add_reader(&db->rcu, &r->rcu);
     r->rng.state = seed;
@@ -23,7 +24,26 @@ static int reader_new(struct answer_db *db, uint64_t seed, size_t cache_bytes)
     buf_init(&r->scratch.members, 0);
     buf_init(&r->scratch.dedupe, 0);
     db->readers[db->n_readers++] = r;
-    return cache_init(&r->cache, cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN);
+    return cache_init(&r->cache, MAX(cache_bytes, CACHE_BYTES_MIN));
+}
+
+static int db_init(struct answer_db *db, unsigned n_readers, uint64_t seed)
+{
+    rcu_init(&db->rcu);
+    struct rng rng = {.state = seed};
+    db->key = rng_u64(&rng);
+    db->readers = calloc(n_readers, sizeof(struct answer_reader *));
+    if (db->readers == NULL)
+        return ERR_NOMEM;
+    int rc = answer_db_set_host(db, NULL, 0);
+    if (rc != 0)
+        return rc;
+    for (unsigned i = 0; i < n_readers; i++) {
+        rc = reader_new(db, rng_u64(&rng), CACHES_BYTES / n_readers);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
 }
 
 int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out)
@@ -31,13 +51,7 @@ int answer_db_new(unsigned n_readers, uint64_t seed, struct answer_db **out)
     struct answer_db *db = calloc(1, sizeof(*db));
     if (db == NULL)
         return ERR_NOMEM;
-    rcu_init(&db->rcu);
-    struct rng rng = {.state = seed};
-    db->key = rng_u64(&rng);
-    db->readers = calloc(n_readers, sizeof(struct answer_reader *));
-    int rc = db->readers == NULL ? ERR_NOMEM : answer_db_set_host(db, NULL, 0);
-    for (unsigned i = 0; i < n_readers && rc == 0; i++)
-        rc = reader_new(db, rng_u64(&rng), CACHES_BYTES / n_readers);
+    int rc = db_init(db, n_readers, seed);
     if (rc != 0) {
         answer_db_free(db);
         return rc;

@@ -16,32 +16,40 @@
 uint32_t id_filter_hash(const void *id, size_t len, uint64_t key)
 {
     uint32_t hash = (uint32_t)hash_bytes(id, len, key);
-    return hash > SLOT_TOMBSTONE ? hash : hash + 2;
+    if (hash <= SLOT_TOMBSTONE) /* These values are reserved. */
+        hash += SLOT_TOMBSTONE + 1;
+    return hash;
+}
+
+static uint32_t load_slot(const struct id_filter *f, uint32_t i)
+{
+    return atomic_load_explicit(&f->hashes[i], memory_order_relaxed);
 }
 
 /* Inserts a hash. The filter must have an empty slot or a tombstone. */
 static void insert(struct id_filter *f, uint32_t hash)
 {
-    uint32_t i = hash & f->mask, previous;
-    while ((previous = atomic_load_explicit(&f->hashes[i], memory_order_relaxed)) > SLOT_TOMBSTONE)
+    uint32_t i = hash & f->mask;
+    while (load_slot(f, i) > SLOT_TOMBSTONE)
         i = (i + 1) & f->mask;
-    atomic_store_explicit(&f->hashes[i], hash, memory_order_release);
+    if (load_slot(f, i) == SLOT_EMPTY)
+        f->n_used++;
     f->n_live++;
-    f->n_used += previous == SLOT_EMPTY;
+    atomic_store_explicit(&f->hashes[i], hash, memory_order_release);
 }
 
 /* Returns a copy of `old` (may be NULL) with room for more than `n` entries, or NULL if out of memory. */
 static struct id_filter *copy(const struct id_filter *old, uint32_t n)
 {
     uint32_t cap = SLOTS_MIN;
-    while (5 * (uint64_t)cap < 8 * (uint64_t)n)
+    while (5 * (uint64_t)cap < 8 * (uint64_t)n) /* At most five eighths full. */
         cap *= 2;
     struct id_filter *f = calloc(1, sizeof(*f) + cap * sizeof(f->hashes[0]));
     if (f == NULL)
         return NULL;
     f->mask = cap - 1;
     for (uint32_t i = 0; old != NULL && i <= old->mask; i++) {
-        uint32_t hash = atomic_load_explicit(&old->hashes[i], memory_order_relaxed);
+        uint32_t hash = load_slot(old, i);
         if (hash > SLOT_TOMBSTONE)
             insert(f, hash);
     }
@@ -55,10 +63,18 @@ static void replace(struct id_filter **f, struct id_filter *next, struct retire_
     *f = next;
 }
 
+/* Returns true if the filter is at most three quarters full after one more insertion. */
+static bool has_room(const struct id_filter *f)
+{
+    return 4 * ((uint64_t)f->n_used + 1) <= 3 * ((uint64_t)f->mask + 1);
+}
+
 int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batch)
 {
-    if (*f == NULL || 4 * ((uint64_t)(*f)->n_used + 1) > 3 * ((uint64_t)(*f)->mask + 1)) {
-        struct id_filter *next = copy(*f, (*f != NULL ? (*f)->n_live : 0) + 1);
+    const struct id_filter *old = *f;
+    if (old == NULL || !has_room(old)) {
+        uint32_t n_live = old != NULL ? old->n_live : 0;
+        struct id_filter *next = copy(old, n_live + 1);
         if (next == NULL)
             return ERR_NOMEM;
         replace(f, next, batch);
@@ -70,9 +86,9 @@ int id_filter_add(struct id_filter **f, uint32_t hash, struct retire_batch *batc
 void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *batch)
 {
     struct id_filter *old = *f;
-    uint32_t i = hash & old->mask, at;
-    while ((at = atomic_load_explicit(&old->hashes[i], memory_order_relaxed)) != hash) {
-        must(at != SLOT_EMPTY);
+    uint32_t i = hash & old->mask;
+    while (load_slot(old, i) != hash) {
+        must(load_slot(old, i) != SLOT_EMPTY);
         i = (i + 1) & old->mask;
     }
     atomic_store_explicit(&old->hashes[i], SLOT_TOMBSTONE, memory_order_release);
@@ -90,11 +106,11 @@ void id_filter_remove(struct id_filter **f, uint32_t hash, struct retire_batch *
 
 bool id_filter_has(const struct id_filter *f, uint32_t hash)
 {
-    uint32_t i = hash & f->mask, at;
-    while ((at = atomic_load_explicit(&f->hashes[i], memory_order_relaxed)) != SLOT_EMPTY) {
-        if (at == hash)
+    for (uint32_t i = hash & f->mask;; i = (i + 1) & f->mask) {
+        uint32_t slot = load_slot(f, i);
+        if (slot == SLOT_EMPTY)
+            return false;
+        if (slot == hash)
             return true;
-        i = (i + 1) & f->mask;
     }
-    return false;
 }

@@ -8,10 +8,15 @@
 
 #define SCAN_MAX 1000 /* Maximum number of instances at one address that are searched for the earliest registered. */
 
-struct search {
-    const uint8_t *key;
+struct instance_search {
+    const uint8_t *id, *service; /* Labels in wire format. */
+    const struct member *found;
+};
+
+struct address_search {
+    const uint8_t *address;
     size_t len;
-    const struct member **found;
+    const struct member **found; /* `n` of at most `max` members, in registration order. */
     size_t n, max, n_scanned;
 };
 
@@ -26,26 +31,27 @@ static bool is_label(const uint8_t *label, const char *text)
     return strlen(text) == label[0] && strncasecmp((const char *)label + 1, text, label[0]) == 0;
 }
 
+/* Returns false, which ends the search, once the instance is found. */
 static bool on_instance(void *arg, const struct member *m)
 {
-    struct search *s = arg;
-    if (is_label(s->key, m->spec->id) && is_label(s->key + 1 + s->key[0], m->service->label) && is_visible(m))
-        *s->found = m;
-    return *s->found == NULL;
+    struct instance_search *s = arg;
+    if (is_label(s->id, m->spec->id) && is_label(s->service, m->service->label) && is_visible(m))
+        s->found = m;
+    return s->found == NULL;
 }
 
 uint32_t lookup_instance_hash(const struct answer_db *db, const uint8_t *labels)
 {
-    size_t len = 2U + labels[0] + labels[1 + labels[0]];
+    size_t service_at = 1U + labels[0];
+    size_t len = service_at + 1 + labels[service_at];
     return member_index_hash(labels, len, db->key);
 }
 
 const struct member *lookup_instance(const struct answer_db *db, const uint8_t *labels)
 {
-    const struct member *found = NULL;
-    struct search s = {.key = labels, .found = &found};
+    struct instance_search s = {.id = labels, .service = labels + 1 + labels[0]};
     member_index_each(&db->members, lookup_instance_hash(db, labels), on_instance, &s);
-    return found;
+    return s.found;
 }
 
 static bool has_address(const struct instance_spec *d, const uint8_t *address, size_t len)
@@ -55,26 +61,39 @@ static bool has_address(const struct instance_spec *d, const uint8_t *address, s
     return d->has_v6 && memcmp(address, d->more->v6, sizeof(d->more->v6)) == 0;
 }
 
-static bool on_address(void *arg, const struct member *m)
+/* Inserts the member into s->found if it has the address and is among the `max` earliest registered so far. */
+static void add_candidate(struct address_search *s, const struct member *m)
 {
-    struct search *s = arg;
     size_t at = s->n;
     while (at > 0 && s->found[at - 1]->order > m->order)
         at--;
-    bool is_repeated = at > 0 && s->found[at - 1]->order == m->order;
-    if (at < s->max && !is_repeated && has_address(m->spec, s->key, s->len) && is_visible(m)) {
-        s->n += s->n < s->max;
-        memmove(&s->found[at + 1], &s->found[at], (s->n - 1 - at) * sizeof(const struct member *));
-        s->found[at] = m;
-    }
-    return ++s->n_scanned < SCAN_MAX && (s->max > 1 || s->n == 0);
+    bool is_repeated = at > 0 && s->found[at - 1]->order == m->order; /* See member_index_each. */
+    if (at >= s->max || is_repeated)
+        return;
+    if (!has_address(m->spec, s->address, s->len) || !is_visible(m))
+        return;
+    if (s->n < s->max)
+        s->n++;
+    memmove(&s->found[at + 1], &s->found[at], (s->n - 1 - at) * sizeof(const struct member *));
+    s->found[at] = m;
+}
+
+/* Returns false to end the search. */
+static bool on_address(void *arg, const struct member *m)
+{
+    struct address_search *s = arg;
+    add_candidate(s, m);
+    s->n_scanned++;
+    if (s->max == 1 && s->n == 1) /* Any instance will do. */
+        return false;
+    return s->n_scanned < SCAN_MAX;
 }
 
 size_t lookup_address(const struct answer_db *db, const uint8_t *name, size_t len, const struct member **out,
                       size_t max)
 {
     uint8_t address[REVERSE_ADDRESS_MAX];
-    struct search s = {.key = address, .len = reverse_parse(name, len, address), .found = out, .max = max};
+    struct address_search s = {.address = address, .len = reverse_parse(name, len, address), .found = out, .max = max};
     if (s.len != 0)
         member_index_each(&db->members, member_index_hash(address, s.len, db->key), on_address, &s);
     return s.n;

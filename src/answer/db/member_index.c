@@ -28,11 +28,11 @@ struct index_block {
 
 /* ── packing a key and a pointer into a word ── */
 
-static uint64_t word_of(uint32_t key, const void *to, unsigned is_overflow)
+static uint64_t word_of(uint32_t key, const void *to, unsigned flags)
 {
     uint64_t pointer = (uintptr_t)to;
     must((pointer & 15) == 0 && pointer >> (POINTER_BITS + 3) == 0);
-    return (uint64_t)key << POINTER_BITS | pointer >> 3 | is_overflow;
+    return (uint64_t)key << POINTER_BITS | pointer >> 3 | flags;
 }
 
 static uint32_t key_of(uint64_t word)
@@ -42,7 +42,20 @@ static uint32_t key_of(uint64_t word)
 
 static void *pointer_of(uint64_t word)
 {
-    return (void *)(uintptr_t)((word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_OVERFLOW) << 3);
+    uint64_t bits = word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_OVERFLOW;
+    return (void *)(uintptr_t)(bits << 3);
+}
+
+/* Returns true if the word is neither empty nor a tombstone. */
+static bool is_live(uint64_t word)
+{
+    return word > TOMBSTONE;
+}
+
+/* Returns true if a live word points to an overflow block rather than to a member. */
+static bool is_overflow(uint64_t word)
+{
+    return (word & IS_OVERFLOW) != 0;
 }
 
 static uint64_t load(const _Atomic uint64_t *word)
@@ -59,37 +72,50 @@ static uint32_t home_slot(const struct index_block *b, uint32_t key)
 
 static uint32_t next_slot(const struct index_block *b, uint32_t at)
 {
-    return at + 1 < b->cap ? at + 1 : 0;
+    if (at + 1 == b->cap)
+        return 0;
+    return at + 1;
 }
 
-/* Returns the next word with this key and advances `*at`, or returns NULL. Start at first_of(). `b` may be NULL. */
-static _Atomic uint64_t *next_of(struct index_block *b, uint32_t key, uint32_t *at)
+/* Iterates over the words of a block that have one key. */
+struct probe {
+    struct index_block *block; /* May be NULL. */
+    uint32_t key, at;
+};
+
+static inline struct probe probe_begin(struct index_block *b, uint32_t key)
 {
-    uint64_t word;
-    while (b != NULL && (word = load(&b->words[*at])) != EMPTY) {
-        _Atomic uint64_t *found = &b->words[*at];
-        *at = next_slot(b, *at);
-        if (word != TOMBSTONE && key_of(word) == key)
+    if (b == NULL)
+        return (struct probe){.block = NULL};
+    return (struct probe){.block = b, .key = key, .at = home_slot(b, key)};
+}
+
+/* Returns the next word with the key, or NULL at the end of the probe sequence. */
+static inline _Atomic uint64_t *probe_next(struct probe *p)
+{
+    if (p->block == NULL)
+        return NULL;
+    for (;;) {
+        _Atomic uint64_t *found = &p->block->words[p->at];
+        uint64_t word = load(found);
+        if (word == EMPTY)
+            return NULL;
+        p->at = next_slot(p->block, p->at);
+        if (word != TOMBSTONE && key_of(word) == p->key)
             return found;
     }
-    return NULL;
-}
-
-static uint32_t first_of(const struct index_block *b, uint32_t key)
-{
-    return b != NULL ? home_slot(b, key) : 0;
 }
 
 /* Inserts a word. The block must have an empty slot or a tombstone. */
 static void block_insert(struct index_block *b, uint64_t word)
 {
     uint32_t at = home_slot(b, key_of(word));
-    uint64_t previous;
-    while ((previous = load(&b->words[at])) > TOMBSTONE)
+    while (is_live(load(&b->words[at])))
         at = next_slot(b, at);
-    atomic_store_explicit(&b->words[at], word, memory_order_release);
+    if (load(&b->words[at]) == EMPTY)
+        b->n_used++;
     b->n_live++;
-    b->n_used += previous == EMPTY;
+    atomic_store_explicit(&b->words[at], word, memory_order_release);
 }
 
 /* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. NULL if out of memory. */
@@ -100,20 +126,26 @@ static struct index_block *block_copy(struct index_block *old, uint32_t n, struc
     if (b == NULL)
         return NULL;
     b->cap = (uint32_t)cap;
-    for (uint32_t i = 0; old != NULL && i < old->cap; i++)
-        if (load(&old->words[i]) > TOMBSTONE)
-            block_insert(b, load(&old->words[i]));
-    if (old != NULL)
-        retire(batch, &old->retired);
+    if (old == NULL)
+        return b;
+    for (uint32_t i = 0; i < old->cap; i++) {
+        uint64_t word = load(&old->words[i]);
+        if (is_live(word))
+            block_insert(b, word);
+    }
+    retire(batch, &old->retired);
     return b;
 }
 
 /* Returns `b` or a replacement that has room for one more word, or NULL if out of memory. */
 static struct index_block *block_reserve(struct index_block *b, struct retire_batch *batch)
 {
-    if (b != NULL && 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap)
+    if (b == NULL)
+        return block_copy(NULL, 1, batch);
+    bool has_room = 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap; /* At most three quarters full. */
+    if (has_room)
         return b;
-    return block_copy(b, b != NULL ? b->n_live + 1 : 1, batch);
+    return block_copy(b, b->n_live + 1, batch);
 }
 
 /* Removes a word. Returns the block to use from now on: `b`, a smaller copy, or NULL if no words remain. */
@@ -128,14 +160,24 @@ static struct index_block *block_remove(struct index_block *b, _Atomic uint64_t 
     if (b->cap < SHRINK_MIN || 8 * (uint64_t)b->n_live > b->cap)
         return b;
     struct index_block *next = block_copy(b, b->n_live, batch);
-    return next != NULL ? next : b; /* Keep the large block if allocation fails. */
+    if (next == NULL) /* Keep the large block if allocation fails. */
+        return b;
+    return next;
 }
 
 /* ── overflow blocks ── */
 
+/* Returns the member's word in an overflow block, whose key is a hash of its registration order. */
 static uint64_t overflow_word(const struct member *m)
 {
-    return word_of((uint32_t)((uint64_t)m->order * HASH_C1 >> (64 - KEY_BITS)), m, 0);
+    uint32_t key = (uint32_t)((uint64_t)m->order * HASH_C1 >> (64 - KEY_BITS));
+    return word_of(key, m, 0);
+}
+
+/* Makes a word of a shard point to an overflow block, under the same key. */
+static void link_overflow(_Atomic uint64_t *word, const struct index_block *overflow)
+{
+    atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
 }
 
 /* Adds a member to the overflow block that `word` points to. */
@@ -145,7 +187,7 @@ static int overflow_add(_Atomic uint64_t *word, const struct member *m, struct r
     if (overflow == NULL)
         return ERR_NOMEM;
     block_insert(overflow, overflow_word(m));
-    atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
+    link_overflow(word, overflow);
     return 0;
 }
 
@@ -155,17 +197,21 @@ static bool overflow_replace(_Atomic uint64_t *word, const struct member *old, c
 {
     struct index_block *overflow = pointer_of(load(word));
     uint64_t wanted = overflow_word(old);
-    uint32_t at = first_of(overflow, key_of(wanted));
+    struct probe probe = probe_begin(overflow, key_of(wanted));
     _Atomic uint64_t *found;
     do {
-        found = next_of(overflow, key_of(wanted), &at);
+        found = probe_next(&probe);
         must(found != NULL);
     } while (load(found) != wanted);
-    if (next != NULL)
+    if (next != NULL) {
         atomic_store_explicit(found, overflow_word(next), memory_order_release);
-    else if ((overflow = block_remove(overflow, found, batch)) != NULL)
-        atomic_store_explicit(word, word_of(key_of(load(word)), overflow, IS_OVERFLOW), memory_order_release);
-    return overflow != NULL;
+        return true;
+    }
+    overflow = block_remove(overflow, found, batch);
+    if (overflow == NULL)
+        return false;
+    link_overflow(word, overflow);
+    return true;
 }
 
 /* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
@@ -176,7 +222,7 @@ static int overflow_create(struct index_block *b, _Atomic uint64_t *const matche
         return ERR_NOMEM;
     for (int k = 0; k < MEMBER_INDEX_INLINE_MAX; k++)
         block_insert(overflow, overflow_word(pointer_of(load(matches[k]))));
-    atomic_store_explicit(matches[0], word_of(key_of(load(matches[0])), overflow, IS_OVERFLOW), memory_order_release);
+    link_overflow(matches[0], overflow);
     for (int k = 1; k < MEMBER_INDEX_INLINE_MAX; k++)
         atomic_store_explicit(matches[k], TOMBSTONE, memory_order_release);
     b->n_live -= MEMBER_INDEX_INLINE_MAX - 1;
@@ -189,9 +235,13 @@ void member_index_fini(struct member_index *a)
 {
     for (size_t s = 0; s < MEMBER_INDEX_SHARDS; s++) {
         struct index_block *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
-        for (uint32_t i = 0; b != NULL && i < b->cap; i++)
-            if (load(&b->words[i]) > TOMBSTONE && (load(&b->words[i]) & IS_OVERFLOW) != 0)
-                free(pointer_of(load(&b->words[i])));
+        if (b == NULL)
+            continue;
+        for (uint32_t i = 0; i < b->cap; i++) {
+            uint64_t word = load(&b->words[i]);
+            if (is_live(word) && is_overflow(word))
+                free(pointer_of(word));
+        }
         free(b);
     }
 }
@@ -211,15 +261,20 @@ int member_index_add(struct member_index *a, uint32_t hash, const struct member 
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
     uint64_t added = word_of(key_in_shard(hash), m, 0);
-    _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX], *word;
+    _Atomic uint64_t *matches[MEMBER_INDEX_INLINE_MAX];
     size_t n = 0;
-    for (uint32_t at = first_of(b, key_of(added)); (word = next_of(b, key_of(added), &at)) != NULL;) {
-        if ((load(word) & IS_OVERFLOW) != 0)
+    struct probe probe = probe_begin(b, key_in_shard(hash));
+    for (_Atomic uint64_t *word = probe_next(&probe); word != NULL; word = probe_next(&probe)) {
+        if (is_overflow(load(word)))
             return overflow_add(word, m, batch);
         matches[n++] = word;
     }
-    if (n == MEMBER_INDEX_INLINE_MAX)
-        return overflow_create(b, matches) == 0 ? overflow_add(matches[0], m, batch) : ERR_NOMEM;
+    if (n == MEMBER_INDEX_INLINE_MAX) {
+        int rc = overflow_create(b, matches);
+        if (rc != 0)
+            return rc;
+        return overflow_add(matches[0], m, batch);
+    }
     b = block_reserve(b, batch);
     if (b == NULL)
         return ERR_NOMEM;
@@ -233,17 +288,22 @@ void member_index_replace(struct member_index *a, uint32_t hash, const struct me
 {
     _Atomic(struct index_block *) *shard = &a->shards[hash >> KEY_BITS];
     struct index_block *b = atomic_load_explicit(shard, memory_order_relaxed);
-    uint32_t key = key_in_shard(hash), at = first_of(b, key);
+    struct probe probe = probe_begin(b, key_in_shard(hash));
     _Atomic uint64_t *word;
     do {
-        word = next_of(b, key, &at);
+        word = probe_next(&probe);
         must(word != NULL);
-    } while ((load(word) & IS_OVERFLOW) == 0 && pointer_of(load(word)) != old);
-    bool is_overflow = (load(word) & IS_OVERFLOW) != 0;
-    if (is_overflow ? !overflow_replace(word, old, next, batch) : next == NULL)
-        atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
-    else if (!is_overflow)
-        atomic_store_explicit(word, word_of(key, next, 0), memory_order_release);
+    } while (!is_overflow(load(word)) && pointer_of(load(word)) != old);
+
+    if (is_overflow(load(word))) {
+        bool has_members = overflow_replace(word, old, next, batch);
+        if (has_members)
+            return;
+    } else if (next != NULL) {
+        atomic_store_explicit(word, word_of(key_in_shard(hash), next, 0), memory_order_release);
+        return;
+    }
+    atomic_store_explicit(shard, block_remove(b, word, batch), memory_order_release);
 }
 
 /* Calls `each` for the members of an overflow block. Returns false if the callback stopped the iteration. */
@@ -252,7 +312,9 @@ static bool overflow_each(const struct index_block *overflow, bool (*each)(void 
 {
     for (uint32_t i = 0; i < overflow->cap; i++) {
         uint64_t word = load(&overflow->words[i]);
-        if (word > TOMBSTONE && !each(arg, pointer_of(word)))
+        if (!is_live(word))
+            continue;
+        if (!each(arg, pointer_of(word)))
             return false;
     }
     return true;
@@ -266,13 +328,17 @@ static struct index_block *block_of(const struct member_index *a, uint32_t hash)
 void member_index_each(const struct member_index *a, uint32_t hash, bool (*each)(void *arg, const struct member *m),
                        void *arg)
 {
-    struct index_block *b = block_of(a, hash);
-    uint32_t key = key_in_shard(hash);
-    _Atomic uint64_t *found;
-    for (uint32_t at = first_of(b, key); (found = next_of(b, key, &at)) != NULL;) {
-        uint64_t word = load(found); /* The control thread may have removed the entry since next_of read it. */
-        void *to = pointer_of(word);
-        if (word != TOMBSTONE && ((word & IS_OVERFLOW) != 0 ? !overflow_each(to, each, arg) : !each(arg, to)))
+    struct probe probe = probe_begin(block_of(a, hash), key_in_shard(hash));
+    for (const _Atomic uint64_t *found = probe_next(&probe); found != NULL; found = probe_next(&probe)) {
+        uint64_t word = load(found);
+        if (word == TOMBSTONE) /* The control thread has removed the entry since probe_next read it. */
+            continue;
+        bool wants_more;
+        if (is_overflow(word))
+            wants_more = overflow_each(pointer_of(word), each, arg);
+        else
+            wants_more = each(arg, pointer_of(word));
+        if (!wants_more)
             return;
     }
 }
@@ -288,14 +354,12 @@ size_t member_index_guess(const struct member_index *a, const uint32_t *hashes, 
     }
     size_t n_found = 0;
     for (size_t i = 0; i < n; i++) {
-        struct index_block *b = block_of(a, hashes[i]);
-        uint32_t key = key_in_shard(hashes[i]);
-        uint32_t at = first_of(b, key);
-        const _Atomic uint64_t *found = next_of(b, key, &at);
+        struct probe probe = probe_begin(block_of(a, hashes[i]), key_in_shard(hashes[i]));
+        const _Atomic uint64_t *found = probe_next(&probe);
         if (found == NULL)
             continue;
         uint64_t word = load(found);
-        if (word != TOMBSTONE && (word & IS_OVERFLOW) == 0)
+        if (word != TOMBSTONE && !is_overflow(word))
             out[n_found++] = pointer_of(word);
     }
     return n_found;

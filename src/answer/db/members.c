@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 #define CHUNK_MAX    256
 #define WALK_AHEAD   6    /* Prefetch distance in slots. */
 #define COMPARED_MAX 1024 /* Most members whose weights a worker compares. */
@@ -31,12 +33,17 @@ static struct member_cursor member_seek(const struct member_list *list, uint64_t
     struct member_cursor at = {.list = list};
     if (list->n_chunks == 0)
         return at;
-    for (uint32_t n = list->n_chunks, half; n > 1; n -= half) {
-        half = n / 2;
-        at.chunk += key_at(list->chunks[at.chunk + half], 0) <= key ? half : 0;
+    /* Two binary searches: for the last chunk that starts at or before the key, and for the slot in it. */
+    uint32_t n = list->n_chunks;
+    while (n > 1) {
+        uint32_t half = n / 2;
+        if (key_at(list->chunks[at.chunk + half], 0) <= key)
+            at.chunk += half;
+        n -= half;
     }
     const struct member_chunk *c = list->chunks[at.chunk];
-    for (uint32_t end = c->n; at.slot < end;) {
+    uint32_t end = c->n;
+    while (at.slot < end) {
         uint32_t middle = (at.slot + end) / 2;
         if (key_at(c, middle) < key)
             at.slot = middle + 1;
@@ -48,12 +55,16 @@ static struct member_cursor member_seek(const struct member_list *list, uint64_t
 
 static bool has_flags(uint8_t flags, struct member_filter f)
 {
-    return (flags & f.states) != 0 && (f.families == 0 || (flags & f.families) != 0);
+    if ((flags & f.states) == 0)
+        return false;
+    return f.families == 0 || (flags & f.families) != 0;
 }
 
 static bool passes(member_slot slot, struct member_filter f)
 {
-    return has_flags(slot_flags(slot), f) && (f.region == 0 || slot_region(slot) == 0 || slot_region(slot) == f.region);
+    if (!has_flags(slot_flags(slot), f))
+        return false;
+    return f.region == 0 || slot_region(slot) == 0 || slot_region(slot) == f.region;
 }
 
 size_t member_collect(struct member_cursor *at, struct member_filter f, const struct member **out, size_t max)
@@ -61,7 +72,9 @@ size_t member_collect(struct member_cursor *at, struct member_filter f, const st
     size_t n = 0;
     for (; at->chunk < at->list->n_chunks; at->chunk++, at->slot = 0) {
         const struct member_chunk *c = at->list->chunks[at->chunk];
-        uint32_t i = has_flags(c->flags, f) ? at->slot : c->n;
+        uint32_t i = at->slot;
+        if (!has_flags(c->flags, f)) /* No slot of this chunk can pass. */
+            i = c->n;
         for (; i < c->n && n < max; i++)
             if (passes(c->slots[i], f))
                 out[n++] = slot_member(c->slots[i]);
@@ -75,7 +88,9 @@ size_t member_collect(struct member_cursor *at, struct member_filter f, const st
 member_slot member_next(struct member_cursor *at, struct member_filter f)
 {
     const struct member *m;
-    return member_collect(at, f, &m, 1) == 1 ? at->list->chunks[at->chunk]->slots[at->slot - 1] : 0;
+    if (member_collect(at, f, &m, 1) == 0)
+        return 0;
+    return at->list->chunks[at->chunk]->slots[at->slot - 1]; /* The cursor has just passed it. */
 }
 
 struct member_slots member_list_first(const struct member_list *list, size_t max)
@@ -83,14 +98,14 @@ struct member_slots member_list_first(const struct member_list *list, size_t max
     if (list->n_chunks == 0)
         return (struct member_slots){.n = 0};
     const struct member_chunk *c = list->chunks[0];
-    if (c->n < max)
-        return (struct member_slots){c->slots, c->n};
-    return (struct member_slots){c->slots, max};
+    return (struct member_slots){c->slots, MIN(c->n, max)};
 }
 
 struct instance *member_next_instance(struct member_cursor *at)
 {
-    member_slot slot = at->list != NULL ? member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE}) : 0;
+    if (at->list == NULL)
+        return NULL;
+    member_slot slot = member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE});
     if (slot == 0)
         return NULL;
     const struct member_chunk *c = at->list->chunks[at->chunk];
@@ -105,15 +120,22 @@ struct instance *member_next_instance(struct member_cursor *at)
     return slot_member(slot)->instance;
 }
 
+/* Returns the slot at the cursor if its member has this key, or else 0. */
 static member_slot slot_with_key(struct member_cursor at, uint64_t key)
 {
-    const struct member_chunk *c = at.list->n_chunks > 0 ? at.list->chunks[at.chunk] : NULL;
-    return c != NULL && at.slot < c->n && key_at(c, at.slot) == key ? c->slots[at.slot] : 0;
+    if (at.list->n_chunks == 0)
+        return 0;
+    const struct member_chunk *c = at.list->chunks[at.chunk];
+    if (at.slot == c->n || key_at(c, at.slot) != key)
+        return 0;
+    return c->slots[at.slot];
 }
 
 member_slot member_find(const struct member_list *list, uint64_t key)
 {
-    return list != NULL ? slot_with_key(member_seek(list, key), key) : 0;
+    if (list == NULL)
+        return 0;
+    return slot_with_key(member_seek(list, key), key);
 }
 
 /* ── weights ── */
@@ -164,12 +186,13 @@ static size_t list_size(size_t n_chunks)
 struct member_list *member_list_draft(const struct member_list *published)
 {
     static const struct member_list empty;
-    const struct member_list *from = published != NULL ? published : &empty;
-    struct member_list *draft = malloc(list_size(from->n_chunks));
-    if (draft != NULL) {
-        memcpy(draft, from, list_size(from->n_chunks));
-        draft->generation++;
-    }
+    if (published == NULL)
+        published = &empty;
+    struct member_list *draft = malloc(list_size(published->n_chunks));
+    if (draft == NULL)
+        return NULL;
+    memcpy(draft, published, list_size(published->n_chunks));
+    draft->generation++;
     return draft;
 }
 
@@ -180,10 +203,14 @@ static void count_slot(struct member_list *list, member_slot slot, int sign)
         return;
     uint8_t flags = slot_flags(slot);
     list->n += (uint32_t)sign;
-    list->n_healthy += (flags & MEMBER_HEALTHY) != 0 ? (uint32_t)sign : 0;
-    list->n_failed += (flags & MEMBER_FAILED) != 0 ? (uint32_t)sign : 0;
-    list->n_starting += (flags & MEMBER_STARTING) != 0 ? (uint32_t)sign : 0;
-    list->n_regional += (flags & MEMBER_REGIONAL) != 0 ? (uint32_t)sign : 0;
+    if ((flags & MEMBER_HEALTHY) != 0)
+        list->n_healthy += (uint32_t)sign;
+    if ((flags & MEMBER_FAILED) != 0)
+        list->n_failed += (uint32_t)sign;
+    if ((flags & MEMBER_STARTING) != 0)
+        list->n_starting += (uint32_t)sign;
+    if ((flags & MEMBER_REGIONAL) != 0)
+        list->n_regional += (uint32_t)sign;
     int64_t weight = member_weight(slot_member(slot));
     list->weight += (uint64_t)(sign * weight);
     list->weight_squares += (uint64_t)(sign * weight * weight);
@@ -204,17 +231,24 @@ static void edit_splice(struct edit *e, uint32_t at, uint32_t n_removed, const m
     e->n += n - n_removed;
 }
 
+/* Extends the edit to the chunk before or after it, if together they fill at most half a chunk. */
 static void merge_neighbour(struct edit *e, const struct member_list *list)
 {
-    const struct member_chunk *before = e->first > 0 ? list->chunks[e->first - 1] : NULL;
-    const struct member_chunk *after = e->first + 1 < list->n_chunks ? list->chunks[e->first + 1] : NULL;
-    if (before != NULL && before->n + e->n <= CHUNK_MAX / 2) {
-        edit_splice(e, 0, 0, before->slots, before->n);
-        e->first--;
-        e->n_chunks++;
-    } else if (after != NULL && after->n + e->n <= CHUNK_MAX / 2) {
-        edit_splice(e, e->n, 0, after->slots, after->n);
-        e->n_chunks++;
+    if (e->first > 0) {
+        const struct member_chunk *before = list->chunks[e->first - 1];
+        if (before->n + e->n <= CHUNK_MAX / 2) {
+            edit_splice(e, 0, 0, before->slots, before->n);
+            e->first--;
+            e->n_chunks++;
+            return;
+        }
+    }
+    if (e->first + 1 < list->n_chunks) {
+        const struct member_chunk *after = list->chunks[e->first + 1];
+        if (after->n + e->n <= CHUNK_MAX / 2) {
+            edit_splice(e, e->n, 0, after->slots, after->n);
+            e->n_chunks++;
+        }
     }
 }
 
@@ -224,38 +258,74 @@ static struct member_chunk *chunk_new(const struct member_list *draft, const mem
     if (c == NULL)
         return NULL;
     member_slot all = 0;
-    for (uint32_t i = 0; i < n; i++)
-        all |= c->slots[i] = slots[i];
+    for (uint32_t i = 0; i < n; i++) {
+        c->slots[i] = slots[i];
+        all |= slots[i];
+    }
     c->generation = draft->generation;
     c->n = n;
     c->flags = slot_flags(all);
     return c;
 }
 
-/* Stores the first `cut` slots of the edit in one chunk and the others in a second. Empty chunks are left out. */
+/* Frees a chunk that only the draft has, or retires one that it shares with the published list. */
+static void release_chunk(const struct member_list *draft, struct member_chunk *c, struct retire_batch *replaced)
+{
+    if (c->generation == draft->generation)
+        free(c);
+    else
+        retire(replaced, &c->retired);
+}
+
+/* Stores the first `cut` slots of the edit in one chunk and the others in a second. Empty chunks are left out. `cut` is
+ * 0 only if the edit is empty. */
 static int apply_edit(struct member_list **draft, const struct edit *e, uint32_t cut, struct retire_batch *replaced)
 {
     struct member_list *list = *draft;
-    uint32_t n_new = (uint32_t)(cut > 0) + (e->n > cut), end = e->first + e->n_chunks;
-    if (n_new > e->n_chunks && (list = realloc(list, list_size(list->n_chunks + 1))) == NULL)
-        return ERR_NOMEM;
-    *draft = list;
-    struct member_chunk *chunks[2] = {n_new > 0 ? chunk_new(list, e->slots, cut) : NULL,
-                                      n_new > 1 ? chunk_new(list, e->slots + cut, e->n - cut) : NULL};
-    if ((uint32_t)(chunks[0] != NULL) + (chunks[1] != NULL) < n_new) {
-        free(chunks[0]);
-        free(chunks[1]);
-        return ERR_NOMEM;
+    struct member_chunk *chunks[2];
+    uint32_t n_new = 0;
+    if (cut > 0) {
+        chunks[n_new] = chunk_new(list, e->slots, cut);
+        if (chunks[n_new] == NULL)
+            goto no_memory;
+        n_new++;
     }
+    if (e->n > cut) {
+        chunks[n_new] = chunk_new(list, e->slots + cut, e->n - cut);
+        if (chunks[n_new] == NULL)
+            goto no_memory;
+        n_new++;
+    }
+    if (n_new > e->n_chunks) {
+        list = realloc(list, list_size(list->n_chunks + 1));
+        if (list == NULL)
+            goto no_memory;
+        *draft = list;
+    }
+
+    uint32_t end = e->first + e->n_chunks;
     for (uint32_t i = e->first; i < end; i++)
-        if (list->chunks[i]->generation == list->generation)
-            free(list->chunks[i]);
-        else
-            retire(replaced, &list->chunks[i]->retired);
+        release_chunk(list, list->chunks[i], replaced);
     memmove(&list->chunks[e->first + n_new], &list->chunks[end], (list->n_chunks - end) * sizeof(chunks[0]));
     memcpy(&list->chunks[e->first], chunks, n_new * sizeof(chunks[0]));
     list->n_chunks += n_new - e->n_chunks;
     return 0;
+
+no_memory:
+    for (uint32_t i = 0; i < n_new; i++)
+        free(chunks[i]);
+    return ERR_NOMEM;
+}
+
+/* Returns how many of the `n` slots of an edit at the cursor go into its first chunk. */
+static uint32_t split_point(struct member_cursor at, uint32_t n)
+{
+    if (n <= CHUNK_MAX)
+        return n;
+    bool is_appended = at.slot == CHUNK_MAX && at.chunk + 1 == at.list->n_chunks;
+    if (is_appended) /* New members are usually the last ones, so appending leaves the full chunk full. */
+        return CHUNK_MAX;
+    return n / 2;
 }
 
 int member_list_set(struct member_list **draft, uint64_t key, member_slot slot, struct retire_batch *replaced)
@@ -264,21 +334,24 @@ int member_list_set(struct member_list **draft, uint64_t key, member_slot slot, 
     member_slot old = slot_with_key(at, key);
     struct edit e; /* Not zeroed, because most lists are short. */
     e.first = at.chunk;
-    e.n_chunks = (*draft)->n_chunks > 0;
+    e.n_chunks = 0;
     e.n = 0;
-    if (e.n_chunks > 0)
-        edit_splice(&e, 0, 0, (*draft)->chunks[e.first]->slots, (*draft)->chunks[e.first]->n);
-    edit_splice(&e, at.slot, old != 0, &slot, slot != 0);
+    if ((*draft)->n_chunks > 0) {
+        const struct member_chunk *c = (*draft)->chunks[at.chunk];
+        edit_splice(&e, 0, 0, c->slots, c->n);
+        e.n_chunks = 1;
+    }
+    uint32_t n_removed = old != 0;
+    uint32_t n_added = slot != 0;
+    edit_splice(&e, at.slot, n_removed, &slot, n_added);
     if (slot == 0)
         merge_neighbour(&e, *draft);
-    /* New members are usually the last ones, so appending leaves the full chunk full. */
-    bool is_appended = at.slot == CHUNK_MAX && at.chunk + 1 == (*draft)->n_chunks;
-    int rc = apply_edit(draft, &e, e.n <= CHUNK_MAX ? e.n : is_appended ? CHUNK_MAX : e.n / 2, replaced);
-    if (rc == 0) {
-        count_slot(*draft, old, -1);
-        count_slot(*draft, slot, 1);
-    }
-    return rc;
+    int rc = apply_edit(draft, &e, split_point(at, e.n), replaced);
+    if (rc != 0)
+        return rc;
+    count_slot(*draft, old, -1);
+    count_slot(*draft, slot, 1);
+    return 0;
 }
 
 int member_list_map(struct member_list **draft, member_slot (*map)(const void *arg, member_slot slot), const void *arg,
@@ -290,15 +363,19 @@ int member_list_map(struct member_list **draft, member_slot (*map)(const void *a
         uint32_t n_regional = (*draft)->n_regional;
         e.first = k;
         e.n_chunks = 1;
+        e.n = c->n;
         for (uint32_t i = 0; i < c->n; i++)
             __builtin_prefetch(slot_member(c->slots[i])->spec);
-        for (e.n = 0; e.n < c->n; e.n++) {
-            e.slots[e.n] = map(arg, c->slots[e.n]);
-            n_regional += (slot_flags(e.slots[e.n]) & MEMBER_REGIONAL) != 0;
-            n_regional -= (slot_flags(c->slots[e.n]) & MEMBER_REGIONAL) != 0;
+        for (uint32_t i = 0; i < c->n; i++) {
+            e.slots[i] = map(arg, c->slots[i]);
+            n_regional += (slot_flags(e.slots[i]) & MEMBER_REGIONAL) != 0;
+            n_regional -= (slot_flags(c->slots[i]) & MEMBER_REGIONAL) != 0;
         }
-        if (memcmp(e.slots, c->slots, e.n * sizeof(e.slots[0])) != 0 && apply_edit(draft, &e, e.n, replaced) != 0)
-            return ERR_NOMEM;
+        if (memcmp(e.slots, c->slots, e.n * sizeof(e.slots[0])) == 0)
+            continue;
+        int rc = apply_edit(draft, &e, e.n, replaced);
+        if (rc != 0)
+            return rc;
         (*draft)->n_regional = n_regional;
     }
     return 0;

@@ -49,7 +49,21 @@ static inline uint64_t member_key(const struct member *m)
 
 static inline uint16_t member_weight(const struct member *m)
 {
-    return m->has_extra ? m->extra->weight : m->spec->weight;
+    if (m->has_extra)
+        return m->extra->weight;
+    return m->spec->weight;
+}
+
+static inline uint16_t member_srv_weight(const struct member *m)
+{
+    if (m->has_extra)
+        return m->extra->srv_weight;
+    return m->spec->weight;
+}
+
+static inline uint64_t member_expiry_ms(const struct member *m)
+{
+    return atomic_load_explicit(&m->expiry_ms, memory_order_relaxed);
 }
 
 /* A slot has these flags in bits 48 to 55, the region number (answer/db/regions.h) above, and the pointer below. */
@@ -137,7 +151,9 @@ static inline const struct member_list *name_list(const struct member_name *name
 /* Returns the number of members that are healthy or that protection mode serves. on_empty does not count. */
 static inline uint32_t member_list_served(const struct member_list *list)
 {
-    return list->n_healthy + (list->protection_end_ms != 0 ? list->n_failed : 0);
+    if (list->protection_end_ms != 0)
+        return list->n_healthy + list->n_failed;
+    return list->n_healthy;
 }
 
 /* ── reading ── */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "answer/db/spillover.h"
+#include "base/minmax.h"
 
 _Static_assert(CONFIG_REGIONS_MAX <= SPILLOVER_REGIONS_MAX, "all regions are in a plan");
 
@@ -32,7 +33,9 @@ static struct region_key key_of(const uint8_t *address, bool is_v6)
 
 static inline bool is_before(const struct region_key *a, const struct region_key *b)
 {
-    return a->at[0] != b->at[0] ? a->at[0] < b->at[0] : a->at[1] < b->at[1];
+    if (a->at[0] != b->at[0])
+        return a->at[0] < b->at[0];
+    return a->at[1] < b->at[1];
 }
 
 /* ── flattening subnets into ranges ── */
@@ -59,48 +62,78 @@ static int by_address(const void *a, const void *b)
     return is_before(&x->first, &y->first) ? -1 : 1;
 }
 
+/* Returns the mask of the bits of a 64-bit word that follow a prefix, whose length may be negative or exceed 64. */
+static uint64_t host_bits(int prefix_len)
+{
+    if (prefix_len <= 0)
+        return UINT64_MAX;
+    if (prefix_len >= 64)
+        return 0;
+    return UINT64_MAX >> prefix_len;
+}
+
 /* Computes the first address after the subnet. Returns false if the subnet reaches the end of the address space. */
 static bool end_of(const struct subnet *s, struct region_key *out)
 {
-    out->at[0] = s->first.at[0] | (s->prefix_len < 64 ? UINT64_MAX >> s->prefix_len : 0);
-    out->at[1] = s->first.at[1] | (s->prefix_len <= 64   ? UINT64_MAX
-                                   : s->prefix_len < 128 ? UINT64_MAX >> (s->prefix_len - 64)
-                                                         : 0);
-    if (++out->at[1] == 0)
+    out->at[0] = s->first.at[0] | host_bits(s->prefix_len);
+    out->at[1] = s->first.at[1] | host_bits(s->prefix_len - 64);
+    out->at[1]++;
+    if (out->at[1] == 0)
         out->at[0]++;
     return (out->at[0] | out->at[1]) != 0;
 }
 
+struct flattening {
+    struct region_range *ranges;
+    uint32_t n;
+    const struct subnet *open[DEPTH_MAX]; /* The subnets that contain the current address, outermost first. */
+    uint32_t depth;
+};
+
 /* Starts a range at `from`, replacing any range with the same start. Adjacent ranges of equal value are merged. */
-static void begin_range(struct region_range *out, uint32_t *n, const struct region_key *from, uint8_t value)
+static void begin_range(struct flattening *f, const struct region_key *from, uint8_t value)
 {
-    if (*n > 0 && is_same_key(&out[*n - 1].from, from))
-        (*n)--;
-    if (*n > 0 && out[*n - 1].value == value)
+    if (f->n > 0 && is_same_key(&f->ranges[f->n - 1].from, from))
+        f->n--;
+    if (f->n > 0 && f->ranges[f->n - 1].value == value)
         return;
-    out[(*n)++] = (struct region_range){*from, value};
+    f->ranges[f->n++] = (struct region_range){*from, value};
+}
+
+/* Closes the open subnets that end before `next` starts, or all of them if it is NULL. After each one, the subnet
+ * around it applies again. A subnet that reaches the end of the address space stays open. */
+static void close_subnets(struct flattening *f, const struct subnet *next)
+{
+    while (f->depth > 0) {
+        struct region_key end;
+        if (!end_of(f->open[f->depth - 1], &end))
+            return;
+        if (next != NULL && is_before(&next->first, &end))
+            return;
+        f->depth--;
+        uint8_t value = 0;
+        if (f->depth > 0)
+            value = f->open[f->depth - 1]->value;
+        begin_range(f, &end, value);
+    }
 }
 
 /* Converts n subnets into at most 2n + 1 disjoint ranges. Returns the number of ranges. */
 static uint32_t flatten(struct subnets *s, struct region_range *out)
 {
-    const struct subnet *stack[DEPTH_MAX];
-    struct region_key end = {{0, 0}};
-    uint32_t n = 0, depth = 0;
+    struct flattening f = {.ranges = out};
     qsort(s->items, s->n, sizeof(s->items[0]), by_address);
-    begin_range(out, &n, &end, 0);
-    for (size_t i = 0; i <= s->n; i++) {
-        const struct subnet *next = i < s->n ? &s->items[i] : NULL;
-        while (depth > 0 && end_of(stack[depth - 1], &end) && (next == NULL || !is_before(&next->first, &end))) {
-            depth--;
-            begin_range(out, &n, &end, depth > 0 ? stack[depth - 1]->value : 0);
-        }
-        if (next == NULL || (depth > 0 && by_address(next, stack[depth - 1]) == 0))
+    begin_range(&f, &(struct region_key){{0, 0}}, 0);
+    for (size_t i = 0; i < s->n; i++) {
+        const struct subnet *next = &s->items[i];
+        close_subnets(&f, next);
+        if (f.depth > 0 && by_address(next, f.open[f.depth - 1]) == 0)
             continue; /* Skip duplicates: a resolver network may be configured twice. */
-        stack[depth++] = next;
-        begin_range(out, &n, &next->first, next->value);
+        f.open[f.depth++] = next;
+        begin_range(&f, &next->first, next->value);
     }
-    return n;
+    close_subnets(&f, NULL);
+    return f.n;
 }
 
 static void gather_clients(const struct regions *r, const struct regions_options *o, bool is_v6, struct subnets *s)
@@ -136,18 +169,23 @@ static void number_regions(const struct regions_options *o, struct regions *r)
         for (size_t k = 0; k < o->regions[i].n_fallback; k++)
             region->fallback[region->n_fallback++] = (uint8_t)(regions_find(r, o->regions[i].fallback[k]) - 1);
     }
-    r->local = o->local != NULL ? regions_find(r, o->local) : 0;
+    if (o->local != NULL)
+        r->local = regions_find(r, o->local);
     r->threshold = o->threshold;
 }
 
+/* Sets the region of each IPv4 /16, or REGION_MIXED if another range starts inside it. */
 static void fill_v4_table(struct regions *r)
 {
-    const struct region_range *at = &r->ranges[r->clients[0].first], *end = at + r->clients[0].n;
+    const struct region_range *at = &r->ranges[r->clients[0].first];
+    const struct region_range *end = at + r->clients[0].n;
     for (uint64_t i = 0; i < REGION_V4_PREFIXES; i++) {
-        uint64_t first = i << 48, last = first | (UINT64_MAX >> 16);
+        uint64_t first = i << 48;
+        uint64_t last = first | (UINT64_MAX >> 16);
         while (at + 1 < end && at[1].from.at[0] <= first)
             at++;
-        r->v4[i] = at + 1 < end && at[1].from.at[0] <= last ? REGION_MIXED : at->value;
+        bool is_mixed = at + 1 < end && at[1].from.at[0] <= last;
+        r->v4[i] = is_mixed ? REGION_MIXED : at->value;
     }
 }
 
@@ -156,7 +194,8 @@ int regions_new(const struct regions_options *o, struct regions **out)
     size_t n = o->n_resolvers;
     for (size_t i = 0; i < o->n; i++)
         n += o->regions[i].n_subnets;
-    size_t size = sizeof(struct regions) + (2 * n + 4) * sizeof(struct region_range);
+    size_t n_ranges = 2 * n + 4; /* A start and an end for each subnet, and the first range of each of the four maps. */
+    size_t size = sizeof(struct regions) + n_ranges * sizeof(struct region_range);
     struct regions *r = calloc(1, size);
     struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))};
     if (r == NULL || s.items == NULL) {
@@ -189,9 +228,12 @@ static const struct region_range *range_at(const struct regions *r, const struct
                                            const struct region_key *a)
 {
     const struct region_range *at = &r->ranges[m->first];
-    for (uint32_t n = m->n, half; n > 1; n -= half) {
-        half = n / 2;
-        at += is_before(a, &at[half].from) ? 0 : half;
+    uint32_t n = m->n;
+    while (n > 1) {
+        uint32_t half = n / 2;
+        if (!is_before(a, &at[half].from))
+            at += half;
+        n -= half;
     }
     return at;
 }
@@ -207,8 +249,17 @@ uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t l
 /* Returns the number of leading bits that two different addresses share. */
 static uint8_t common_prefix_len(const struct region_key *a, const struct region_key *b)
 {
-    uint64_t upper = a->at[0] ^ b->at[0], lower = a->at[1] ^ b->at[1];
-    return (uint8_t)(upper != 0 ? __builtin_clzll(upper) : 64 + __builtin_clzll(lower));
+    if (a->at[0] != b->at[0])
+        return (uint8_t)__builtin_clzll(a->at[0] ^ b->at[0]);
+    return (uint8_t)(64 + __builtin_clzll(a->at[1] ^ b->at[1]));
+}
+
+static struct region_key previous_address(struct region_key a)
+{
+    if (a.at[1] == 0)
+        a.at[0]--;
+    a.at[1]--;
+    return a;
 }
 
 /* The scope is one bit longer than the longest prefix that the address shares with a neighbouring range. */
@@ -216,11 +267,17 @@ uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t
 {
     const struct region_map *m = &r->clients[len == 16];
     struct region_key a = key_of(address, len == 16);
-    const struct region_range *at = range_at(r, m, &a), *first = &r->ranges[m->first], *next = at + 1;
-    struct region_key before = {{at->from.at[0] - (at->from.at[1] == 0), at->from.at[1] - 1}};
-    uint8_t below = at > first ? (uint8_t)(common_prefix_len(&a, &before) + 1) : 0;
-    uint8_t above = next < first + m->n ? (uint8_t)(common_prefix_len(&a, &next->from) + 1) : 0;
-    *scope = below > above ? below : above;
+    const struct region_range *first = &r->ranges[m->first];
+    const struct region_range *at = range_at(r, m, &a);
+    uint8_t scope_below = 0;
+    if (at > first) {
+        struct region_key last_below = previous_address(at->from);
+        scope_below = (uint8_t)(common_prefix_len(&a, &last_below) + 1);
+    }
+    uint8_t scope_above = 0;
+    if (at + 1 < first + m->n)
+        scope_above = (uint8_t)(common_prefix_len(&a, &at[1].from) + 1);
+    *scope = MAX(scope_below, scope_above);
     return at->value;
 }
 
@@ -235,13 +292,17 @@ bool regions_is_trusted(const struct regions *r, const uint8_t *resolver, size_t
 uint8_t regions_find(const struct regions *r, const char *folded)
 {
     const struct region *found = bsearch(folded, r->list, r->n, sizeof(r->list[0]), by_name);
-    return found != NULL ? (uint8_t)(found - r->list + 1) : 0;
+    if (found == NULL)
+        return 0;
+    return (uint8_t)(found - r->list + 1);
 }
 
 bool regions_are_same(const struct regions *a, const struct regions *b)
 {
-    if (a == NULL || b == NULL || a->n != b->n)
+    if (a == NULL || b == NULL)
         return a == b;
+    if (a->n != b->n)
+        return false;
     for (uint8_t i = 0; i < a->n; i++)
         if (strcmp(a->list[i].name, b->list[i].name) != 0)
             return false;
@@ -250,21 +311,27 @@ bool regions_are_same(const struct regions *a, const struct regions *b)
 
 void regions_unref(struct regions *r, struct retire_batch *batch)
 {
-    if (r != NULL && --r->refs == 0)
+    if (r == NULL)
+        return;
+    r->refs--;
+    if (r->refs == 0)
         retire(batch, &r->retired);
 }
 
 bool regions_are_equal(const struct regions *a, const struct regions *b)
 {
-    return a == NULL || b == NULL
-               ? a == b
-               : a->size == b->size && memcmp(&a->n, &b->n, a->size - offsetof(struct regions, n)) == 0;
+    if (a == NULL || b == NULL)
+        return a == b;
+    /* The allocations were zeroed, and have no pointers from `n` on. */
+    return a->size == b->size && memcmp(&a->n, &b->n, a->size - offsetof(struct regions, n)) == 0;
 }
 
 const struct region_address *regions_address(const struct regions *r, const struct instance_spec *d, uint8_t client)
 {
+    if (client == 0)
+        return NULL;
     const struct spec_extra *extra = spec_extra(d);
-    for (size_t i = 0; client != 0 && i < extra->n_addresses; i++)
+    for (size_t i = 0; i < extra->n_addresses; i++)
         if (strcmp(extra->addresses[i].region, r->list[client - 1].name) == 0)
             return &extra->addresses[i];
     return NULL;

@@ -66,8 +66,12 @@ void regions_unref(struct regions *r, struct retire_batch *batch);
 uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len);
 static inline uint8_t regions_at(const struct regions *r, const uint8_t *address, size_t len)
 {
-    uint8_t region = len == 4 ? r->v4[wire_get16(address)] : REGION_MIXED;
-    return region != REGION_MIXED ? region : regions_search(r, address, len);
+    if (len == 4) {
+        uint8_t region = r->v4[wire_get16(address)];
+        if (region != REGION_MIXED)
+            return region;
+    }
+    return regions_search(r, address, len);
 }
 /* Like regions_at, and sets `*scope` to the length of the shortest prefix whose addresses all have this region. */
 uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope);

@@ -31,9 +31,19 @@ struct rotation_query {
 /* Returns the rotation index at a position, and advances the position. */
 static inline uint32_t rotation_advance(uint32_t *position, uint32_t wrap)
 {
-    uint32_t index = *position < wrap ? *position : *position - wrap;
+    uint32_t index = *position;
+    if (index >= wrap)
+        index -= wrap;
     *position = index + 1;
     return index;
+}
+
+/* Returns true if the query is a copy of the latest one that was sent to another server address. */
+static inline bool rotation_is_copy(const struct rotation_recent *recent, const struct rotation_query *q)
+{
+    if (q->transaction != recent->transaction || q->transaction == 0)
+        return false;
+    return q->client != recent->client && recent->copies_left > 0;
 }
 
 /* Returns the rotation index for a client's query. Copies of a query that arrive at several server addresses receive
@@ -43,16 +53,17 @@ static inline uint32_t rotation_next(struct rotation_clients *r, const struct ro
     struct rotation_client *c = &r->clients[q->client % ROTATION_CLIENTS];
     struct rotation_recent *recent = &r->recent[q->family];
     uint32_t tag = (uint32_t)(q->client >> 32);
-    if (q->transaction == recent->transaction && q->client != recent->client && q->transaction != 0 &&
-        recent->copies_left > 0) {
+    if (rotation_is_copy(recent, q)) {
         recent->copies_left--;
         *c = (struct rotation_client){tag, recent->index + 1};
         return recent->index;
     }
-    if (c->tag != tag) {
+    if (c->tag != tag) { /* A new client. */
         *c = (struct rotation_client){tag, *q->counter};
         uint64_t next = (uint64_t)*q->counter + q->step;
-        *q->counter = (uint32_t)(next < q->wrap ? next : next - q->wrap);
+        if (next >= q->wrap)
+            next -= q->wrap;
+        *q->counter = (uint32_t)next;
     }
     uint32_t index = rotation_advance(&c->position, q->wrap);
     *recent = (struct rotation_recent){q->transaction, q->client, index, ROTATION_COPIES};

@@ -34,8 +34,8 @@ static uint64_t name_hash(const struct answer_db *db, const struct dns_name *nam
 
 /* ── nodes ── */
 
-/* Computes the name of the parent node. Returns false if there is none: for an apex, and for a registered name directly
- * below it, which can outlive the apex's node. */
+/* Replaces a node's name and n_loose by those of its parent node. Returns false if there is none: for an apex, and for
+ * a registered name directly below it, which can outlive the apex's node. */
 static bool parent_of(const struct dns_name *apex, struct dns_name *name, uint8_t *n_loose)
 {
     uint8_t skip = (uint8_t)(name->wire[0] + 1);
@@ -43,7 +43,8 @@ static bool parent_of(const struct dns_name *apex, struct dns_name *name, uint8_
         return false;
     name->len = (uint8_t)(name->len - skip);
     memmove(name->wire, name->wire + skip, name->len);
-    *n_loose = *n_loose != 0 ? (uint8_t)(*n_loose - skip) : 0;
+    if (*n_loose != 0)
+        *n_loose = (uint8_t)(*n_loose - skip);
     return true;
 }
 
@@ -53,13 +54,16 @@ struct answer_node *snapshot_get(const struct answer_db *db, const struct snapsh
     return table_get(&snap->table, name_hash(db, name), name, n_loose);
 }
 
+/* Removes the node, which may be NULL, and then its ancestors, as long as they are unpublished and childless. */
 static void node_drop(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
 {
     while (n != NULL && n->n_children == 0 && !n->is_owned) {
         struct dns_name name = {.len = n->len};
         uint8_t n_loose = n->n_loose;
         memcpy(name.wire, n->name, n->len);
-        struct answer_node *parent = parent_of(apex, &name, &n_loose) ? snapshot_get(db, snap, &name, n_loose) : NULL;
+        struct answer_node *parent = NULL;
+        if (parent_of(apex, &name, &n_loose))
+            parent = snapshot_get(db, snap, &name, n_loose);
         table_remove(&snap->table, n);
         retire(&db->batch, &n->retired);
         if (parent != NULL)
@@ -77,22 +81,27 @@ static void node_set(struct answer_node *n, const struct node_state *state)
     atomic_store_explicit(&n->tmpl, state->tmpl, memory_order_release);
 }
 
-static int node_new(uint64_t hash, const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
-                    struct answer_node **out)
+/* Creates a node and inserts it into the table. Returns NULL if out of memory. */
+static struct answer_node *node_add(struct answer_db *db, struct snapshot *snap, uint64_t hash,
+                                    const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
     struct answer_node *n = malloc(sizeof(*n) + name->len);
     if (n == NULL)
-        return ERR_NOMEM;
+        return NULL;
     memset(n, 0, sizeof(*n));
     node_set(n, state);
     n->hash = hash;
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
-    *out = n;
-    return 0;
+    if (table_insert(&snap->table, n, &db->batch) != 0) {
+        free(n);
+        return NULL;
+    }
+    return n;
 }
 
+/* Finds the node of a name, or creates it with `state` after creating its missing ancestors as empty non-terminals. */
 static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                        const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                        struct answer_node **out)
@@ -101,20 +110,18 @@ static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct
     *out = table_get(&snap->table, hash, name, n_loose);
     if (*out != NULL)
         return 0;
-    struct answer_node *parent = NULL, *n = NULL;
-    int rc = 0;
-    struct dns_name up = *name;
-    uint8_t up_loose = n_loose;
-    if (parent_of(apex, &up, &up_loose))
-        rc = node_ensure(db, snap, apex, &up, up_loose, &(struct node_state){.tmpl = NULL}, &parent);
-    if (rc == 0)
-        rc = node_new(hash, name, n_loose, state, &n);
-    if (rc == 0)
-        rc = table_insert(&snap->table, n, &db->batch);
-    if (rc != 0) {
-        free(n);
+    struct answer_node *parent = NULL;
+    struct dns_name parent_name = *name;
+    uint8_t parent_loose = n_loose;
+    if (parent_of(apex, &parent_name, &parent_loose)) {
+        int rc = node_ensure(db, snap, apex, &parent_name, parent_loose, &(struct node_state){.tmpl = NULL}, &parent);
+        if (rc != 0)
+            return rc;
+    }
+    struct answer_node *n = node_add(db, snap, hash, name, n_loose, state);
+    if (n == NULL) {
         node_drop(db, snap, apex, parent);
-        return rc;
+        return ERR_NOMEM;
     }
     if (parent != NULL)
         parent->n_children++;
@@ -127,11 +134,11 @@ int snapshot_acquire(struct answer_db *db, struct snapshot *snap, const struct d
                      struct answer_node **node)
 {
     int rc = node_ensure(db, snap, apex, name, n_loose, state, node);
-    if (rc == 0) {
-        (*node)->is_owned = true;
-        node_set(*node, state);
-    }
-    return rc;
+    if (rc != 0)
+        return rc;
+    (*node)->is_owned = true;
+    node_set(*node, state);
+    return 0;
 }
 
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex, struct answer_node *n)
@@ -154,7 +161,9 @@ struct static_search {
 static void static_each(void *arg, struct answer_node *n)
 {
     struct static_search *s = arg;
-    if (n->n_loose != 0 || n->len != s->loose->len || (node_template(n) == NULL && !s->or_empty))
+    if (!node_is_static(n) || n->len != s->loose->len)
+        return;
+    if (node_template(n) == NULL && !s->or_empty)
         return;
     struct dns_name folded = {.len = n->len};
     memcpy(folded.wire, n->name, n->len);
@@ -177,7 +186,7 @@ bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap
 static void retire_static(void *batch, struct answer_node *n)
 {
     struct response_template *tmpl = atomic_load_explicit(&n->tmpl, memory_order_relaxed);
-    if (n->n_loose != 0)
+    if (!node_is_static(n))
         return;
     if (tmpl != NULL)
         retire(batch, &tmpl->retired);
@@ -186,7 +195,7 @@ static void retire_static(void *batch, struct answer_node *n)
 
 static void retire_any(void *batch, struct answer_node *n)
 {
-    if (n->n_loose != 0)
+    if (!node_is_static(n))
         retire(batch, &n->retired);
     else
         retire_static(batch, n);
@@ -194,7 +203,10 @@ static void retire_any(void *batch, struct answer_node *n)
 
 void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared)
 {
-    table_each(&snap->table, is_shared ? retire_static : retire_any, &db->batch);
+    if (is_shared)
+        table_each(&snap->table, retire_static, &db->batch);
+    else
+        table_each(&snap->table, retire_any, &db->batch);
     table_retire(&snap->table, &db->batch);
     regions_unref(snap->regions, &db->batch);
     retire(&db->batch, &snap->retired);
@@ -202,39 +214,40 @@ void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared
 
 /* ── SOA for negative responses ── */
 
-/* Appends a name from the SOA RDATA, replacing an apex suffix by space for a compression pointer. Returns `len`. */
-static size_t soa_put_name(struct snapshot_domain *d, const uint8_t *name, size_t len)
+/* Appends a name from the SOA RDATA, replacing an apex suffix by space for a compression pointer. */
+static void soa_put_name(struct snapshot_domain *d, const uint8_t *name, size_t len)
 {
     struct snapshot_soa *soa = &d->soa;
     struct dns_name folded = {.len = (uint8_t)len};
     memcpy(folded.wire, name, len);
     dns_name_fold_exact(&folded);
     bool is_under = dns_name_is_under(&folded, &d->apex);
-    size_t copy = is_under ? len - d->apex.len : len;
-    memcpy(soa->bytes + soa->len, name, copy);
-    soa->len = (uint16_t)(soa->len + copy);
+    if (is_under)
+        len -= d->apex.len;
+    memcpy(soa->bytes + soa->len, name, len);
+    soa->len = (uint16_t)(soa->len + len);
     if (is_under) {
         soa->pointers_at[soa->n_pointers++] = soa->len;
         soa->len += 2;
     }
-    return len;
 }
 
 void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s)
 {
     struct snapshot_soa *soa = &d->soa;
-    *soa = (struct snapshot_soa){.len = RR_FIXED, .n_pointers = 1};
+    *soa = (struct snapshot_soa){.len = RR_FIXED, .n_pointers = 1}; /* The first pointer is the owner, at offset 0. */
     size_t at = 0;
-    for (int i = 0; i < 2; i++) {
-        size_t name = dns_name_len(rdata + at, len - at);
-        must(name != 0); /* The zone file parser has validated the RDATA. */
-        at += soa_put_name(d, rdata + at, name);
+    for (int i = 0; i < 2; i++) { /* MNAME and RNAME. */
+        size_t name_len = dns_name_len(rdata + at, len - at);
+        must(name_len != 0); /* The zone file parser has validated the RDATA. */
+        soa_put_name(d, rdata + at, name_len);
+        at += name_len;
     }
-    must(len - at == 20);
-    memcpy(soa->bytes + soa->len, rdata + at, 20);
-    soa->len += 20;
-    wire_put16(soa->bytes + 2, DNS_SOA);
-    wire_put16(soa->bytes + 4, DNS_IN);
+    must(len - at == SOA_NUMBERS_LEN);
+    memcpy(soa->bytes + soa->len, rdata + at, SOA_NUMBERS_LEN);
+    soa->len += SOA_NUMBERS_LEN;
+    wire_put16(soa->bytes + RR_TYPE_AT, DNS_SOA);
+    wire_put16(soa->bytes + RR_CLASS_AT, DNS_IN);
     wire_put32(soa->bytes + RR_TTL_AT, ttl_s);
     wire_put16(soa->bytes + RR_LEN_AT, (uint16_t)(soa->len - RR_FIXED));
 }
@@ -249,13 +262,22 @@ static bool is_label_start(const uint8_t *name, size_t at)
     return i == at;
 }
 
+/* Returns true if a name is `suffix` or lies below it. Both are in wire format and in lower case. */
+static inline bool ends_with(const uint8_t *name, size_t len, const uint8_t *suffix, size_t suffix_len)
+{
+    if (len < suffix_len)
+        return false;
+    size_t at = len - suffix_len;
+    return memcmp(name + at, suffix, suffix_len) == 0 && is_label_start(name, at);
+}
+
+/* Returns the first of the domains with the indexes `from` to `end` - 1 that contains the name, or NULL. */
 static inline const struct snapshot_domain *find_domain(const struct snapshot *snap, size_t from, size_t end,
                                                         const uint8_t *exact, size_t len)
 {
     for (size_t i = from; i < end; i++) {
         const struct dns_name *apex = &snap->domains[i].apex;
-        if (len >= apex->len && memcmp(exact + len - apex->len, apex->wire, apex->len) == 0 &&
-            is_label_start(exact, len - apex->len))
+        if (ends_with(exact, len, apex->wire, apex->len))
             return &snap->domains[i];
     }
     return NULL;
@@ -265,8 +287,7 @@ bool snapshot_is_ancestor(const struct snapshot *snap, const uint8_t *exact, siz
 {
     for (size_t i = 0; i < snap->n_domains; i++) {
         const struct dns_name *apex = &snap->domains[i].apex;
-        if (apex->len > len && memcmp(apex->wire + apex->len - len, exact, len) == 0 &&
-            is_label_start(apex->wire, apex->len - len))
+        if (apex->len > len && ends_with(apex->wire, apex->len, exact, len))
             return true;
     }
     return false;
@@ -279,7 +300,7 @@ bool snapshot_is_remote(const struct snapshot *snap, const uint8_t *exact, size_
 
 const struct snapshot_domain *snapshot_domain_of(const struct snapshot *snap, const uint8_t *exact, size_t len)
 {
-    return snap->n_clusters > 0 && snapshot_is_remote(snap, exact, len)
-               ? NULL
-               : find_domain(snap, 0, snap->n_domains, exact, len);
+    if (snap->n_clusters > 0 && snapshot_is_remote(snap, exact, len))
+        return NULL;
+    return find_domain(snap, 0, snap->n_domains, exact, len);
 }

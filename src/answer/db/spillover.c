@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/must.h"
 
 #define SCALE_BITS 28
@@ -31,58 +32,69 @@ static void add_flow(struct spillover_plan *p, size_t from, size_t to, uint64_t 
 
 /* ── load distribution ── */
 
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t max_u64(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 static uint64_t expected_of(const struct spillover_region *r)
 {
-    return max_u64(r->expected, r->healthy);
+    return MAX(r->expected, r->healthy);
 }
 
 /* Scales a weight by 2^shift. A nonzero weight never becomes 0. */
 static uint64_t scaled(uint64_t weight, int shift)
 {
-    uint64_t out = shift >= 0 ? weight << shift : weight >> -shift;
-    return out == 0 && weight > 0 ? 1 : out;
+    if (weight == 0)
+        return 0;
+    if (shift >= 0)
+        return weight << shift;
+    return MAX(weight >> -shift, 1);
+}
+
+/* Returns the exponent of the power of two that scales the total expected weight to SCALE_BITS bits. */
+static int scale_shift(const struct spillover_region *regions, size_t n)
+{
+    uint64_t all = 0;
+    for (size_t i = 0; i < n; i++)
+        all += expected_of(&regions[i]);
+    if (all == 0)
+        return 0;
+    int bits = 64 - __builtin_clzll(all);
+    return SCALE_BITS - bits;
 }
 
 /* Scales the weights and computes the load limits. Returns false if no region has healthy instances. */
 static bool plan_init(struct spillover_plan *p, const struct spillover_region *regions, size_t n, unsigned threshold)
 {
-    uint64_t all = 0, all_expected = 0, all_healthy = 0, largest = 0;
     memset(p, 0, offsetof(struct spillover_plan, flow) + n * n * sizeof(p->flow[0]));
     p->n = n;
-    for (size_t i = 0; i < n; i++)
-        all += expected_of(&regions[i]);
-    int shift = all == 0 ? 0 : __builtin_clzll(all) - (64 - SCALE_BITS);
+    int shift = scale_shift(regions, n);
+    uint64_t all_expected = 0;
+    uint64_t all_healthy = 0;
+    uint64_t largest = 0;
     for (size_t i = 0; i < n; i++) {
-        p->expected[i] = p->rest[i] = scaled(expected_of(&regions[i]), shift);
+        p->expected[i] = scaled(expected_of(&regions[i]), shift);
+        p->rest[i] = p->expected[i];
         p->healthy[i] = scaled(regions[i].healthy, shift);
         p->capacity[i] = p->healthy[i] * 100 / threshold;
         all_expected += p->expected[i];
         all_healthy += p->healthy[i];
-        largest = max_u64(largest, p->expected[i]);
+        largest = MAX(largest, p->expected[i]);
     }
-    for (size_t i = 0; i < n && all_healthy > 0; i++)
-        p->limit[i] = SPILLOVER_SLOTS * max_u64(p->capacity[i], all_expected * p->healthy[i] / all_healthy) +
-                      (n - 1) * largest * p->healthy[i] / all_healthy;
-    return all_healthy > 0;
+    if (all_healthy == 0)
+        return false;
+    for (size_t i = 0; i < n; i++) {
+        uint64_t even_load = all_expected * p->healthy[i] / all_healthy;
+        uint64_t rounding = (n - 1) * largest * p->healthy[i] / all_healthy;
+        p->limit[i] = SPILLOVER_SLOTS * MAX(p->capacity[i], even_load) + rounding;
+    }
+    return true;
 }
 
 /* Offers each region's unassigned load to entry `rank` of its fallback list. A region that is offered more than its
  * spare capacity accepts the same fraction of every offer. */
 static void fill_fallback(struct spillover_plan *p, const struct spillover_region *regions, size_t rank)
 {
-    uint64_t offered[SPILLOVER_REGIONS_MAX] = {0}, spare[SPILLOVER_REGIONS_MAX];
+    uint64_t offered[SPILLOVER_REGIONS_MAX] = {0};
+    uint64_t spare[SPILLOVER_REGIONS_MAX];
     for (size_t i = 0; i < p->n; i++) {
-        spare[i] = p->capacity[i] - min_u64(p->capacity[i], p->load[i]);
+        spare[i] = p->capacity[i] - MIN(p->capacity[i], p->load[i]);
         if (rank < regions[i].n_fallback)
             offered[regions[i].fallback[rank]] += p->rest[i];
     }
@@ -90,7 +102,10 @@ static void fill_fallback(struct spillover_plan *p, const struct spillover_regio
         if (rank >= regions[i].n_fallback || p->rest[i] == 0)
             continue;
         size_t to = regions[i].fallback[rank];
-        add_flow(p, i, to, offered[to] <= spare[to] ? p->rest[i] : p->rest[i] * spare[to] / offered[to]);
+        uint64_t accepted = p->rest[i];
+        if (offered[to] > spare[to])
+            accepted = accepted * spare[to] / offered[to];
+        add_flow(p, i, to, accepted);
     }
 }
 
@@ -99,38 +114,52 @@ static void fill_fallback(struct spillover_plan *p, const struct spillover_regio
  * excluded, which lowers the level for the others. */
 static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t takes[SPILLOVER_REGIONS_MAX])
 {
-    bool is_excluded[SPILLOVER_REGIONS_MAX] = {false}, is_settled = false;
-    uint64_t load = 0, healthy = 0;
+    bool is_excluded[SPILLOVER_REGIONS_MAX] = {false};
+    bool is_settled = false;
+    uint64_t load = 0; /* The level is load / healthy. */
+    uint64_t healthy = 0;
     while (!is_settled) {
         load = rest;
         healthy = 0;
         is_settled = true;
         for (size_t i = 0; i < p->n; i++) {
-            load += is_excluded[i] ? 0 : p->load[i];
-            healthy += is_excluded[i] ? 0 : p->healthy[i];
+            if (is_excluded[i])
+                continue;
+            load += p->load[i];
+            healthy += p->healthy[i];
         }
         for (size_t i = 0; i < p->n; i++) {
-            if (!is_excluded[i] && p->load[i] * healthy > load * p->healthy[i]) {
+            bool is_above_level = p->load[i] * healthy > load * p->healthy[i];
+            if (!is_excluded[i] && is_above_level) {
                 is_excluded[i] = true;
                 is_settled = false;
             }
         }
     }
-    for (size_t i = 0; i < p->n; i++)
-        takes[i] = is_excluded[i] ? 0 : load * p->healthy[i] / healthy - p->load[i];
+    for (size_t i = 0; i < p->n; i++) {
+        takes[i] = 0;
+        if (!is_excluded[i])
+            takes[i] = load * p->healthy[i] / healthy - p->load[i];
+    }
 }
 
+/* Assigns the load that is left to all regions. Each region divides its own part in the same proportions. */
 static void fill_all(struct spillover_plan *p)
 {
-    uint64_t takes[SPILLOVER_REGIONS_MAX], rests[SPILLOVER_REGIONS_MAX], rest = 0;
+    uint64_t all_rest = 0;
     for (size_t i = 0; i < p->n; i++)
-        rest += rests[i] = p->rest[i];
-    if (rest == 0)
+        all_rest += p->rest[i];
+    if (all_rest == 0)
         return;
-    water_fill(p, rest, takes);
-    for (size_t from = 0; from < p->n; from++)
-        for (size_t to = 0; to < p->n && rests[from] > 0; to++)
-            add_flow(p, from, to, rests[from] * takes[to] / rest);
+    uint64_t takes[SPILLOVER_REGIONS_MAX];
+    water_fill(p, all_rest, takes);
+    for (size_t from = 0; from < p->n; from++) {
+        uint64_t rest = p->rest[from];
+        if (rest == 0)
+            continue;
+        for (size_t to = 0; to < p->n; to++)
+            add_flow(p, from, to, rest * takes[to] / all_rest);
+    }
 }
 
 /* ── rounding to slots ── */
@@ -140,23 +169,29 @@ static void fill_all(struct spillover_plan *p)
 static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8_t *row, const uint64_t *load)
 {
     const uint32_t *flow = &p->flow[from * p->n];
-    uint64_t slot = p->expected[from];
+    uint64_t slot_load = p->expected[from];
     int64_t max_deficit = 0;
-    size_t best = p->n, lightest = p->n;
+    size_t best = p->n; /* None yet. */
+    size_t lightest = p->n;
     for (size_t to = 0; to < p->n; to++) {
-        int64_t deficit = (int64_t)((uint64_t)flow[to] * SPILLOVER_SLOTS) - (int64_t)(row[to] * slot);
         if (p->healthy[to] == 0)
             continue;
-        if (deficit > max_deficit && load[to] + slot <= p->limit[to]) {
+        uint64_t new_load = load[to] + slot_load;
+        int64_t deficit = (int64_t)((uint64_t)flow[to] * SPILLOVER_SLOTS) - (int64_t)(row[to] * slot_load);
+        if (deficit > max_deficit && new_load <= p->limit[to]) {
             max_deficit = deficit;
             best = to;
         }
-        if (lightest == p->n || (load[to] + slot) * p->healthy[lightest] < (load[lightest] + slot) * p->healthy[to])
+        /* This compares the loads per healthy weight, without dividing. */
+        if (lightest == p->n || new_load * p->healthy[lightest] < (load[lightest] + slot_load) * p->healthy[to])
             lightest = to;
     }
-    return best < p->n ? best : lightest;
+    if (best == p->n)
+        return lightest;
+    return best;
 }
 
+/* Converts the flows from the regions with expected weight to slots: first rounded down, then those left over. */
 static void assign_slots(const struct spillover_plan *p, uint8_t *shares)
 {
     uint64_t load[SPILLOVER_REGIONS_MAX] = {0}; /* Load assigned to each region, in slots times weight. */
@@ -181,20 +216,33 @@ static void assign_slots(const struct spillover_plan *p, uint8_t *shares)
 
 /* ── regions without expected weight ── */
 
-/* Divides all slots by healthy weight among the fallback regions, or all regions. False if that weight is 0. */
-static bool spread(const struct spillover_plan *p, const struct spillover_region *r, bool is_fallback, uint8_t *row)
+/* Divides all slots of a row among `n` regions by their healthy weight. Returns false if that weight is 0. */
+static bool spread(const struct spillover_plan *p, const uint8_t *targets, size_t n, uint8_t *row)
 {
-    size_t n = is_fallback ? r->n_fallback : p->n;
-    uint64_t all = 0, before = 0;
+    uint64_t all = 0;
     for (size_t i = 0; i < n; i++)
-        all += p->healthy[is_fallback ? r->fallback[i] : i];
-    for (size_t i = 0; i < n && all > 0; i++) {
-        size_t to = is_fallback ? r->fallback[i] : i;
-        uint64_t upto = before + p->healthy[to];
-        row[to] = (uint8_t)(row[to] + upto * SPILLOVER_SLOTS / all - before * SPILLOVER_SLOTS / all);
-        before = upto;
+        all += p->healthy[targets[i]];
+    if (all == 0)
+        return false;
+    uint64_t before = 0; /* Rounding the running total leaves no slot over. */
+    for (size_t i = 0; i < n; i++) {
+        size_t to = targets[i];
+        uint64_t after = before + p->healthy[to];
+        row[to] = (uint8_t)(row[to] + after * SPILLOVER_SLOTS / all - before * SPILLOVER_SLOTS / all);
+        before = after;
     }
-    return all > 0;
+    return true;
+}
+
+/* Sends the queries of a region without expected weight to its fallback regions, or else to all regions. */
+static void assign_empty_region(const struct spillover_plan *p, const struct spillover_region *r, uint8_t *row)
+{
+    if (spread(p, r->fallback, r->n_fallback, row))
+        return;
+    uint8_t all[SPILLOVER_REGIONS_MAX];
+    for (size_t i = 0; i < p->n; i++)
+        all[i] = (uint8_t)i;
+    (void)spread(p, all, p->n, row);
 }
 
 void spillover_plan(const struct spillover_region *regions, size_t n, unsigned threshold, uint8_t *shares)
@@ -209,47 +257,60 @@ void spillover_plan(const struct spillover_region *regions, size_t n, unsigned t
         return;
     }
     for (size_t i = 0; i < n; i++) {
-        add_flow(&p, i, i, min_u64(p.expected[i], p.capacity[i]));
-        n_ranks = max_u64(n_ranks, regions[i].n_fallback);
+        add_flow(&p, i, i, MIN(p.expected[i], p.capacity[i]));
+        n_ranks = MAX(n_ranks, regions[i].n_fallback);
     }
     for (size_t rank = 0; rank < n_ranks; rank++)
         fill_fallback(&p, regions, rank);
     fill_all(&p);
     assign_slots(&p, shares);
     for (size_t i = 0; i < n; i++)
-        if (p.expected[i] == 0 && !spread(&p, &regions[i], true, &shares[i * n]))
-            (void)spread(&p, &regions[i], false, &shares[i * n]);
+        if (p.expected[i] == 0)
+            assign_empty_region(&p, &regions[i], &shares[i * n]);
 }
 
 /* ── baseline weight ── */
 
+/* Makes a weight that has lasted for SPILLOVER_STEADY_MS the baseline, unless a larger one is still remembered. */
+static void confirm_baseline(struct spillover_baseline *m, uint64_t steady, uint64_t now_ms)
+{
+    if (steady == 0)
+        return;
+    bool is_forgotten = now_ms - m->normal_ms >= SPILLOVER_MEMORY_MS;
+    if (steady >= m->normal || is_forgotten) {
+        m->normal = steady;
+        m->normal_ms = now_ms;
+    }
+}
+
 void spillover_observe(struct spillover_baseline *m, uint64_t present, uint64_t now_ms)
 {
     bool was_unchanged = now_ms - m->seen_ms >= SPILLOVER_STEADY_MS;
-    if (was_unchanged || now_ms - m->since_ms >= SPILLOVER_STEADY_MS) {
-        uint64_t steady = was_unchanged ? m->present : m->lowest;
-        if (steady > 0 && (steady >= m->normal || now_ms - m->normal_ms >= SPILLOVER_MEMORY_MS)) {
-            m->normal = steady;
-            m->normal_ms = now_ms;
-        }
+    bool has_period_ended = now_ms - m->since_ms >= SPILLOVER_STEADY_MS;
+    if (was_unchanged || has_period_ended) {
+        confirm_baseline(m, was_unchanged ? m->present : m->lowest, now_ms);
         m->since_ms = now_ms;
         m->lowest = present;
     }
-    if (m->present == 0)
+    if (m->present == 0) /* The baseline does not age while the region is empty. */
         m->normal_ms = now_ms;
-    m->lowest = min_u64(m->lowest, present);
+    m->lowest = MIN(m->lowest, present);
     m->present = present;
     m->seen_ms = now_ms;
 }
 
 void spillover_remove(struct spillover_baseline *m, uint64_t weight)
 {
-    m->present -= min_u64(m->present, weight);
-    if (m->normal > 0)
-        m->normal = max_u64(m->normal - min_u64(m->normal, weight), m->present);
+    m->present -= MIN(m->present, weight);
+    if (m->normal == 0)
+        return;
+    m->normal -= MIN(m->normal, weight);
+    m->normal = MAX(m->normal, m->present);
 }
 
 uint64_t spillover_expected(const struct spillover_baseline *m, const struct spillover_region *now)
 {
-    return m->normal > 0 ? max_u64(m->normal, now->healthy) : now->expected;
+    if (m->normal == 0)
+        return now->expected;
+    return MAX(m->normal, now->healthy);
 }

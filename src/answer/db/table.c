@@ -14,12 +14,13 @@
 #define SLOT_EMPTY     UINT64_C(0)
 #define SLOT_TOMBSTONE UINT64_C(1)
 #define POINTER_MASK   ((UINT64_C(1) << 48) - 1)
+#define SHARD_SHIFT    58 /* The top bits of a hash select one of TABLE_SHARDS. */
 #define SLOTS_MIN      16
 #define GROW_AHEAD     16 /* Prefetch distance in slots when rehashing, which reads every node's hash. */
 
 static const struct table_shard *shard_of(const struct table *t, uint64_t hash)
 {
-    return &t->shards[hash >> 58];
+    return &t->shards[hash >> SHARD_SHIFT];
 }
 
 static uint64_t fingerprint(uint64_t hash)
@@ -54,6 +55,7 @@ static inline bool is_same(const uint8_t *a, const uint8_t *b, size_t len)
     return differs == 0;
 }
 
+/* Compares the first n_loose bytes of the node's name with a name's loose form, and the rest with its exact form. */
 static inline bool node_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len)
 {
     return n->len == len && is_same(n->name, loose, n->n_loose) &&
@@ -121,7 +123,7 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
 {
     struct table_cursor p = probe_begin(t, hash);
     const struct answer_node *empty = NULL;
-    for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
+    for (const struct answer_node *n = probe_next(&p); n != NULL; n = probe_next(&p)) {
         if (!node_matches(n, loose, exact, len))
             continue;
         if (atomic_load_explicit(&n->tmpl, memory_order_relaxed) != NULL)
@@ -134,42 +136,34 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
     struct table_cursor p = probe_begin(t, hash);
-    for (struct answer_node *n; (n = probe_next(&p)) != NULL;)
+    for (struct answer_node *n = probe_next(&p); n != NULL; n = probe_next(&p))
         if (n->hash == hash)
             each(arg, n);
 }
 
-struct table_search {
-    const struct dns_name *name;
-    uint8_t n_loose;
-    struct answer_node *found;
-};
-
-static void get_each(void *arg, struct answer_node *n)
-{
-    struct table_search *g = arg;
-    if (n->n_loose == g->n_loose && n->len == g->name->len && memcmp(n->name, g->name->wire, n->len) == 0)
-        g->found = n;
-}
-
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose)
 {
-    struct table_search g = {.name = name, .n_loose = n_loose};
-    table_each_hash(t, hash, get_each, &g);
-    return g.found;
+    struct table_cursor p = probe_begin(t, hash);
+    for (struct answer_node *n = probe_next(&p); n != NULL; n = probe_next(&p)) {
+        if (n->hash != hash || n->n_loose != n_loose)
+            continue;
+        if (n->len == name->len && memcmp(n->name, name->wire, n->len) == 0)
+            return n;
+    }
+    return NULL;
 }
 
 /* Stores the node in a free slot, which must exist. Returns true if the slot was empty rather than a tombstone. */
 static bool slots_put(struct table_slots *s, struct answer_node *n)
 {
     uint32_t i = (uint32_t)n->hash & s->mask;
-    uint64_t slot;
-    while ((slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed)) > SLOT_TOMBSTONE)
+    while (atomic_load_explicit(&s->slots[i], memory_order_relaxed) > SLOT_TOMBSTONE)
         i = (i + 1) & s->mask;
+    bool was_empty = atomic_load_explicit(&s->slots[i], memory_order_relaxed) == SLOT_EMPTY;
     uint64_t pointer = (uint64_t)(uintptr_t)n;
     must((pointer & ~POINTER_MASK) == 0);
     atomic_store_explicit(&s->slots[i], fingerprint(n->hash) | pointer, memory_order_release);
-    return slot == SLOT_EMPTY;
+    return was_empty;
 }
 
 static struct table_slots *slots_new(uint32_t n_live)
@@ -183,6 +177,7 @@ static struct table_slots *slots_new(uint32_t n_live)
     return s;
 }
 
+/* Replaces the shard's slots by a copy without tombstones that has room for one more node. */
 static int shard_grow(struct table_shard *shard, struct retire_batch *batch)
 {
     struct table_slots *old = atomic_load_explicit(&shard->slots, memory_order_relaxed);
@@ -217,15 +212,18 @@ int table_reserve(struct table *t, const struct table *like)
 
 int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch)
 {
-    struct table_shard *shard = &t->shards[n->hash >> 58];
+    struct table_shard *shard = &t->shards[n->hash >> SHARD_SHIFT];
     struct table_slots *s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
-    if (s == NULL || 10 * ((uint64_t)shard->n_used + 1) > 6 * ((uint64_t)s->mask + 1)) {
+    bool has_room = s != NULL && 10 * ((uint64_t)shard->n_used + 1) <= 6 * ((uint64_t)s->mask + 1); /* 60% full. */
+    if (!has_room) {
         int rc = shard_grow(shard, batch);
         if (rc != 0)
             return rc;
         s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
     }
-    shard->n_used += slots_put(s, n);
+    bool was_empty = slots_put(s, n);
+    if (was_empty)
+        shard->n_used++;
     shard->n_live++;
     t->n++;
     return 0;
@@ -233,7 +231,7 @@ int table_insert(struct table *t, struct answer_node *n, struct retire_batch *ba
 
 void table_remove(struct table *t, struct answer_node *n)
 {
-    struct table_shard *shard = &t->shards[n->hash >> 58];
+    struct table_shard *shard = &t->shards[n->hash >> SHARD_SHIFT];
     struct table_slots *s = atomic_load_explicit(&shard->slots, memory_order_relaxed);
     for (uint32_t i = (uint32_t)n->hash & s->mask;; i = (i + 1) & s->mask) {
         uint64_t slot = atomic_load_explicit(&s->slots[i], memory_order_relaxed);

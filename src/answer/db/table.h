@@ -56,6 +56,12 @@ static inline const struct member_name *node_members(const struct answer_node *n
     return atomic_load_explicit(&n->members, memory_order_acquire);
 }
 
+/* Returns true if the node comes from a zone file or the configuration, not from a registration. */
+static inline bool node_is_static(const struct answer_node *n)
+{
+    return n->n_loose == 0;
+}
+
 static inline bool node_has_role(const struct answer_node *n, enum node_role role)
 {
     return (atomic_load_explicit(&n->role, memory_order_relaxed) & role) != 0;

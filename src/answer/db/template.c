@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "answer/db/wrr.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
@@ -35,7 +36,12 @@ struct template_plan {
     size_t n_sets;
 };
 
-/* Write positions in the parts of the allocation: groups, 32-bit tables, 16-bit tables, then bytes. */
+/* The parts of the allocation follow the header and the RRsets: groups, 32-bit tables, 16-bit tables, then bytes. */
+struct template_offsets {
+    size_t groups, words, halves, bytes, end;
+};
+
+/* Write positions in those parts. */
 struct template_layout {
     uint8_t *base;
     struct template_group *groups;
@@ -49,6 +55,7 @@ static uint32_t offset_in(const struct template_layout *layout, const void *at)
     return (uint32_t)((const uint8_t *)at - layout->base);
 }
 
+/* Plans a group of `n` records of the source, from index `first`. `weights` is scratch space for `n` values. */
 static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_fixed, uint32_t *weights)
 {
     struct group_plan *g = &p->groups[p->n_groups];
@@ -61,26 +68,31 @@ static int plan_group(struct template_plan *p, size_t first, size_t n, bool is_f
         weights[i] = is_fixed ? 1 : rr->weight; /* Equal weights avoid a schedule, which a fixed order ignores. */
     }
     int rc = wrr_init(&g->schedule, weights, (uint32_t)n);
-    if (rc == 0)
-        p->n_groups++;
-    return rc;
+    if (rc != 0)
+        return rc;
+    p->n_groups++;
+    return 0;
 }
 
+/* Returns the length in bytes that all records have, or 0 if they differ or it does not fit in 16 bits. */
 static size_t common_length(const struct template_rr *rrs, size_t n)
 {
     for (size_t i = 1; i < n; i++)
         if (rrs[i].rdata_len != rrs[0].rdata_len)
             return 0;
-    return RR_FIXED + (size_t)rrs[0].rdata_len;
+    size_t len = RR_FIXED + (size_t)rrs[0].rdata_len;
+    if (len > UINT16_MAX)
+        return 0;
+    return len;
 }
 
+/* Plans an RRset, with one group for each run of records of equal priority. */
 static int plan_set(struct template_plan *p, const struct template_set_source *source, uint32_t *weights)
 {
     const struct template_rr *rrs = p->source->rrs + source->first;
-    size_t n = source->n < WRR_MEMBERS ? source->n : WRR_MEMBERS;
+    size_t n = MIN(source->n, WRR_MEMBERS);
     struct set_plan *set = &p->sets[p->n_sets++];
-    size_t rr_len = common_length(rrs, n);
-    *set = (struct set_plan){.source = source, .first_group = p->n_groups, .rr_len = rr_len <= UINT16_MAX ? rr_len : 0};
+    *set = (struct set_plan){.source = source, .first_group = p->n_groups, .rr_len = common_length(rrs, n)};
     for (size_t i = 0; i < n;) {
         size_t end = i + 1;
         while (end < n && rrs[end].priority == rrs[i].priority)
@@ -94,31 +106,57 @@ static int plan_set(struct template_plan *p, const struct template_set_source *s
     return 0;
 }
 
+static int plan_sets(struct template_plan *p, uint32_t *weights)
+{
+    for (size_t i = 0; i < p->source->n_sets; i++) {
+        const struct template_set_source *set = &p->source->sets[i];
+        if (set->n == 0)
+            continue;
+        int rc = plan_set(p, set, weights);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Returns the length of a table with the offsets of `n` records that are stored twice, and of their end. */
+static size_t offset_table_words(size_t n)
+{
+    return 2 * n + 1;
+}
+
 static size_t balance_words(const struct template_set_source *set)
 {
     return (set->balance_len + sizeof(uint32_t) - 1) / sizeof(uint32_t);
 }
 
-static size_t plan_size(const struct template_plan *p, struct template_layout *layout)
+static struct template_offsets plan_offsets(const struct template_plan *p)
 {
-    size_t words = 0, halves = 0, bytes = p->source->ede_len;
+    size_t n_words = 0;
+    size_t n_halves = 0;
+    size_t n_bytes = p->source->ede_len;
     for (size_t s = 0; s < p->n_sets; s++) {
-        words += balance_words(p->sets[s].source);
+        n_words += balance_words(p->sets[s].source);
         for (size_t i = 0; i < p->sets[s].n_groups; i++) {
             const struct group_plan *g = &p->groups[p->sets[s].first_group + i];
-            words += (p->sets[s].rr_len == 0 ? 2 * g->n + 1 : 0) + (g->has_extra_at ? 2 * g->n + 1 : 0);
-            halves += g->schedule.n;
-            bytes += 2 * (g->ring_len + g->extra_len);
+            if (p->sets[s].rr_len == 0)
+                n_words += offset_table_words(g->n);
+            if (g->has_extra_at)
+                n_words += offset_table_words(g->n);
+            n_halves += g->schedule.n;
+            n_bytes += 2 * (g->ring_len + g->extra_len);
         }
     }
-    size_t at_groups = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
-    size_t at_words = at_groups + p->n_groups * sizeof(struct template_group);
-    size_t at_halves = at_words + words * sizeof(uint32_t);
-    size_t at_bytes = at_halves + halves * sizeof(uint16_t);
-    *layout = (struct template_layout){NULL, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
-    return at_bytes + bytes;
+    struct template_offsets at;
+    at.groups = sizeof(struct response_template) + p->n_sets * sizeof(struct template_set);
+    at.words = at.groups + p->n_groups * sizeof(struct template_group);
+    at.halves = at.words + n_words * sizeof(uint32_t);
+    at.bytes = at.halves + n_halves * sizeof(uint16_t);
+    at.end = at.bytes + n_bytes;
+    return at;
 }
 
+/* Writes a record whose first RR_LEN_AT bytes are `head`. Returns the position after it. */
 static uint8_t *put_rr(uint8_t *at, const uint8_t *head, const struct template_rr *rr, const uint8_t *rdata)
 {
     memcpy(at, head, RR_LEN_AT);
@@ -130,13 +168,11 @@ static uint8_t *put_rr(uint8_t *at, const uint8_t *head, const struct template_r
     return at + RR_FIXED + rr->rdata_len;
 }
 
-/* Reserves a table of 2n + 1 offsets. Returns NULL if is_needed is false. */
-static uint32_t *reserve_offsets(struct template_layout *layout, bool is_needed, size_t n)
+/* Reserves the offset table of `n` records. */
+static uint32_t *reserve_offsets(struct template_layout *layout, size_t n)
 {
-    if (!is_needed)
-        return NULL;
     uint32_t *at = layout->words;
-    layout->words += 2 * n + 1;
+    layout->words += offset_table_words(n);
     return at;
 }
 
@@ -153,17 +189,22 @@ static void double_ring(struct template_layout *layout, const uint8_t *ring, uin
     at[2 * n] = (uint32_t)(2 * len);
 }
 
+/* Writes a group's records twice, with an offset table if their lengths vary. */
 static void fill_ring(struct template_group *g, const struct template_plan *p, const struct set_plan *set,
                       const struct group_plan *plan, struct template_layout *layout)
 {
-    uint32_t *at = reserve_offsets(layout, set->rr_len == 0, plan->n);
+    uint32_t *at = NULL;
+    if (set->rr_len == 0) {
+        at = reserve_offsets(layout, plan->n);
+        g->at = offset_in(layout, at);
+    }
     const uint8_t *ring = layout->bytes;
     g->ring = offset_in(layout, ring);
-    g->at = at != NULL ? offset_in(layout, at) : 0;
-    uint8_t head[RR_LEN_AT], *to = layout->bytes;
+    uint8_t *to = layout->bytes;
+    uint8_t head[RR_LEN_AT];
     wire_put16(head, TEMPLATE_OWNER);
-    wire_put16(head + 2, set->source->type);
-    wire_put16(head + 4, DNS_IN);
+    wire_put16(head + RR_TYPE_AT, set->source->type);
+    wire_put16(head + RR_CLASS_AT, DNS_IN);
     wire_put32(head + RR_TTL_AT, set->source->ttl_s);
     const struct template_rr *rrs = &p->source->rrs[plan->first];
     const uint8_t *bytes = p->source->bytes.data;
@@ -176,16 +217,21 @@ static void fill_ring(struct template_group *g, const struct template_plan *p, c
     double_ring(layout, ring, at, plan->n);
 }
 
+/* Like fill_ring, for the additional records. */
 static void fill_extra(struct template_group *g, const struct template_plan *p, const struct group_plan *plan,
                        struct template_layout *layout)
 {
     if (plan->extra_len == 0)
         return;
-    uint32_t *at = reserve_offsets(layout, plan->has_extra_at, plan->n);
+    uint32_t *at = NULL;
+    if (plan->has_extra_at) {
+        at = reserve_offsets(layout, plan->n);
+        g->extra_at = offset_in(layout, at);
+    } else {
+        g->extra_len = p->source->rrs[plan->first].extra_len;
+    }
     const uint8_t *extra = layout->bytes;
     g->extra = offset_in(layout, extra);
-    g->extra_at = at != NULL ? offset_in(layout, at) : 0;
-    g->extra_len = at != NULL ? 0 : p->source->rrs[plan->first].extra_len;
     for (size_t i = 0; i < plan->n; i++) {
         const struct template_rr *rr = &p->source->rrs[plan->first + i];
         if (at != NULL)
@@ -214,9 +260,25 @@ static void fill_group(struct template_group *g, const struct template_plan *p, 
  * the first record, so a contiguous copy suffices. So it does for SRV, whose clients apply the weights (RFC 2782). */
 static bool is_picked(const struct template_set *set, const struct template_group *first)
 {
-    if (set->n == 1 || set->n_answers > TEMPLATE_PICKED_MAX || set->n_groups > 1 || set->type == DNS_SRV)
+    if (set->n == 1 || set->type == DNS_SRV)
         return false;
-    return set->order == ORDER_RANDOM || (set->order == ORDER_ROTATE && set->n_answers < set->n && first->n_slots > 0);
+    if (set->n_answers > TEMPLATE_PICKED_MAX || set->n_groups > 1)
+        return false;
+    if (set->order == ORDER_RANDOM)
+        return true;
+    bool is_weighted = first->n_slots > 0;
+    return set->order == ORDER_ROTATE && set->n_answers < set->n && is_weighted;
+}
+
+static enum template_shape shape_of(const struct template_set *set, const struct template_group *first)
+{
+    if (template_compressible_names(set->type) > 0)
+        return TEMPLATE_COMPRESSED;
+    if (is_picked(set, first))
+        return TEMPLATE_PICKED;
+    if (set->n_groups == 1 && set->rr_len != 0)
+        return TEMPLATE_RUN;
+    return TEMPLATE_RUNS;
 }
 
 unsigned template_compressible_names(uint16_t type)
@@ -224,7 +286,9 @@ unsigned template_compressible_names(uint16_t type)
     enum { MD = 3, MF = 4, MB = 7, MG = 8, MR = 9, MINFO = 14 };
     static const uint8_t names[] = {[DNS_NS] = 1, [MD] = 1, [MF] = 1,      [DNS_CNAME] = 1, [DNS_SOA] = 2, [MB] = 1,
                                     [MG] = 1,     [MR] = 1, [DNS_PTR] = 1, [MINFO] = 2,     [DNS_MX] = 1};
-    return type < sizeof(names) ? names[type] : 0;
+    if (type >= sizeof(names))
+        return 0;
+    return names[type];
 }
 
 static void fill_set(struct template_set *set, const struct template_plan *p, const struct set_plan *plan,
@@ -248,13 +312,10 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
         set->n += layout->groups->n;
         layout->groups++;
     }
-    set->n_answers = source->max_answers != 0 && source->max_answers < set->n ? source->max_answers : set->n;
-    if (template_compressible_names(set->type) > 0)
-        set->shape = TEMPLATE_COMPRESSED;
-    else if (is_picked(set, first))
-        set->shape = TEMPLATE_PICKED;
-    else
-        set->shape = set->n_groups == 1 && set->rr_len != 0 ? TEMPLATE_RUN : TEMPLATE_RUNS;
+    set->n_answers = set->n;
+    if (source->max_answers != 0)
+        set->n_answers = MIN(source->max_answers, set->n);
+    set->shape = shape_of(set, first);
     uint32_t period = first->n_slots > 0 ? first->n_slots : first->n;
     set->wrap = UINT32_MAX - UINT32_MAX % period;
     if (source->balance_len > 0) {
@@ -266,21 +327,25 @@ static void fill_set(struct template_set *set, const struct template_plan *p, co
     }
 }
 
+/* Allocates and writes the planned template. See template_new_in for the parameters. */
 static int template_fill(const struct template_plan *p, size_t offset, void **block, size_t *size)
 {
-    struct template_layout layout;
-    size_t len = plan_size(p, &layout);
-    *size = offset + len;
-    *block = len <= UINT32_MAX ? malloc(*size) : NULL;
+    const struct template_offsets at = plan_offsets(p);
+    if (at.end > UINT32_MAX)
+        return ERR_NOMEM;
+    *size = offset + at.end;
+    *block = malloc(*size);
     if (*block == NULL)
         return ERR_NOMEM;
     uint8_t *base = (uint8_t *)*block + offset;
     struct response_template *t = (void *)base;
-    layout.base = base;
-    layout.groups = (void *)(base + (uintptr_t)layout.groups);
-    layout.words = (void *)(base + (uintptr_t)layout.words);
-    layout.halves = (void *)(base + (uintptr_t)layout.halves);
-    layout.bytes = base + (uintptr_t)layout.bytes;
+    struct template_layout layout = {
+        .base = base,
+        .groups = (void *)(base + at.groups),
+        .words = (void *)(base + at.words),
+        .halves = (void *)(base + at.halves),
+        .bytes = base + at.bytes,
+    };
     t->n_sets = (uint16_t)p->n_sets;
     t->expiry_ms = p->source->expiry_ms;
     t->has_records = p->n_sets > 0 || p->source->has_records;
@@ -293,7 +358,7 @@ static int template_fill(const struct template_plan *p, size_t offset, void **bl
     t->is_failing_over = p->source->is_failing_over;
     for (size_t i = 0; i < p->n_sets; i++)
         fill_set(&t->sets[i], p, &p->sets[i], &layout);
-    must(layout.bytes == base + len);
+    must(layout.bytes == base + at.end);
     return 0;
 }
 
@@ -303,15 +368,14 @@ int template_new_in(const struct template_source *s, size_t offset, void **block
         return ERR_NOMEM;
     struct template_plan p; /* Not zeroed, because `sets` is large. */
     p.source = s;
-    p.n_groups = p.n_sets = 0;
+    p.n_groups = 0;
+    p.n_sets = 0;
+    /* Each record may start a group. The scratch space for the weights follows in the same allocation. */
     p.groups = malloc((s->n_rrs + 1) * (sizeof(*p.groups) + sizeof(uint32_t)));
     if (p.groups == NULL)
         return ERR_NOMEM;
     uint32_t *weights = (uint32_t *)(p.groups + s->n_rrs + 1);
-    int rc = 0;
-    for (size_t i = 0; i < s->n_sets && rc == 0; i++)
-        if (s->sets[i].n > 0)
-            rc = plan_set(&p, &s->sets[i], weights);
+    int rc = plan_sets(&p, weights);
     if (rc == 0)
         rc = template_fill(&p, offset, block, size);
     for (size_t i = 0; i < p.n_groups; i++)

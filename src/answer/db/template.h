@@ -27,8 +27,11 @@
 
 #define TEMPLATE_OWNER 0xC00C /* Compression pointer to the QNAME at offset 12. */
 #define RR_FIXED       12     /* Record header size: owner pointer, type, class, TTL and RDLENGTH. */
+#define RR_TYPE_AT     2
+#define RR_CLASS_AT    4
 #define RR_TTL_AT      6
 #define RR_LEN_AT      10
+#define EDE_FIXED      6 /* Bytes of an EDE option before its text: option code, length and INFO-CODE. */
 
 /* Records of equal priority, which rotate together. Offsets are relative to the start of the template. */
 struct template_group {
@@ -166,6 +169,14 @@ void template_source_fini(struct template_source *s);
 void template_source_reset(struct template_source *s);
 /* Starts an RRset for the records added next. Returns NULL and sets s->failed if there are too many RRsets. */
 struct template_set_source *template_source_set(struct template_source *s, uint16_t type, uint32_t ttl_s);
+/* Makes the records expire no later than `expiry_ms`. */
+static inline void template_source_limit_expiry(struct template_source *s, uint64_t expiry_ms)
+{
+    if (expiry_ms < s->expiry_ms)
+        s->expiry_ms = expiry_ms;
+}
+/* Writes the first EDE_FIXED bytes of an EDE option (RFC 8914 section 2) whose text has `text_len` bytes. */
+void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len);
 /* Makes room for `n` more records and `len` more bytes, for a caller that fills them in directly. Returns
  * !s->failed. */
 bool template_source_reserve(struct template_source *s, size_t n, size_t len) MUST_CHECK;

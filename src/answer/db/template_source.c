@@ -8,9 +8,12 @@
 
 #include "answer/db/balance.h"
 #include "answer/db/wrr.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
+
+#define RRS_SPARE 64 /* Records by which the array grows at least. */
 
 void template_source_init(struct template_source *s)
 {
@@ -27,9 +30,13 @@ void template_source_fini(struct template_source *s)
 void template_source_reset(struct template_source *s)
 {
     buf_reset(&s->bytes);
-    s->n_rrs = s->n_sets = 0;
+    s->n_rrs = 0;
+    s->n_sets = 0;
     s->expiry_ms = UINT64_MAX;
-    s->is_nxdomain = s->is_failing_over = s->has_records = s->failed = false;
+    s->is_nxdomain = false;
+    s->is_failing_over = false;
+    s->has_records = false;
+    s->failed = false;
     s->ede_len = 0;
 }
 
@@ -44,17 +51,31 @@ struct template_set_source *template_source_set(struct template_source *s, uint1
     return set;
 }
 
+static bool grow_records(struct template_source *s, size_t n_more)
+{
+    size_t cap = 2 * s->n_rrs + n_more + RRS_SPARE;
+    struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
+    if (rrs == NULL)
+        return false;
+    s->rrs = rrs;
+    s->rrs_cap = cap;
+    return true;
+}
+
 bool template_source_reserve(struct template_source *s, size_t n, size_t len)
 {
-    if (!s->failed && s->n_rrs + n > s->rrs_cap) {
-        size_t cap = 2 * s->n_rrs + n + 64;
-        struct template_rr *rrs = realloc(s->rrs, cap * sizeof(*rrs));
-        s->failed = rrs == NULL;
-        s->rrs_cap = rrs != NULL ? cap : s->rrs_cap;
-        s->rrs = rrs != NULL ? rrs : s->rrs;
-    }
-    s->failed |= len > 0 && buf_reserve(&s->bytes, len) == NULL;
+    if (!s->failed && s->n_rrs + n > s->rrs_cap)
+        s->failed = !grow_records(s, n);
+    if (!s->failed && len > 0)
+        s->failed = buf_reserve(&s->bytes, len) == NULL;
     return !s->failed;
+}
+
+void template_put_ede_head(uint8_t *at, uint16_t info_code, size_t text_len)
+{
+    wire_put16(at, DNS_OPTION_EDE);
+    wire_put16(at + 2, (uint16_t)(sizeof(info_code) + text_len));
+    wire_put16(at + 4, info_code);
 }
 
 struct template_rr *template_source_rr(struct template_source *s)
@@ -87,8 +108,8 @@ void template_source_extra(struct template_source *s, struct template_rr *rr, ui
         rr->extra = s->bytes.len;
     uint8_t head[RR_FIXED];
     wire_put16(head, TEMPLATE_OWNER);
-    wire_put16(head + 2, type);
-    wire_put16(head + 4, DNS_IN);
+    wire_put16(head + RR_TYPE_AT, type);
+    wire_put16(head + RR_CLASS_AT, DNS_IN);
     wire_put32(head + RR_TTL_AT, ttl_s);
     wire_put16(head + RR_LEN_AT, len);
     buf_append(&s->bytes, head, sizeof(head));
@@ -101,11 +122,13 @@ void template_source_extra(struct template_source *s, struct template_rr *rr, ui
 static void append_balance_set(struct template_source *s, struct template_rr *rrs, uint32_t n, bool is_v4_only)
 {
     /* The set is built in place, with the inputs behind it. Addresses keep the bytes aligned to four. */
-    size_t size = balance_set_size(n), align = _Alignof(struct balance_input);
+    size_t size = balance_set_size(n);
+    size_t align = _Alignof(struct balance_input);
     if (!template_source_reserve(s, 0, size + align + n * sizeof(struct balance_input)))
         return;
     struct balance_set *b = (void *)(s->bytes.data + s->bytes.len);
-    struct balance_input *inputs = (void *)(s->bytes.data + (s->bytes.len + size + align) / align * align);
+    size_t inputs_at = (s->bytes.len + size + align) / align * align;
+    struct balance_input *inputs = (void *)(s->bytes.data + inputs_at);
     *b = (struct balance_set){.n = n, .len = (uint8_t)rrs->rdata_len, .is_v4_only = is_v4_only};
     for (uint32_t i = 0; i < n; i++)
         inputs[i] = (struct balance_input){.address = balance_address(s->bytes.data + rrs[i].rdata, b->len),
@@ -125,18 +148,19 @@ void template_source_balance(struct template_source *s, struct template_set_sour
     if (s->failed || set->n < 2)
         return;
     struct template_rr *rrs = s->rrs + set->first;
-    uint32_t n = set->n < WRR_MEMBERS ? (uint32_t)set->n : WRR_MEMBERS;
-    uint32_t limit = n < BALANCE_MAX ? n : BALANCE_MAX;
+    uint32_t n = (uint32_t)MIN(set->n, WRR_MEMBERS);
+    uint32_t limit = MIN(n, BALANCE_MAX);
     if (set->max_answers == 0 || set->max_answers > limit)
         set->max_answers = limit;
     if (set->order == ORDER_FIXED)
         return; /* There are no shares to protect. */
     set->balance = s->bytes.len;
     append_balance_set(s, rrs, n, is_v4_only);
-    uint8_t head[6] = {0, DNS_OPTION_EDE, 0, 0, 0, EDE_OTHER};
-    wire_put16(head + 2, (uint16_t)(2 + strlen(ede_text)));
+    size_t text_len = strlen(ede_text);
+    uint8_t head[EDE_FIXED];
+    template_put_ede_head(head, EDE_OTHER, text_len);
     buf_append(&s->bytes, head, sizeof(head));
-    buf_append(&s->bytes, ede_text, strlen(ede_text));
+    buf_append(&s->bytes, ede_text, text_len);
     set->balance_len = s->bytes.len - set->balance;
     s->failed |= s->bytes.failed;
 }

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "answer/records.h"
+#include "answer/window.h"
 #include "base/rng.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
